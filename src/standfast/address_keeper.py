@@ -21,6 +21,7 @@ from __future__ import annotations
 from standfast.agents.ip import ip_effects as ip
 from standfast.agents.ip.failover_ips import RESOURCES_MAX, FailoverIps
 from standfast.base.dataclass import dataclass
+from standfast.base.effects import TimerFired
 from standfast.engine.engine_protocols import ConfirmedMembership
 
 Held = tuple[tuple[str, tuple[tuple[str, str], ...]], ...]
@@ -68,7 +69,7 @@ class AddressKeeper:
             case ip.ManagerConnected():
                 self._manager_connected(now_us, event, out)
             case ManagerLost():
-                self._pass_on(now_us, ip.TimerFired(), out)  # a host that was frozen may hear this first, after its lease ended
+                self._pass_on(now_us, TimerFired(), out)  # a host that was frozen may hear this first, after its lease ended
                 self._manager_lost(now_us, out)
             case ip.Operate(run):
                 self._runs[run] = None
@@ -129,7 +130,7 @@ class AddressKeeper:
         if told.until_us > now_us and not _is_replaced(told) and (told.is_quorate or self._is_allowed_without_quorum):
             self._pass_on(now_us, ip.MayHoldUntil(told.until_us), out)
         else:
-            self._pass_on(now_us, ip.TimerFired(), out)  # what was confirmed before may have expired by now
+            self._pass_on(now_us, TimerFired(), out)  # what was confirmed before may have expired by now
 
     # ---- the manager -----------------------------------------------------------------------------------------------
 

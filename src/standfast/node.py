@@ -20,7 +20,8 @@ from __future__ import annotations
 import hashlib
 from collections import deque
 from dataclasses import replace
-from typing import cast
+from types import UnionType
+from typing import Any, cast
 
 from standfast.agents.check import health_checks
 from standfast.agents.check.health_checks import HealthChecks
@@ -29,6 +30,7 @@ from standfast.agents.ip.address_place import AwaitedStarts
 from standfast.agents.ip.ip_effects import KeeperRequests
 from standfast.base.agent_names import CHECK, CONNECTION
 from standfast.base.dataclass import dataclass
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import NodeId
 from standfast.base.releases import NEWEST
 from standfast.cib.replicated_cib import ReplicatedCib
@@ -46,8 +48,6 @@ from standfast.controller.node_effects import (
     NodeInput,
     Now,
     ToKeeper,
-    Wake,
-    Woken,
 )
 from standfast.controller.tool_requests import Identity
 from standfast.executor import executor_effects as ex
@@ -69,10 +69,6 @@ COMMAND_TIMED_OUT = 124  # timeout(1)
 
 CASCADE_MAX = 10_000
 """Events that one event may cause inside a node; more is a loop, and a bug."""
-
-TIMERS = {"executor": ex.TimerFired, "cloud": cloud.TimerFired, "fencing": fence.TimerFired}
-"""What a part is told when its timer fires, where there is nothing more to it."""
-_TIMER_OF: dict[type, str] = {ex.SetTimer: "executor", cloud.SetTimer: "cloud", remote.SetTimer: "remote"}
 
 INSIDE = (
     ex.Completed
@@ -175,18 +171,16 @@ class Node:
                 first = ex.NativeChanged(resource, rc, reason)
             case KeeperConnected():
                 return tuple(ToKeeper(request) for request in self._keeper.connected())
-            case Woken("remote"):
+            case TimerFired("remote"):
                 events = deque(remote.GiveUp(name) for name in self.remote.awaited if not self.controller.is_banned(name))
-                events.append(remote.TimerFired())
+                events.append(event)
                 self._cascade(now, events, out)
                 return tuple(out)
-            case Woken("awaited-starts"):
+            case TimerFired("awaited-starts"):
                 events = deque()
                 out += self._ask_whether_it_could_start(now, events)
                 self._cascade(now, events, out)
                 return tuple(out)
-            case Woken(timer) if timer in TIMERS:
-                first = TIMERS[timer]()
 
         self._cascade(now, deque([first]), out)
         return tuple(out)
@@ -223,26 +217,26 @@ class Node:
 
     def _wake_for_starts(self) -> tuple[NodeEffect, ...]:
         at_us = self._starts.next_us
-        return () if at_us is None else (Wake("awaited-starts", at_us),)
+        return () if at_us is None else (SetTimer(at_us, "awaited-starts"),)
 
     def _cascade(self, now: Now, events: deque[object], out: list[NodeEffect]) -> None:
         for _ in range(CASCADE_MAX):
             if not events:
                 return
-            event = events.popleft()
+            event: Any = events.popleft()
             effects: tuple[object, ...]
-            if isinstance(event, ex.ExecutorInput):
+            if _is_for("executor", ex.ExecutorInput, event):
                 effects = self.executor.step(now.us, now.wall_s, event)
-            elif isinstance(event, fence.RunnerInput):
+            elif _is_for("fencing", fence.RunnerInput, event):
                 effects = self.fencing.step(now.us, event)
             elif isinstance(event, health_checks.CheckInput):
                 effects = self._checks.step(event)
-            elif isinstance(event, remote.RemoteInput):
+            elif _is_for("remote", remote.RemoteInput, event):
                 effects = self.remote.step(now.us, now.wall_s, event)
-            elif isinstance(event, openstack.CloudInput):
+            elif _is_for("cloud", openstack.CloudInput, event):
                 effects = self.openstack.step(now.us, event)
             else:
-                effects = self.controller.step(now, event)  # type: ignore[arg-type]  # whatever is left is the controller's
+                effects = self.controller.step(now, event)  # whatever is left is the controller's
             self._route(effects, events, out)
         raise AssertionError(f"more than {CASCADE_MAX} events out of one")
 
@@ -274,10 +268,8 @@ class Node:
                     events.append(ex.NativeDone(run, rc, reason))
                 case health_checks.RunCommand():
                     out.append(_command(effect, self._settings))
-                case fence.Launch() | fence.End() | fence.SetTimer():
+                case fence.Launch() | fence.End():
                     out.append(_of_fencing(effect))
-                case ex.SetTimer(at_us) | cloud.SetTimer(at_us) | remote.SetTimer(at_us):
-                    out.append(Wake(_TIMER_OF[type(effect)], at_us))
                 case remote.HostIsBack(connection, reason):
                     events.append(MayStartAgain(connection, reason))
                 case cloud.Moved(_, node):
@@ -290,6 +282,11 @@ class Node:
                     events.append(effect)
                 case _:
                     out.append(cast(NodeEffect, effect))  # the parts' union types allow nothing else
+
+
+def _is_for(part: str, inputs: UnionType, event: object) -> bool:
+    """A timer has the name of its part; any other event is known by its type."""
+    return event.name == part if isinstance(event, TimerFired) else isinstance(event, inputs)
 
 
 def _checked(native: ex.RunNative) -> health_checks.Operate:
@@ -324,15 +321,13 @@ def _operation(native: ex.RunNative) -> ip.Operate:
     )
 
 
-def _of_fencing(effect: fence.Launch | fence.End | fence.SetTimer) -> NodeEffect:
+def _of_fencing(effect: fence.Launch | fence.End) -> NodeEffect:
     """Fence agents are processes as others are; their numbers are below zero, apart from the executor's."""
     match effect:
         case fence.Launch(run, argv, environment, stdin, device):
             return ex.RunAgent(-run, argv, environment, stdin, secrets_of=device)
         case fence.End(run, force):
             return ex.EndAgent(-run, force)
-        case fence.SetTimer(at_us):
-            return Wake("fencing", at_us)
 
 
 # ---- old starts ------------------------------------------------------------------------------------------------------

@@ -31,12 +31,11 @@ from standfast.agents.ip.ip_effects import (
     Promote,
     PutAddress,
     Revoked,
-    SetTimer,
     SplitSuspected,
     Survey,
-    TimerFired,
     Watch,
 )
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.report import Tell
 from standfast.runtime.keeper.netlink import Network
 

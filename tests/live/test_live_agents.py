@@ -17,6 +17,7 @@ import pytest
 from jeepney import Header, HeaderFields, Message, MessageType, Parser
 from jeepney.low_level import Endianness
 
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.report import Refused
 from standfast.client import installed_agents
 from standfast.executor import agent_environment
@@ -37,8 +38,6 @@ from standfast.executor.executor_effects import (
     Result,
     RunAgent,
     RunUnit,
-    SetTimer,
-    TimerFired,
     WatchProcess,
 )
 from standfast.runtime.agents.agent_processes import is_session_alive

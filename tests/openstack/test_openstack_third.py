@@ -14,13 +14,14 @@ from faulty_api import FaultyApi
 from os_lab import PATIENCE_S, OpenStackLab, Session
 from test_openstack_cluster import prepare
 
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.lab import engine_clusters, lab_network
 from standfast.lab.cluster_stacks import Standfast
 from standfast.lab.lab_network import wait_until
 from standfast.lab.outage_measurements import Rig
 from standfast.lab.port_relay import Relay
 from standfast.openstack import neutron_api
-from standfast.openstack.openstack_effects import Call, Replied, SetTimer, TimerFired
+from standfast.openstack.openstack_effects import Call, Replied
 from standfast.openstack.third_vote_lock import Arbiter, ArbiterInput, Asked, Lock, Opinion, Together
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(900), pytest.mark.filterwarnings("ignore")]

@@ -20,11 +20,11 @@ from tests.sim.runs.run_plan import Fault, read
 from tests.sim.runs.shrink_failure import shrink
 from tests.sim.runs.timeline_drawing import TimelineDrawing
 
+from standfast.base.effects import SetTimer
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.base.report import Refused
 from standfast.cib import merge_conflicts
 from standfast.cib.cib_document import Cib
-from standfast.controller.node_effects import Wake
 from standfast.sim.cluster.cluster_world import ClusterWorld
 from standfast.sim.cluster.simulated_processes import SwitchBehaviour
 from standfast.sim.cluster.whole_cluster import ClusterSettings
@@ -276,9 +276,9 @@ def test_a_history_is_drawn() -> None:
 def test_the_simulator_finds_a_timer_in_the_past_and_an_epoch_of_two_configurations() -> None:
     world = ClusterRun(choose_plan(2)).world
     host = world.machines[NodeId(1)]
-    world.invariants.armed(host, Wake("node", 7), 7)
+    world.invariants.armed(host, SetTimer(7, "node"), 7)
     with pytest.raises(InvariantViolated, match="S18"):
-        world.invariants.armed(host, Wake("node", 7), 8)
+        world.invariants.armed(host, SetTimer(7, "node"), 8)
 
     cib = Cib.empty()
     world.invariants.can_be_read(host, cib)

@@ -20,6 +20,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from standfast.agents.check.health_checks import SetAttribute
+from standfast.base.effects import TimerFired
 from standfast.base.ids import US_PER_S
 from standfast.base.report import error, notice
 from standfast.cib import cib_effects
@@ -182,7 +183,7 @@ class Controller:
                 self._learned(event)
             case node_effects.MayStartAgain(resource, reason):
                 self._forget_failed_start(resource, reason)
-            case node_effects.Woken(timer):
+            case TimerFired(timer):
                 self._timer_fired(timer)
             case node_effects.DiskFailed() | node_effects.DiskWorks():
                 self._disk_changed(event)

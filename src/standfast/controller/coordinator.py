@@ -15,8 +15,9 @@ from types import MappingProxyType
 
 from standfast.base.byte_reader import Malformed
 from standfast.base.dataclass import dataclass
+from standfast.base.effects import SetTimer
 from standfast.base.ids import US_PER_S
-from standfast.base.report import Report, notice, warning
+from standfast.base.report import Report, Tell, notice, warning
 from standfast.controller.independent_part import FENCE, Primary, independent_part, recovered_primaries
 from standfast.controller.manager_messages import OperationEnded
 from standfast.controller.running_transition import (
@@ -72,13 +73,6 @@ class Start:
 
 
 @dataclass(frozen=True, slots=True)
-class LogReport:
-    """Something for the log and for those who follow events."""
-
-    report: Report
-
-
-@dataclass(frozen=True, slots=True)
 class Progress:
     """A transition's state for those who follow events: planned | running | complete | aborted."""
 
@@ -86,13 +80,6 @@ class Progress:
     state: str
     actions: int
     reason: str = ""
-
-
-@dataclass(frozen=True, slots=True)
-class SetTimer:
-    """Call `elapsed` at this instant."""
-
-    at_us: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,7 +117,7 @@ class StartWithdrawn:
 Feedback = PlanAgain | FencingFailed | StartReleased | StartWithdrawn
 """Results from the parts whose actions take longer than one message (fencing_actions.py, held_starts.py)."""
 
-Effect = RequestPlan | Start | LogReport | Progress | SetTimer
+Effect = RequestPlan | Start | Tell | Progress | SetTimer
 
 
 class Coordinator:
@@ -234,7 +221,7 @@ class Coordinator:
             self.state = CoordinatorState.SETTLED
             self._recheck_at_us = now_us + 60 * US_PER_S
             return (
-                LogReport(fault or warning("controller.no-plan", "the scheduler gave no plan")),
+                Tell(fault or warning("controller.no-plan", "the scheduler gave no plan")),
                 SetTimer(self._recheck_at_us),
             )
 
@@ -306,7 +293,7 @@ class Coordinator:
             return ()
         self._deadline_us.pop(action_id, None)
         self._run.failed(action_id, reason)
-        return (LogReport(warning("controller.action-failed", reason)), *self._continue(now_us))
+        return (Tell(warning("controller.action-failed", reason)), *self._continue(now_us))
 
     def held(self, action_id: int) -> None:
         """A start waits for something outside (held_starts.py): its time does not run yet."""
@@ -359,12 +346,12 @@ class Coordinator:
                 reason = f"action {action_id} of transition {self._number} was not answered in time"
                 self._replan_reason = self._replan_reason or reason
                 self._run.failed(action_id, reason)
-                out.append(LogReport(warning("controller.action-lost", reason, "its node did not answer within the timeout")))
+                out.append(Tell(warning("controller.action-lost", reason, "its node did not answer within the timeout")))
             out += self._continue(now_us)
 
         for action in self._earlier.overdue(now_us):
             reason = f"{action.resource} {action.operation} on {action.node}, of an earlier transition, was not answered in time"
-            out.append(LogReport(warning("controller.action-lost", reason, "its node did not answer within the timeout")))
+            out.append(Tell(warning("controller.action-lost", reason, "its node did not answer within the timeout")))
             out += self.changed(now_us, reason)
 
         if self.state is CoordinatorState.SETTLED and self._recheck_at_us is not None and now_us >= self._recheck_at_us:
@@ -435,7 +422,7 @@ class Coordinator:
             self.state, self._replan_reason = CoordinatorState.HOLDING, reason
             pause = f"{PLANS_PER_BURST} plans within {BURST_US // US_PER_S} s, the last because: {reason}"
             return (
-                LogReport(warning("controller.many-plans", "decisions come too fast; the next one waits", pause)),
+                Tell(warning("controller.many-plans", "decisions come too fast; the next one waits", pause)),
                 SetTimer(now_us + BURST_US),
             )
         self._asked_at_us.append(now_us)
@@ -485,7 +472,7 @@ class Coordinator:
         out: tuple[Effect, ...] = (Progress(run.number, state, len(run.graph.actions), run.abort_reason),)
         if run.abort_reason:
             text = f"transition {run.number} was aborted" + (f"; under way still: {goes_on}" if goes_on else "")
-            out = (*out, LogReport(notice("controller.transition-aborted", text, run.abort_reason)))
+            out = (*out, Tell(notice("controller.transition-aborted", text, run.abort_reason)))
 
         return (*out, *(self._request_plan(now_us, self._replan_reason) if self._replan_reason else self._alarm(now_us)))
 

@@ -16,6 +16,7 @@ from lxml.etree import _Element as Element
 
 from standfast.base.agent_names import FENCE_WATCHDOG, agent_in_place_of, parameters_for_agent
 from standfast.base.dataclass import dataclass
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.exit_codes import EXIT_TIMEOUT
 from standfast.base.fencing_configuration import FenceDevice, FencingConfiguration
 from standfast.base.ids import NodeId
@@ -35,7 +36,6 @@ from standfast.controller.manager_messages import (
     ManagerPresent,
     RunFencing,
 )
-from standfast.controller.node_effects import Wake
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.pending_answers import Asker, PendingAnswers
 from standfast.controller.present_managers import FencingPatience, PresentManagers
@@ -186,7 +186,7 @@ class FencingActions:
     def carry_out(self, action: Action, key: TransitionKey) -> tuple[Feedback, ...]:
         """The plan's action: it ends with the fencing."""
         if self._deadtime_ends_us is not None and self._out.now.us < self._deadtime_ends_us and self._is_unseen(action):
-            self._out.add(Wake("fence-requests", self._deadtime_ends_us))
+            self._out.add(SetTimer(self._deadtime_ends_us, "fence-requests"))
             reason = f"{action.node} has not been seen yet, and may be starting: it is not fenced before {DEADTIME_US // 10**6} s"
             return (FencingFailed(action.id, reason, again=False),)
         if obstacle := self._patience.obstacle(action.node_id, action.node):
@@ -220,7 +220,7 @@ class FencingActions:
     def elapsed(self) -> tuple[Feedback, ...]:
         """The timer fired."""
         if self._managers.coordinator == self._managers.local:
-            self._perform(self._requests.step(self._out.now.us, fencing_effects.TimerFired()))
+            self._perform(self._requests.step(self._out.now.us, TimerFired()))
             if self._deadtime_ends_us is not None and 0 <= self._out.now.us - self._deadtime_ends_us < DEADTIME_US:
                 self._deadtime_ends_us -= DEADTIME_US  # once
                 self._feedback.append(PlanAgain("those who were never seen are fenced from now on"))
@@ -397,8 +397,8 @@ class FencingActions:
                     )
                 case fencing_effects.Ended():
                     self._ended(effect)
-                case fencing_effects.SetTimer(at_us):
-                    self._out.add(Wake("fence-requests", at_us))
+                case SetTimer(at_us):
+                    self._out.add(SetTimer(at_us, "fence-requests"))
                 case Tell(report):
                     self._out.log(report)
 

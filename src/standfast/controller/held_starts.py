@@ -39,11 +39,11 @@ from lxml.etree import _Element as Element
 
 from standfast.base.agent_names import FAILOVER_IP
 from standfast.base.dataclass import dataclass
+from standfast.base.effects import SetTimer
 from standfast.base.ids import US_PER_S
 from standfast.base.report import error, notice
 from standfast.controller import cib_queries
 from standfast.controller.coordinator import Coordinator, Feedback, PlanAgain, Start, StartReleased, StartWithdrawn
-from standfast.controller.node_effects import Wake
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.present_managers import PresentManagers
 from standfast.openstack.neutron_api import address
@@ -192,7 +192,7 @@ class CloudWait:
         keys = [(held.address, held.start.action.node) for held in self._held.values()]
         times += [self._since_us[key] + SLOW_US for key in keys if key in self._since_us and key not in self._told_us]
         if times:
-            self._out.add(Wake("cloud-wait", max(self._out.now.us, min(times))))
+            self._out.add(SetTimer(max(self._out.now.us, min(times)), "cloud-wait"))
 
 
 def _address(action: Action) -> str:
@@ -233,7 +233,7 @@ class StopWait:
         if self._is_cut_off and not is_cut_off:
             self._meeting_until_us = self._out.now.us + MEETING_US
             if self._held:
-                self._out.add(Wake("stop-wait", self._meeting_until_us))
+                self._out.add(SetTimer(self._meeting_until_us, "stop-wait"))
         self._is_cut_off = is_cut_off
 
     @property
@@ -247,7 +247,7 @@ class StopWait:
             return False
         self._held[start.action.id] = start
         if not self._is_cut_off:
-            self._out.add(Wake("stop-wait", max(self.until_us, self._meeting_until_us)))
+            self._out.add(SetTimer(max(self.until_us, self._meeting_until_us), "stop-wait"))
         return True
 
     def look(self) -> tuple[Feedback, ...]:

@@ -12,6 +12,7 @@ from msgspec import Struct
 
 from standfast.agents.check.health_checks import Answered, AskService
 from standfast.agents.ip.ip_effects import KeeperAnswer, KeeperRequest
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.report import Report, Tell
 from standfast.cib.cib_document import Version
 from standfast.engine.engine_contract import ClientEvent, ClientRequest
@@ -138,20 +139,13 @@ class DiskWorks(Struct, frozen=True):
     """The disk takes writes again. The journal has to be written anew: nothing of what it lacks is known."""
 
 
-class Woken(Struct, frozen=True):
-    """A timer fired: executor | cloud | fencing | remote | network, or one of the controller's: coordinator | answers |
-    prepare-plans | fence-requests | cloud-wait | stop-wait | node."""
-
-    timer: str
-
-
 class Terminate(Struct, frozen=True):
     """The process was asked to end (a signal): leave in order."""
 
 
 FromHelper = FromRemote | FromAgent | FromKeeper | KeeperConnected | FromService | FromCloud
 Disk = DiskFailed | DiskWorks
-NodeInput = EngineSaid | EngineLost | Asked | HungUp | FromHelper | WatcherSeen | PlanMade | Disk | Woken | Terminate
+NodeInput = EngineSaid | EngineLost | Asked | HungUp | FromHelper | WatcherSeen | PlanMade | Disk | TimerFired | Terminate
 
 # ---- effects --------------------------------------------------------------------------------------------------------
 
@@ -228,13 +222,6 @@ class AskPlan(Struct, frozen=True):
     connects: bool = False
 
 
-class Wake(Struct, frozen=True):
-    """Set the timer `timer` (see Woken) to `at_us`, replacing its earlier time."""
-
-    timer: str
-    at_us: int
-
-
 class Stop(Struct, frozen=True):
     """The manager's work is done (or cannot go on): end the process with this code."""
 
@@ -246,4 +233,4 @@ ProcessEffect = RunAgent | RunUnit | WatchProcess | EndAgent
 CloudCall = Call | Identify
 ForScheduler = Document | Follow | PreparePlans | AskPlan
 Question = CloudCall | AskService | ForLine | AskManager
-NodeEffect = ToEngine | ToKeeper | Store | Keep | Answer | ForScheduler | Wake | Tell | Stop | ProcessEffect | Question
+NodeEffect = ToEngine | ToKeeper | Store | Keep | Answer | ForScheduler | SetTimer | Tell | Stop | ProcessEffect | Question

@@ -18,6 +18,7 @@ from __future__ import annotations
 from enum import Enum, auto
 
 from standfast.agents.ip.ip_effects import LeaveUp, Revoked
+from standfast.base.effects import SetTimer
 from standfast.base.exit_codes import EXIT_CONFIG
 from standfast.base.ids import US_PER_MS, NodeId
 from standfast.base.releases import LOWEST
@@ -25,7 +26,7 @@ from standfast.base.report import Report, error, notice, warning
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import cib_queries, status_records
 from standfast.controller.manager_messages import AwaitSettled, ManagerPresent, NewCoordinator
-from standfast.controller.node_effects import Stop, ToEngine, Wake
+from standfast.controller.node_effects import Stop, ToEngine
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.pending_answers import PendingAnswers
 from standfast.controller.present_managers import PresentManagers, Release
@@ -104,7 +105,7 @@ class CoordinatorChoice:
             and self._out.now.us < self._grace_ends_us
         ):
             # Once the grace is over it is for the lowest that is present; whoever waits for it hears of it, and needs no timer.
-            self._out.add(Wake("node", self._grace_ends_us))
+            self._out.add(SetTimer(self._grace_ends_us, "node"))
 
     def claim(self) -> None:
         """Announce that this node coordinates (or still does), and record who is absent."""

@@ -14,6 +14,7 @@ import msgspec
 
 from standfast.agents.ip.ip_effects import KeeperRequest
 from standfast.base.dataclass import dataclass
+from standfast.base.effects import SetTimer
 from standfast.base.ids import US_PER_MS, NodeId
 from standfast.base.releases import LOWEST
 from standfast.base.report import Refused, Report, Tell, error
@@ -21,7 +22,7 @@ from standfast.cib.change_format import Change, Origin, encode_change
 from standfast.cib.cib_effects import Message, encode_message
 from standfast.controller import manager_messages
 from standfast.controller.manager_messages import SINCE_LEVEL, Entry, ManagerMessage, RemoteOperationEnded
-from standfast.controller.node_effects import Answer, NodeEffect, Now, ToEngine, Wake
+from standfast.controller.node_effects import Answer, NodeEffect, Now, ToEngine
 from standfast.controller.pending_answers import JournalConfirmations, PendingAnswers
 from standfast.controller.present_managers import PresentManagers
 from standfast.controller.status_records import StatusChange, as_operations
@@ -111,7 +112,7 @@ class OutgoingMessages:
         leaves_us = self.now.us + (GATHER_US if may_wait else 0)
         if self._leaves_us is None or leaves_us < self._leaves_us:
             self._leaves_us = leaves_us
-            self._effects.append(Wake(FLUSH, leaves_us))
+            self._effects.append(SetTimer(leaves_us, FLUSH))
         self._proposals.append(_Proposal(changes, Entry(order, event, action), expected))
 
     def flush(self) -> None:

@@ -15,6 +15,7 @@ from collections.abc import Callable
 from typing import Any
 
 from standfast.base.dataclass import dataclass
+from standfast.base.effects import SetTimer
 from standfast.base.exit_codes import EXIT_DISCONNECTED
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.base.releases import NEWEST
@@ -25,7 +26,7 @@ from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import api_verbs
 from standfast.controller.fencing_actions import FencingActions
 from standfast.controller.manager_messages import AwaitSettled, FencingRequested, Forget, RemoteOrder
-from standfast.controller.node_effects import Asked, AskPlan, Now, Wake
+from standfast.controller.node_effects import Asked, AskPlan, Now
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.pending_answers import Asker, PendingAnswers, failure, not_taken, success
 from standfast.controller.present_managers import PresentManagers
@@ -107,14 +108,14 @@ class ToolRequests:
     def _arm_early(self) -> None:
         at_us = self._early.next_us
         if at_us is not None:
-            self._out.add(Wake("early-requests", at_us))
+            self._out.add(SetTimer(at_us, "early-requests"))
 
     def arm(self) -> None:
         """Have the first of those who wait answered when its time is up. Where that is over, on a busy host, the timer that was
         set for it fires next."""
         at_us = self._answers.next_timeout_us()
         if at_us is not None and at_us >= self.now.us:
-            self._out.add(Wake("answers", at_us))
+            self._out.add(SetTimer(at_us, "answers"))
 
     # ---- what a verb may do --------------------------------------------------------------------------------------
 

@@ -39,9 +39,10 @@ from dataclasses import replace
 
 from lxml.etree import _Element as Element
 
+from standfast.base.effects import SetTimer
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.base.node_attributes import CALM_FROM, calm_text
-from standfast.base.report import Refused, Report, error, warning
+from standfast.base.report import Refused, Report, Tell, error, warning
 from standfast.cib.apply_change import Outcome
 from standfast.cib.change_format import Change, Operation, OpKind, Origin, encode_change
 from standfast.cib.cib_document import Version
@@ -51,7 +52,7 @@ from standfast.controller.coordinator import Coordinator, CoordinatorState
 from standfast.controller.fencing_actions import FencingActions
 from standfast.controller.held_starts import CloudWait, StopWait
 from standfast.controller.independent_part import FENCE
-from standfast.controller.node_effects import AskPlan, Document, Follow, PlanMade, PreparePlans, Wake
+from standfast.controller.node_effects import AskPlan, Document, Follow, PlanMade, PreparePlans
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.pending_answers import PendingAnswers
 from standfast.controller.present_managers import PresentManagers
@@ -235,14 +236,14 @@ class TransitionDriver:
                         self._coordinator.held(action.id)
                     else:
                         self._carry_out(effect)
-                case coordinator.LogReport(report):
+                case Tell(report):
                     self._out.log(report)
                 case coordinator.Progress(number, state, count, reason):
                     due = status_records.list_repaired(self._replica.cib.root) if state == "complete" else ()
                     event = manager_messages.TransitionProgress(number, state, count, reason)
                     self._out.propose(due, event=event, expected=bool(due))
-                case coordinator.SetTimer(at_us):
-                    self._out.add(Wake("coordinator", at_us))
+                case SetTimer(at_us):
+                    self._out.add(SetTimer(at_us, "coordinator"))
 
         if self._coordinator.state is coordinator.CoordinatorState.SETTLED and self._coordinator.is_settled:
             self._managers.is_meeting = False
@@ -355,7 +356,7 @@ class SchedulerRequests:
             self._out.add(PreparePlans(changes, self._managers.connects))
 
     def _rest(self) -> None:
-        self._out.add(Wake("prepare-plans", self._out.now.us + REST_US))
+        self._out.add(SetTimer(self._out.now.us + REST_US, "prepare-plans"))
 
     def _meet(self) -> None:
         cib = self._replica.cib

@@ -11,9 +11,10 @@ from __future__ import annotations
 from enum import IntEnum
 
 from standfast.base.dataclass import dataclass
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, NodeId
 from standfast.base.report import Tell
-from standfast.engine.engine_effects import Persist, Requested, SetTimer, TimerFired, ToClient
+from standfast.engine.engine_effects import Persist, Requested, ToClient
 
 
 class Reason(IntEnum):

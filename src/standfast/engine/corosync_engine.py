@@ -28,6 +28,7 @@ from hashlib import blake2b
 
 from standfast.base.bounded_queue import Full
 from standfast.base.byte_reader import Malformed
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.report import Tell, error, warning
 from standfast.engine.corosync_agreement import (
@@ -86,7 +87,7 @@ from standfast.engine.engine_contract import (
     ViewId,
     ViewInstalled,
 )
-from standfast.engine.engine_effects import Persist, Requested, SetTimer, TimerFired, ToClient
+from standfast.engine.engine_effects import Persist, Requested, ToClient
 from standfast.engine.layer_outage import LastSigns
 from standfast.engine.packet_records import EntryKind
 from standfast.engine.sequencer import Outbox

@@ -12,6 +12,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from standfast.base.byte_reader import Malformed
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import Entropy, NodeId, name_of
 from standfast.base.report import notice
 from standfast.engine.cluster_level import LEVEL_FILE, ClusterLevel
@@ -40,9 +41,7 @@ from standfast.engine.engine_effects import (
     OwnLinks,
     Requested,
     SendDatagram,
-    SetTimer,
     ThirdVoteAnswer,
-    TimerFired,
 )
 from standfast.engine.engine_protocols import ConfirmedMembership
 from standfast.engine.engine_settings import EngineConfig

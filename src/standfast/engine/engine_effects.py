@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from msgspec import Struct
 
 from standfast.base.dataclass import dataclass
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import NodeId
 from standfast.base.report import Report, Tell
 from standfast.engine.engine_contract import ClientEvent, ClientRequest, ViewId
@@ -75,10 +76,6 @@ class PingAnswered(Struct, frozen=True):
     link: int
     address: Address
     asked_us: int
-
-
-class TimerFired(Struct, frozen=True):
-    """The one timer that SetTimer armed. Late firing is how the engine notices that it was paused."""
 
 
 class Requested(Struct, frozen=True):
@@ -232,12 +229,6 @@ class SendPing(Struct, frozen=True):
 
 class LookAtLinks(Struct, frozen=True):
     """Has this host a link with a carrier? OwnLinks is the answer."""
-
-
-class SetTimer(Struct, frozen=True):
-    """Arm the engine's only timer for `at_us`, replacing what was armed before."""
-
-    at_us: int
 
 
 class ToClient(Struct, frozen=True):

@@ -29,9 +29,10 @@ import msgspec
 
 from standfast.base.byte_reader import Malformed
 from standfast.base.dataclass import dataclass
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import NODES_MAX, NodeId
 from standfast.base.report import Tell
-from standfast.engine.engine_effects import Persist, Requested, SetTimer, TimerFired, ToClient
+from standfast.engine.engine_effects import Persist, Requested, ToClient
 
 
 @dataclass(frozen=True, slots=True)

@@ -32,6 +32,7 @@ from collections import deque
 from collections.abc import Mapping
 
 from standfast.base.byte_reader import Malformed
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.report import Tell, error, warning
 from standfast.engine.engine_contract import (
@@ -52,7 +53,7 @@ from standfast.engine.engine_contract import (
     ViewId,
     ViewInstalled,
 )
-from standfast.engine.engine_effects import Persist, Requested, SetTimer, TimerFired, ToClient
+from standfast.engine.engine_effects import Persist, Requested, ToClient
 from standfast.engine.etcd_effects import (
     BATCH_BYTES_MAX,
     BATCH_MESSAGES_MAX,

@@ -28,6 +28,7 @@ from collections.abc import Callable, Iterable, Mapping
 from enum import Enum, auto
 
 from standfast.base.dataclass import dataclass
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, NodeId
 from standfast.engine.engine_contract import (
     Broadcast,
@@ -43,7 +44,7 @@ from standfast.engine.engine_contract import (
     ViewId,
     ViewInstalled,
 )
-from standfast.engine.engine_effects import Persist, Requested, SetTimer, TimerFired, ToClient
+from standfast.engine.engine_effects import Persist, Requested, ToClient
 from standfast.engine.view_numbers import ViewNumbers
 
 CONFIRM_US = 400 * US_PER_MS

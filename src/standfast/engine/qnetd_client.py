@@ -34,10 +34,11 @@ from __future__ import annotations
 
 from standfast.base.assumptions import over_everywhere_us
 from standfast.base.dataclass import dataclass
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.base.report import Report, Tell, notice, warning
 from standfast.engine.engine_contract import DeviceStatus
-from standfast.engine.engine_effects import SetTimer, ThirdVoteAnswer
+from standfast.engine.engine_effects import ThirdVoteAnswer
 from standfast.engine.qnetd_messages import LOWEST, Answer, Heuristics, Vote
 from standfast.engine.qnetd_session import Identity, Membership, Over, Session, Stage, is_common, vote_for
 
@@ -96,12 +97,7 @@ class Broken:
     remedy: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class Fired:
-    """The one timer that SetTimer armed."""
-
-
-ClientInput = Together | Alone | Connected | Encrypted | Received | Broken | Fired
+ClientInput = Together | Alone | Connected | Encrypted | Received | Broken | TimerFired
 
 # ---- effects ---------------------------------------------------------------------------------------------------------
 
@@ -211,7 +207,7 @@ class QnetdClient:
                 self._received(data)
             case Broken(reason, remedy):
                 self._ended(reason, remedy)
-            case Fired():
+            case TimerFired():
                 pass
 
     def _flush(self) -> None:

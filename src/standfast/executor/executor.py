@@ -28,6 +28,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import ClassVar
 
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS
 from standfast.base.report import InvariantBroken, Refused, Report, Tell, error, notice, warning
 from standfast.executor import agent_environment, exit_status
@@ -54,8 +55,6 @@ from standfast.executor.executor_effects import (
     RunAgent,
     RunNative,
     RunUnit,
-    SetTimer,
-    TimerFired,
     WatchProcess,
 )
 from standfast.executor.exit_status import STALL_MS, Outcome, after_signal_us, stuck
@@ -567,7 +566,7 @@ class Executor:
         nearest = self._agenda.nearest_us
         if nearest is not None and nearest != self._armed_us:
             self._armed_us = nearest
-            self._out.append(SetTimer(max(nearest, self._now_us)))
+            self._out.append(SetTimer(max(nearest, self._now_us), "executor"))
 
     def check(self) -> None:
         """Assert the invariant; raises InvariantBroken. Cost is linear in the open operations."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from enum import IntEnum, StrEnum
 
 from standfast.base.dataclass import dataclass
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.report import Tell
 from standfast.executor.agent_metadata import AgentMetadata
 
@@ -190,11 +191,6 @@ class NativeChanged:
 
 
 @dataclass(frozen=True, slots=True)
-class TimerFired:
-    """The executor's one timer."""
-
-
-@dataclass(frozen=True, slots=True)
 class LimitActions:
     """The cluster's options `node-action-limit` (0: none) and `load-threshold` (percent)."""
 
@@ -274,13 +270,6 @@ class StartsWaited:
     """These could begin now, and have waited: they are to be ordered again, if they are wanted still (node.py)."""
 
     requests: tuple[Request, ...]
-
-
-@dataclass(frozen=True, slots=True)
-class SetTimer:
-    """Arm the executor's one timer, replacing the last."""
-
-    at_us: int
 
 
 ExecutorEffect = RunAgent | WatchProcess | RunUnit | EndAgent | RunNative | EndNative | Completed | StartsWaited | SetTimer | Tell

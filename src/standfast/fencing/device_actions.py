@@ -26,6 +26,7 @@ from lxml import etree
 
 from standfast.base.cib_values import is_true
 from standfast.base.dataclass import dataclass
+from standfast.base.effects import SetTimer
 from standfast.base.fencing_configuration import Pairs, last_reason
 from standfast.base.report import Refused, Tell, error, notice, warning
 from standfast.fencing import fencing_devices
@@ -43,7 +44,6 @@ from standfast.fencing.fencing_effects import (
     Run,
     RunnerEffect,
     RunnerInput,
-    SetTimer,
 )
 
 XML_BYTES_MAX = 1024 * 1024
@@ -521,7 +521,7 @@ class Runner:
         nearest = min(times, default=None)
         if nearest is not None and nearest != self._armed_us:
             self._armed_us = nearest
-            self._out.append(SetTimer(nearest))
+            self._out.append(SetTimer(nearest, "fencing"))
 
     def check(self) -> None:
         """Assert the invariants."""

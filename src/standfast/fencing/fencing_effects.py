@@ -12,6 +12,7 @@ from dataclasses import replace
 from enum import StrEnum
 
 from standfast.base.dataclass import dataclass
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.fencing_configuration import Pairs
 from standfast.base.report import Tell
 
@@ -161,11 +162,6 @@ class AgentEnded:
     failure: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class TimerFired:
-    """The machine's one timer."""
-
-
 RequestInput = Want | Heard | Members | Returning | Confirmed | TimerFired
 RunnerInput = Run | Recall | Go | GiveUp | AgentEnded | TimerFired
 
@@ -245,13 +241,6 @@ class Finished:
     """A job is over; reported again when it is ordered again."""
 
     ran: Ran
-
-
-@dataclass(frozen=True, slots=True)
-class SetTimer:
-    """Arm the machine's one timer, replacing the last."""
-
-    at_us: int
 
 
 RequestEffect = Order | CallBack | Began | Ended | SetTimer | Tell

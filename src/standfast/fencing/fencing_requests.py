@@ -30,6 +30,7 @@ from collections.abc import Iterable
 from dataclasses import field
 
 from standfast.base.dataclass import dataclass
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.fencing_configuration import FenceDevice, FencingConfiguration
 from standfast.base.report import Report, Tell, notice, warning
 from standfast.fencing import fencing_devices
@@ -47,8 +48,6 @@ from standfast.fencing.fencing_effects import (
     RequestEffect,
     RequestInput,
     Returning,
-    SetTimer,
-    TimerFired,
     Want,
 )
 

@@ -94,11 +94,6 @@ class Replied:
     reply: Reply
 
 
-@dataclass(frozen=True, slots=True)
-class TimerFired:
-    """The package's timer fired (too early is harmless)."""
-
-
 # ---- effects --------------------------------------------------------------------------------------------------------
 
 
@@ -112,13 +107,6 @@ class Call:
     cloud: str
     request: Request
     timeout_ms: int = CALL_TIMEOUT_MS
-
-
-@dataclass(frozen=True, slots=True)
-class SetTimer:
-    """Set the timer to `at_us`, replacing its earlier time."""
-
-    at_us: int
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,9 +10,10 @@ from __future__ import annotations
 from dataclasses import replace
 
 from standfast.base.dataclass import dataclass
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_S
 from standfast.base.report import Tell
-from standfast.openstack.openstack_effects import Call, ClosedPorts, Identity, Moved, Owned, Replied, SetTimer, Taken, TimerFired
+from standfast.openstack.openstack_effects import Call, ClosedPorts, Identity, Moved, Owned, Replied, Taken
 from standfast.openstack.port_reconciler import DesiredStateChanged, Look, Reconciler
 from standfast.openstack.wanted_addresses import DesiredState
 
@@ -132,4 +133,4 @@ class OpenStack:
         if self._desired is not None and self._ask_at_us is not None:
             times.append(self._ask_at_us)
         if times:
-            out.append(SetTimer(max(now_us, min(times))))
+            out.append(SetTimer(max(now_us, min(times)), "cloud"))

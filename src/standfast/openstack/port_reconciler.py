@@ -21,6 +21,7 @@ from enum import Enum, auto
 from random import Random
 
 from standfast.base.dataclass import dataclass
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.base.report import Report, Tell, notice
 from standfast.openstack import address_moves, cloud_reports
@@ -35,9 +36,7 @@ from standfast.openstack.openstack_effects import (
     Replied,
     Reply,
     Request,
-    SetTimer,
     Taken,
-    TimerFired,
 )
 from standfast.openstack.port_changes import Trouble
 from standfast.openstack.reconcile_round import Batch, Round, Steps

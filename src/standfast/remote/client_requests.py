@@ -19,6 +19,7 @@ from lxml import etree
 from lxml.etree import _Element as Element
 
 from standfast.base.dataclass import dataclass
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.report import Tell
 from standfast.executor.executor_effects import (
     Agent,
@@ -216,11 +217,6 @@ class CallerLeft:
 
 
 @dataclass(frozen=True, slots=True)
-class TimerFired:
-    """The one timer."""
-
-
-@dataclass(frozen=True, slots=True)
 class Terminate:
     """This host, or its daemon, is to be stopped."""
 
@@ -258,13 +254,6 @@ class AnswerCaller:
 @dataclass(frozen=True, slots=True)
 class AcceptNobody:
     """No new connection is taken any more."""
-
-
-@dataclass(frozen=True, slots=True)
-class SetTimer:
-    """Arm the one timer, replacing the last."""
-
-    at_us: int
 
 
 @dataclass(frozen=True, slots=True)

@@ -39,12 +39,12 @@ from lxml.etree import _Element as Element
 
 from standfast.base.byte_reader import Malformed
 from standfast.base.dataclass import dataclass
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.report import Report, Tell, notice, warning
 from standfast.executor import executor_effects as ex
 from standfast.executor.agent_environment import Settings
 from standfast.executor.executor import Executor
 from standfast.executor.executor_effects import Agent, AgentExited, LeftOperation
-from standfast.executor.executor_effects import TimerFired as ExecutorTimerFired
 from standfast.remote import client_requests as requests
 from standfast.remote import command_requests
 from standfast.remote.client_requests import (
@@ -62,10 +62,8 @@ from standfast.remote.client_requests import (
     HangUp,
     Json,
     Order,
-    SetTimer,
     Stop,
     Terminate,
-    TimerFired,
     ToClient,
 )
 from standfast.remote.command_requests import ClusterSessions, ToCluster
@@ -135,7 +133,7 @@ class RemoteDaemon:
                 self._take(self._operations.step(now_us, wall_s, event))
             case TimerFired():
                 self._armed_us = None
-                self._take(self._operations.step(now_us, wall_s, ExecutorTimerFired()))
+                self._take(self._operations.step(now_us, wall_s, TimerFired()))
                 self._pass_on(self._sessions.timer_fired(now_us))
             case Terminate():
                 self._terminate()
@@ -452,7 +450,7 @@ class OrderedOperations:
         if isinstance(event, ex.AgentExited):
             ended = self._resources.pop(event.run, "")
             printed = (event.stderr or event.stdout).decode(errors="replace")
-        elif isinstance(event, ex.TimerFired):
+        elif isinstance(event, TimerFired):
             self.timer_us = None
 
         out: list[ForProcesses | Tell | Done] = []
@@ -462,7 +460,7 @@ class OrderedOperations:
                     if (order := self._ended(result)) is not None:
                         is_its_own = result.request.resource == ended and result.status is not ex.OpStatus.CANCELLED
                         out.append(Done(order, result, printed if is_its_own else ""))
-                case ex.SetTimer(at_us):
+                case SetTimer(at_us):
                     self.timer_us = at_us
                 case Tell():
                     out.append(effect)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from standfast.base.dataclass import dataclass
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.report import Tell
 from standfast.executor.executor_effects import CancelRecurring, NativeChanged, NativeDone, Perform, Request, Result
 from standfast.remote.tool_sessions import AskManager, Json
@@ -87,11 +88,6 @@ class LineClosed:
     line: int
     reason: str
     is_final: bool = False
-
-
-@dataclass(frozen=True, slots=True)
-class TimerFired:
-    """The one timer."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -182,13 +178,6 @@ class Ended:
 
     node: str
     result: Result
-
-
-@dataclass(frozen=True, slots=True)
-class SetTimer:
-    """Arm the one timer, replacing the last."""
-
-    at_us: int
 
 
 ForLine = OpenLine | WriteLine | CloseLine

@@ -28,6 +28,7 @@ from dataclasses import field, replace
 
 from standfast.base.agent_names import NO_CONNECTION
 from standfast.base.dataclass import dataclass
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.base.report import Tell, warning
 from standfast.executor import executor_effects as ex
@@ -120,7 +121,7 @@ class RemoteNodes:
                 self._abandon(run)
             case fx.LineOpened() | fx.LineHeard() | fx.LineClosed():
                 self._line_said(event)
-            case fx.TimerFired():
+            case TimerFired():
                 self._elapsed()
             case fx.Serve(node, first_call_id):
                 self._serve(self._connections.get(node), first_call_id)
@@ -400,7 +401,7 @@ class RemoteNodes:
                     connection.next_us = min(self._now_us + TAKEN_US, connection.give_up_us)
             timer_us = connection.queue.timer_us if connection.queue is not None else None
             if timer_us is not None and timer_us <= self._now_us:
-                self._feed(connection, ex.TimerFired())
+                self._feed(connection, TimerFired())
         for host in self._awaited.due(self._now_us):
             if host.line:
                 self._close_line(host.line)
@@ -416,7 +417,7 @@ class RemoteNodes:
         nearest_us = min([*times, *([awaited_us] if awaited_us is not None else [])], default=None)
         if nearest_us is not None and nearest_us != self._armed_us:
             self._armed_us = nearest_us
-            self._out.append(fx.SetTimer(nearest_us))
+            self._out.append(SetTimer(nearest_us, "remote"))
 
 
 def _request(order: Perform | ex.CancelRecurring) -> Request:
@@ -455,7 +456,7 @@ class RemoteQueue:
             self._open[event.request.transition_key] = event.request
             if event.request.interval_ms:
                 self._repeated[event.request.resource, event.request.action, event.request.interval_ms] = None
-        elif isinstance(event, ex.TimerFired):
+        elif isinstance(event, TimerFired):
             self.timer_us = None
 
         out: list[Ended | Tell] = []
@@ -466,7 +467,7 @@ class RemoteQueue:
                 case ex.Completed(result):
                     self._open.pop(result.request.transition_key, None)
                     out.append(Ended(self._node, result))
-                case ex.SetTimer(at_us):
+                case SetTimer(at_us):
                     self.timer_us = at_us
                 case Tell():
                     out.append(effect)

@@ -19,6 +19,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from standfast.api import permissions
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.exit_codes import EXIT_CONFIG, EXIT_PRIVILEGES
 from standfast.base.report import Refused, Report, Tell, error, warning
 from standfast.executor.executor_effects import AgentExited, EndAgent, LeftOperation, RunAgent, RunUnit, WatchProcess
@@ -33,10 +34,8 @@ from standfast.remote.client_requests import (
     DaemonEffect,
     DaemonInput,
     HangUp,
-    SetTimer,
     Stop,
     Terminate,
-    TimerFired,
     ToClient,
 )
 from standfast.remote.remote_daemon import RemoteDaemon

@@ -21,6 +21,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from standfast.base.byte_reader import Malformed
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_S
 from standfast.base.report import Refused, Report, Tell, error, notice
 from standfast.client.daemon_connection import Connection
@@ -43,10 +44,8 @@ from standfast.sbd.watcher import (
     OwnFencing,
     Reset,
     Rules,
-    SetTimer,
     State,
     StopAsked,
-    TimerFired,
     Watcher,
 )
 

@@ -35,6 +35,7 @@ from enum import Enum, auto
 from typing import Any
 
 from standfast.base.dataclass import dataclass
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_S
 from standfast.base.report import Report, Severity, Tell, error, notice, warning
 from standfast.engine.engine_protocols import ConfirmedMembership
@@ -344,11 +345,6 @@ class ClusterRuns:
 
 
 @dataclass(frozen=True, slots=True)
-class TimerFired:
-    """The time of the last SetTimer has come."""
-
-
-@dataclass(frozen=True, slots=True)
 class StopAsked:
     """The watcher is told to end in order."""
 
@@ -380,13 +376,6 @@ class End:
     """Disarm the watchdog, and end with this code."""
 
     exit_code: int = 0
-
-
-@dataclass(frozen=True, slots=True)
-class SetTimer:
-    """The only timer, set anew."""
-
-    at_us: int
 
 
 Effect = Arm | Feed | Reset | End | SetTimer | Tell

@@ -15,6 +15,7 @@ from contextlib import suppress
 from functools import partial
 from heapq import heappop, heappush
 
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S, Entropy, NodeId
 from standfast.base.releases import LOWEST, NEWEST
 from standfast.base.report import Refused, Report, Tell
@@ -38,8 +39,6 @@ from standfast.engine.engine_effects import (
     Requested,
     SendDatagram,
     SendPing,
-    SetTimer,
-    TimerFired,
     ToClient,
     ToKeeper,
 )

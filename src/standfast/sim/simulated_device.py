@@ -18,10 +18,11 @@ from dataclasses import field
 
 from standfast.base.byte_reader import Reader, Writer
 from standfast.base.dataclass import dataclass
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.report import Tell
 from standfast.engine import qnetd_client as qnetd
-from standfast.engine.engine_effects import AskThirdVote, ReleaseThirdVote, SetTimer, ThirdVoteAnswer
+from standfast.engine.engine_effects import AskThirdVote, ReleaseThirdVote, ThirdVoteAnswer
 from standfast.engine.qnetd_client import QnetdClient
 from standfast.engine.qnetd_messages import (
     HEADER_BYTES,
@@ -147,7 +148,7 @@ class SimulatedDevice:
 
     def _fired(self, node: NodeId, life: int, number: int) -> None:
         if self._timers.get(node) == number:
-            self._give(node, life, qnetd.Fired())
+            self._give(node, life, TimerFired())
 
     # ---- lines -------------------------------------------------------------------------------------------------------
 

@@ -8,12 +8,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from standfast.base.ids import NodeId
-from standfast.engine.engine_effects import Address, DatagramReceived, Halt, NodeConfig, SendDatagram, SetTimer, TimerFired
+from standfast.engine.engine_effects import Address, DatagramReceived, Halt, NodeConfig, SendDatagram
 from standfast.engine.embedded_engine import Engine
 from standfast.engine.links.encryption import AuthKey, KeyRing
 from standfast.engine.links.links import Inbound, LinkHealth, Links, Message
 from standfast.engine.packet_format import HEAD, VERSION
 from standfast.engine.engine_settings import EngineConfig
+from standfast.base.effects import SetTimer, TimerFired
 
 NODES = tuple(NodeConfig(NodeId(n), f"n{n}", ((f"10.0.0.{n}", 5405),)) for n in (1, 2, 3))
 BOOTS: Mapping[int, int] = {1: 11, 2: 22, 3: 33}

@@ -33,12 +33,11 @@ from standfast.agents.ip.ip_effects import (
     Remember,
     Revoked,
     Route,
-    SetTimer,
     Survey,
     Surveyed,
-    TimerFired,
     Watch,
 )
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.report import Tell
 
 MS, S = 1_000, 1_000_000

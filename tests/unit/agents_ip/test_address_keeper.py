@@ -7,6 +7,7 @@ from tests.unit.agents_ip.ip_rig import MS, ROUTES, SEED, STATICS, VIP, S
 
 from standfast.address_keeper import AddressKeeper, KeeperEffect, KeeperInput, ManagerLost
 from standfast.agents.ip import ip_effects as ip
+from standfast.base.effects import TimerFired
 from standfast.engine.engine_protocols import ConfirmedMembership
 
 LINK = ip.Interface("eth0", 2, bytes(6), is_up=True, carrier=True)
@@ -44,7 +45,7 @@ class Host:
             self.now += 350 * MS
             self.membership = ConfirmedMembership(**{**fields, "until_us": self.now + LEASE_US})
             self.give(self.membership)
-            self.give(ip.TimerFired())
+            self.give(TimerFired())
 
     def operate(self, run: int, action: str) -> None:
         self.give(ip.Operate(run, "vip", action, SEED, 20_000, handover=True, probe=False))

@@ -20,9 +20,8 @@ from standfast.agents.ip.ip_effects import (
     NetworkState,
     Operate,
     Revoked,
-    SetTimer,
-    TimerFired,
 )
+from standfast.base.effects import SetTimer, TimerFired
 
 if TYPE_CHECKING:
     from tests.unit.agents_ip.ip_rig import FOREIGN, MS, PEER, PEERS, SEED, VIP, VIP6, Rig, S, reborn

@@ -7,6 +7,7 @@ from remote_rig import RemoteRig
 from test_controller_fencing import FencedRig
 
 from standfast.address_keeper import KeeperInput
+from standfast.base.effects import TimerFired
 from standfast.base.ids import NodeId
 from standfast.base.releases import NEWEST
 from standfast.controller import node_effects as fx
@@ -78,7 +79,7 @@ class FreezingRig(Rig):
             else:
                 self.keep(host, event)
             if slowly and host.timers.pop(FLUSH, None) is not None:
-                self.step(host, fx.Woken(FLUSH))
+                self.step(host, TimerFired(FLUSH))
 
 
 class FreezingRemoteRig(FreezingRig, RemoteRig):

@@ -15,6 +15,7 @@ from lxml import etree
 from standfast.address_keeper import AddressKeeper, KeeperEffect, KeeperInput, ManagerLost
 from standfast.agents.ip import ip_effects as ip
 from standfast.api.api_protocol import EVENTS
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import NodeId
 from standfast.base.releases import NEWEST
 from standfast.base.report import Tell
@@ -196,9 +197,9 @@ class Rig:
                 host = self.hosts[timer[1]]
                 del host.timers[timer[2]]
                 if timer[2] == KEEPER:
-                    self.keep(host, ip.TimerFired())
+                    self.keep(host, TimerFired())
                 else:
-                    self.step(host, fx.Woken(timer[2]))
+                    self.step(host, TimerFired(timer[2]))
             else:
                 self.pulse()
         raise AssertionError("the rig does not come to rest")
@@ -290,7 +291,7 @@ class Rig:
     def keeper_performs(self, host: Host, effects: tuple[KeeperEffect, ...]) -> None:
         for effect in effects:
             match effect:
-                case ip.SetTimer(at_us):
+                case SetTimer(at_us):
                     host.timers[KEEPER] = at_us
                 case Tell(report):
                     host.told.append(report.sentence())
@@ -372,7 +373,7 @@ class Rig:
                     self.step(host, fx.PlanMade(number, None if made is None else made.plan, lost=made is None))
                 case fx.AskPlan(number, wall_s, bytes(xml)):
                     self.step(host, fx.PlanMade(number, schedule(etree.fromstring(xml), wall_s)))
-                case fx.Wake(room, at_us):
+                case SetTimer(at_us, room):
                     host.timers[room] = at_us
                 case Tell(report):
                     host.told.append(report.sentence())

@@ -4,16 +4,9 @@ from dataclasses import replace
 
 from standfast.base.cib_values import INFINITY
 from standfast.base.cluster_status import Situation
-from standfast.controller.coordinator import (
-    Coordinator,
-    CoordinatorState,
-    Effect,
-    LogReport,
-    Progress,
-    RequestPlan,
-    SetTimer,
-    Start,
-)
+from standfast.base.effects import SetTimer
+from standfast.base.report import Tell
+from standfast.controller.coordinator import Coordinator, CoordinatorState, Effect, Progress, RequestPlan, Start
 from standfast.controller.manager_messages import OperationEnded
 from standfast.scheduler.decision import Action, ActionKind, Graph, Plan
 
@@ -52,7 +45,7 @@ def words(effects: tuple[Effect, ...]) -> list[str]:
                 out.append(f"{what.operation} on {what.node}{' handed over' if handover else ''}")
             case Progress(number, state, _, reason):
                 out.append(f"transition {number} {state}" + (f": {reason}" if reason else ""))
-            case LogReport(report):
+            case Tell(report):
                 out.append(report.code)
             case SetTimer():
                 pass

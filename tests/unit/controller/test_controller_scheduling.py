@@ -9,6 +9,7 @@ from benchmarks.generated_cibs import settled
 from lxml import etree
 from node_rig import Rig, served
 
+from standfast.base.effects import SetTimer
 from standfast.base.ids import NodeId
 from standfast.base.releases import NEWEST
 from standfast.cib.apply_change import apply
@@ -147,7 +148,7 @@ class LogReport:
         return [*self.told(), *fault]
 
     def told(self) -> list[str]:
-        return [type(effect).__name__ for effect in self.say.take() if not isinstance(effect, fx.Wake)]
+        return [type(effect).__name__ for effect in self.say.take() if not isinstance(effect, SetTimer)]
 
 
 def test_the_document_goes_out_once_and_then_each_change() -> None:

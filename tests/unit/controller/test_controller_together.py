@@ -6,11 +6,12 @@ import msgspec
 import pytest
 from node_rig import DUMMY, Rig, options
 
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import NodeId
 from standfast.cib.change_format import Operation, OpKind
 from standfast.controller import manager_messages
 from standfast.controller.manager_messages import ManagerPresent, Settled
-from standfast.controller.node_effects import ToEngine, Wake, Woken
+from standfast.controller.node_effects import ToEngine
 from standfast.controller.outgoing_messages import FLUSH, GATHER_US
 from standfast.engine.engine_contract import Broadcast
 from standfast.history.entry_exchange import MANAGER_MESSAGE
@@ -48,11 +49,11 @@ def test_results_wait_for_each_other_only_while_the_node_has_more_to_do() -> Non
     out = host.node.controller._out
     now_us = out.now.us
     out.propose(event=Settled(NodeId(1), 1), may_wait=True)
-    assert out.take()[-1] == Wake(FLUSH, now_us + GATHER_US)
+    assert out.take()[-1] == SetTimer(now_us + GATHER_US, FLUSH)
     out.propose(event=Settled(NodeId(1), 2), may_wait=True)
     assert out.take() == (), "it goes with the first one"
     out.propose(event=Settled(NodeId(1), 3))
-    assert out.take() == (Wake(FLUSH, now_us),), "and both with what may not wait"
+    assert out.take() == (SetTimer(now_us, FLUSH),), "and both with what may not wait"
     out.flush()
     (sent,) = out.take()
     assert isinstance(sent, ToEngine)
@@ -86,7 +87,7 @@ def test_of_changes_that_left_together_only_the_refused_one_is_missing() -> None
     bad = Operation(OpKind.MODIFY, "status", xml='<node_state id="99" expected="down"/>')  # there is none
     for change in (good, bad):
         host.node.controller._out.propose((change,), expected=True)
-    rig.step(host, Woken(FLUSH))
+    rig.step(host, TimerFired(FLUSH))
     rig.settle()
     for name in ("n1", "n2"):
         states = rig.host(name).node.controller.cib.root.findall("status/node_state")

@@ -7,8 +7,8 @@ from freezing_rig import FreezingFencedRig, FreezingRemoteRig, FreezingRig
 from node_rig import DUMMY, VIP, Rig, options
 from test_controller_fencing import device
 
+from standfast.base.effects import TimerFired
 from standfast.cib import element_lookup
-from standfast.controller import node_effects as fx
 from standfast.controller.manager_messages import RunFencing
 from standfast.controller.outgoing_messages import FLUSH
 
@@ -326,7 +326,7 @@ def test_what_a_person_said_of_a_lost_node_is_void_when_it_comes_late(verb: str)
     rig.run(3)
     rig.ask("n2", verb, wait=False, node="n3")
     request = rig.requests
-    rig.step(rig.host("n2"), fx.Woken(FLUSH))
+    rig.step(rig.host("n2"), TimerFired(FLUSH))
     rig.frozen = "n2"
     rig.install(1, 4)
     rig.install(1, 3, 4)

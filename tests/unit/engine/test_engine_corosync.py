@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 from tests.repeats import examples
 
 from standfast.base.byte_reader import Malformed
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import NodeId
 from standfast.base.report import Refused, Tell
 from standfast.engine import corosync_agreement
@@ -46,7 +47,7 @@ from standfast.engine.engine_contract import (
     Stable,
     ViewInstalled,
 )
-from standfast.engine.engine_effects import Persist, Requested, SetTimer, TimerFired, ToClient
+from standfast.engine.engine_effects import Persist, Requested, ToClient
 from standfast.engine.view_numbers import SEQ_FILE
 from standfast.lab.engine_contract_check import History, Life
 

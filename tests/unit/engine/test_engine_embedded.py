@@ -7,6 +7,7 @@ import itertools
 import pytest
 from tests.repeats import repeats
 
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.report import Refused, Tell
 from standfast.engine.embedded_engine import Engine
@@ -30,8 +31,6 @@ from standfast.engine.engine_effects import (
     Persist,
     Requested,
     SendDatagram,
-    SetTimer,
-    TimerFired,
     ToClient,
 )
 from standfast.engine.view_numbers import SEQ_FILE

@@ -11,11 +11,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from standfast.base.byte_reader import Malformed
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import NodeId
 from standfast.base.report import Refused, Tell
 from standfast.engine import etcd_effects
 from standfast.engine.engine_contract import ETCD, Broadcast, Congested, Delivered, Leave, Stable, ViewInstalled
-from standfast.engine.engine_effects import Persist, Requested, SetTimer, TimerFired, ToClient
+from standfast.engine.engine_effects import Persist, Requested, ToClient
 from standfast.engine.etcd_effects import (
     EtcdInput,
     KeepAlive,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import NodeId
 from standfast.engine.engine_contract import (
     Broadcast,
@@ -16,7 +17,7 @@ from standfast.engine.engine_contract import (
     ViewId,
     ViewInstalled,
 )
-from standfast.engine.engine_effects import Requested, SetTimer, TimerFired, ToClient
+from standfast.engine.engine_effects import Requested, ToClient
 from standfast.engine.layer_outage import (
     NO_CLUSTER_LAYER,
     LayerLost,

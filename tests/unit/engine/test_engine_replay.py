@@ -14,10 +14,11 @@ from dataclasses import dataclass
 import pytest
 from tests.repeats import repeats
 
+from standfast.base.effects import SetTimer
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.report import Tell
 from standfast.engine.embedded_engine import Engine
-from standfast.engine.engine_effects import DatagramReceived, EngineEffect, SendDatagram, SetTimer
+from standfast.engine.engine_effects import DatagramReceived, EngineEffect, SendDatagram
 from standfast.engine.links.encryption import AuthKey, KeyRing, Kind
 from standfast.engine.links.rejected_datagrams import RejectReason
 from standfast.sim.engine_world import EngineWorld

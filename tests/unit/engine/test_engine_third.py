@@ -6,11 +6,12 @@ from collections.abc import Callable
 
 import pytest
 
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.engine.engine_contract import MembershipConfirmed, Quorum, QuorumChanged, View, ViewInstalled
 from standfast.engine.engine_effects import AskThirdVote, EngineEffect, ReleaseThirdVote, ThirdVoteAnswer, ToClient
 from standfast.engine.quorum_settings import QuorumSettings
-from standfast.openstack.openstack_effects import Call, Fault, Replied, Reply, SetTimer, TimerFired
+from standfast.openstack.openstack_effects import Call, Fault, Replied, Reply
 from standfast.openstack.third_vote_lock import OWNER, Arbiter, ArbiterInput, Asked, Lock, Opinion, Together
 from standfast.sim.engine_invariants import EngineInvariants
 from standfast.sim.engine_world import EngineWorld

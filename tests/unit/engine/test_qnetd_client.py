@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from standfast.base.effects import TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.report import Report, Tell
 from standfast.engine import qnetd_client as qnetd
@@ -50,7 +51,7 @@ class Node:
     def wait(self, for_ms: int) -> None:
         for _ in range(for_ms // 50):
             self.now_us += 50 * US_PER_MS
-            self.step(qnetd.Fired())
+            self.step(TimerFired())
 
 
 def test_a_vote_that_has_run_out_is_won_again_and_waited_for() -> None:

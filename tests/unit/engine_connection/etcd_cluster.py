@@ -11,6 +11,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import NodeId
 from standfast.base.report import Report, Tell
 from standfast.cib.journal import recover
@@ -216,10 +217,10 @@ class Manager:
                     made = self.follower.plan(wall_s, tells=not keep)
                     answer = fx.PlanMade(number, None if made is None else made.plan, lost=made is None)
                     later(0.02, lambda answer=answer: answer)  # type: ignore[misc]
-                case fx.Wake(room, at_us):
+                case SetTimer(at_us, room):
                     if old := self._timers.get(room):
                         old.cancel()
-                    self._timers[room] = later(at_us / 1e6 - loop.time(), lambda room=room: fx.Woken(room))  # type: ignore[misc]
+                    self._timers[room] = later(at_us / 1e6 - loop.time(), lambda room=room: TimerFired(room))  # type: ignore[misc]
                 case Tell(report):
                     self._tell(report)
                 case ex.RunAgent(run, argv, environment):

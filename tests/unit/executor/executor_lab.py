@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shlex
 
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.executor.agent_environment import Settings
 from standfast.executor.executor import Executor
 from standfast.executor.executor_effects import (
@@ -25,9 +26,7 @@ from standfast.executor.executor_effects import (
     RunAgent,
     RunNative,
     RunUnit,
-    SetTimer,
     StartsWaited,
-    TimerFired,
     WatchProcess,
 )
 from standfast.executor.exit_status import explain

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.executor.agent_environment import Settings
 from standfast.executor.executor import WAITING_MAX, Executor
 from standfast.executor.executor_effects import (
@@ -22,8 +23,6 @@ from standfast.executor.executor_effects import (
     Perform,
     Rc,
     RunAgent,
-    SetTimer,
-    TimerFired,
 )
 from standfast.executor.operation_queues import RunInput, RunState
 

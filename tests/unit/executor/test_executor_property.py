@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
 from tests.repeats import examples
 
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.executor.executor_effects import (
     Agent,
     AgentClass,
@@ -28,8 +29,6 @@ from standfast.executor.executor_effects import (
     RunAgent,
     RunNative,
     RunUnit,
-    SetTimer,
-    TimerFired,
 )
 
 if TYPE_CHECKING:

@@ -9,6 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.fencing.device_actions import Runner
 from standfast.fencing.fencing_effects import (
     RECORDS_MAX,
@@ -24,8 +25,6 @@ from standfast.fencing.fencing_effects import (
     Record,
     Run,
     RunnerEffect,
-    SetTimer,
-    TimerFired,
 )
 
 SECOND = 1_000_000

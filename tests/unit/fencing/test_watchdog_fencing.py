@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import pytest
 
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.fencing_configuration import FenceDevice, FenceLevel, FencingConfiguration
 from standfast.fencing import fencing_devices
 from standfast.fencing.device_actions import Runner
 from standfast.fencing.fencing_devices import alternatives
-from standfast.fencing.fencing_effects import Finished, Job, Ran, Recall, Run, SetTimer, TimerFired
+from standfast.fencing.fencing_effects import Finished, Job, Ran, Recall, Run
 
 SECOND = 1_000_000
 BOTH = {"n1": "10", "n2": "10", "n3": ""}

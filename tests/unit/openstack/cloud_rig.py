@@ -4,21 +4,10 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
 
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_S
 from standfast.base.report import Report, Tell
-from standfast.openstack.openstack_effects import (
-    Call,
-    ClosedPorts,
-    Moved,
-    Nic,
-    Owned,
-    Replied,
-    Reply,
-    Request,
-    SetTimer,
-    Taken,
-    TimerFired,
-)
+from standfast.openstack.openstack_effects import Call, ClosedPorts, Moved, Nic, Owned, Replied, Reply, Request, Taken
 from standfast.openstack.port_reconciler import OWNER, DesiredStateChanged, Event, Reconciler
 from standfast.openstack.wanted_addresses import DesiredAddress, DesiredNode, DesiredState
 from standfast.sim.simulated_neutron import FakeCloud

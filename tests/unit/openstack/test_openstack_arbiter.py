@@ -9,9 +9,10 @@ from typing import Any
 import pytest
 from tests.repeats import repeats
 
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.base.report import Report, Tell
-from standfast.openstack.openstack_effects import Call, Fault, Replied, Reply, Request, SetTimer, TimerFired
+from standfast.openstack.openstack_effects import Call, Fault, Replied, Reply, Request
 from standfast.openstack.third_vote_lock import OWNER, Arbiter, ArbiterInput, Asked, Lock, Opinion, State, Together
 from standfast.sim.simulated_neutron import FakeCloud
 

@@ -8,9 +8,10 @@ from itertools import pairwise
 from cloud_rig import NET, VIP, Rig
 from lxml import etree
 
+from standfast.base.effects import TimerFired
 from standfast.base.ids import US_PER_S
 from standfast.controller.status_records import node_attributes
-from standfast.openstack.openstack_effects import Call, Identity, Nic, TimerFired
+from standfast.openstack.openstack_effects import Call, Identity, Nic
 from standfast.openstack.openstack_node import Announce, Configured, Identified, Identify, OpenStack
 from standfast.openstack.wanted_addresses import DesiredAddress, DesiredNode, DesiredState
 

@@ -14,8 +14,9 @@ from functools import partial
 import pytest
 from cloud_rig import NET
 
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S
-from standfast.openstack.openstack_effects import Call, Nic, Replied, Reply, Request, SetTimer, TimerFired
+from standfast.openstack.openstack_effects import Call, Nic, Replied, Reply, Request
 from standfast.openstack.port_reconciler import OWNER, DesiredStateChanged, Event, Reconciler
 from standfast.openstack.wanted_addresses import DesiredAddress, DesiredNode, DesiredState
 from standfast.sim.simulated_neutron import FakeCloud

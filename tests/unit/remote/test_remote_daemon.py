@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 from lxml import etree
 
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.cib.cib_document import Cib
 from standfast.executor.agent_environment import Settings
 from standfast.executor.executor_effects import Agent, AgentClass, AgentExited, EndAgent, OpStatus, Request, RunAgent
@@ -20,10 +21,8 @@ from standfast.remote.client_requests import (
     ClientLeft,
     ClientSaid,
     HangUp,
-    SetTimer,
     Stop,
     Terminate,
-    TimerFired,
     ToClient,
 )
 from standfast.remote.remote_daemon import RemoteDaemon

@@ -8,6 +8,7 @@ from dataclasses import replace
 
 import pytest
 
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.report import Tell
 from standfast.engine.engine_protocols import ConfirmedMembership
 from standfast.sbd import watcher
@@ -47,7 +48,7 @@ class Host:
                 case watcher.Arm() | watcher.Feed():
                     assert self.reset is None
                     self.fed_us = self.now_us
-                case watcher.SetTimer(at_us):
+                case SetTimer(at_us):
                     assert at_us > self.now_us
                     self.timer_us = at_us
                 case Tell(report):
@@ -78,7 +79,7 @@ class Host:
                 until_us = self.now_us + self.pulse_us
                 self.hear(ConfirmedMembership(until_us, self.is_quorate, self.is_split_possible, 3, self.is_absent))
             if self.now_us >= self.timer_us:
-                self.hear(watcher.TimerFired())
+                self.hear(TimerFired())
             then()
         return (self.now_us - begun_us) / S if self.is_down else 0
 
@@ -272,7 +273,7 @@ def test_an_orderly_end_disarms(event: watcher.Event) -> None:
     host.run(20)
     host.hear(event)
     assert host.end == watcher.End(0)
-    assert host.watcher.step(host.now_us, watcher.TimerFired()) == ()
+    assert host.watcher.step(host.now_us, TimerFired()) == ()
 
 
 def test_times_of_the_disk_that_leave_no_room() -> None:

@@ -70,11 +70,11 @@ from standfast.agents.ip.ip_effects import (
     PutAddress,
     SplitSuspected,
     Surveyed,
-    TimerFired,
     Watch,
 )
 from standfast.agents.ip.isolation_check import Moment, SurveyResult
 from standfast.base.agent_names import IN_USE
+from standfast.base.effects import TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.base.report import Tell, error, warning
 

@@ -35,16 +35,15 @@ from standfast.agents.ip.ip_effects import (
     Promote,
     Remember,
     Revoked,
-    SetTimer,
     SplitSuspected,
     Survey,
     Surveyed,
-    TimerFired,
 )
 from standfast.agents.ip.ipaddr2_parameters import NOT_CONFIGURED, Parameters, only_ip, parse
 from standfast.agents.ip.isolation_check import IsolationCheck, Moment
 from standfast.base.agent_names import SUSPENDED
 from standfast.base.bounded_queue import Bounded
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.base.report import Refused, Tell, warning
 

@@ -10,6 +10,7 @@ Invariant: an operation is kept exactly until it is answered or cancelled; the e
 from __future__ import annotations
 
 from standfast.base.dataclass import dataclass
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.report import Tell
 
 NEIGHBOURS_MAX = 16
@@ -189,11 +190,6 @@ class Adopt:
     parameters: tuple[tuple[str, str], ...]
 
 
-@dataclass(frozen=True, slots=True)
-class TimerFired:
-    """The one timer."""
-
-
 # ---- effects --------------------------------------------------------------------------------------------------------
 
 
@@ -313,13 +309,6 @@ class Changed:
     resource: str
     rc: int
     reason: str
-
-
-@dataclass(frozen=True, slots=True)
-class SetTimer:
-    """Arm the one timer, replacing the last."""
-
-    at_us: int
 
 
 KernelEffect = PutAddress | DropAddress | EndConnections | Ask | Survey | Announce | Watch | Promote | Look

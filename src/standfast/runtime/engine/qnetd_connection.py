@@ -27,10 +27,11 @@ from pathlib import Path
 from typing import Any
 
 from standfast.base.dataclass import dataclass
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.report import Refused, Report, Tell, error
 from standfast.engine import qnetd_client as qnetd
 from standfast.engine.engine_contract import DeviceStatus
-from standfast.engine.engine_effects import AskThirdVote, ReleaseThirdVote, SetTimer, ThirdVoteAnswer
+from standfast.engine.engine_effects import AskThirdVote, ReleaseThirdVote, ThirdVoteAnswer
 from standfast.engine.qnetd_client import QnetdClient
 from standfast.engine.qnetd_messages import Ring
 from standfast.engine.qnetd_session import Identity, Membership
@@ -110,7 +111,7 @@ class QnetdConnection:
 
     def _fired(self) -> None:
         self._timer = None
-        self._step(qnetd.Fired())
+        self._step(TimerFired())
 
     def _step(self, event: qnetd.ClientInput) -> None:
         for effect in self._client.step(time.monotonic_ns() // 1000, event):

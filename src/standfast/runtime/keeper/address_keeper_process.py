@@ -16,8 +16,9 @@ from collections.abc import Callable
 from pathlib import Path
 
 from standfast.address_keeper import AddressKeeper, KeeperEffect, KeeperInput, ManagerLost
-from standfast.agents.ip.ip_effects import Changed, Done, LateRenewals, ManagerConnected, Remember, SetTimer, TimerFired
+from standfast.agents.ip.ip_effects import Changed, Done, LateRenewals, ManagerConnected, Remember
 from standfast.base.byte_reader import Malformed
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.message_frames import FrameBuffer
 from standfast.base.report import Report, Tell, error
 from standfast.engine.engine_contract import Reported

@@ -30,6 +30,7 @@ from standfast.agents.check.health_checks import AskService
 from standfast.agents.ip.ip_effects import LateRenewals
 from standfast.api.permissions import may_watch
 from standfast.base.durations import DurationCounts
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import NodeId
 from standfast.base.report import Report, Tell, error, warning
 from standfast.cib.journal import JOURNAL_BYTES_MAX, recover
@@ -64,9 +65,7 @@ from standfast.controller.node_effects import (
     Terminate,
     ToEngine,
     ToKeeper,
-    Wake,
     WatcherSeen,
-    Woken,
 )
 from standfast.engine.engine_contract import ClientEvent, Reported
 from standfast.engine.engine_protocols import ConfirmedMembership, MembershipSummary
@@ -209,7 +208,7 @@ class ManagerHost:
                     self._keeper.ask(request)
                 case RunAgent() | RunUnit() | WatchProcess() | EndAgent():
                     self._processes.perform(effect)
-                case Wake(room, at_us):
+                case SetTimer(at_us, room):
                     self._arm(room, at_us)
                 case Store():
                     self._journal.store(effect)
@@ -253,7 +252,7 @@ class ManagerHost:
         assert self._loop is not None
         if old := self._timers.get(room):
             old.cancel()
-        self._timers[room] = self._loop.call_at(at_us / 1e6, self._step, Woken(room))
+        self._timers[room] = self._loop.call_at(at_us / 1e6, self._step, TimerFired(room))
 
     # ---- disk ----------------------------------------------------------------------------------------------------
 

@@ -16,6 +16,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
 
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import NodeId
 from standfast.base.report import Report, Tell, error, notice, warning
 from standfast.engine.corosync_effects import (
@@ -33,7 +34,7 @@ from standfast.engine.corosync_effects import (
 )
 from standfast.engine.corosync_engine import CorosyncEngine
 from standfast.engine.engine_contract import ClientRequest, EngineStatus, NetworkFault
-from standfast.engine.engine_effects import Persist, Requested, SetTimer, TimerFired, ToClient
+from standfast.engine.engine_effects import Persist, Requested, ToClient
 from standfast.engine.engine_settings import Times
 from standfast.engine.view_numbers import SEQ_BYTES_MAX, SEQ_FILE
 from standfast.runtime.call_with_deadline import Apart, Stuck, Unreachable

@@ -14,10 +14,11 @@ from pathlib import Path
 from typing import Any, Protocol
 
 from standfast.base.byte_reader import Malformed
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import Entropy, NodeId
 from standfast.base.report import Report, Severity, Tell, error, notice, warning
 from standfast.engine.engine_contract import ClientRequest, EngineStatus, NetworkFault
-from standfast.engine.engine_effects import Persist, Requested, SetTimer, TimerFired, ToClient
+from standfast.engine.engine_effects import Persist, Requested, ToClient
 from standfast.engine.etcd_effects import (
     EtcdEffect,
     EtcdInput,

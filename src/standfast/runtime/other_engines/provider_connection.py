@@ -20,10 +20,11 @@ from typing import Any, Protocol
 import msgspec
 
 from standfast.api.permissions import may_watch
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import NodeId
 from standfast.base.report import Report, error
 from standfast.engine.engine_contract import ClientEvent, ClientRequest, EngineStatus
-from standfast.engine.engine_effects import Persist, Requested, SetTimer, TimerFired, ToClient
+from standfast.engine.engine_effects import Persist, Requested, ToClient
 from standfast.engine.layer_outage import LayerLost, LayerOutage, LayerSaid, LonePartition, OutageInput, ToLayer, ViewLost
 from standfast.engine.view_numbers import SEQ_BYTES_MAX, SEQ_FILE
 from standfast.runtime.api_server import Caller, Json, LineServer, failure, success

@@ -16,11 +16,11 @@ from dataclasses import field
 from typing import Any
 
 from standfast.base.dataclass import dataclass
+from standfast.base.effects import SetTimer
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.releases import LOWEST, NEWEST
 from standfast.cib.cib_document import Cib, Version, compact_xml
 from standfast.controller import cib_queries, manager_messages
-from standfast.controller.node_effects import Wake
 from standfast.engine.engine_contract import ClientAbsent, ClientEvent, Delivered, ViewId, ViewInstalled
 from standfast.history.entry_exchange import MANAGER_MESSAGE
 from standfast.sim.cluster.simulated_host import SimulatedHost
@@ -311,9 +311,9 @@ class ClusterInvariants:
         is_old = all(manager_messages.SINCE_LEVEL.get(part, LOWEST) <= level for part in parts)
         self._must(is_old, machine, f"S14: sent to a manager of level {level}: {message}")
 
-    def armed(self, machine: SimulatedHost, wake: Wake, now_us: int) -> None:
+    def armed(self, machine: SimulatedHost, timer: SetTimer, now_us: int) -> None:
         """S18: nobody asks to be woken at a time that is over: he would ask again each time he is, and the host had no rest."""
-        self._must(wake.at_us >= now_us, machine, f"S18: the timer {wake.timer} is set {now_us - wake.at_us} us in the past")
+        self._must(timer.at_us >= now_us, machine, f"S18: the timer {timer.name} is set {now_us - timer.at_us} us in the past")
 
     def stepped(self, machine: SimulatedHost) -> None:
         """After each event of a Node."""

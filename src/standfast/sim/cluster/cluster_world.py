@@ -13,11 +13,11 @@ from collections.abc import Callable
 from lxml import etree
 
 from standfast.agents.ip.ip_effects import IpInput, NeighbourHeard
+from standfast.base.effects import TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.report import Report, Severity
 from standfast.controller import node_effects as fx
 from standfast.engine.engine_contract import ClientEvent
-from standfast.engine.engine_effects import TimerFired
 from standfast.engine.engine_protocols import ConfirmedMembership
 from standfast.engine.quorum_settings import QuorumSettings
 from standfast.scheduler.decision import Plan

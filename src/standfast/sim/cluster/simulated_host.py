@@ -16,6 +16,7 @@ from standfast.address_keeper import ManagerLost
 from standfast.agents.check.health_checks import Answered, AskService
 from standfast.agents.ip import ip_effects as ip
 from standfast.base.dataclass import dataclass
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.exit_codes import EXIT_CONFIG
 from standfast.base.ids import US_PER_MS, US_PER_S, Entropy, NodeId
 from standfast.base.report import Refused, Report, Tell, error
@@ -86,7 +87,7 @@ class Witness(Protocol):
     def stopped(self, machine: SimulatedHost, exit_code: int) -> None:
         """Its manager is about to end by itself."""
 
-    def armed(self, machine: SimulatedHost, wake: fx.Wake, now_us: int) -> None:
+    def armed(self, machine: SimulatedHost, timer: SetTimer, now_us: int) -> None:
         """Its manager wants to be woken."""
 
     def promises(self, machine: SimulatedHost, answer: Json) -> bool:
@@ -316,7 +317,7 @@ class SimulatedHost:
 
     def rearm(self) -> None:
         """The machine was paused with its clock: no timer fired meanwhile."""
-        self._queue = deque(event for event in self._queue if not isinstance(event, fx.Woken))
+        self._queue = deque(event for event in self._queue if not isinstance(event, TimerFired))
         for room, timer in list(self._timers.items()):
             self._arm(room, timer.at_us)
         self.keeper.rearm()
@@ -368,7 +369,7 @@ class SimulatedHost:
         node, now = self.node, self.now
         effects = node.step(now, event)
         for effect in effects:
-            if isinstance(effect, fx.Wake):
+            if isinstance(effect, SetTimer):
                 self.world.invariants.armed(self, effect, now.us)
         self.world.traced(self.id, event, effects)
         self.processor.work(self.world.now_us, cost_us(event, effects))
@@ -444,7 +445,7 @@ class SimulatedHost:
                     self._speak(effect, is_promise=is_promise)
             case fx.Store(data, rewrite):
                 self._store(data, rewrite=rewrite)
-            case fx.Wake(room, at_us):
+            case SetTimer(at_us, room):
                 self._arm(room, at_us)
             case fx.Document() | fx.Follow() | fx.PreparePlans() | fx.AskPlan():
                 life = self.life
@@ -504,7 +505,7 @@ class SimulatedHost:
     def _rang(self, room: str, timer: Timer) -> None:
         if self._timers.get(room) is timer and not self.is_frozen:
             del self._timers[room]
-            self.feed(fx.Woken(room))
+            self.feed(TimerFired(room))
 
     # ---- disk -------------------------------------------------------------------------------------------------------
 

@@ -13,6 +13,7 @@ from typing import Protocol
 from standfast.address_keeper import AddressKeeper, KeeperEffect, KeeperInput
 from standfast.agents.ip import ip_effects as ip
 from standfast.base.dataclass import dataclass
+from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import NodeId
 from standfast.base.report import Report, Tell
 from standfast.controller import node_effects as fx
@@ -150,7 +151,7 @@ class SimulatedKeeper:
 
     def rearm(self) -> None:
         """The machine was paused with its clock: no timer fired meanwhile."""
-        self._queue = deque(event for event in self._queue if not isinstance(event, ip.TimerFired))
+        self._queue = deque(event for event in self._queue if not isinstance(event, TimerFired))
         if self._timer_us is not None:
             self._arm(self._timer_us)
 
@@ -206,7 +207,7 @@ class SimulatedKeeper:
         match effect:
             case ip.Done() | ip.Changed():
                 self._machine.soon(fx.FromKeeper(effect))
-            case ip.SetTimer(at_us):
+            case SetTimer(at_us):
                 self._arm(at_us)
             case Tell(report):
                 self._machine.tell(report)
@@ -249,4 +250,4 @@ class SimulatedKeeper:
     def _rang(self, timer: int) -> None:
         if self._timer == timer and self._timer_us is not None and not self._machine.is_frozen:
             self._timer_us = None
-            self.feed(ip.TimerFired())
+            self.feed(TimerFired())

@@ -35,6 +35,7 @@ from collections.abc import Callable
 from enum import StrEnum
 
 from standfast.base.dataclass import dataclass
+from standfast.base.effects import TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.controller import node_effects as fx
 from standfast.engine.engine_contract import Delivered
@@ -49,7 +50,7 @@ WHOLE = 1000
 CHANGE_US = 650
 """A message of another manager: nearly all of them change the CIB."""
 
-EVENT_US: dict[type, int] = {fx.FromAgent: 500, fx.PlanMade: 4_000, fx.Asked: 900, fx.Woken: 200}
+EVENT_US: dict[type, int] = {fx.FromAgent: 500, fx.PlanMade: 4_000, fx.Asked: 900, TimerFired: 200}
 EFFECT_US: dict[type, int] = {ex.RunAgent: 3_000}
 OTHER_US = 100
 """An event of the engine that is no message."""

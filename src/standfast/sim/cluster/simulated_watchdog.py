@@ -9,10 +9,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Protocol
 
+from standfast.base.effects import TimerFired
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.controller.node_effects import WatcherSeen
 from standfast.engine.engine_protocols import ConfirmedMembership
-from standfast.sbd.watcher import ClusterRuns, Event, Feed, ManagerAnswered, OwnFencing, Reset, Rules, TimerFired, Watcher
+from standfast.sbd.watcher import ClusterRuns, Event, Feed, ManagerAnswered, OwnFencing, Reset, Rules, Watcher
 from standfast.sim.cluster.simulated_host import SimulatedHost
 
 RULES = Rules()
