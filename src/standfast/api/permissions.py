@@ -64,13 +64,7 @@ def refusal(verb: str, uid: int, gid: int, admin_gid: int | None) -> Report | No
     right = VERBS.get(verb)
     if right is None:
         return error("api.unknown-verb", f"unknown verb {verb!r}", "", "this tool and the manager are of different releases")
-    if uid == 0 or (admin_gid is not None and gid == admin_gid):
+    if right is Right.READ or uid == 0 or gid == admin_gid:
         return None
-    if right is Right.READ:
-        return None
-    return error(
-        "api.not-permitted",
-        f"user {uid} may not use {verb}",
-        "it changes the cluster",
-        "run it as root, or as a member of haclient",
-    )
+    remedy = "run it as root, or as a member of haclient"
+    return error("api.not-permitted", f"user {uid} may not use {verb}", "it changes the cluster", remedy)

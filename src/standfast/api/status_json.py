@@ -1,9 +1,4 @@
-"""Situation (base/cluster_status.py) to plain JSON values and back, for the `status` verb.
-
-Owns: the JSON form: objects by field name, tuples as lists. Does not own: what is in it, how it is shown.
-
-What the verb `plan` answers: the scheduler's decision as plain JSON values. The graph itself stays inside.
-"""
+"""The replies to `status` and `plan` as plain JSON values: objects by field name, tuples as lists."""
 
 from __future__ import annotations
 
@@ -24,7 +19,6 @@ Json = dict[str, Any]
 
 
 def situation_to_json(situation: Situation) -> Json:
-    """Plain values that json.dumps takes as they are."""
     plain: Json = _plain(situation)
     return plain
 
@@ -88,11 +82,8 @@ def _pairs(data: Any) -> tuple[tuple[str, str], ...]:
     return tuple((str(name), str(value)) for name, value in data)
 
 
-# ---- plan json -------------------------------------------------------------------------------------------------------
-
-
 def plan_to_json(plan: Plan) -> dict[str, Any]:
-    """Plain values that json.dumps takes as they are."""
+    """The graph itself stays inside the manager."""
     return {
         "summary": [asdict(change) for change in plan.changes],
         "scores": [asdict(score) for score in plan.scores],

@@ -4,8 +4,6 @@ With `enable-acl=true` everybody but root and hacluster sees and changes only wh
 names a user, an `acl_group` a group of the system, their roles hold permissions (read, write or deny) on the elements that an
 XPath, an id or an element's name selects (Pacemaker Explained, "Access Control Lists"). A permission holds for all that is
 inside, until a nearer one overrides it; on the same element a denial wins; what nothing grants is denied.
-
-Owns: those rules. Does not own: who a caller is, where the rules are applied. Pure.
 """
 
 from __future__ import annotations
@@ -18,7 +16,7 @@ from lxml.etree import _Element as Element
 
 from standfast.base.cib_values import is_true
 from standfast.base.dataclass import dataclass
-from standfast.base.report import Refused, Report, error
+from standfast.base.report import Refused
 from standfast.cib.cib_document import COUNTERS, WRITTEN_ATTRIBUTES, Cib
 from standfast.cib.element_lookup import attribute_value
 from standfast.cib.refusal import Exit, refused
@@ -60,9 +58,16 @@ def visible(cib: Cib, caller: Caller) -> Cib:
 
 def check_change_of(before: Cib, after: Cib, caller: Caller) -> None:
     """Raises Refused (4) when the caller may not turn one document into the other."""
-    report = denial(before.root, after.root, caller) if is_restricted(before.root, caller) else None
-    if report is not None:
-        raise Refused(report, exit_code=Exit.PRIVILEGES)
+    if not is_restricted(before.root, caller):
+        return
+    permissions = _permissions(before.root, caller)
+    if not permissions:
+        raise _denied(caller, "change", before.root)
+    old_marks, new_marks = _marks(before.root, permissions), _marks(after.root, permissions)
+    for verb, element in _changes(before.root, after.root):
+        is_new = verb == "create"
+        if not (is_new and _is_frame(element)) and not _may_write(element, new_marks if is_new else old_marks):
+            raise _denied(caller, verb, element)
 
 
 def readable(root: Element, caller: Caller) -> Element | None:
@@ -70,21 +75,6 @@ def readable(root: Element, caller: Caller) -> Element | None:
     inside that is, keeps its id alone."""
     twin = copy.deepcopy(root)
     return twin if _trim(twin, _marks(twin, _permissions(root, caller)), may=False) else None
-
-
-def denial(before: Element, after: Element, caller: Caller) -> Report | None:
-    """Why the caller may not turn one document into the other; None when he may."""
-    permissions = _permissions(before, caller)
-    if not permissions:
-        return _denied(caller, "change", before)
-    old_marks, new_marks = _marks(before, permissions), _marks(after, permissions)
-    for verb, element in _changes(before, after):
-        is_new = verb == "create"
-        if is_new and _is_frame(element):
-            continue
-        if not _may_write(element, new_marks if is_new else old_marks):
-            return _denied(caller, verb, element)
-    return None
 
 
 def access_of(root: Element, caller: Caller) -> dict[Element, str]:
@@ -198,8 +188,9 @@ def _changes(old: Element, new: Element) -> Iterator[tuple[str, Element]]:
         yield from (("delete", element) for element in gone)
 
 
-def _denied(caller: Caller, verb: str, element: Element) -> Report:
+def _denied(caller: Caller, verb: str, element: Element) -> Refused:
     own = element.get("id")
     what = f"<{element.tag!s}>" if own is None else f"<{element.tag!s} id={own!r}>"
     why = f"the cluster's access rules do not let {caller.user} {verb} {what}"
-    return error("cib.denied", "Permission denied", why, "ask an administrator: crm configure show type:role type:acl_target")
+    remedy = "ask an administrator: crm configure show type:role type:acl_target"
+    return refused("denied", Exit.PRIVILEGES, "Permission denied", why, remedy)

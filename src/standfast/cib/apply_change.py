@@ -15,7 +15,7 @@ lower.
 from __future__ import annotations
 
 import copy
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from datetime import UTC, datetime
 
 from lxml import etree
@@ -30,15 +30,16 @@ from standfast.cib.cib_diff import apply_patchset
 from standfast.cib.cib_document import (
     COUNTERS,
     REQUIRED_SECTIONS,
+    ROOT,
     WRITTEN_ATTRIBUTES,
     Cib,
+    Edit,
     Version,
     is_counter,
     parse_xml,
     version_of,
 )
 from standfast.cib.refusal import Exit, refused
-from standfast.cib.reversible_edit import ROOT, Edit
 from standfast.cib.schema_validation import SECTIONS, check_shape, name_of
 
 WHOLE = ("", "cib", "all")
@@ -57,25 +58,20 @@ class Outcome:
 
     @property
     def changed(self) -> bool:
-        """Whether anything changed."""
         return bool(self.sections)
 
     @property
     def changed_status(self) -> bool:
-        """Whether the status section changed."""
         return "status" in self.sections
 
     @property
     def changed_configuration(self) -> bool:
         """Whether the configuration, or a version above num_updates, changed: what has to be on disk before it is answered."""
-        return is_configuration(self.sections) or (self.before.admin_epoch, self.before.epoch) != (
-            self.after.admin_epoch,
-            self.after.epoch,
-        )
+        before, after = self.before, self.after
+        return _is_configuration(self.sections) or (before.admin_epoch, before.epoch) != (after.admin_epoch, after.epoch)
 
 
-def is_configuration(sections: Iterable[str]) -> bool:
-    """Whether any of the changed sections belongs to the configuration."""
+def _is_configuration(sections: Iterable[str]) -> bool:
     return any(section not in {ROOT, "status"} for section in sections)
 
 
@@ -88,16 +84,31 @@ def apply(cib: Cib, change: Change, written: list[tuple[Element, str]] | None = 
     try:
         for operation in change.operations:
             xpath.refuse_newer(operation.xpath, change.origin.level)
-            answer = _PERFORM[operation.kind](cib, edit, operation)
-            if answer is not None:
-                answers.append(answer)
+            match operation.kind:
+                case OpKind.QUERY:
+                    answers.append(query(cib, operation.scope, operation.xpath))
+                case OpKind.CREATE:
+                    _create(cib, edit, operation)
+                case OpKind.MODIFY:
+                    _modify(cib, edit, operation)
+                case OpKind.REPLACE:
+                    _replace(cib, edit, operation)
+                case OpKind.DELETE:
+                    _delete(cib, edit, operation)
+                case OpKind.PATCH:
+                    apply_patchset(cib.root, edit, _input(operation))
+                case OpKind.BUMP:
+                    edit.set(cib.root, "epoch", str(version_of(cib.root).epoch + 1))
+                case OpKind.ERASE:
+                    _swap(edit, cib.configuration, Cib.empty().configuration)
+                    edit.set(cib.root, "admin_epoch", str(version_of(cib.root).admin_epoch + 1))
         sections = edit.sections
         after = _settle(cib.root, edit, before, change, is_accepted=is_accepted)
     except Refused:
         edit.rollback()
         raise
     finally:
-        cib.touched(configuration=is_configuration(edit.sections))
+        cib.touched(configuration=_is_configuration(edit.sections))
 
     if written is not None:
         written += edit.written
@@ -124,32 +135,28 @@ def query(cib: Cib, scope: str = "", expression: str = "") -> str:
 # ---- the kinds ------------------------------------------------------------------------------------------------------
 
 
-def _query(cib: Cib, edit: Edit, operation: Operation) -> str | None:  # noqa: ARG001
-    return query(cib, operation.scope, operation.xpath)
-
-
-def _create(cib: Cib, edit: Edit, operation: Operation) -> str | None:
+def _create(cib: Cib, edit: Edit, operation: Operation) -> None:
     given = _input(operation)
     if operation.xpath:
         for place in _matches(cib, edit, operation):
             _add(edit, place, given)
-        return None
+        return
     if given.tag == "cib" or operation.scope in WHOLE:
-        return _modify(cib, edit, operation)  # as Pacemaker: into the whole document, create means merge
+        _modify(cib, edit, operation)  # as Pacemaker: into the whole document, create means merge
+        return
     section = _made_section(cib, edit, operation.scope)
     for child in list(given) if given.tag == section.tag else [given]:
         _add(edit, section, child)
-    return None
 
 
-def _modify(cib: Cib, edit: Edit, operation: Operation) -> str | None:
+def _modify(cib: Cib, edit: Edit, operation: Operation) -> None:
     given = _part(_input(operation), operation.scope)
     if operation.xpath:
         for place in _matches(cib, edit, operation):
             if place.tag != given.tag:
                 raise _no_such(f"the XPath leads to <{name_of(place)}>, the input is <{name_of(given)}>")
             _merge(edit, place, given)
-        return None
+        return
     section = _made_section(cib, edit, operation.scope)
     target = _same_object(section, given)
     if target is not None:
@@ -158,81 +165,50 @@ def _modify(cib: Cib, edit: Edit, operation: Operation) -> str | None:
         edit.append(section, copy.deepcopy(given))
     else:
         raise _no_such(f"no {_label(given)} in {operation.scope or 'the CIB'}")
-    return None
 
 
-def _replace(cib: Cib, edit: Edit, operation: Operation) -> str | None:
+def _replace(cib: Cib, edit: Edit, operation: Operation) -> None:
     given = _part(_input(operation), operation.scope)
     if operation.xpath:
         for place in _matches(cib, edit, operation):
             if place is cib.root:
                 raise refused("bad-change", Exit.DATA, "the XPath leads to the whole document", "", "replace the scope cib")
             _swap(edit, place, given)
-        return None
+        return
     if given.tag == "cib":
         _replace_document(cib, edit, given)
-        return None
+        return
     section = _made_section(cib, edit, operation.scope)
     target = section if section.tag == given.tag and section is not cib.root else _same_object(section, given)
     if target is None:
         raise _no_such(f"no {_label(given)} in {operation.scope or 'the CIB'}")
     _swap(edit, target, given)
-    return None
 
 
-def _delete(cib: Cib, edit: Edit, operation: Operation) -> str | None:
+def _delete(cib: Cib, edit: Edit, operation: Operation) -> None:
     if operation.xpath:
         # In reverse, so that a match inside a match is removed first.
         for place in reversed(_found(cib, edit, operation)):
             if place is cib.root:
                 raise refused("bad-change", Exit.DATA, "the whole document cannot be deleted", "", "erase it")
             edit.remove(place)
-        return None
+        return
     given = _part(_input(operation), operation.scope)
     section = _section(cib, operation.scope)
     if section is None:
-        return None
+        return
     for wanted in list(given) if given.tag == section.tag else [given]:
         target = next((e for e in section.iter(name_of(wanted)) if all(e.get(k) == v for k, v in wanted.items())), None)
         if target is cib.root:
             raise refused("bad-change", Exit.DATA, "the whole document cannot be deleted", "", "erase it")
         if target is not None:
             edit.remove(target)
-    return None
 
-
-def _patch(cib: Cib, edit: Edit, operation: Operation) -> str | None:
-    apply_patchset(cib.root, edit, _input(operation))
-    return None
-
-
-def _bump(cib: Cib, edit: Edit, operation: Operation) -> str | None:  # noqa: ARG001
-    edit.set(cib.root, "epoch", str(version_of(cib.root).epoch + 1))
-    return None
-
-
-def _erase(cib: Cib, edit: Edit, operation: Operation) -> str | None:  # noqa: ARG001
-    _swap(edit, cib.configuration, Cib.empty().configuration)
-    edit.set(cib.root, "admin_epoch", str(version_of(cib.root).admin_epoch + 1))
-    return None
-
-
-_PERFORM: dict[OpKind, Callable[[Cib, Edit, Operation], str | None]] = {
-    OpKind.QUERY: _query,
-    OpKind.CREATE: _create,
-    OpKind.MODIFY: _modify,
-    OpKind.REPLACE: _replace,
-    OpKind.DELETE: _delete,
-    OpKind.PATCH: _patch,
-    OpKind.BUMP: _bump,
-    OpKind.ERASE: _erase,
-}
 
 # ---- finding --------------------------------------------------------------------------------------------------------
 
 
 def _input(operation: Operation) -> Element:
-    """The operation's XML."""
     if not operation.xml:
         raise refused("no-input", Exit.USAGE, f"{operation.kind.value} needs XML")
     try:
@@ -322,18 +298,13 @@ def _add(edit: Edit, parent: Element, child: Element) -> None:
     edit.append(parent, copy.deepcopy(child))
 
 
-def _first_like(edit: Edit, parent: Element, child: Element) -> Element | None:
-    """The first child of the same name and id, or of the same name where `child` has no id."""
-    name, own = name_of(child), child.get("id")
-    return next(parent.iterchildren(name) if own is None else iter(edit.children(parent, name, own)), None)
-
-
 def _merge(edit: Edit, target: Element, given: Element) -> None:
     """Give `target` the attributes of `given`, and do the same for children of the same name and id; the others are added."""
     for name, value in given.items():
         edit.set(target, name, _counted(name, target.get(name), value))
     for child in given:
-        match = _first_like(edit, target, child)
+        tag, own = name_of(child), child.get("id")  # without an id, the first child of that name matches
+        match = next(target.iterchildren(tag) if own is None else iter(edit.children(target, tag, own)), None)
         if match is None:
             edit.append(target, copy.deepcopy(child))
         else:
@@ -410,7 +381,7 @@ def _settle(root: Element, edit: Edit, before: Version, change: Change, *, is_ac
         given = before
 
     after = given
-    if is_configuration(edit.sections):
+    if _is_configuration(edit.sections):
         if not is_accepted:
             check_shape(root, "input")
         if not is_patch or given == before:
@@ -424,7 +395,6 @@ def _settle(root: Element, edit: Edit, before: Version, change: Change, *, is_ac
 
 
 def write_version(root: Element, edit: Edit, version: Version) -> None:
-    """Put the version into the root's attributes."""
     for name in COUNTERS:
         edit.set(root, name, str(getattr(version, name)))
 
@@ -437,7 +407,7 @@ def _check_frame(root: Element, sections: tuple[str, ...]) -> None:
     configuration = root.find("configuration")
     if configuration is None or root.find("status") is None or len(root) != 2:
         raise refused("incomplete", Exit.CONFIG, "a CIB is made of one <configuration> and one <status>")
-    if not is_configuration(sections):
+    if not _is_configuration(sections):
         return
     missing = [section for section in REQUIRED_SECTIONS if configuration.find(section) is None]
     if missing:
@@ -446,7 +416,8 @@ def _check_frame(root: Element, sections: tuple[str, ...]) -> None:
 
 def _sign(root: Element, edit: Edit, origin: Origin) -> None:
     """Who changed the configuration, and when; what is not known is removed, since it would name somebody else."""
-    values = (written_text(origin.now_s), origin.node, origin.client, origin.user)
+    # ctime's form, `Sun Aug 23 10:00:00 2026`, and in UTC so that all nodes write the same.
+    values = (datetime.fromtimestamp(origin.now_s, UTC).ctime(), origin.node, origin.client, origin.user)
     # As Pacemaker does: the oldest schemas have no such attributes. At level 1 they are written all the same.
     knows_client = origin.level < 2 or root.get("validate-with") not in ("pacemaker-1.0", "pacemaker-1.1")
     for name, value in zip(WRITTEN_ATTRIBUTES, values, strict=True):
@@ -454,8 +425,3 @@ def _sign(root: Element, edit: Edit, origin: Origin) -> None:
             edit.set(root, name, value)
         else:
             edit.unset(root, name)
-
-
-def written_text(now_s: int) -> str:
-    """`Sun Aug 23 10:00:00 2026`: ctime's form (the day padded with a blank), in UTC so that all nodes write the same."""
-    return datetime.fromtimestamp(now_s, UTC).ctime()

@@ -1,13 +1,10 @@
-"""What may be asked of a CIB, as values and as bytes.
+"""Requests to change a CIB, as values and as bytes.
 
-An Operation is one of Pacemaker's requests; a Change is an ordered batch of them that is applied as a whole or not at all, with
-everything in it that a node needs to apply it exactly as the others do (who, from where, and what time it was for the sender).
-What each kind does to the document: apply_change.py.
+An Operation is one of Pacemaker's requests; apply_change.py says what each kind does. A Change is a batch of them that is applied
+as a whole or not at all. It carries all that a node needs to apply it exactly as the others do.
 
-Compression where it saves bytes, with a limit on the size after decompression.
-
-XML of a CIB shrinks to a tenth. The first byte says which it is: 0 as it was, 1 zlib. Decompression stops at the limit
-so that a small message cannot fill the memory.
+Long XML is compressed, and shrinks to a tenth. The first byte tells: 0 for plain, 1 for zlib. Decompression stops at a limit, so
+that a small message cannot fill the memory.
 """
 
 from __future__ import annotations
@@ -58,9 +55,6 @@ def unpack(data: bytes, limit_bytes: int) -> bytes:
     return plain
 
 
-# ---- change format ---------------------------------------------------------------------------------------------------
-
-
 CHANGE_BYTES_MAX = 1_000_000
 """Largest encoded change: it must fit into one message of the engine (1 MiB) with what the controller adds. XML of some ten
 times that size fits, since long changes are compressed."""
@@ -104,7 +98,8 @@ class Operation(msgspec.Struct, frozen=True, omit_defaults=True):
 class Origin(msgspec.Struct, frozen=True, omit_defaults=True):
     """Who asks: user, client program, node name, and the wall clock there in seconds since 1970 (UTC). Written into the root's
     attributes on a change of the configuration; `now_s` is part of the change so that every node writes the same date. `level` is
-    what the managers spoke then: all nodes apply a change by the rules of that level, whatever their own release would do."""
+    what the managers spoke then: all nodes apply a change by the rules of that level, whatever their own release would do.
+    Earlier releases say level 1 while a manager is away, so its rules are still needed."""
 
     user: str = ""
     client: str = ""

@@ -1,12 +1,11 @@
-"""The document: bytes -> Cib, canonical text, versions, digests.
+"""The document: reading it safely, its canonical text, version and digest, and the reversible writes that change it.
 
-Owns: reading XML safely, what every CIB must contain, its version and digest. Does not own: which elements may stand where
-(schema_validation.py), changes (apply_change.py). A `Cib` holds one lxml tree; whoever wants to keep a state of it takes a
-`copy()`.
+A `Cib` holds one lxml tree, which changes in place; take a `copy()` to keep a state. schema_validation.py says which elements may
+stand where, and apply_change.py what a change does.
 
-Reading is strict about everything that an attacker would use: no DTD, no entities, no network, UTF-8 only, no names with
-namespaces, at most XML_BYTES_MAX bytes and DEPTH_MAX levels. Comments, processing instructions and the white space between
-elements carry no meaning in a CIB and are dropped; other text between elements is refused.
+The parser refuses everything that an attacker would use: DTDs, entities, the network, any encoding but UTF-8, namespaces, more
+than XML_BYTES_MAX bytes or DEPTH_MAX levels. Comments, processing instructions and white space between elements carry no meaning
+in a CIB and are dropped. Any other text between elements is refused.
 """
 
 from __future__ import annotations
@@ -14,6 +13,7 @@ from __future__ import annotations
 import copy
 import hashlib
 import re
+from collections.abc import Callable
 from typing import cast
 
 from lxml import etree
@@ -136,12 +136,10 @@ class Cib:
 
     @property
     def configuration(self) -> Element:
-        """The `configuration` element."""
         return _child(self.root, "configuration")
 
     @property
     def status(self) -> Element:
-        """The `status` element."""
         return _child(self.root, "status")
 
     def compact(self) -> bytes:
@@ -170,7 +168,6 @@ class Cib:
         return compact_xml(shallow)
 
     def copy(self) -> Cib:
-        """An independent copy."""
         twin = Cib(copy.deepcopy(self.root))
         twin._compact = self._compact
         return twin
@@ -183,7 +180,6 @@ class Cib:
         self.configurations += configuration
 
     def check(self) -> None:
-        """Assert the class's invariant."""
         assert self.root.tag == "cib"
         for name in COUNTERS:
             assert 0 <= int(self.root.get(name) or -1) <= COUNTER_MAX, name
@@ -244,15 +240,11 @@ def parse_xml(data: bytes, where: str) -> Element:
         raise refused("not-xml", Exit.DATA, str(bad), where=where) from None
 
     if b"xmlns" in data or b"xml:" in data:  # without either no name has a namespace, and the search takes as long as parsing
-        _refuse_namespaces(root, where)
+        for element in _select(root, _IN_NAMESPACES)[:1]:
+            name = etree.QName(element).localname
+            raise refused("has-namespace", Exit.DATA, f"<{name}>: namespaces are not accepted", where=_place(element, where))
     _clean(root, where)
     return root
-
-
-def _refuse_namespaces(root: Element, where: str) -> None:
-    for element in _select(root, _IN_NAMESPACES)[:1]:
-        name = etree.QName(element).localname
-        raise refused("has-namespace", Exit.DATA, f"<{name}>: namespaces are not accepted", where=_place(element, where))
 
 
 def _clean(root: Element, where: str) -> None:
@@ -307,3 +299,150 @@ def _child(parent: Element, tag: str) -> Element:
     child = parent.find(tag)
     assert child is not None, f"a CIB without <{tag}>"
     return child
+
+
+ROOT = "cib"
+"""The name under which changes of the root's own attributes are listed in `sections`, but for those of SCHEMA_ATTRIBUTES, which
+say how to read the configuration and count as `configuration`."""
+
+SCHEMA_ATTRIBUTES = ("validate-with", "crm_feature_set")
+
+FEW = 4
+"""So many children are looked for one by one; for more, all of their parent are listed first."""
+
+
+class Edit:
+    """Writes to the tree under `root` that can be rolled back. Every write to a CIB goes through an Edit.
+
+    A write that changes nothing is not recorded, so "nothing changed" is a fact and not a comparison of documents.
+    Invariant: `rollback()` restores the tree exactly, the order of attributes included.
+    """
+
+    __slots__ = ("_children", "_root", "_sections", "_undo", "written")
+
+    def __init__(self, root: Element) -> None:
+        self._root = root
+        self._undo: list[Callable[[], None]] = []
+        self._sections: dict[str, None] = {}
+        self._children: dict[tuple[Element, str], int | dict[str | None, list[Element]]] = {}
+        self.written: list[tuple[Element, str]] = []
+        """Each write: the element and the attribute ("": its list of children, or the order of its attributes)."""
+
+    @property
+    def sections(self) -> tuple[str, ...]:
+        """What was changed, sorted: `cib` for the root's own attributes, `status`, else the name of the configuration section
+        (`configuration` when it was changed as a whole)."""
+        return tuple(sorted(self._sections))
+
+    def children(self, parent: Element, name: str, own: str) -> list[Element]:
+        """The children of this name and id. After a few questions they are listed by their ids: many records of operations come
+        in one change, and each goes into the history of one resource among a thousand."""
+        place = (parent, name)
+        known = self._children.get(place, 0)
+        if isinstance(known, int):
+            if known < FEW:
+                self._children[place] = known + 1
+                return [child for child in parent.iterchildren(name) if child.get("id") == own]
+            known = self._children[place] = {}
+            for child in parent.iterchildren(name):
+                known.setdefault(child.get("id"), []).append(child)
+        return known.get(own, [])
+
+    def set(self, element: Element, name: str, value: str) -> None:
+        old = element.get(name)
+        if old == value:
+            return
+        self._note(element, attribute=name)
+        if old is None:
+            self._undo.append(lambda: element.attrib.__delitem__(name))
+        else:
+            self._undo.append(lambda: element.set(name, old))
+        element.set(name, value)
+
+    def unset(self, element: Element, name: str) -> None:
+        if element.get(name) is None:
+            return
+        self._note(element, attribute=name)
+        before = element.items()
+        self._undo.append(lambda: _restore_attributes(element, before))
+        del element.attrib[name]
+
+    def set_all(self, element: Element, items: list[tuple[str, str]]) -> None:
+        """Give the element exactly these attributes, in this order."""
+        before = element.items()
+        if before == items:
+            return
+        old, new = dict(before), dict(items)
+        for name in old | new:
+            if old.get(name) != new.get(name):
+                self._note(element, attribute=name)
+        if old == new:
+            self._note(element)
+        self._undo.append(lambda: _restore_attributes(element, before))
+        _restore_attributes(element, items)
+
+    def insert(self, parent: Element, index: int, child: Element) -> None:
+        """Put `child`, which belongs to no tree, before the child number `index` (appended when there are fewer)."""
+        assert child.getparent() is None
+        place = (parent, name_of(child))
+        known = self._children.get(place) if index >= len(parent) else None
+        self._note(parent, child)
+        self._undo.append(lambda: parent.remove(child))
+        parent.insert(index, child)
+        if known is not None:  # appended: the list still holds, with one more
+            self._children[place] = known
+            if not isinstance(known, int):
+                known.setdefault(child.get("id"), []).append(child)
+
+    def append(self, parent: Element, child: Element) -> None:
+        self.insert(parent, len(parent), child)
+
+    def remove(self, child: Element) -> None:
+        """Take `child` out of its parent; it must not be the root."""
+        parent = child.getparent()
+        assert parent is not None
+        index = parent.index(child)
+        self._note(parent, child)
+        self._undo.append(lambda: parent.insert(index, child))
+        parent.remove(child)
+
+    def replace(self, old: Element, new: Element) -> None:
+        """Put `new`, which belongs to no tree, in the place of `old`."""
+        parent = old.getparent()
+        assert parent is not None
+        index = parent.index(old)
+        self.remove(old)
+        self.insert(parent, index, new)
+
+    def rollback(self) -> None:
+        while self._undo:
+            self._undo.pop()()
+        self._sections.clear()
+        self._children.clear()
+        self.written.clear()
+
+    def _note(self, element: Element, child: Element | None = None, attribute: str = "") -> None:
+        """Remember which section is changed by a write at `element` (or to its list of children, at `child`)."""
+        self.written.append((element, attribute))
+        if child is not None:
+            self._children.pop((element, name_of(child)), None)
+        elif attribute == "id":
+            self._children.clear()
+        path = [element] if child is None else [child, element]
+        while path[-1] is not self._root:
+            parent = path[-1].getparent()
+            assert parent is not None, "an element outside of the document"
+            path.append(parent)
+        names = [name_of(step) for step in reversed(path)]  # cib, configuration, SECTION, ...
+        if element is self._root and attribute in SCHEMA_ATTRIBUTES:
+            self._sections["configuration"] = None
+        elif len(names) > 2 and names[1] == "configuration":
+            self._sections[names[2]] = None
+        else:
+            self._sections[names[1] if len(names) > 1 else ROOT] = None
+
+
+def _restore_attributes(element: Element, items: list[tuple[str, str]]) -> None:
+    element.attrib.clear()
+    for name, value in items:
+        element.set(name, value)

@@ -1,24 +1,7 @@
-"""Events, effects and messages of the replicated CIB, and what a configuration comes from.
+"""Events, effects and messages of the replicated CIB (replicated_cib.py), and the ancestry that the messages carry.
 
-What goes into the replicated machine (replicated_cib.py) and what comes out.
-
-The order of effects is guaranteed: `Append` and `Rewrite` stand before the `Applied` and `Synced` that depend on them, and have
-to be on the disk before anything is reported. When one of them fails, the node must stop: it can no longer guarantee durability.
-
-The messages between the members' replicated machines, as values and as bytes.
-
-What a configuration comes from, so that two of them can be compared after their owners were apart.
-
-A state of the configuration is named by the agreement in which it was made and by its version then: within one agreement all
-members make the same changes in the same order. Whoever has a state has all earlier ones of that agreement. So a past is a list
-of one state for each agreement, and one look tells whether a document has everything that another one has.
-
-The text of a state is kept where its successor was made in another agreement: only there can somebody else have gone on
-differently.
-
-Invariants (`check`): the newest state is the present one; an agreement stands in the list once; both lists are bounded. What is
-left out when they are full makes a common ancestor look older than it is, and a merge reports more conflicts; nothing gets lost
-by it.
+`Append` and `Rewrite` come before the `Applied` and `Synced` that depend on them, and must reach the disk before anything is
+reported.
 """
 
 from __future__ import annotations
@@ -159,7 +142,7 @@ class Applied(Struct, frozen=True):
 MachineEffect = Broadcast | Append | Rewrite | KeepDropped | Unsynced | Synced | Applied | Tell
 
 
-# ---- configuration past ----------------------------------------------------------------------------------------------
+# ---- ancestry --------------------------------------------------------------------------------------------------------
 
 
 STATES_MAX = 256
@@ -171,14 +154,14 @@ Numbers = tuple[int, int, int]
 Item = TypeVar("Item")
 
 
-class State(msgspec.Struct, frozen=True, array_like=True):
+class State(Struct, frozen=True, array_like=True):
     """A configuration by its name: the agreement, and admin_epoch, epoch and num_updates."""
 
     agreement: int
     version: Numbers
 
 
-class Fork(msgspec.Struct, frozen=True, array_like=True):
+class Fork(Struct, frozen=True, array_like=True):
     """A state with its text, a compact `configuration`."""
 
     state: State
@@ -189,15 +172,23 @@ NOTHING = State(0, (0, 0, 0))
 """The configuration of a node that has never had one: every other comes from it."""
 
 
-class Past(msgspec.Struct, frozen=True):
-    """See the module. Both lists begin with the oldest."""
+class Past(Struct, frozen=True):
+    """What a configuration descends from, so that two can be compared after a split brain. Both lists begin with the oldest.
+
+    A state is named by the agreement in which it was made, and by its version then. Within one agreement all members make the
+    same changes in the same order, so a node that has a state has all earlier ones of that agreement. One state for each
+    agreement is therefore enough. The text of a state is kept if its successor was made in another agreement: only there can
+    others have diverged.
+
+    Invariants (`check`): the newest state is the present one; each agreement is listed once; both lists are bounded. When they
+    are full, a common ancestor looks older than it is and a merge reports more conflicts, but nothing is lost.
+    """
 
     states: tuple[State, ...] = (NOTHING,)
     forks: tuple[Fork, ...] = ()
 
     @property
     def present(self) -> State:
-        """The present state."""
         return self.states[-1]
 
     def changed(self, state: State, before: bytes) -> Past:
@@ -228,7 +219,6 @@ class Past(msgspec.Struct, frozen=True):
         return known[-1].configuration if known else None
 
     def check(self) -> None:
-        """Assert the invariants."""
         assert len(self.states) <= STATES_MAX
         assert len(self.forks) <= FORKS_MAX
         assert len({state.agreement for state in self.states}) == len(self.states)
@@ -279,7 +269,7 @@ def _without_middle(row: tuple[Item, ...], most: int) -> tuple[Item, ...]:
     return row if len(row) <= most else (*row[:most][:1], *row[len(row) - most + 1 :])
 
 
-# ---- cib messages ----------------------------------------------------------------------------------------------------
+# ---- messages --------------------------------------------------------------------------------------------------------
 
 
 PART_BYTES_MAX = 512 * 1024
@@ -290,7 +280,7 @@ DIGEST_CHARS = 64
 UNSIGNED_MAX = 2**64 - 1
 
 
-class Taken(msgspec.Struct, frozen=True, array_like=True):
+class Taken(Struct, frozen=True, array_like=True):
     """The last change that was taken from a node in one incarnation of its manager."""
 
     node: int
@@ -298,13 +288,13 @@ class Taken(msgspec.Struct, frozen=True, array_like=True):
     number: int
 
 
-class Hello(msgspec.Struct, frozen=True, tag="hello"):
+class Hello(Struct, frozen=True, tag="hello"):
     """In round `round` of view `view` the sender holds this document.
 
     `round` is (0, 0, 0) for the first of a view. A manager that comes into a running view names a new one by its own node,
     `session` and `serial`, and everybody sends Hello again. `session` names the incarnation of the sender, `serial`
     counts its Hellos. `lineage` is the sequence of the last quorate view that the document was agreed in, `agreed` the
-    admin_epoch and epoch that enough managers had come to with it (None from an older version: all of it). `is_live`: its
+    admin_epoch and epoch that enough managers had come to with it. `is_live`: its
     status section is current; False for one from the disk. `absent` are the members whose managers are not there, as far as
     the sender knows; `taken` the last change from each node. `past` are the states of the configuration that the document has
     everything of, the present one last (None from managers below level 3).
@@ -325,11 +315,10 @@ class Hello(msgspec.Struct, frozen=True, tag="hello"):
 
     @property
     def numbers(self) -> Version:
-        """The version as a Version."""
         return Version(*self.version)
 
 
-class Snapshot(msgspec.Struct, frozen=True):
+class Snapshot(Struct, frozen=True):
     """A document with the texts that others may have gone on from: what is sent where all managers are of level 3 or higher. Else
     it is the document alone."""
 
@@ -337,7 +326,7 @@ class Snapshot(msgspec.Struct, frozen=True):
     forks: tuple[Fork, ...] = ()
 
 
-class SnapshotPart(msgspec.Struct, frozen=True, tag="part"):
+class SnapshotPart(Struct, frozen=True, tag="part"):
     """Part `index` of `count` of the packed snapshot of the document with this digest, for all who have another one."""
 
     view: int
@@ -354,7 +343,6 @@ _DECODER = msgspec.msgpack.Decoder(Hello | SnapshotPart)
 
 
 def encode_message(message: Message) -> bytes:
-    """The message's bytes."""
     return _ENCODE(message)
 
 

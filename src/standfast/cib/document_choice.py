@@ -1,26 +1,19 @@
-"""Which document goes on when members meet, and what older managers are told about it.
+"""Which documents survive when members meet, and under which version. All members get the same answer from the same Hellos.
 
-Which documents go on when members meet, and under which number. All members come to the same answer from the same Hellos.
+If every manager reports its ancestry (level 3), a document that has everything of another one wins, whatever their numbers. The
+remaining ones were changed apart and are merged; the first wins where they contradict each other.
 
-Where every manager says what its configuration comes from (level 3), a document that has everything of another one goes before
-it, whatever their numbers. Those that are left were changed apart, and are merged; the first wins where they contradict.
-
-Documents that were founded apart, each from nothing, go by 2 and 3 alone.
-
-The order of documents, which decides among equal ones, among contradicting ones, and alone where a manager is older:
+The ranking below decides among equal documents and among contradicting ones. It decides alone if a manager is older. Documents
+that were founded apart, each from nothing, are ranked by 2 and 3 only.
 
 1. The highest `lineage`: the document that was agreed in the latest quorate view. Two quorate views have a member in common, so
    every change acknowledged in the one is in the document of the other (Viewstamped Replication's argument for its last normal
    view). Lineage rises only when enough managers of a quorate view took part: more than half of the cluster, or all members of
    the view. Fewer may not know of a change that others have confirmed (docs/adr/0022).
-2. Else the highest `agreed`: how far (admin_epoch and epoch) enough managers of a quorate view had come with it. What is changed
-   without them is not guaranteed, and however much it is, it does not outweigh what was confirmed (docs/adr/0022).
-3. Else the higher admin_epoch and epoch; then one that is live before one from a disk (whose status is forgotten); then
-   num_updates; then the lowest node id.
-
-What managers that do not merge (level 2 and lower) keep to themselves, told by those that do.
-
-Where one of them gives way after a cut, what was typed there is in a file of its host alone, and only its own log says so.
+2. The highest `agreed`: how far (admin_epoch and epoch) enough managers of a quorate view had come with it. Changes made without
+   them are not guaranteed, and never outweigh confirmed ones.
+3. The higher admin_epoch and epoch; then a live document before one from a disk, which has no status; then num_updates; then the
+   lowest node id.
 """
 
 from __future__ import annotations
@@ -97,21 +90,20 @@ def name_of_agreement(hellos: Hellos) -> int:
 
 def agreement_of(hellos: Iterable[Hello]) -> tuple[int, Configuration]:
     """Lineage and `agreed` of a document that has everything of these."""
-    return max((hello.lineage, agreed_in(hello)) for hello in hellos)
+    return max((hello.lineage, _agreed_in(hello)) for hello in hellos)
 
 
 def _rank(node: NodeId, hello: Hello) -> tuple[int, Configuration, Configuration, bool, int, int]:
     """The order of documents; see the head of the module."""
     admin_epoch, epoch, num_updates = hello.version
-    return (hello.lineage, agreed_in(hello), (admin_epoch, epoch), hello.is_live, num_updates, -node)
+    return (hello.lineage, _agreed_in(hello), (admin_epoch, epoch), hello.is_live, num_updates, -node)
 
 
 def configuration_of(version: Version) -> Configuration:
-    """What counts configurations."""
     return version.admin_epoch, version.epoch
 
 
-def agreed_in(hello: Hello) -> Configuration:
+def _agreed_in(hello: Hello) -> Configuration:
     """How far enough managers had come with a document."""
     return hello.version[:2] if hello.agreed is None else min(hello.agreed, hello.version[:2])
 
@@ -137,12 +129,9 @@ def next_version(best: Hello, hellos: list[Hello], included: tuple[Hello, ...], 
     return max(floor, highest or floor).after_configuration()
 
 
-# ---- older managers --------------------------------------------------------------------------------------------------
-
-
 def gave_way(hellos: Mapping[NodeId, Hello], best: Hello, parted: Mapping[NodeId, Configuration]) -> Iterator[Report]:
-    """Who was changed apart, and has not the `best` document. `parted`: how far this node and each other had come when they lost
-    each other."""
+    """Warnings about managers of level 2, which do not merge: their changes gave way to `best`, and otherwise only their own log
+    would say so. `parted`: how far this node and each other one had come when they lost each other."""
     for node, hello in hellos.items():
         is_older = hello.past is None and hello.is_live
         if is_older and hello.digest != best.digest and hello.version[:2] > parted.get(node, hello.version[:2]):

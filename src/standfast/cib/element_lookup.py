@@ -1,11 +1,4 @@
-"""Finding elements in a CIB, and the primitives that a name stands for.
-
-Small queries on a document, without an XPath in every package. `root` is a `cib` element; nothing here changes it.
-
-Which primitives a name stands for where people clean up or refresh: crm_resource(8), --cleanup and --force.
-
-A group, clone, bundle or tag stands for all that is in it, an instance (`db:0`) for its primitive. `root` is a `cib` element.
-"""
+"""Small queries on a CIB, so that no other package needs an XPath. `root` is a `cib` element, and is never changed."""
 
 from __future__ import annotations
 
@@ -53,9 +46,6 @@ def node_state(root: Element, node: str) -> Element | None:
     return matching[0] if matching else None
 
 
-# ---- resource parts --------------------------------------------------------------------------------------------------
-
-
 _CONTAINERS = ("group", "clone", "master", "bundle")
 _INSTANCE = re.compile(r"(?P<of>.+):\d+")
 _REPLICA = re.compile(r"(?P<of>.+?)-(?:(?:docker|podman|rkt)-\d+|ip-[0-9a-fA-F.:]+|\d+)")
@@ -63,8 +53,11 @@ _REPLICA = re.compile(r"(?P<of>.+?)-(?:(?:docker|podman|rkt)-\d+|ip-[0-9a-fA-F.:
 
 
 def parts(root: Element, name: str, *, whole: bool = False) -> tuple[str, ...]:
-    """The ids of the primitives, and of the bundles around them, that `name` stands for; `whole`: with all that these belong to,
-    as a member of a group belongs to the group. A name that the configuration does not know stands for itself."""
+    """The ids of the primitives, and of the bundles around them, that `name` stands for in crm_resource(8) --cleanup.
+
+    A group, clone, bundle or tag stands for all that is in it, an instance (`db:0`) for its primitive, an unknown name for
+    itself. With `whole` (--force), a member also stands for all that it belongs to.
+    """
     found = find_by_id(root, name)
     instance = _INSTANCE.fullmatch(name)
     if found is None and instance is not None:

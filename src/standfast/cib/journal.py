@@ -1,33 +1,17 @@
-"""The journal: the configuration survives a crash or a power cut in it.
+"""The journal, in which the configuration survives a crash or a power cut.
 
-What this node last had in common with each other one, for as long as managers of earlier releases keep them from merging.
+Each record holds the whole configuration (packed, a few kilobytes), not the change that led to it. So recovery needs only one
+good record: there is no replay, no dependence on an older program's idea of an operation, and damage in the middle of the file
+costs nothing. Changes are rare, and writing it whole costs no more than the fsync. The status is not recorded, because it has to
+be probed after a restart anyway.
 
-Where all managers say what their configuration comes from (cib_effects.py), nobody needs this. Beside an earlier release
-one document goes on whole, and whoever gives way makes his own changes again (controller/own_status.py): what he changed
-since he shared a configuration with the other one. He may have restarted since, and either may have been upgraded. So the journal
-has it, of the nodes that were met beside an earlier release.
+A record is: magic, payload length, serial (big endian), SHA-256 of these and the payload cut to 16 bytes, payload. Unlike a CRC
+over megabytes, that sum never lets a damaged record pass, and it costs microseconds. Sum and document are in one record because
+Pacemaker's two files, renamed one after the other, may not match after a power cut (cib_file.c).
 
-Invariant (`check`): a node that is here has no text of its own, for it has the present one.
-
-The journal: how a configuration survives. What a record is, and its bytes.
-
-Each record holds the whole configuration (packed; some kilobytes), not the change that led to it. So one good record is all that
-recovery needs: no replay, no dependence on an older program's idea of an operation, and damage in the
-middle of the file costs nothing. Writing it whole costs no more than the fsync around it: changes of the configuration are rare.
-Status is not recorded: it is the present state, which has to be probed after a restart anyway.
-
-Record: magic, payload length, serial (big endian), SHA-256 of all that and the payload cut to 16 bytes, payload. A cryptographic
-sum costs microseconds here and never lets a damaged record pass, which a CRC over megabytes does not promise. Digest and
-document are in one record: Pacemaker's two files, renamed one after the other, may not match after a power cut (cib_file.c).
-
-When the journal is appended to, and when a new file is begun.
-
-Version numbers never go back although most num_updates are not recorded: they are used in blocks of BLOCK, and a record is
-written before the first number of a block is. After a start, counting goes on with the next block, above all that the forgotten
-status updates can have used. (Raising the epoch instead would be simpler, but then the node that starts most often had the newest
-configuration.)
-
-What a journal still holds after a crash: its newest whole record, however the last write ended.
+Versions never go back, although most num_updates are not recorded. They are used in blocks of BLOCK, and a record is written
+before the first number of a block is used. After a start, counting resumes with the next block. (Raising the epoch instead would
+be simpler, but then the node that starts most often would have the newest configuration.)
 """
 
 from __future__ import annotations
@@ -67,8 +51,15 @@ OWN_MAX = 8
 
 
 class LastInCommon:
-    """See the module. It begins with the record in the journal, and `saved`, what that says of the others: None where an earlier
-    release wrote it. What has been typed since then is this node's own, so the record counts as shared with everybody."""
+    """The last configuration that this node shared with each other one, while managers of level 2 keep them from merging.
+
+    Beside such a manager one document survives whole, and a node that gives way repeats its own changes
+    (controller/own_status.py). It may have restarted or been upgraded since, so the journal holds this too: `saved`, which is
+    None if an earlier release wrote the record. Then the record counts as shared with everybody, and all later changes as this
+    node's own.
+
+    Invariant (`check`): no text is kept for a node that is here, because it has the present one.
+    """
 
     def __init__(self, saved: Iterable[Shared] | None, numbers: Numbers, state: State, configuration: bytes) -> None:
         present = Shared(int(OTHERS), numbers, state, configuration)
@@ -138,11 +129,7 @@ class LastInCommon:
         return tuple(rows)
 
     def check(self) -> None:
-        """Assert the invariant."""
         assert not any(node in self._shared for node in self._here)
-
-
-# ---- journal format --------------------------------------------------------------------------------------------------
 
 
 MAGIC = b"\x89SFJ"
@@ -165,7 +152,6 @@ class Saved(msgspec.Struct, frozen=True):
 
 
 def encode_record(serial: int, saved: Saved) -> bytes:
-    """One record."""
     payload = pack(msgspec.msgpack.encode(saved))
     head = HEAD.pack(MAGIC, len(payload), serial)
     return head + checksum(head, payload) + payload
@@ -174,9 +160,6 @@ def encode_record(serial: int, saved: Saved) -> bytes:
 def checksum(head: bytes, payload: bytes) -> bytes:
     """What stands between a record's head and its payload."""
     return hashlib.sha256(head + payload).digest()[:SUM_BYTES]
-
-
-# ---- journal plan ----------------------------------------------------------------------------------------------------
 
 
 COMPACT_BYTES = 4 * 1024 * 1024
@@ -191,7 +174,6 @@ JOURNAL_BYTES_MAX = COMPACT_RECORDS * (HEAD.size + SUM_BYTES + PAYLOAD_BYTES_MAX
 
 
 def block_of(version: Version) -> int:
-    """The number of the block that a version's num_updates lies in."""
     return version.num_updates // BLOCK
 
 
@@ -206,8 +188,6 @@ def after_block(version: Version) -> Version:
 class JournalPlan:
     """Decides between appending and a new file. Invariant: serials grow; the file's size is known, or 0 for one to be
     begun."""
-
-    __slots__ = ("_serial", "_size_bytes")
 
     def __init__(self, recovered: Recovered | None) -> None:
         self._serial = recovered.serial if recovered else 0
@@ -228,9 +208,6 @@ class JournalPlan:
             return Append(record)
         self._size_bytes = len(record)
         return Rewrite(record)
-
-
-# ---- journal recovery ------------------------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)

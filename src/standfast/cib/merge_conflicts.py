@@ -1,16 +1,12 @@
-"""Merge conflicts, and the rest that a CIB itself tells about its cluster.
+"""Changes that gave way in a merge. They are noted in the configuration itself, so every node has them, they outlast a restart,
+and they go when somebody has decided.
 
-What gave way in a merge, written into the configuration itself: so every node has it, it outlasts a restart, and it goes when
-somebody has decided.
-
-It stands among the cluster options, in a set of its own, which Pacemaker's tools pass over:
+They stand among the cluster options, in a set of their own, which Pacemaker's tools ignore:
 
     <cluster_property_set id="merge-conflicts">
       <nvpair id="conflict-3fa9c1" name="conflict-3fa9c1" value="<conflict thing=... kept=... lost=...><diff .../></conflict>"/>
 
-`diff` is a patchset in Pacemaker's format without versions: what brings the other value back.
-
-What a CIB itself tells of its cluster, in the words of the verb `status`: of a file, or of what is piped into crm_mon.
+`diff` is a patchset in Pacemaker's format, without versions, that brings the other value back.
 """
 
 from __future__ import annotations
@@ -94,11 +90,6 @@ def read(root: Element) -> tuple[GaveWay, ...]:
     return tuple(found)
 
 
-def told(root: Element) -> list[dict[str, str]]:
-    """The same for the local API: `id`, and for people a `text` and a `remedy`."""
-    return [{"id": each.id, "text": each.sentence(), "remedy": each.remedy()} for each in read(root)]
-
-
 def taking(root: Element, chosen: GaveWay) -> tuple[Operation, ...]:
     """What brings the other value back, and takes the note away."""
     return (Operation(OpKind.PATCH, xml=chosen.patch), dismissal(root, chosen.id))
@@ -111,11 +102,8 @@ def dismissal(root: Element, own: str) -> Operation:
     return Operation(OpKind.DELETE, "crm_config", xml=xml)
 
 
-# ---- stored status ---------------------------------------------------------------------------------------------------
-
-
 def stored_status(root: Element, now_s: int) -> dict[str, Any]:
-    """The reply, without its `situation`, which takes the scheduler."""
+    """The part of the reply to `status` that a CIB holds by itself, conflicts included. A manager adds what it knows better."""
     options = {str(pair.get("name")): str(pair.get("value")) for pair in root.iterfind("configuration/crm_config//nvpair")}
     return {
         "stack": options.get("cluster-infrastructure", "unknown"),
@@ -131,5 +119,5 @@ def stored_status(root: Element, now_s: int) -> dict[str, Any]:
         "version": ".".join(root.get(name, "0") for name in ("admin_epoch", "epoch", "num_updates")),
         "local_node": "",
         "local_state": "disconnected",
-        "conflicts": told(root),
+        "conflicts": [{"id": each.id, "text": each.sentence(), "remedy": each.remedy()} for each in read(root)],
     }

@@ -55,7 +55,7 @@ class Combined(NamedTuple):
 
 
 def combine(sources: list[Source]) -> Combined:
-    """See the module. The sources stay as they are."""
+    """Merge them. The sources stay as they are."""
     first = sources[0]
     cib, past = first.cib.copy(), first.past
     conflicts: list[GaveWay] = []
@@ -81,7 +81,7 @@ def repeated(cib: Cib, node: str, common: bytes, other: Source) -> Element | Non
 def _merge_into(cib: Cib, node: str, base: Element, other: Source) -> list[GaveWay]:
     """Give `cib`, which is from `node`, the merged configuration; what gave way."""
     before, theirs = _document(cib.root, cib.configuration), other.cib.configuration
-    mine = _part(before)
+    mine = before[0]
     by_agents = _by_agents(mine) | _by_agents(theirs)
     theirs_own = {other.node, *(_connected(other.cib.root) - _connected(cib.root))}
     own = frozenset(thing for thing, about in by_agents.items() if about in theirs_own)
@@ -124,13 +124,8 @@ def _connected(root: Element) -> set[str]:
     """The remote nodes that a member of this document's side has the connection to."""
     remote = {state.get("id", "") for state in root.iterfind("status/node_state[@remote_node='true']")}
     here = root.iterfind("status/node_state[@crmd='online']/lrm/lrm_resources/lrm_resource") if remote else ()
-    return {
-        name for each in here if (name := each.get("id", "")) in remote and _is_up(each.find(f"lrm_rsc_op[@id='{name}_last_0']"))
-    }
-
-
-def _is_up(last: Element | None) -> bool:
-    return last is not None and last.get("rc-code") == "0" and last.get("operation") != "stop"
+    lasts = ((name, each.find(f"lrm_rsc_op[@id='{name}_last_0']")) for each in here if (name := each.get("id", "")) in remote)
+    return {name for name, last in lasts if last is not None and last.get("rc-code") == "0" and last.get("operation") != "stop"}
 
 
 def _one_by_one(conflicts: tuple[Conflict, ...], most: int) -> list[tuple[Conflict, frozenset[str]]]:
@@ -159,12 +154,6 @@ def _document(root: Element, configuration: Element) -> Element:
     twin.append(copy.deepcopy(configuration))
     etree.SubElement(twin, "status")
     return twin
-
-
-def _part(document: Element) -> Element:
-    configuration = document.find("configuration")
-    assert configuration is not None
-    return configuration
 
 
 def _newer(one: str, other: str) -> str:

@@ -22,7 +22,7 @@ once.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from enum import Enum, auto
 
 from standfast.base.bounded_queue import Bounded
@@ -33,7 +33,7 @@ from standfast.base.report import InvariantBroken, Refused, Report, Severity, Te
 from standfast.cib import document_choice
 from standfast.cib.apply_change import Outcome, apply, write_version
 from standfast.cib.change_format import decode_change
-from standfast.cib.cib_document import Cib, Version, compact_xml
+from standfast.cib.cib_document import Cib, Edit, Version, compact_xml
 from standfast.cib.cib_effects import (
     PART_BYTES_MAX,
     Applied,
@@ -62,13 +62,12 @@ from standfast.cib.cib_effects import (
     may_be_related,
     unknown,
 )
-from standfast.cib.document_choice import Configuration, configuration_of
+from standfast.cib.document_choice import configuration_of
 from standfast.cib.element_lookup import nodes
 from standfast.cib.journal import JournalPlan, LastInCommon, Recovered, Saved, block_of
-from standfast.cib.merge_conflicts import KEEP, GaveWay
+from standfast.cib.merge_conflicts import KEEP
 from standfast.cib.merge_documents import Combined, Source, combine
 from standfast.cib.refusal import Exit
-from standfast.cib.reversible_edit import Edit
 
 MERGING_LEVEL = 3
 """The level from which on managers say what their configuration comes from."""
@@ -113,10 +112,15 @@ class ReplicatedCib:
 
         self._local = local
         self._session = session
-        self._lineage = recovered.lineage if recovered else 0
-        self._agreed = _agreed_of(recovered)
+        self._lineage, self._agreed, self._past = 0, configuration_of(self.cib.version), Past()
+        # What a host on a new disk begins with does not go into an existing cluster.
+        self._in_common = LastInCommon((), self._agreed, self._past.present, b"")
+        if recovered is not None:
+            numbers, text = self._agreed, compact_xml(self.cib.configuration)
+            self._lineage, self._past = recovered.lineage, recovered.past or unknown(text)
+            self._agreed = min(recovered.agreed or numbers, numbers)
+            self._in_common = LastInCommon(recovered.shared, numbers, self._past.present, text)
         self._recorded = self._agreed
-        self._past = _past_of(recovered)
         self._agreement = 0
         self._level = level
 
@@ -133,7 +137,6 @@ class ReplicatedCib:
         self._hellos: dict[NodeId, Hello] = {}
         self._unfit: dict[NodeId, None] = {}
         self._is_newcomer = True
-        self._in_common = _in_common_of(recovered, self._past)
 
         self._round = VIEW_ROUND
         self._serial = 0
@@ -193,15 +196,30 @@ class ReplicatedCib:
         return self._lineage
 
     def step(self, event: ReplicaInput) -> Effects:
-        """Take one event."""
-        effects = [Tell(report) for report in self._reports]
+        effects: list[MachineEffect] = [Tell(report) for report in self._reports]
         self._reports = ()
-        effects_of: Effects = self._MOVES[type(event)](self, event)
+        match event:
+            case ViewInstalled():
+                effects += self._view_installed(event)
+            case ViewLost():
+                effects += self._begin_round(VIEW_ROUND)
+                self.phase, self._members, self._present, self._enough = Phase.APART, (), {}, 0
+                self.quorate, self._is_newcomer = False, True
+            case QuorumChanged():
+                self._set_quorum(event)
+                self._raise_lineage()
+            case MemberAbsent():
+                effects += self._member_absent(event)
+            case MessageDelivered():
+                effects += self._message_delivered(event)
+            case ChangeDelivered():
+                effects += self._change_delivered(event)
+            case WriteDown():
+                effects += self._write_down(event)
         self._highest = max(self._highest, self.cib.version)
-        return (*effects, *effects_of)
+        return tuple(effects)
 
     def check(self) -> None:
-        """Assert the class's invariants."""
         self.cib.check()
         assert self.cib.version >= self._highest, f"the version went back from {self._highest} to {self.cib.version}"
         assert self.phase is not Phase.READY or not len(self._queue), "ready, and changes wait"
@@ -223,22 +241,13 @@ class ReplicatedCib:
         self._view = event.seq
         self._members = tuple(sorted(event.members))
         self._present = dict.fromkeys(self._members)
-        self.quorate, self._enough = event.quorate, min(event.enough or len(self._members), len(self._members))
+        self._set_quorum(event)
         newcomer, self._is_newcomer = self._is_newcomer, False
         effects = self._begin_round(VIEW_ROUND)
         return (*effects, self._enter() if newcomer else self._say_hello(self._round))
 
-    def _view_lost(self, _: ViewLost) -> Effects:
-        effects = self._begin_round(VIEW_ROUND)
-        self.phase, self._is_entering = Phase.APART, False
-        self._members, self._present, self._enough = (), {}, 0
-        self.quorate, self._is_newcomer = False, True
-        return effects
-
-    def _quorum_changed(self, event: QuorumChanged) -> Effects:
+    def _set_quorum(self, event: ViewInstalled | QuorumChanged) -> None:
         self.quorate, self._enough = event.quorate, min(event.enough or len(self._members), len(self._members))
-        self._raise_lineage()
-        return ()
 
     def _member_absent(self, event: MemberAbsent) -> Effects:
         if event.node == self._local:  # the engine took us for lost: the others go on without us, and have forgotten our Hello
@@ -417,7 +426,9 @@ class ReplicatedCib:
         self._raise_lineage()
         effects.extend(self._save())
         effects.append(Tell(self._agreed_report(owner, sources if is_merged else (), replaced=not is_ours)))
-        effects.extend(Tell(_conflict_report(conflict)) for conflict in (combined.conflicts if combined else ()))
+        for conflict in combined.conflicts if combined else ():
+            what = f"changed on both sides while the nodes were apart: {conflict.sentence()}"
+            effects.append(Tell(warning("cib.conflict", what, "", f"{conflict.remedy()}; {KEEP} {conflict.id} leaves it so")))
         effects.append(Synced(self.cib.version, replaced=not is_ours, gave_way=not is_first))
         waiting = list(self._queue)
         self._queue.clear()
@@ -546,46 +557,9 @@ class ReplicatedCib:
             past, shared = self._past, self._in_common.saved(configuration_of(self.cib.version), self._past.present)
         return (self._journal.write(Saved(self._lineage, self.cib.without_status(), self._agreed, past, shared)),)
 
-    _MOVES: dict[type[ReplicaInput], Callable[..., Effects]] = {  # noqa: RUF012 -- a table, never written to
-        ViewInstalled: _view_installed,
-        ViewLost: _view_lost,
-        QuorumChanged: _quorum_changed,
-        MemberAbsent: _member_absent,
-        MessageDelivered: _message_delivered,
-        ChangeDelivered: _change_delivered,
-        WriteDown: _write_down,
-    }
-
-
-def _agreed_of(recovered: Recovered | None) -> Configuration:
-    version = configuration_of(recovered.cib.version) if recovered else (0, 0)
-    return version if recovered is None or recovered.agreed is None else min(recovered.agreed, version)
-
-
-def _in_common_of(recovered: Recovered | None, past: Past) -> LastInCommon:
-    if recovered is None:  # what a host on a new disk begins with does not go into a cluster that is there
-        return LastInCommon((), (0, 0), past.present, b"")
-    numbers, text = configuration_of(recovered.cib.version), compact_xml(recovered.cib.configuration)
-    return LastInCommon(recovered.shared, numbers, past.present, text)
-
-
-def _past_of(recovered: Recovered | None) -> Past:
-    if recovered is None:
-        return Past()
-    return recovered.past or unknown(compact_xml(recovered.cib.configuration))
-
 
 def _numbers(version: Version) -> tuple[int, int, int]:
     return version.admin_epoch, version.epoch, version.num_updates
-
-
-def _conflict_report(conflict: GaveWay) -> Report:
-    return warning(
-        "cib.conflict",
-        f"changed on both sides while the nodes were apart: {conflict.sentence()}",
-        "",
-        f"{conflict.remedy()}; {KEEP} {conflict.id} leaves it so",
-    )
 
 
 def _durable_key(cib: Cib) -> tuple[int, int, int, bytes]:

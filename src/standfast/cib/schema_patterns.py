@@ -4,9 +4,8 @@ RELAX NG's derivatives (J. Clark, "An algorithm for RELAX NG validation", 2002) 
 one object (a `Patterns` makes them), and every step is remembered at its pattern, so that a document costs a few look-ups for
 each attribute and child, and nothing else.
 
-What an attribute of the CIB may hold: the types of the schemas, by the names that schema_table.py uses.
-
-White space at both ends never counts, as in XML Schema. Numbers have at most DIGITS_MAX digits, as libxml2 has it.
+The types of attributes have the names that schema_table.py uses. As in XML Schema, white space at either end of a value never
+counts. As in libxml2, numbers have at most DIGITS_MAX digits.
 """
 
 from __future__ import annotations
@@ -106,9 +105,6 @@ DATATYPES: Final[dict[str, Datatype]] = {
 def enumeration(words: tuple[str, ...]) -> Datatype:
     """The type of an attribute that knows only these words."""
     return Datatype("", f"one of {' '.join(words)}" if len(words) > 1 else words[0], words=frozenset(words))
-
-
-# ---- schema patterns -------------------------------------------------------------------------------------------------
 
 
 class Kind(Enum):

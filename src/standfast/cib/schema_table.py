@@ -10,8 +10,7 @@ One definition a line, `NAME = PATTERN`; a line that is indented goes on with th
     ?  *  +               behind a term: may be missing, any number, at least one
     [2.6-] [-2.10] [3.0]  behind a term or a name: in these schemas only; elsewhere as if it did not stand here
 
-Also reads that table: text -> the patterns of one schema, by definition. The table is ours, so a mistake in it is a bug:
-AssertionError, found by the tests, which read it for every version.
+The table is ours, so a mistake in it raises AssertionError. The tests read it for every version.
 """
 
 from __future__ import annotations
@@ -169,9 +168,6 @@ select = (<select_attributes>? & <select_fencing/nothing>? & <select_nodes/nothi
 select_attributes = <attribute>*
 attribute = @id:id @name
 """
-
-
-# ---- schema table reader ---------------------------------------------------------------------------------------------
 
 
 _TOKEN = re.compile(r"\s*(?:(?P<guard>\[[^\]]+\])|(?P<mark>[()|&?*+])|(?P<term>[@$][\w:.=|-]+|<[^>]+>))")

@@ -1,13 +1,7 @@
-"""Does a CIB conform to its schema? Every fault is named with its line, the element's id, and what to do about it.
+"""Does a CIB conform to its schema (schema_table.py)? Each fault is named with its line, the element's id and a remedy.
 
-Owns: walking a document along the patterns of a grammar, ids once only, references that lead somewhere, the texts of the
-faults. Does not own: the table (schema_table.py), what values mean (scheduler/).
-What stands in <status> is left open, as in Pacemaker's schemas.
-
-Checks whether a cluster may use a document: its schema by name, and the faults as reports.
-
-A CIB says in `validate-with` which schema it keeps to. One that names none is checked against
-all schemas, as Pacemaker does, and keeps to the first that fits; `none` switches the check off.
+Ids must also be unique, and references must lead somewhere. As in Pacemaker, <status> is not checked, and a CIB without
+`validate-with` is checked against all schemas until one fits.
 """
 
 from __future__ import annotations
@@ -232,9 +226,6 @@ def _needed(pattern: Pattern) -> dict[str, str]:
     if pattern.kind in {Kind.SEQUENCE, Kind.BOTH}:
         return next((found for part in pattern.parts if (found := _needed(part))), {})
     return pattern.children()
-
-
-# ---- document check --------------------------------------------------------------------------------------------------
 
 
 SECTIONS = (

@@ -98,24 +98,17 @@ def status_of(host: Host, situation: bytes) -> Json:
     managers, root = host.managers, host.cib.root
     quorum = managers.quorum
     state = "active" if managers.coordinator is not None else ("joining" if managers.view is not None else "disconnected")
-    return {
+    return merge_conflicts.stored_status(root, host.now.wall_s) | {
         "stack": "corosync",
         "dc": managers.name(managers.coordinator) if managers.coordinator is not None else "",
         "dc_id": str(managers.coordinator or ""),
         "dc_version": cib_queries.option(root, "dc-version", status_records.DC_VERSION),
         "quorate": quorum is not None and quorum.quorate,
         "quorum_reason": quorum.reason if quorum is not None else "this node is in no view",
-        "now_s": host.now.wall_s,
         "clocks_ahead_s": {managers.name(node): managers.clocks.ahead_s(host.now, node) for node in managers.present},
-        "last_change": root.get("cib-last-written", ""),
-        "last_change_user": root.get("update-user", ""),
-        "last_change_client": root.get("update-client", ""),
-        "last_change_node": root.get("update-origin", ""),
-        "version": str(host.cib.version),
         "local_node": managers.name(managers.local),
         "local_state": state,
         "situation": msgspec.Raw(situation),
         "fencing": [asdict(record) for record in host.fencing.history.records()],
         "without_journal": {managers.name(node): reason for node, reason in managers.without_journal.items()},
-        "conflicts": merge_conflicts.told(root),
     }

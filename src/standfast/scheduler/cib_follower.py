@@ -21,8 +21,7 @@ from standfast.base.dataclass import dataclass
 from standfast.base.report import Refused
 from standfast.cib.apply_change import apply, write_version
 from standfast.cib.change_format import decode_change
-from standfast.cib.cib_document import COUNTERS, WRITTEN_ATTRIBUTES, Cib, Version
-from standfast.cib.reversible_edit import Edit
+from standfast.cib.cib_document import COUNTERS, WRITTEN_ATTRIBUTES, Cib, Edit, Version
 from standfast.scheduler.decision import Plan
 from standfast.scheduler.plan import decide, situation, unpack
 from standfast.scheduler.surplus_copies import plan_for_surplus

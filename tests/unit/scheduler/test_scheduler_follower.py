@@ -13,8 +13,7 @@ from tests.repeats import repeats
 from standfast.base.byte_reader import Malformed
 from standfast.cib.apply_change import write_version
 from standfast.cib.change_format import Change, Operation, OpKind, encode_change
-from standfast.cib.cib_document import Version
-from standfast.cib.reversible_edit import Edit
+from standfast.cib.cib_document import Edit, Version
 from standfast.scheduler import plan as planning
 from standfast.scheduler.cib_follower import PREPARED_MAX, Follower, Prepared
 from standfast.scheduler.memory import Cluster as Memory
