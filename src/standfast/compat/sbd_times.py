@@ -20,8 +20,7 @@ from standfast.base.report import Report, error, warning
 from standfast.cib.element_lookup import nvpair_value
 from standfast.config.service_defaults import SbdSettings
 from standfast.fencing.fencing_devices import ATTRIBUTE
-from standfast.scheduler.cluster_options import interval_ms
-from standfast.scheduler.option_values import option_value
+from standfast.scheduler.cluster_options import interval_ms, option_value
 
 FENCING_S_MIN = 20
 """What external/sbd asks for at least, however fast the disk is."""

@@ -29,8 +29,7 @@ from standfast.cib.document_choice import Configuration, configuration_of
 from standfast.executor.operation_turns import limit_of
 from standfast.fencing.fencing_devices import ATTRIBUTE
 from standfast.openstack import wanted_addresses
-from standfast.scheduler.cluster_options import ACTING_POLICIES
-from standfast.scheduler.option_values import option_value
+from standfast.scheduler.cluster_options import ACTING_POLICIES, option_value
 
 _PERCENT = re.compile(r"\s*(\d{1,6}(?:\.\d+)?)\s*%?\s*$")
 RESOURCES = ("primitive", "group", "clone", "master", "bundle", "template")

@@ -46,9 +46,8 @@ from standfast.executor import lrm_rsc_op
 from standfast.executor.executor_effects import OpStatus, Rc
 from standfast.executor.lrm_rsc_op import Entry
 from standfast.fencing.fencing_devices import ATTRIBUTE
-from standfast.scheduler.cluster_options import OUT_OF_CLUSTER
+from standfast.scheduler.cluster_options import OUT_OF_CLUSTER, option_value
 from standfast.scheduler.decision import Plan
-from standfast.scheduler.option_values import option_value
 
 NodeKey = NodeId | str
 """A node's id in the CIB: a number, or the name of a remote node."""

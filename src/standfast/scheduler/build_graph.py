@@ -22,22 +22,14 @@ from dataclasses import replace
 from typing import Final
 
 from standfast.base.report import warning
+from standfast.scheduler.actions.action_table import pseudo_op
 from standfast.scheduler.actions.clone_actions import create_notifications
+from standfast.scheduler.actions.current_locations import current_node
 from standfast.scheduler.actions.operation_settings import host_address, meta_name, rsc_params
-from standfast.scheduler.actions.resource_actions import guest_meta, pseudo_op, router
 from standfast.scheduler.cluster_options import FEATURE_SET, Role, int_or, interval_ms
 from standfast.scheduler.decision import Action, ActionKind, Graph
-from standfast.scheduler.memory import (
+from standfast.scheduler.flags_and_records import (
     ALWAYS,
-    AR_FIRST_IMPLIES_THEN_GRAPHED,
-    AR_IF_FIRST_UNMIGRATABLE,
-    AR_IF_ON_SAME_NODE_OR_TARGET,
-    AR_IF_REQUIRED_ON_SAME_NODE,
-    AR_MIN_RUNNABLE,
-    AR_NONE,
-    AR_ORDERED,
-    AR_THEN_IMPLIES_FIRST_GRAPHED,
-    AR_UNMIGRATABLE_THEN_BLOCKS,
     DEDUPLICATED,
     GRAPHED,
     MIGRATABLE,
@@ -45,14 +37,9 @@ from standfast.scheduler.memory import (
     OPTIONAL,
     PSEUDO,
     RUNNABLE,
-    BundleData,
-    Cluster,
-    Op,
-    Relation,
-    Resource,
-    Variant,
-    op_key,
+    Order,
 )
+from standfast.scheduler.memory import BundleData, Cluster, Node, Op, Relation, Resource, Variant, op_key
 
 MAINTENANCE_NODES = "maintenance_nodes"
 CIRCLE: Final = ("scheduler.circle", "orderings form a circle")
@@ -178,7 +165,7 @@ def _add(cluster: Cluster, op: Op, actions: list[Action]) -> None:
     op.flags |= GRAPHED
     inputs = []
     for relation in reversed(op.before):
-        if wanted(op, relation):
+        if waits_for(op, relation):
             relation.graphed = True
             inputs.append(relation.op.id)
     actions.append(_action(cluster, op, tuple(inputs)))
@@ -222,6 +209,42 @@ def _action(cluster: Cluster, op: Op, inputs: tuple[int, ...]) -> Action:
         why=why(op),
         shutdown_lock_s=_lock_time(op),
     )
+
+
+def router(op: Op) -> Node | None:
+    """The cluster node through which an action on a Pacemaker Remote node goes; None for any other."""
+    node = op.node
+    if node is None or node.kind != "remote" or node.remote is None or op.task == "stonith":
+        return None
+    connection = node.remote
+    began, ended = current_node(connection), connection.assigned
+    if began is None or ended is None or began is ended:
+        return ended if began is None else began
+    task = op.meta.get("notify_operation", op.task) if op.task == "notify" else op.task
+    half_done = connection.launcher is None and connection.migration_target is not None
+    if task in ("cancel", "stop", "demote", "migrate_to", "migrate_from") and not half_done:
+        return began
+    return ended
+
+
+def guest_meta(op: Op) -> dict[str, str]:
+    """The guest's host as passed to an agent on a guest node: the present one for stops and demotions, else the next one."""
+    launcher = None if op.node is None else op.node.launcher
+    if launcher is None or op.rsc is None:
+        return {}
+    task = op.meta.get("notify_operation", "") if op.task in ("notify", "notified") else op.task
+    host: Node | None = None
+    if task in ("stop", "stopped", "demote", "demoted"):
+        host = current_node(launcher)
+    elif task in ("start", "running", "monitor", "promote", "promoted"):
+        host = launcher.assigned
+    if host is None:
+        return {}
+    found = {"CRM_meta_physical_host": host.name}
+    target = op.rsc.meta.get("container-attribute-target")
+    if target is not None:
+        found["CRM_meta_container_attribute_target"] = target
+    return found
 
 
 def _lock_time(op: Op) -> int:
@@ -319,10 +342,7 @@ def _attributes(cluster: Cluster, op: Op) -> tuple[tuple[str, str], ...]:
     return tuple(sorted(found.items()))
 
 
-# ---- graph inputs ----------------------------------------------------------------------------------------------------
-
-
-_HARMLESS = AR_THEN_IMPLIES_FIRST_GRAPHED | AR_FIRST_IMPLIES_THEN_GRAPHED | AR_ORDERED
+_HARMLESS = Order.THEN_IMPLIES_FIRST_GRAPHED | Order.FIRST_IMPLIES_THEN_GRAPHED | Order.ORDERED
 
 
 def belongs(op: Op) -> bool:
@@ -341,28 +361,28 @@ def belongs(op: Op) -> bool:
     return bool(op.flags & ON_DC) or (op.node.online and not op.node.unclean)
 
 
-def wanted(op: Op, relation: Relation) -> bool:
+def waits_for(op: Op, relation: Relation) -> bool:
     """Whether `op` waits for the action of `relation`."""
     if relation.graphed:
         return True
     first, flags = relation.op, relation.flags
-    if flags == AR_NONE:
+    if flags == Order.NONE:
         return False
-    if not first.flags & RUNNABLE and (not flags & ~_HARMLESS or flags & (AR_MIN_RUNNABLE | AR_UNMIGRATABLE_THEN_BLOCKS)):
+    if not first.flags & RUNNABLE and (not flags & ~_HARMLESS or flags & (Order.MIN_RUNNABLE | Order.UNMIGRATABLE_THEN_BLOCKS)):
         return False
-    if flags & AR_IF_FIRST_UNMIGRATABLE and first.flags & MIGRATABLE:
+    if flags & Order.IF_FIRST_UNMIGRATABLE and first.flags & MIGRATABLE:
         return False
-    if flags == AR_ORDERED and first.flags & MIGRATABLE and first.key.endswith("_stop_0"):
+    if flags == Order.ORDERED and first.flags & MIGRATABLE and first.key.endswith("_stop_0"):
         return False
-    if flags == AR_IF_ON_SAME_NODE_OR_TARGET:
+    if flags == Order.IF_ON_SAME_NODE_OR_TARGET:
         target = op.rsc.assigned if op.rsc is not None and op.task == "migrate_to" else op.node
         if first.node is not target or (op.task != "migrate_to" and first.flags & OPTIONAL):
-            relation.flags = AR_NONE
+            relation.flags = Order.NONE
             return False
         return True
-    if flags == AR_IF_REQUIRED_ON_SAME_NODE:
+    if flags == Order.IF_REQUIRED_ON_SAME_NODE:
         if (first.node is not None and op.node is not None and first.node is not op.node) or first.flags & OPTIONAL:
-            relation.flags = AR_NONE
+            relation.flags = Order.NONE
             return False
         return True
     if (
@@ -377,9 +397,6 @@ def wanted(op: Op, relation: Relation) -> bool:
         return False
 
     return not (first.flags & OPTIONAL and not first.flags & (ALWAYS | GRAPHED) and not belongs(first))
-
-
-# ---- unfencing circles -----------------------------------------------------------------------------------------------
 
 
 def without_unfencing_circles(actions: list[Action]) -> list[Action]:
@@ -417,9 +434,6 @@ def _reached(start: int, ways: dict[int, tuple[int, ...]] | dict[int, list[int]]
                 found.add(one)
                 left.append(one)
     return found
-
-
-# ---- action reasons --------------------------------------------------------------------------------------------------
 
 
 def why(op: Op) -> str:

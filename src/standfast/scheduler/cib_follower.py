@@ -12,11 +12,12 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 import msgspec
+from lxml import etree
 
 from standfast.base.byte_reader import Malformed
+from standfast.base.cluster_status import Situation
 from standfast.base.dataclass import dataclass
 from standfast.base.report import Refused
 from standfast.cib.apply_change import apply, write_version
@@ -27,11 +28,6 @@ from standfast.scheduler.plan import decide, situation, unpack
 from standfast.scheduler.surplus_copies import plan_for_surplus
 from standfast.scheduler.unchanged import UnchangedResources, WronglySkippedError
 from standfast.scheduler.unpack.history_entries import ParseCache
-
-if TYPE_CHECKING:
-    from lxml import etree
-
-    from standfast.base.cluster_status import Situation
 
 PREPARED_MAX, PREPARED_BYTES_MAX = 64, 64 * 1024 * 1024
 """Prepared plans that are kept at most, and their bytes."""

@@ -1,4 +1,8 @@
-"""Names and small parsers for values of the CIB: roles, booleans, intervals, option names with old spellings and defaults."""
+"""Values of the CIB: roles, booleans, intervals, and cluster options with their old names and defaults.
+
+An option counts under any of its names, and as its default if its value is invalid. Everything that reads one uses
+`option_value`, so that it agrees with the scheduler, for example on what keeps running without quorum.
+"""
 
 from __future__ import annotations
 
@@ -6,8 +10,11 @@ import re
 from enum import IntEnum
 from functools import lru_cache
 
-from standfast.base.cib_values import FALSE, TRUE, parse_ms
+from standfast.base.cib_values import FALSE, TRUE, parse_ms, parse_score
 
+TYPE_CHECKING = False  # importing typing would slow down the start of tools
+if TYPE_CHECKING:
+    from lxml import etree
 FEATURE_SET = "3.20.5"
 BAD_VALUE = "Bad input value provided"
 """Pacemaker's message about an invalid score."""
@@ -173,3 +180,39 @@ CHOICES = {
     "strategy": ("default", "utilization", "minimal", "balanced"),
     "health": ("none", "migrate-on-red", "only-green", "progressive", "custom"),
 }
+
+
+def option_value(root: etree._Element, name: str) -> str:
+    """An option, by its 3.x name, in a `cib` or its `configuration`. Sets with a rule are left out: only a plan judges them."""
+    from standfast.cib.element_lookup import nvpair_value  # loads lxml, which most tools that import this module do without
+
+    configuration = root if root.tag == "configuration" else root.find("configuration")
+    options = configuration.find("crm_config") if configuration is not None else None
+    old_names, default, kind = OPTIONS[name]
+    found = (nvpair_value(options, each) for each in (name, *old_names)) if options is not None else ()
+    value = next((each for each in found if each is not None), None)
+    valid = None if value is None else valid_value(value, kind)
+    return default if valid is None else valid
+
+
+def valid_value(value: str, kind: str) -> str | None:
+    """A value of that kind, with one spelling for each boolean and each choice; None for one that it can't have."""
+    if kind in CHOICES:
+        return value.lower() if value.lower() in CHOICES[kind] else None
+    if kind == "bool":
+        return None if parse_bool(value) is None else "true" if is_true(value) else "false"
+
+    is_valid = {
+        "integer": _is_int(value, -INT_MAX - 1),
+        "count": _is_int(value, 1),
+        "percentage": re.match(r"\s*\d+%$", value, re.ASCII) is not None,
+        "score": parse_score(value) is not None,
+        "interval": value.startswith("P") or parse_ms(value) is not None,
+        "text": True,
+    }
+    return value if is_valid[kind] else None
+
+
+def _is_int(text: str, least: int) -> bool:
+    number = parse_int(text)
+    return number is not None and least <= number <= INT_MAX

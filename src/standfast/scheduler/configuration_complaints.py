@@ -13,7 +13,10 @@ name one operation twice. (Pacemaker: lib/pengine/status.c; unpack.c, pcmk__vali
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, NamedTuple
+from collections.abc import Iterator
+from typing import Final, NamedTuple
+
+from lxml import etree
 
 from standfast.base.fencing_configuration import LEVEL_INDEX_MAX
 from standfast.base.report import Report, Severity, error, warning
@@ -22,12 +25,6 @@ from standfast.cib.schema_validation import NO_SCHEMA, shape_reports
 from standfast.scheduler.cluster_options import FEATURE_SET, parse_int
 from standfast.scheduler.plan import notices_of_unpacking, schedule
 from standfast.scheduler.rules import compare_versions
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from lxml.etree import _Element as Element
-
 
 STATE_CODES: Final = frozenset(
     {
@@ -69,7 +66,7 @@ class Verdict(NamedTuple):
         return not self.complaints
 
 
-def verify(root: Element, now_s: int, where: str = "cib") -> Verdict:
+def verify(root: etree._Element, now_s: int, where: str = "cib") -> Verdict:
     """Check a `cib` element, which is not changed, at wall-clock second `now_s`. Lines are given as `where:LINE`."""
     if root.tag != "cib":
         what = f"Input is not a CIB (outermost element is {root.tag!s} not cib)"
@@ -99,7 +96,7 @@ def verify(root: Element, now_s: int, where: str = "cib") -> Verdict:
     return Verdict(tuple(dict.fromkeys(found)))
 
 
-def complaints(current: Element, now_s: int) -> list[Report]:
+def complaints(current: etree._Element, now_s: int) -> list[Report]:
     """Errors and warnings about the configuration of a document of the current schema, without lines."""
     # Without a status section there is nothing to plan, and only the text is checked.
     is_whole = current.find("status") is not None
@@ -112,7 +109,7 @@ def is_complaint(report: Report) -> bool:
     return report.severity in (Severity.ERROR, Severity.WARNING) and report.code not in STATE_CODES
 
 
-def _placed(root: Element, report: Report, where: str) -> Report:
+def _placed(root: etree._Element, report: Report, where: str) -> Report:
     """The report with the line of the object that it is about, where it names one."""
     if not report.where:
         return report._replace(where=where)
@@ -122,17 +119,14 @@ def _placed(root: Element, report: Report, where: str) -> Report:
     return report._replace(where=f"{where}:{found.sourceline}" if found is not None and found.sourceline else where)
 
 
-# ---- deprecated settings ---------------------------------------------------------------------------------------------
-
-
-def remarks(root: Element) -> Iterator[Report]:
+def remarks(root: etree._Element) -> Iterator[Report]:
     """All such reports about a `cib` element, in the order of its sections."""
     yield from _operation_rules(root)
     yield from _fencing_levels(root)
     yield from _histories(root)
 
 
-def too_new(root: Element) -> Report | None:
+def too_new(root: etree._Element) -> Report | None:
     """Whether a newer release wrote this document: then its content is not used."""
     theirs = root.get("crm_feature_set")
     if theirs is None or compare_versions(theirs, FEATURE_SET) <= 0:
@@ -141,14 +135,14 @@ def too_new(root: Element) -> Report | None:
     return error("scheduler.feature-set", what)
 
 
-def _operation_rules(root: Element) -> Iterator[Report]:
+def _operation_rules(root: etree._Element) -> Iterator[Report]:
     found = root.xpath("(//op_defaults//expression|//op//expression)[1]")
     if found:
         what = "Support for rules with node attribute expressions in op or op_defaults is deprecated and will be dropped"
         yield warning("scheduler.deprecated", f"{what} in a future release", where=found[0].get("id") or "")
 
 
-def _fencing_levels(root: Element) -> Iterator[Report]:
+def _fencing_levels(root: etree._Element) -> Iterator[Report]:
     for level in root.iterfind("configuration/fencing-topology/fencing-level"):
         name, index = level.get("id"), parse_int(level.get("index"))
         if name is None:
@@ -159,7 +153,7 @@ def _fencing_levels(root: Element) -> Iterator[Report]:
             yield error("scheduler.fencing-level", f"Ignoring fencing level {name} with out-of-range index {index}", where=name)
 
 
-def _histories(root: Element) -> Iterator[Report]:
+def _histories(root: etree._Element) -> Iterator[Report]:
     for history in root.iterfind("status/node_state/lrm/lrm_resources/lrm_resource"):
         seen: set[tuple[str, str]] = set()
         for entry in history.iterchildren("lrm_rsc_op"):

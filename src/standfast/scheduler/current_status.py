@@ -19,19 +19,8 @@ from standfast.scheduler.actions.current_locations import current_node, is_activ
 from standfast.scheduler.actions.operation_settings import rsc_params
 from standfast.scheduler.cluster_options import ROLE_TEXT, Role, parse_int
 from standfast.scheduler.decision import Change
-from standfast.scheduler.memory import (
-    OPTIONAL,
-    RUNNABLE,
-    BundleData,
-    Cluster,
-    Location,
-    Node,
-    Op,
-    Resource,
-    Variant,
-    op_key,
-    primitives,
-)
+from standfast.scheduler.flags_and_records import OPTIONAL, RUNNABLE
+from standfast.scheduler.memory import BundleData, Cluster, Location, Node, Op, Resource, Variant, op_key, primitives
 from standfast.scheduler.unpack.fail_counts import fail_count
 from standfast.scheduler.unpack.history_entries import HistoryEntry
 from standfast.scheduler.unpack.unpack_resources import is_disabled
@@ -266,9 +255,6 @@ def _fail_counts(cluster: Cluster, leaves: list[Resource]) -> list[FailCount]:
                 found.append(FailCount(leaf.id, node.name, fails.count, leaf.ban_after_failures, fails.last_s))
     cluster.notes.about = None
     return found
-
-
-# ---- transition summary ----------------------------------------------------------------------------------------------
 
 
 def summarize(cluster: Cluster) -> tuple[Change, ...]:

@@ -87,9 +87,6 @@ class Plan:
         return replace(self, scores=(), reasons=(), situation=Situation(), loads=())
 
 
-# ---- transition graph ------------------------------------------------------------------------------------------------
-
-
 class ActionKind(StrEnum):
     """Pacemaker's element names: an operation of a resource, a pseudo-action, a cluster action on a node."""
 

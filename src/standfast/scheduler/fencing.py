@@ -1,16 +1,8 @@
-"""Fencing in the scheduler: which nodes, why, by which devices, and unfencing.
+"""Fencing and shutdowns in a plan: which nodes go down, what waits for them, and the devices and levels that can do it.
 
-Fencing: which nodes, why, and what has to wait for it.
+A guest node is "fenced" by recovering what it runs in, which is a pseudo-action that others can be ordered with.
 
-Fencing actions and the marking of nodes as unclean.
-
-Unfencing: giving a node access ("on") before resources that need it run there, again when the device that gave it changed.
-
-Pacemaker: lib/pacemaker/pcmk_sched_fencing.c, lib/pengine/utils.c (trigger_unfencing).
-
-The fencing devices and levels of a configuration, for whoever carries out a fencing.
-
-A device is usable by every node that its constraints allow, started or not; target-role=Stopped takes it out of use, and a score
+Every node that a device's constraints allow can use it, started or not. target-role=Stopped takes it out of use, and a score
 below zero takes it from a node (Pacemaker: daemons/fenced/fenced_scheduler.c, register_if_fencing_device).
 """
 
@@ -18,215 +10,185 @@ from __future__ import annotations
 
 from standfast.base.fencing_configuration import LEVEL_INDEX_MAX, FenceDevice, FenceLevel, FencingConfiguration
 from standfast.base.report import notice, warning
-from standfast.scheduler.actions.action_table import new_action, new_ordering, relate, set_reason
-from standfast.scheduler.actions.operation_settings import compare_device, rsc_params
-from standfast.scheduler.cluster_options import Role, int_or, interval_ms, ms_to_s, name_key
-from standfast.scheduler.memory import (
-    AR_FIRST_IMPLIES_SAME_NODE_THEN,
-    AR_IF_ON_SAME_NODE,
-    AR_ORDERED,
-    AR_THEN_IMPLIES_FIRST,
-    OPTIONAL,
-    Cluster,
-    Node,
-    Op,
-    QuorumPolicy,
-    Resource,
-    primitives,
+from standfast.scheduler.actions.action_table import (
+    can_fence,
+    fence_op,
+    find_by_key,
+    find_task,
+    new_action,
+    new_ordering,
+    relate,
+    unfences,
 )
+from standfast.scheduler.actions.clone_actions import notify_after_fencing
+from standfast.scheduler.actions.operation_settings import rsc_params
+from standfast.scheduler.cluster_options import Role, int_or, interval_ms
+from standfast.scheduler.flags_and_records import OPTIONAL, PSEUDO, RUNNABLE, Needs, Order
+from standfast.scheduler.memory import Cluster, Node, Op, Resource, Variant, op_key, primitives, walk
 from standfast.scheduler.placement.score_changes import add_scores
 
 
-def can_fence(cluster: Cluster, node: Node | None) -> bool:
-    """Whether this partition may fence `node` now: fencing on, a device there, and quorum (or the target is a member here).
-    A guest is fenced by recovering its launcher, which needs its host online or fenced."""
-    launcher = None if node is None else node.launcher
-    if launcher is not None:
-        return all(host.online or can_fence(cluster, host) for host in launcher.active_nodes)
-    if not cluster.fencing_enabled or not cluster.have_fencing:
-        return False
-    if cluster.quorate or cluster.policy == QuorumPolicy.IGNORE:
-        return True
-    if node is None or not node.online:
-        return False
-    if node.kind != "remote" or cluster.fence_remote_without_quorum or node.remote is None:
-        return True
-    # Without quorum, the connection may have been moved to the other partition.
-    return all(entry.node.online for entry in node.remote.allowed.values())
+def schedule_fencing_and_shutdowns(cluster: Cluster) -> None:
+    """One fencing or shutdown action for each node that needs one; the coordinator's comes last."""
+    # A group or clone of its own counts too: it is managed even when the node of all its members is in maintenance.
+    managed = any(rsc.managed for rsc in walk(cluster.resources))
+    if not managed:
+        cluster.tell(notice("scheduler.fencing", "no fencing until there are resources to manage"))
+    dc_down: Op | None = None
+    fencings: list[Op] = []
+    shutdowns: list[Op] = []
+    lost = False
+    for node in cluster.nodes:
+        if node.launcher is not None:
+            _recover_guest(cluster, node, managed)
+            continue
+        fencing: Op | None = None
+        if managed and node.unclean and can_fence(cluster, node):
+            fencing = _fence(cluster, node)
+            if node is cluster.dc:
+                dc_down = fencing
+            else:
+                if not cluster.concurrent_fencing and fencings:
+                    relate(fencings[-1], fencing, Order.ORDERED)
+                fencings.append(fencing)
+        elif node.kind == "member" and node.online and node.shutdown:
+            down = _shutdown(cluster, node)
+            if node is cluster.dc:
+                dc_down = down
+            else:
+                shutdowns.append(down)
+        if fencing is None and node.unclean:
+            lost = True
+            cluster.tell(warning("scheduler.cannot-fence", f"Node {node.name} is unclean but cannot be fenced", where=node.id))
+
+    if lost:
+        _say_lost(cluster)
+    if dc_down is not None:
+        befores = fencings if cluster.concurrent_fencing else fencings[-1:]
+        if dc_down.task == "do_shutdown":
+            befores = [*reversed(shutdowns), *reversed(befores)]
+        for before in befores:
+            relate(before, dc_down, Order.ORDERED)
 
 
-def fence_op(cluster: Cluster, node: Node, operation: str | None, optional: bool, reason: str, delay: bool) -> Op:
-    """The fencing action of a node (one per operation), made required unless `optional` or fencing is impossible."""
-    operation = operation or cluster.fencing_action
-    key = f"stonith-{node.name}-{operation}"
-    op = cluster.singletons.get(key)
-    if op is None:
-        op = new_action(cluster, None, key, "stonith", node, optional=True)
-        op.meta["on_node"] = node.name
-        op.meta["on_node_uuid"] = node.id
-        op.meta["stonith_action"] = operation
-        if cluster.unfencing and _add_device_digests(cluster, op, node):
-            optional = False
+def _recover_guest(cluster: Cluster, node: Node, managed: bool) -> None:
+    if node.remote_reset and managed and can_fence(cluster, node):
+        _order_everything(cluster, fence_guest(cluster, node))
 
-    if interval_ms(cluster.option("priority-fencing-delay")) > 0 and (delay or "priority-fencing-delay" in op.meta):
-        op.meta["priority-fencing-delay"] = str(_delay_s(cluster, node))
-    if not optional and can_fence(cluster, node):
+
+def _fence(cluster: Cluster, node: Node) -> Op:
+    fencing = fence_op(cluster, node, None, optional=False, reason="node is unclean", delay=False)
+    cluster.tell(warning("scheduler.unclean", f"Scheduling node {node.name} for fencing"))
+    _order_everything(cluster, fencing)
+    return fencing
+
+
+def _order_everything(cluster: Cluster, fencing: Op) -> None:
+    for rsc in cluster.resources:
+        for leaf in primitives(rsc):
+            _order_vs_fencing(cluster, leaf, fencing)
+
+
+def _say_lost(cluster: Cluster) -> None:
+    if not cluster.fencing_enabled:
+        cluster.tell(
+            warning(
+                "scheduler.integrity",
+                "Resource functionality and data integrity cannot be guaranteed "
+                "(configure, enable, and test fencing to correct this)",
+            )
+        )
+    elif not cluster.quorate:
+        what = "Unclean nodes will not be fenced until quorum is attained or no-quorum-policy is set to ignore"
+        cluster.tell(notice("scheduler.fencing", what))
+
+
+def _shutdown(cluster: Cluster, node: Node) -> Op:
+    """The shutdown of a node, after its resources have stopped."""
+    down = new_action(cluster, None, f"do_shutdown-{node.name}", "do_shutdown", node, optional=False)
+    for op in reversed(cluster.actions):
+        if op.node is not node or op.task != "stop" or op.rsc is None or op.rsc.maintenance or node.maintenance:
+            continue
+        if not op.rsc.managed and not op.rsc.blocked:
+            continue
         op.flags &= ~OPTIONAL
-        set_reason(op, reason, overwrite=False)
-    elif reason and not op.reason:
-        op.reason = reason
-
-    return op
+        new_ordering(cluster, op, down, Order.ORDERED | Order.UNRUNNABLE_FIRST_BLOCKS)
+    down.meta["op_no_wait"] = "true"
+    return down
 
 
-def _add_device_digests(cluster: Cluster, op: Op, node: Node) -> bool:
-    """Note which devices unfence, in which definition, to be kept with the node; True if the node was unfenced with another."""
-    devices = [rsc for top in reversed(cluster.resources) for rsc in reversed(list(primitives(top))) if unfences(rsc)]
-    changed = False
-    everything = secure = ""
-    for device in devices:
-        digest = compare_device(cluster, device, node)
-        if digest.result == "mismatch":
-            changed = True
-            why = f"the definition of {device.id} changed"
-            cluster.tell(notice("scheduler.unfencing", f"node {node.name} is unfenced", why, where=node.name))
-        name = f"{device.id}:{device.agent[2]}"
-        everything += f"{name}:{digest.all},"
-        secure += f"{name}:{digest.secure},"
-    op.meta["digests-all"], op.meta["digests-secure"] = everything, secure
-    return changed
-
-
-def unfences(rsc: Resource) -> bool:
-    """Whether a device gives nodes their access when they join."""
-    return rsc.fence_device and (rsc.needs_unfencing or rsc.meta.get("provides", "").lower() == "unfencing")
-
-
-def _delay_s(cluster: Cluster, node: Node) -> int:
-    """priority-fencing-delay for this target: only if both partitions are equal and it has the more important resources."""
-    members = [n for n in cluster.nodes if n.kind == "member"]
-    online = sum(1 for n in members if n.online)
-    if node.kind != "member" or node.online or online > len(members) // 2:
-        return 0
-    top, low = max(n.priority for n in members), min(n.priority for n in members)
-    if low == top or node.priority < top:
-        return 0
-    return ms_to_s(interval_ms(cluster.option("priority-fencing-delay")))
-
-
-def fence_node(cluster: Cluster, node: Node, reason: str, priority_delay: bool = False) -> None:
-    """Mark a node unclean and prepare its fencing; reports what will happen to it."""
-    if node.launcher is not None:
-        _recover_launcher(cluster, node, node.launcher, reason)
+def _order_vs_fencing(cluster: Cluster, rsc: Resource, fencing: Op) -> None:
+    if not rsc.managed:
         return
-    if node.kind == "remote" and node.remote is not None and node.remote.removed_launched:
-        # A guest whose launcher is no longer configured: it is down already, its connection has to go.
-        node.remote.failed = node.remote.stop_if_failed = True
-        return
-    if node.kind == "remote":
-        _fence_remote(cluster, node, reason)
-        return
-    if node.unclean:
-        return
-    node.unclean = True
-    fence_op(cluster, node, None, optional=True, reason=reason, delay=priority_delay)
-    _say_fenced(cluster, node, "Cluster", reason)
+    target = fencing.node
+    assert target is not None
+    for op in reversed(rsc.actions):
+        if op.needs == Needs.FENCING:
+            relate(fencing, op, Order.ORDERED)
+        elif op.needs == Needs.QUORUM and op.task == "start" and target.id in rsc.allowed and not _is_known(rsc, target):
+            relate(fencing, op, Order.ORDERED | Order.UNRUNNABLE_FIRST_BLOCKS)
+    _imply_stops(cluster, rsc, fencing, target)
 
 
-def _say_fenced(cluster: Cluster, node: Node, kind: str, reason: str) -> None:
-    what = "will be fenced" if can_fence(cluster, node) else "is unclean"
-    cluster.tell(warning("scheduler.unclean", f"{kind} node {node.name} {what}: {reason}"))
+def _is_known(rsc: Resource, node: Node) -> bool:
+    """Whether the state of a resource on a node is known; an anonymous clone's is that of any of its instances (not so in a
+    cloned group, of which only a part may be known)."""
+    parent = rsc.parent
+    if node.id in rsc.probed:
+        return True
+    return parent is not None and parent.variant == Variant.CLONE and not parent.unique and node.id in parent.probed
 
 
-def _recover_launcher(cluster: Cluster, node: Node, launcher: Resource, reason: str) -> None:
-    """A guest is "fenced" by recovery of what it runs in. It is not called unclean: it may run resources after that."""
-    if launcher.failed:
-        return
-    if not launcher.managed:
-        what = f"Not fencing guest node {node.name} (otherwise would because {reason})"
-        cluster.tell(notice("scheduler.unclean", f"{what}: its guest resource {launcher.id} is unmanaged"))
-        return
-    what = f"Guest node {node.name} will be fenced (by recovering its guest resource {launcher.id}): {reason}"
-    cluster.tell(warning("scheduler.unclean", what))
-    node.remote_reset = True
-    launcher.failed = launcher.stop_if_failed = True
+def _imply_stops(cluster: Cluster, rsc: Resource, fencing: Op, target: Node) -> None:
+    """Stops and demotions on a fenced node are done by fencing it."""
+    stops = find_by_key(rsc, op_key(rsc.id, "stop"), target)
+    # A guest's "fencing" is just the stop of its launcher: what is on it always waits for that.
+    ordered = rsc.needs_fencing or target.launcher is not None
+    bundled = rsc.bundle() is not None
+    parent_stop = find_task(rsc.top(), "stop", None) if stops and ordered else None
+    for stop in reversed(stops):
+        stop.flags |= PSEUDO | RUNNABLE
+        if ordered:
+            if not bundled:
+                # In a bundle, this would make a cycle; the ordering of the whole is enough.
+                relate(fencing, stop, Order.GUEST_ALLOWED)
+            if parent_stop is not None:
+                relate(fencing, parent_stop, Order.GUEST_ALLOWED)
+        notify_after_fencing(cluster, stop, rsc, fencing)
+        if rsc.failed:
+            order = "after" if ordered else "because"
+            cluster.tell(notice("scheduler.fencing", f"the stop of {rsc.id} is implied {order} {target.name} is fenced"))
+
+    for demote in reversed(find_by_key(rsc, op_key(rsc.id, "demote"), target)):
+        if demote.node is not None and (not demote.node.online or demote.node.unclean or rsc.failed):
+            demote.flags |= PSEUDO | RUNNABLE
+            if ordered and not bundled:
+                relate(fencing, demote, Order.GUEST_ALLOWED | Order.ORDERED)
 
 
-def waits_for_connection(cluster: Cluster, node: Node) -> bool:
-    """Whether the connection to a remote node has failed, and no fencing stops what runs there: that waits until it is connected
-    again (docs/adr/0012)."""
-    return node.is_remote and node.remote is not None and node.remote.failed and not cluster.fencing_enabled
+def fence_guest(cluster: Cluster, node: Node) -> Op:
+    """The pseudo-action that marks a guest as down: after its launcher's stop, or the fencing that implies it."""
+    launcher, connection = node.launcher, node.remote
+    assert launcher is not None
+    assert connection is not None
+    stop = find_task(launcher, "stop", None)
+    operation = "off" if find_task(launcher, "start", None) is None else "reboot"
+    fencing = fence_op(cluster, node, operation, optional=False, reason="guest is unclean", delay=False)
+    fencing.flags |= PSEUDO | RUNNABLE
+    implied = Order.UNRUNNABLE_FIRST_BLOCKS | Order.FIRST_IMPLIES_THEN
+    if stop is not None and stop.flags & PSEUDO and stop.node is not None:
+        host_fencing = fence_op(cluster, stop.node, None, optional=False, reason="", delay=False)
+        relate(host_fencing, fencing, implied)
+    elif stop is not None:
+        relate(stop, fencing, implied)
+    else:
+        # The launcher seems stopped, perhaps because its history was cleaned: wait for the connection's stop, which waits
+        # for the launcher's probe.
+        stop = find_task(connection, "stop", None)
+        if stop is not None:
+            relate(stop, fencing, Order.ORDERED)
 
-
-def _fence_remote(cluster: Cluster, node: Node, reason: str) -> None:
-    if node.remote is not None and not node.remote.managed:
-        what = f"Not fencing remote node {node.name} (otherwise would because {reason}): connection is unmanaged"
-        cluster.tell(notice("scheduler.unclean", what))
-    elif not node.remote_reset:
-        node.remote_reset = True
-        _say_fenced(cluster, node, "Remote", reason)
-    node.unclean = True
-    fence_op(cluster, node, None, optional=True, reason=reason, delay=False)
-
-
-# ---- unfencing -------------------------------------------------------------------------------------------------------
-
-
-def is_unfenced(node: Node) -> bool:
-    """Whether a node was unfenced since it joined."""
-    return node.attrs.get("#node-unfenced", "0") != "0"
-
-
-def _unfence_op(cluster: Cluster, node: Node, optional: bool, reason: str = "") -> Op:
-    return fence_op(cluster, node, "on", optional=optional, reason=reason, delay=False)
-
-
-def trigger_unfencing(cluster: Cluster, rsc: Resource | None, node: Node, reason: str) -> None:
-    """Unfence `node`, if `rsc` is what needs that: a fencing device that changed, or None for another reason. A device that
-    changed where nothing can be done unfences every node that it may run on."""
-    if not cluster.unfencing or (rsc is not None and not rsc.fence_device):
-        return
-    if _can_be_unfenced(node):
-        _unfence_op(cluster, node, optional=False, reason=reason)
-    elif rsc is not None:
-        for entry in rsc.allowed.values():
-            if _can_be_unfenced(entry.node):
-                _unfence_op(cluster, entry.node, optional=False, reason=reason)
-
-
-def _can_be_unfenced(node: Node) -> bool:
-    return node.online and not node.unclean and not node.shutdown
-
-
-def order_vs_unfencing(cluster: Cluster, rsc: Resource, node: Node, op: Op, flags: int) -> None:
-    """A probe or start waits for the unfencing of its node, which is required where it was never done.
-
-    Fencing devices wait as well, though they need quorum only: agents that unfence can often not even be probed before.
-    """
-    if not rsc.needs_unfencing and not (rsc.fence_device and cluster.unfencing):
-        return
-    relate(_unfence_op(cluster, node, optional=True), op, flags)
-    if not is_unfenced(node):
-        trigger_unfencing(cluster, None, node, f"required by {rsc.id} {op.task}")
-
-
-def order_stop_before_unfencing(cluster: Cluster, rsc: Resource, stop: Op, node: Node) -> None:
-    """What runs on a node that is not unfenced stops before the unfencing."""
-    if rsc.needs_unfencing:
-        relate(stop, _unfence_op(cluster, node, optional=True), AR_THEN_IMPLIES_FIRST)
-
-
-def order_restarts(cluster: Cluster, rsc: Resource) -> None:
-    """Wherever a resource may run, it stops before an unfencing of the node and starts after it."""
-    if rsc.fence_device or not cluster.unfencing or not rsc.needs_unfencing:
-        return
-    for entry in sorted(rsc.allowed.values(), key=lambda entry: name_key(entry.node.name)):
-        unfence = _unfence_op(cluster, entry.node, optional=True)
-        new_ordering(cluster, (rsc, "stop"), unfence, AR_ORDERED | AR_IF_ON_SAME_NODE)
-        new_ordering(cluster, unfence, (rsc, "start"), AR_FIRST_IMPLIES_SAME_NODE_THEN | AR_IF_ON_SAME_NODE)
-
-
-# ---- fencing topology ------------------------------------------------------------------------------------------------
+    return fencing
 
 
 LEVELS_MAX = 1024

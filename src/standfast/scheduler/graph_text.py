@@ -16,7 +16,8 @@ from lxml import etree
 
 from standfast.scheduler.cluster_options import FEATURE_SET, int_or
 from standfast.scheduler.decision import Action, ActionKind, Graph
-from standfast.scheduler.memory import AR_IF_ON_SAME_NODE_OR_TARGET, AR_NONE, GRAPHED, OPTIONAL, PSEUDO, Cluster, Op, op_key
+from standfast.scheduler.flags_and_records import GRAPHED, OPTIONAL, PSEUDO, Order
+from standfast.scheduler.memory import Cluster, Op, op_key
 
 _NAME = re.compile(r"[^\d\W][\w.\-]*$")
 
@@ -93,9 +94,6 @@ def _details(element: etree._Element, action: Action) -> None:
             etree.SubElement(maintenance, "node", id=node_id, node_in_maintenance=value)
 
 
-# ---- graph dot -------------------------------------------------------------------------------------------------------
-
-
 def write_dot(cluster: Cluster, *, all_actions: bool = False, ids: bool = False) -> str:
     """The text of a dot file for a decided cluster. `all_actions` shows what need not be done too; `ids` adds numbers."""
     lines = [' digraph "g" {']
@@ -108,8 +106,8 @@ def write_dot(cluster: Cluster, *, all_actions: bool = False, ids: bool = False)
             lines.append(f'"{action_name(op, ids=ids)}" [ {look}]')
     for op in newest_first:
         for relation in reversed(op.before):
-            both_drawn = relation.op.id in drawn and op.id in drawn and relation.flags != AR_IF_ON_SAME_NODE_OR_TARGET
-            if relation.graphed or (relation.flags != AR_NONE and (all_actions or both_drawn)):
+            both_drawn = relation.op.id in drawn and op.id in drawn and relation.flags != Order.IF_ON_SAME_NODE_OR_TARGET
+            if relation.graphed or (relation.flags != Order.NONE and (all_actions or both_drawn)):
                 style = "bold" if relation.graphed else "dashed"
                 first, then = action_name(relation.op, ids=ids), action_name(op, ids=ids)
                 lines.append(f'"{first}" -> "{then}" [ style = {style}]')

@@ -140,9 +140,6 @@ def spec_fields(now_s: int, utc_offset_s: int = 0) -> dict[str, int]:
     }
 
 
-# ---- iso8601 text ----------------------------------------------------------------------------------------------------
-
-
 DIGITS_MAX = 9
 YEAR_ONE_S = -62_135_596_800
 """0001-01-01 00:00:00Z, from which `iso8601 --seconds` counts."""

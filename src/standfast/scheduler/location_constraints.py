@@ -12,20 +12,19 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from copy import deepcopy
-from typing import TYPE_CHECKING
+
+from lxml import etree
 
 from standfast.base.cib_values import INFINITY, parse_score
 from standfast.base.report import error, warning
+from standfast.scheduler.actions.action_table import fence_node
 from standfast.scheduler.actions.operation_settings import rsc_params
 from standfast.scheduler.cluster_options import BAD_VALUE, Role, is_true, parse_role
-from standfast.scheduler.fencing import fence_node
-from standfast.scheduler.memory import Cluster, Location, Node, ProbeMode, Resource, RscTicket, Ticket, walk
+from standfast.scheduler.flags_and_records import ProbeMode, RscTicket, Ticket
+from standfast.scheduler.memory import Cluster, Location, Node, Resource, walk
 from standfast.scheduler.placement.colocation_scores import node_attribute
 from standfast.scheduler.placement.score_changes import add_location, score_text
 from standfast.scheduler.rules import Subject, expand, passes, resolve
-
-if TYPE_CHECKING:
-    from lxml import etree
 
 
 def by_name(cluster: Cluster, rsc_id: str) -> Resource | None:
@@ -144,8 +143,6 @@ def expand_tags(
 
 def _to_set(cluster: Cluster, constraint: etree._Element, attribute: str, convert: bool) -> etree._Element | None:
     """Turn `attribute` of a copied constraint into a resource set, if it names a tag (or, with `convert`, a resource)."""
-    from lxml import etree as tree
-
     name = constraint.get(attribute)
     if name is None:
         return None
@@ -153,9 +150,9 @@ def _to_set(cluster: Cluster, constraint: etree._Element, attribute: str, conver
     names = None if rsc is not None else references(cluster, name)
     if names is None and (rsc is None or not convert):
         return None
-    created = tree.SubElement(constraint, "resource_set", id=name)
+    created = etree.SubElement(constraint, "resource_set", id=name)
     for one in names or [name]:
-        tree.SubElement(created, "resource_ref", id=one)
+        etree.SubElement(created, "resource_ref", id=one)
     if names is not None:
         created.set("sequential", "false")
     del constraint.attrib[attribute]
@@ -175,9 +172,6 @@ def _unknown(cluster: Cluster, constraint: etree._Element, name: str) -> None:
     """A name that nothing has; a template or tag that names nothing is not reported separately."""
     if name not in cluster.templates and not cluster.tags.get(name):
         remark(cluster, constraint, f"No resource, template, or tag named '{name}'")
-
-
-# ---- location constraints --------------------------------------------------------------------------------------------
 
 
 _MODES = {"always": ProbeMode.ALWAYS, "never": ProbeMode.NEVER, "exclusive": ProbeMode.EXCLUSIVE}
@@ -342,9 +336,6 @@ def health_location(cluster: Cluster, rsc: Resource, node: Node, points: int) ->
     strategy = cluster.option("node-health-strategy")
     sentence = f"the health of {node.name} ({strategy}) is {score_text(points)}"
     cluster.locations.append(Location(strategy, rsc, ProbeMode.ALWAYS, Role.UNKNOWN, [(node, points)], sentence))
-
-
-# ---- ticket constraints ----------------------------------------------------------------------------------------------
 
 
 POLICIES = ("stop", "demote", "fence", "freeze")

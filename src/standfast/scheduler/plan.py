@@ -24,55 +24,59 @@ from __future__ import annotations
 
 import sys
 from collections import Counter
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING
 
+from lxml import etree
+
+from standfast.base.cluster_status import Situation
 from standfast.base.dataclass import dataclass
+from standfast.base.report import Report
 from standfast.scheduler import unchanged
 from standfast.scheduler.actions.changed_definitions import check_deferred, clear_removed_failcounts, handle_config_changes
 from standfast.scheduler.actions.clone_actions import create_bundle_actions, create_clone_actions, probe_bundle, probe_clone
-from standfast.scheduler.actions.monitors import probe, schedule_probes
-from standfast.scheduler.actions.resource_actions import order_remote_actions
-from standfast.scheduler.actions.role_changes import create_group_actions, create_primitive_actions
-from standfast.scheduler.apply_orderings import apply_orderings
+from standfast.scheduler.actions.primitive_actions import create_group_actions, create_primitive_actions, probe, schedule_probes
+from standfast.scheduler.apply_orderings import (
+    apply_orderings,
+    group_action_flags,
+    group_update_ordered,
+    primitive_action_flags,
+    update_ordered,
+)
 from standfast.scheduler.build_graph import build_graph
-from standfast.scheduler.clone_orderings import (
+from standfast.scheduler.constraints import apply_node_health, unpack_constraints
+from standfast.scheduler.current_status import situation_of, summarize, with_constraints
+from standfast.scheduler.decision import Graph, Plan
+from standfast.scheduler.fencing import fencing_of, schedule_fencing_and_shutdowns
+from standfast.scheduler.implied_orderings import (
     bundle_action_flags,
     bundle_constraints,
     clone_action_flags,
     clone_constraints,
     clone_update_ordered,
     group_constraints,
+    order_remote_actions,
     primitive_constraints,
 )
-from standfast.scheduler.current_status import situation_of, summarize, with_constraints
-from standfast.scheduler.decision import Plan
-from standfast.scheduler.fencing import fencing_of
-from standfast.scheduler.fencing_and_shutdowns import schedule_fencing_and_shutdowns
 from standfast.scheduler.location_constraints import unpack_ticket_states
-from standfast.scheduler.memory import Cluster, Methods, Resource, Variant, walk
-from standfast.scheduler.order_constraints import apply_node_health, unpack_constraints
+from standfast.scheduler.memory import Cluster, Colocation, Location, Methods, Node, Op, Resource, ScoreWalk, Variant, walk
 from standfast.scheduler.placement import assign_resources as group_placement
-from standfast.scheduler.placement import bundle_placement, clone_placement, colocation_scores
+from standfast.scheduler.placement import clone_placement, colocation_scores
 from standfast.scheduler.placement.assign_resources import apply_location, apply_node_criteria, assign_primitive, assign_resources
 from standfast.scheduler.placement.colocation_scores import add_colocated_scores
+from standfast.scheduler.placement.instance_placement import (
+    apply_bundle_location,
+    assign_bundle,
+    bundle_this_with,
+    bundle_with_this,
+    colocate_with_bundle,
+)
 from standfast.scheduler.placement.score_changes import add_scores
 from standfast.scheduler.unchanged import UnchangedResources, ids_of
 from standfast.scheduler.unpack.history_entries import ParseCache
-from standfast.scheduler.unpack.node_states import unpack_status
 from standfast.scheduler.unpack.unpack_nodes import unpack_config, unpack_nodes, unpack_tags
 from standfast.scheduler.unpack.unpack_resources import unpack_resources
-from standfast.scheduler.update_actions import group_action_flags, group_update_ordered, primitive_action_flags, update_ordered
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from lxml import etree
-
-    from standfast.base.cluster_status import Situation
-    from standfast.base.report import Report
-    from standfast.scheduler.decision import Graph
-    from standfast.scheduler.memory import Colocation, Location, Node, Op, ScoreWalk
+from standfast.scheduler.unpack.unpack_status import unpack_status
 
 
 def unpack(
@@ -182,9 +186,6 @@ def schedule(cib: etree._Element, now_s: int, utc_offset_s: int = 0, *, connects
     return decide(unpack(cib, now_s, connects=connects, utc_offset_s=utc_offset_s))
 
 
-# ---- variants --------------------------------------------------------------------------------------------------------
-
-
 @dataclass(frozen=True, slots=True)
 class Table:
     """One kind's functions; the fields are those of `Methods`."""
@@ -243,15 +244,15 @@ METHODS: dict[Variant, Methods] = {
         update_ordered=clone_update_ordered,
     ),
     Variant.BUNDLE: Table(
-        assign=bundle_placement.assign_bundle,
+        assign=assign_bundle,
         create_actions=create_bundle_actions,
         create_probe=probe_bundle,
         internal_constraints=bundle_constraints,
-        apply_coloc_score=bundle_placement.apply_coloc_score,
-        with_this=bundle_placement.with_this,
-        this_with=bundle_placement.this_with,
+        apply_coloc_score=colocate_with_bundle,
+        with_this=bundle_with_this,
+        this_with=bundle_this_with,
         add_colocated_scores=add_colocated_scores,
-        apply_location=bundle_placement.apply_bundle_location,
+        apply_location=apply_bundle_location,
         action_flags=bundle_action_flags,
         update_ordered=clone_update_ordered,
     ),
@@ -280,9 +281,6 @@ def set_methods(cluster: Cluster) -> None:
         rsc.methods = METHODS[rsc.variant] if rsc.settled is None else SKIPPED
 
 
-# ---- recursion depth -------------------------------------------------------------------------------------------------
-
-
 # Measured: ordered and colocated chains of active resources go at most 2 frames deep per element.
 FRAMES_PER_ELEMENT = 10
 FRAMES = 10_000
@@ -297,9 +295,6 @@ def deep_calls(elements: int) -> Iterator[None]:
         yield
     finally:
         sys.setrecursionlimit(before)
-
-
-# ---- plan invariants -------------------------------------------------------------------------------------------------
 
 
 # Bans that are about promotion only, though Pacemaker writes them over all of a clone's scores.

@@ -417,9 +417,6 @@ def _complain(cluster: Cluster, element: etree._Element, why: str) -> None:
     cluster.tell(error("scheduler.rule", f"{what} {why}" if why else what, where=name or ""))
 
 
-# ---- rule check ------------------------------------------------------------------------------------------------------
-
-
 class Effect(IntEnum):
     """The result, as Pacemaker's exit codes."""
 

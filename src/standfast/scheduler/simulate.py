@@ -128,9 +128,6 @@ def _clock(cib: etree._Element, request: Request, now_s: int) -> tuple[int, str]
     return date_s, f"Using the original execution date of: {from_epoch(date_s):%Y-%m-%d %H:%M:%SZ}"
 
 
-# ---- carrying out -------------------------------------------------------------------------------------------------------
-
-
 def execute(
     cib: etree._Element, graph: Graph, now_s: int, known: frozenset[str] = frozenset(), failing: Sequence[str] = ()
 ) -> Outcome:

@@ -28,9 +28,9 @@ from lxml import etree
 from standfast.base.dataclass import dataclass
 from standfast.base.report import notice
 from standfast.scheduler.cluster_options import Role
+from standfast.scheduler.constraints import unpack_constraints
 from standfast.scheduler.decision import Action, ActionKind, Graph, Plan
 from standfast.scheduler.memory import Cluster, Node, Resource, Variant
-from standfast.scheduler.order_constraints import unpack_constraints
 from standfast.scheduler.plan import schedule, set_methods, unpack
 from standfast.scheduler.unpack.history_entries import HistoryEntry
 
@@ -167,9 +167,6 @@ def _runs_on(rsc: Resource) -> list[Node]:
 
 def _is_on(rsc: Resource, node: Node) -> bool:
     return node in rsc.active_nodes or any(_is_on(child, node) for child in rsc.children)
-
-
-# ---- the plan -------------------------------------------------------------------------------------------------------
 
 
 def _alone(cib: etree._Element, surplus: Surplus) -> etree._Element:

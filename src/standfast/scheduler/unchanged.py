@@ -31,23 +31,19 @@ The placeholder of a settled resource in a run: it is not unpacked, and in each 
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import fields
-from typing import TYPE_CHECKING
+
+from lxml import etree
 
 from standfast.base.dataclass import dataclass
 from standfast.scheduler.cluster_options import interval_ms
-from standfast.scheduler.memory import GRAPHED, OPTIONAL, Cluster, Node, Resource, Settled, Skipped, Variant, primitives, walk
+from standfast.scheduler.decision import Plan
+from standfast.scheduler.flags_and_records import GRAPHED, OPTIONAL, Settled
+from standfast.scheduler.memory import Cluster, Node, Resource, Skipped, Variant, primitives, walk
 from standfast.scheduler.placement.choose_node import counts
 from standfast.scheduler.unpack.fail_counts import base_name
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from lxml import etree
-
-    from standfast.scheduler.decision import Plan
-    from standfast.scheduler.unpack.history_entries import History, ParseCache
-
+from standfast.scheduler.unpack.history_entries import History, ParseCache
 
 _KINDS = ("primitive", "group", "clone", "master")
 _NAMES = ("rsc", "with-rsc", "first", "then")
@@ -156,9 +152,6 @@ class ConstraintLinks:
         return [top for top in self.tops.values() if top in wanted]
 
 
-# ---- settled check ---------------------------------------------------------------------------------------------------
-
-
 def is_plain(cluster: Cluster) -> bool:
     """Whether resources that don't belong together can be planned independently at all."""
     return not (
@@ -225,9 +218,6 @@ def _settled_of(cluster: Cluster, top: Resource) -> Settled | None:
     return Settled(placed, before, end - first, tuple(names))
 
 
-# ---- skipped resource ------------------------------------------------------------------------------------------------
-
-
 class WronglySkippedError(Exception):
     """A run skipped resources that had to be planned. `names` are these, None means all."""
 
@@ -280,9 +270,6 @@ def no_probe(*_: object, **__: object) -> bool:
 def no_change(*_: object, **__: object) -> int:
     """No change of priority, and no action."""
     return 0
-
-
-# ---- unchanged resources ---------------------------------------------------------------------------------------------
 
 
 OWNED = ("fail-count-", "last-failure-", "master-")

@@ -14,9 +14,9 @@ from standfast.cib.element_lookup import attribute_value
 from standfast.compat.crm.option_names import PROPERTIES
 from standfast.compat.setting_tables import CLUSTER_OPTIONS
 from standfast.controller.cib_queries import goes_on_without_quorum
-from standfast.scheduler.cluster_options import CHOICES, OPTIONS, interval_ms
-from standfast.scheduler.memory import Cluster, QuorumPolicy
-from standfast.scheduler.option_values import option_value, valid_value
+from standfast.scheduler.cluster_options import CHOICES, OPTIONS, interval_ms, option_value, valid_value
+from standfast.scheduler.flags_and_records import QuorumPolicy
+from standfast.scheduler.memory import Cluster
 from standfast.scheduler.unpack.unpack_nodes import unpack_config
 
 SCORES = (None, "0", "5", "-3", "+7", "INFINITY", "-INFINITY", "12abc", "high")

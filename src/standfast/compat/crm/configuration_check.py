@@ -42,8 +42,7 @@ from standfast.compat.crm.configuration import Configuration, Object, assign, pa
 from standfast.compat.crm.option_names import check_defaults, check_meta, check_operations
 from standfast.executor.agent_metadata import AgentMetadata
 from standfast.fencing.fencing_devices import delay_ms, knows
-from standfast.scheduler.cluster_options import DEFAULT_TIMEOUT_MS, interval_ms
-from standfast.scheduler.option_values import option_value
+from standfast.scheduler.cluster_options import DEFAULT_TIMEOUT_MS, interval_ms, option_value
 
 Metadata = AgentMetadata
 Agents = Callable[[str, str, str], AgentMetadata | None]

@@ -1,33 +1,21 @@
-"""Making actions and orderings in the working memory.
+"""The table of a run's actions: making, finding and ordering them, and whether quorum and their node let them run.
 
-Making and finding actions in working memory. resource_actions.py decides whether one may run.
+Fencing actions are made here too, because a stop that cannot run leads to one. Unfencing gives a node access ("on") before
+resources that need it run there, and again when the device that gave it has changed. fencing.py orders the rest around them.
 
-Making an ordering: between actions, or between what will be the actions of resources.
+Pacemaker: lib/pacemaker/pcmk_sched_fencing.c, lib/pengine/utils.c (trigger_unfencing).
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from lxml import etree
 
-from standfast.scheduler.actions.operation_settings import action_meta, find_config
-from standfast.scheduler.memory import (
-    AR_IF_FIRST_UNMIGRATABLE,
-    AR_ORDERED,
-    ON_DC,
-    OPTIONAL,
-    RUNNABLE,
-    Cluster,
-    Needs,
-    Node,
-    Op,
-    Ordering,
-    Relation,
-    Resource,
-    op_key,
-)
-
-if TYPE_CHECKING:
-    from lxml import etree
+from standfast.base.report import notice, warning
+from standfast.scheduler.actions.current_locations import is_active
+from standfast.scheduler.actions.operation_settings import action_meta, compare_device, find_config, op_params
+from standfast.scheduler.cluster_options import Role, interval_ms, ms_to_s, name_key
+from standfast.scheduler.flags_and_records import ON_DC, OPTIONAL, PARAMS_SET, PSEUDO, RUNNABLE, Needs, Order, QuorumPolicy
+from standfast.scheduler.memory import Cluster, Node, Op, Ordering, Relation, Resource, op_key, primitives
 
 
 def action_needs(rsc: Resource, task: str) -> Needs:
@@ -123,9 +111,6 @@ def set_reason(op: Op, reason: str, overwrite: bool) -> None:
         op.reason = reason
 
 
-# ---- new ordering ----------------------------------------------------------------------------------------------------
-
-
 def new_ordering(
     cluster: Cluster,
     first: Op | tuple[Resource, str],
@@ -170,10 +155,10 @@ def _order_migrations(cluster: Cluster, order: Ordering) -> None:
         return
 
     tasks = (_task(order.first, order.first_key), _task(order.then, order.then_key))
-    unless = AR_ORDERED | (AR_IF_FIRST_UNMIGRATABLE if first.migratable else 0)
+    unless = Order.ORDERED | (Order.IF_FIRST_UNMIGRATABLE if first.migratable else 0)
     if tasks == ("start", "start"):
         if first.migratable and then.migratable:
-            order_tasks(cluster, first, "migrate_from", then, "migrate_to", AR_ORDERED)
+            order_tasks(cluster, first, "migrate_from", then, "migrate_to", Order.ORDERED)
         if then.migratable:
             order_tasks(cluster, first, "start", then, "migrate_to", unless)
     elif not then.migratable:
@@ -183,8 +168,299 @@ def _order_migrations(cluster: Cluster, order: Ordering) -> None:
         if then.migration_target is not None:
             order_tasks(cluster, first, "stop", then, "migrate_from", unless)
     elif tasks == ("promote", "start"):
-        order_tasks(cluster, first, "promote", then, "migrate_to", AR_ORDERED)
+        order_tasks(cluster, first, "promote", then, "migrate_to", Order.ORDERED)
     elif tasks == ("demote", "stop"):
-        order_tasks(cluster, first, "demote", then, "migrate_to", AR_ORDERED)
+        order_tasks(cluster, first, "demote", then, "migrate_to", Order.ORDERED)
         if then.migration_target is not None:
-            order_tasks(cluster, first, "demote", then, "migrate_from", AR_ORDERED)
+            order_tasks(cluster, first, "demote", then, "migrate_from", Order.ORDERED)
+
+
+def get_action(
+    cluster: Cluster, rsc: Resource, task: str, node: Node | None, optional: bool, interval_ms: int = 0, key_task: str = ""
+) -> Op:
+    """The action of `rsc` with this task (or whose key names `key_task`), interval and node; made if there is none.
+
+    An action asked for with optional=False becomes required, except one of an unmanaged resource that is not recurring.
+    """
+    return keyed_action(cluster, rsc, op_key(rsc.id, key_task or task, interval_ms), task, node, optional, interval_ms)
+
+
+def keyed_action(
+    cluster: Cluster, rsc: Resource, key: str, task: str, node: Node | None, optional: bool, interval_ms: int = 0
+) -> Op:
+    """`get_action` for an action whose key holds more than its task (a notification's)."""
+    found = find_by_key(rsc, key, node)
+    op = found[0] if found else new_action(cluster, rsc, key, task, node, optional, interval_ms)
+    if op.node is not None and not op.flags & PSEUDO and not rsc.managed and "interval" not in op.meta:
+        op.flags |= OPTIONAL
+    elif not optional:
+        op.flags &= ~OPTIONAL
+    if op.node is not None and op.config is not None and not op.flags & PARAMS_SET:
+        op.extra = op_params(cluster, op.config, op.node)
+        op.flags |= PARAMS_SET
+    _update_runnable(cluster, op, rsc)
+    return op
+
+
+def _update_runnable(cluster: Cluster, op: Op, rsc: Resource) -> None:
+    if op.flags & PSEUDO:
+        return
+    node = op.node
+    if node is None:
+        op.flags &= ~RUNNABLE
+    elif not op.flags & ON_DC and not node.online and (node.launcher is None or node.remote_reset):
+        if op.task == "stop" and waits_for_connection(cluster, node):
+            return
+        op.flags &= ~RUNNABLE
+        if rsc.managed and op.task == "stop" and not node.unclean:
+            fence_node(cluster, node, "stop is unrunnable")
+    elif not op.flags & ON_DC and node.pending:
+        op.flags &= ~RUNNABLE
+    elif op.needs == Needs.NOTHING:
+        op.reason = ""
+        if node.launcher is not None and not can_fence(cluster, node):
+            # The guest's host is unclean and can't be fenced.
+            op.flags &= ~RUNNABLE
+        else:
+            op.flags |= RUNNABLE
+    else:
+        _apply_quorum(cluster, op, rsc)
+
+
+def _apply_quorum(cluster: Cluster, op: Op, rsc: Resource) -> None:
+    policy = effective_policy(cluster, rsc)
+    if policy == QuorumPolicy.STOP:
+        op.flags &= ~RUNNABLE
+        set_reason(op, "no quorum", overwrite=True)
+    elif policy == QuorumPolicy.FREEZE:
+        if not is_active(rsc, everywhere=True) or rsc.next_role > rsc.role:
+            op.flags &= ~RUNNABLE
+            set_reason(op, "quorum freeze", overwrite=True)
+    else:
+        op.flags |= RUNNABLE
+
+
+def effective_policy(cluster: Cluster, rsc: Resource) -> QuorumPolicy:
+    """no-quorum-policy as it applies to this resource now; "demote" limits roles of promotable ones and stops the rest."""
+    if cluster.quorate:
+        return QuorumPolicy.IGNORE
+    if cluster.policy != QuorumPolicy.DEMOTE:
+        return cluster.policy
+    if rsc.role in (Role.PROMOTED, Role.UNPROMOTED):
+        rsc.next_role = min(rsc.next_role, Role.UNPROMOTED)
+        return QuorumPolicy.IGNORE
+    return QuorumPolicy.STOP
+
+
+def start_action(cluster: Cluster, rsc: Resource, node: Node | None, optional: bool) -> Op:
+    """The start of `rsc` on `node`."""
+    return get_action(cluster, rsc, "start", node, optional)
+
+
+def stop_action(cluster: Cluster, rsc: Resource, node: Node | None, optional: bool) -> Op:
+    """The stop of `rsc` on `node`."""
+    return get_action(cluster, rsc, "stop", node, optional)
+
+
+def pseudo_op(cluster: Cluster, name: str) -> Op:
+    """A pseudo-action of no resource, by name."""
+    op = cluster.singletons.get(name)
+    if op is None:
+        op = new_action(cluster, None, name, name, None, optional=True)
+        op.flags |= PSEUDO | RUNNABLE
+    return op
+
+
+def rsc_pseudo_op(cluster: Cluster, rsc: Resource, task: str, optional: bool = True, runnable: bool = True) -> Op:
+    """A pseudo-action of a group or clone."""
+    op = get_action(cluster, rsc, task, None, optional)
+    op.flags |= PSEUDO
+    if runnable:
+        op.flags |= RUNNABLE
+    return op
+
+
+def can_fence(cluster: Cluster, node: Node | None) -> bool:
+    """Whether this partition may fence `node` now: fencing on, a device there, and quorum (or the target is a member here).
+    A guest is fenced by recovering its launcher, which needs its host online or fenced."""
+    launcher = None if node is None else node.launcher
+    if launcher is not None:
+        return all(host.online or can_fence(cluster, host) for host in launcher.active_nodes)
+    if not cluster.fencing_enabled or not cluster.have_fencing:
+        return False
+    if cluster.quorate or cluster.policy == QuorumPolicy.IGNORE:
+        return True
+    if node is None or not node.online:
+        return False
+    if node.kind != "remote" or cluster.fence_remote_without_quorum or node.remote is None:
+        return True
+    # Without quorum, the connection may have been moved to the other partition.
+    return all(entry.node.online for entry in node.remote.allowed.values())
+
+
+def fence_op(cluster: Cluster, node: Node, operation: str | None, optional: bool, reason: str, delay: bool) -> Op:
+    """The fencing action of a node (one per operation), made required unless `optional` or fencing is impossible."""
+    operation = operation or cluster.fencing_action
+    key = f"stonith-{node.name}-{operation}"
+    op = cluster.singletons.get(key)
+    if op is None:
+        op = new_action(cluster, None, key, "stonith", node, optional=True)
+        op.meta["on_node"] = node.name
+        op.meta["on_node_uuid"] = node.id
+        op.meta["stonith_action"] = operation
+        if cluster.unfencing and _add_device_digests(cluster, op, node):
+            optional = False
+
+    if interval_ms(cluster.option("priority-fencing-delay")) > 0 and (delay or "priority-fencing-delay" in op.meta):
+        op.meta["priority-fencing-delay"] = str(_delay_s(cluster, node))
+    if not optional and can_fence(cluster, node):
+        op.flags &= ~OPTIONAL
+        set_reason(op, reason, overwrite=False)
+    elif reason and not op.reason:
+        op.reason = reason
+
+    return op
+
+
+def _add_device_digests(cluster: Cluster, op: Op, node: Node) -> bool:
+    """Note which devices unfence, in which definition, to be kept with the node; True if the node was unfenced with another."""
+    devices = [rsc for top in reversed(cluster.resources) for rsc in reversed(list(primitives(top))) if unfences(rsc)]
+    changed = False
+    everything = secure = ""
+    for device in devices:
+        digest = compare_device(cluster, device, node)
+        if digest.result == "mismatch":
+            changed = True
+            why = f"the definition of {device.id} changed"
+            cluster.tell(notice("scheduler.unfencing", f"node {node.name} is unfenced", why, where=node.name))
+        name = f"{device.id}:{device.agent[2]}"
+        everything += f"{name}:{digest.all},"
+        secure += f"{name}:{digest.secure},"
+    op.meta["digests-all"], op.meta["digests-secure"] = everything, secure
+    return changed
+
+
+def unfences(rsc: Resource) -> bool:
+    """Whether a device gives nodes their access when they join."""
+    return rsc.fence_device and (rsc.needs_unfencing or rsc.meta.get("provides", "").lower() == "unfencing")
+
+
+def _delay_s(cluster: Cluster, node: Node) -> int:
+    """priority-fencing-delay for this target: only if both partitions are equal and it has the more important resources."""
+    members = [n for n in cluster.nodes if n.kind == "member"]
+    online = sum(1 for n in members if n.online)
+    if node.kind != "member" or node.online or online > len(members) // 2:
+        return 0
+    top, low = max(n.priority for n in members), min(n.priority for n in members)
+    if low == top or node.priority < top:
+        return 0
+    return ms_to_s(interval_ms(cluster.option("priority-fencing-delay")))
+
+
+def fence_node(cluster: Cluster, node: Node, reason: str, priority_delay: bool = False) -> None:
+    """Mark a node unclean and prepare its fencing; reports what will happen to it."""
+    if node.launcher is not None:
+        _recover_launcher(cluster, node, node.launcher, reason)
+        return
+    if node.kind == "remote" and node.remote is not None and node.remote.removed_launched:
+        # A guest whose launcher is no longer configured: it is down already, its connection has to go.
+        node.remote.failed = node.remote.stop_if_failed = True
+        return
+    if node.kind == "remote":
+        _fence_remote(cluster, node, reason)
+        return
+    if node.unclean:
+        return
+    node.unclean = True
+    fence_op(cluster, node, None, optional=True, reason=reason, delay=priority_delay)
+    _say_fenced(cluster, node, "Cluster", reason)
+
+
+def _say_fenced(cluster: Cluster, node: Node, kind: str, reason: str) -> None:
+    what = "will be fenced" if can_fence(cluster, node) else "is unclean"
+    cluster.tell(warning("scheduler.unclean", f"{kind} node {node.name} {what}: {reason}"))
+
+
+def _recover_launcher(cluster: Cluster, node: Node, launcher: Resource, reason: str) -> None:
+    """A guest is "fenced" by recovery of what it runs in. It is not called unclean: it may run resources after that."""
+    if launcher.failed:
+        return
+    if not launcher.managed:
+        what = f"Not fencing guest node {node.name} (otherwise would because {reason})"
+        cluster.tell(notice("scheduler.unclean", f"{what}: its guest resource {launcher.id} is unmanaged"))
+        return
+    what = f"Guest node {node.name} will be fenced (by recovering its guest resource {launcher.id}): {reason}"
+    cluster.tell(warning("scheduler.unclean", what))
+    node.remote_reset = True
+    launcher.failed = launcher.stop_if_failed = True
+
+
+def waits_for_connection(cluster: Cluster, node: Node) -> bool:
+    """Whether the connection to a remote node has failed, and no fencing stops what runs there: that waits until it is connected
+    again (docs/adr/0012)."""
+    return node.is_remote and node.remote is not None and node.remote.failed and not cluster.fencing_enabled
+
+
+def _fence_remote(cluster: Cluster, node: Node, reason: str) -> None:
+    if node.remote is not None and not node.remote.managed:
+        what = f"Not fencing remote node {node.name} (otherwise would because {reason}): connection is unmanaged"
+        cluster.tell(notice("scheduler.unclean", what))
+    elif not node.remote_reset:
+        node.remote_reset = True
+        _say_fenced(cluster, node, "Remote", reason)
+    node.unclean = True
+    fence_op(cluster, node, None, optional=True, reason=reason, delay=False)
+
+
+def is_unfenced(node: Node) -> bool:
+    """Whether a node was unfenced since it joined."""
+    return node.attrs.get("#node-unfenced", "0") != "0"
+
+
+def _unfence_op(cluster: Cluster, node: Node, optional: bool, reason: str = "") -> Op:
+    return fence_op(cluster, node, "on", optional=optional, reason=reason, delay=False)
+
+
+def trigger_unfencing(cluster: Cluster, rsc: Resource | None, node: Node, reason: str) -> None:
+    """Unfence `node`, if `rsc` is what needs that: a fencing device that changed, or None for another reason. A device that
+    changed where nothing can be done unfences every node that it may run on."""
+    if not cluster.unfencing or (rsc is not None and not rsc.fence_device):
+        return
+    if _can_be_unfenced(node):
+        _unfence_op(cluster, node, optional=False, reason=reason)
+    elif rsc is not None:
+        for entry in rsc.allowed.values():
+            if _can_be_unfenced(entry.node):
+                _unfence_op(cluster, entry.node, optional=False, reason=reason)
+
+
+def _can_be_unfenced(node: Node) -> bool:
+    return node.online and not node.unclean and not node.shutdown
+
+
+def order_vs_unfencing(cluster: Cluster, rsc: Resource, node: Node, op: Op, flags: int) -> None:
+    """A probe or start waits for the unfencing of its node, which is required where it was never done.
+
+    Fencing devices wait as well, though they need quorum only: agents that unfence can often not even be probed before.
+    """
+    if not rsc.needs_unfencing and not (rsc.fence_device and cluster.unfencing):
+        return
+    relate(_unfence_op(cluster, node, optional=True), op, flags)
+    if not is_unfenced(node):
+        trigger_unfencing(cluster, None, node, f"required by {rsc.id} {op.task}")
+
+
+def order_stop_before_unfencing(cluster: Cluster, rsc: Resource, stop: Op, node: Node) -> None:
+    """What runs on a node that is not unfenced stops before the unfencing."""
+    if rsc.needs_unfencing:
+        relate(stop, _unfence_op(cluster, node, optional=True), Order.THEN_IMPLIES_FIRST)
+
+
+def order_restarts(cluster: Cluster, rsc: Resource) -> None:
+    """Wherever a resource may run, it stops before an unfencing of the node and starts after it."""
+    if rsc.fence_device or not cluster.unfencing or not rsc.needs_unfencing:
+        return
+    for entry in sorted(rsc.allowed.values(), key=lambda entry: name_key(entry.node.name)):
+        unfence = _unfence_op(cluster, entry.node, optional=True)
+        new_ordering(cluster, (rsc, "stop"), unfence, Order.ORDERED | Order.IF_ON_SAME_NODE)
+        new_ordering(cluster, unfence, (rsc, "start"), Order.FIRST_IMPLIES_SAME_NODE_THEN | Order.IF_ON_SAME_NODE)

@@ -4,8 +4,7 @@ resources that were removed."""
 from __future__ import annotations
 
 from standfast.base.report import notice
-from standfast.scheduler.actions.action_table import new_ordering, order_tasks, set_reason
-from standfast.scheduler.actions.monitors import reschedule, schedule_cancel
+from standfast.scheduler.actions.action_table import get_action, new_ordering, order_tasks, set_reason, trigger_unfencing
 from standfast.scheduler.actions.operation_settings import (
     compare_digest,
     find_config,
@@ -13,18 +12,9 @@ from standfast.scheduler.actions.operation_settings import (
     only_private_changed,
     restart_digest,
 )
-from standfast.scheduler.actions.resource_actions import get_action
-from standfast.scheduler.fencing import trigger_unfencing
-from standfast.scheduler.memory import (
-    AR_FIRST_IMPLIES_THEN,
-    AR_ORDERED,
-    AR_THEN_CANCELS_FIRST,
-    Cluster,
-    Node,
-    Resource,
-    Variant,
-    walk,
-)
+from standfast.scheduler.actions.primitive_actions import reschedule, schedule_cancel
+from standfast.scheduler.flags_and_records import Order
+from standfast.scheduler.memory import Cluster, Node, Resource, Variant, walk
 from standfast.scheduler.unpack.fail_counts import clear_failcount, fail_count
 from standfast.scheduler.unpack.history_entries import History, HistoryEntry
 
@@ -107,7 +97,7 @@ def schedule_cleanup(cluster: Cluster, rsc: Resource, node: Node, optional: bool
     """Clear the history of a removed or exchanged resource on `node`."""
     if rsc.failed or node.unclean or not node.online:
         return
-    flag = AR_FIRST_IMPLIES_THEN if optional else AR_ORDERED
+    flag = Order.FIRST_IMPLIES_THEN if optional else Order.ORDERED
     get_action(cluster, rsc, "delete", node, optional)
     order_tasks(cluster, rsc, "stop", rsc, "delete", flag)
     order_tasks(cluster, rsc, "delete", rsc, "start", flag)
@@ -160,8 +150,8 @@ def _schedule_reload(cluster: Cluster, rsc: Resource, node: Node) -> None:
     rsc.reload = True
     reload = get_action(cluster, rsc, "reload-agent", node, optional=False)
     set_reason(reload, "resource definition change", overwrite=False)
-    new_ordering(cluster, reload, (rsc, "stop"), AR_ORDERED | AR_THEN_CANCELS_FIRST)
-    new_ordering(cluster, reload, (rsc, "demote"), AR_ORDERED | AR_THEN_CANCELS_FIRST)
+    new_ordering(cluster, reload, (rsc, "stop"), Order.ORDERED | Order.THEN_CANCELS_FIRST)
+    new_ordering(cluster, reload, (rsc, "demote"), Order.ORDERED | Order.THEN_CANCELS_FIRST)
 
 
 def clear_removed_failcounts(cluster: Cluster) -> None:
@@ -174,4 +164,4 @@ def clear_removed_failcounts(cluster: Cluster) -> None:
         for node in cluster.nodes:
             if node.online and fail_count(cluster, node, rsc).count:
                 op = clear_failcount(cluster, rsc, node, "it is removed")
-                new_ordering(cluster, op, (rsc, "stop"), AR_ORDERED)
+                new_ordering(cluster, op, (rsc, "stop"), Order.ORDERED)

@@ -9,38 +9,33 @@ Pacemaker: lib/pengine/pe_notif.c.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from standfast.base.cib_values import INFINITY
-from standfast.scheduler.actions.action_table import find_by_key, find_task, new_action, new_ordering, order_tasks, relate
+from standfast.scheduler.actions.action_table import (
+    find_by_key,
+    find_task,
+    keyed_action,
+    new_action,
+    new_ordering,
+    order_tasks,
+    relate,
+    rsc_pseudo_op,
+)
 from standfast.scheduler.actions.current_locations import assigned_to, current_node
-from standfast.scheduler.actions.resource_actions import keyed_action, rsc_pseudo_op
 from standfast.scheduler.cluster_options import Role, name_key
+from standfast.scheduler.flags_and_records import MIGRATABLE, OPTIONAL, PSEUDO, RUNNABLE, Order, ProbeMode
 from standfast.scheduler.memory import (
-    AR_FIRST_IMPLIES_THEN,
-    AR_IF_ON_SAME_NODE,
-    AR_NESTED_REMOTE_PROBE,
-    AR_ORDERED,
-    MIGRATABLE,
     NOTIFIED_LISTS,
-    OPTIONAL,
-    PSEUDO,
-    RUNNABLE,
     Cluster,
     Node,
     Notification,
     Op,
-    ProbeMode,
+    Replica,
     Resource,
     Told,
     op_key,
     primitives,
 )
-from standfast.scheduler.placement.bundle_placement import data_of
-from standfast.scheduler.placement.instance_placement import instance_number
-
-if TYPE_CHECKING:
-    from standfast.scheduler.memory import Replica
+from standfast.scheduler.placement.instance_placement import data_of, instance_number
 
 
 def _changes(instances: list[Resource]) -> tuple[bool, bool, bool, bool]:
@@ -92,7 +87,7 @@ def _order(notify: dict[str, Notification], first: str, then: str) -> None:
     if first in notify and then in notify:
         done, pre = notify[first].post_done, notify[then].pre
         if done is not None and pre is not None:
-            relate(done, pre, AR_ORDERED)
+            relate(done, pre, Order.ORDERED)
 
 
 def _create_promotable(cluster: Cluster, clone: Resource) -> None:
@@ -135,9 +130,6 @@ def probe_clone(cluster: Cluster, clone: Resource, node: Node) -> bool:
     return chosen.act().create_probe(cluster, chosen, node)
 
 
-# ---- bundle actions --------------------------------------------------------------------------------------------------
-
-
 def create_bundle_actions(cluster: Cluster, bundle: Resource) -> None:
     """Actions of every replica, of what runs inside, and the bundle's pseudo-actions."""
     data = data_of(bundle)
@@ -175,7 +167,7 @@ def _probe_replica(cluster: Cluster, bundle: Resource, replica: Replica, node: N
         for other in data_of(bundle).all if data_of(bundle).per_host == 1 else ():
             # No second replica on a host before it is known that there is none: ports might be taken.
             if other is not replica:
-                flags = AR_ORDERED | AR_IF_ON_SAME_NODE
+                flags = Order.ORDERED | Order.IF_ON_SAME_NODE
                 order_tasks(cluster, container, "monitor", other.container, "start", flags)
 
     remote = replica.remote
@@ -183,12 +175,9 @@ def _probe_replica(cluster: Cluster, bundle: Resource, replica: Replica, node: N
         for probe in find_by_key(remote, op_key(remote.id, "monitor"), node)[:1]:
             created = True
             # The connection's address may be its host's name, which is known once the container has a place.
-            new_ordering(cluster, (container, "start"), probe, AR_NESTED_REMOTE_PROBE)
+            new_ordering(cluster, (container, "start"), probe, Order.NESTED_REMOTE_PROBE)
 
     return created
-
-
-# ---- notifications ---------------------------------------------------------------------------------------------------
 
 
 def _key(rsc: Resource, kind: str, task: str) -> str:
@@ -217,8 +206,8 @@ def action_notifications(cluster: Cluster, rsc: Resource, task: str, op: Op | No
         made.pre_done = _point(cluster, rsc, op, "notified", "confirmed-pre", task)
         made.pre.flags |= RUNNABLE
         made.pre_done.flags |= RUNNABLE
-        relate(made.pre, made.pre_done, AR_ORDERED)
-        relate(made.pre_done, op, AR_ORDERED)
+        relate(made.pre, made.pre_done, Order.ORDERED)
+        relate(made.pre_done, op, Order.ORDERED)
 
     if done is not None:
         made.post = _point(cluster, rsc, done, "notify", "post", task)
@@ -226,11 +215,11 @@ def action_notifications(cluster: Cluster, rsc: Resource, task: str, op: Op | No
         for point in (made.post, made.post_done):
             point.priority = INFINITY
             point.flags = point.flags & ~RUNNABLE | done.flags & RUNNABLE
-        relate(done, made.post, AR_FIRST_IMPLIES_THEN)
-        relate(made.post, made.post_done, AR_FIRST_IMPLIES_THEN)
+        relate(done, made.post, Order.FIRST_IMPLIES_THEN)
+        relate(made.post, made.post_done, Order.FIRST_IMPLIES_THEN)
 
     if made.pre_done is not None and made.post is not None:
-        relate(made.pre_done, made.post, AR_ORDERED)
+        relate(made.pre_done, made.post, Order.ORDERED)
     return made
 
 
@@ -354,8 +343,8 @@ def _notify(
     for name, value in point.meta.items():
         op.meta.setdefault(name, value)
     op.meta.update(notification.keys)
-    relate(point, op, AR_ORDERED)
-    relate(op, done, AR_ORDERED)
+    relate(point, op, Order.ORDERED)
+    relate(op, done, Order.ORDERED)
     return op
 
 
@@ -367,7 +356,7 @@ def _notify_after(cluster: Cluster, rsc: Resource, node: Node, notification: Not
         return
     for monitor in reversed(rsc.actions):
         if monitor.meta.get("interval", "0") != "0" and monitor.task != "cancel":
-            relate(notification.post_done, monitor, AR_ORDERED)
+            relate(notification.post_done, monitor, Order.ORDERED)
 
 
 def notify_after_fencing(cluster: Cluster, stop: Op, rsc: Resource, fencing: Op) -> None:

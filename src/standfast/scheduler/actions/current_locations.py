@@ -2,7 +2,23 @@
 
 from __future__ import annotations
 
-from standfast.scheduler.memory import Node, Resource, located
+from standfast.scheduler.memory import Node, Resource
+
+
+def located(rsc: Resource, current: bool = False, pending: bool = False, assigned: bool = False) -> list[Node]:
+    """Nodes where a resource (any of its members) is active, has an operation pending, or was assigned; each once."""
+    found: list[Node] = []
+    if rsc.children:
+        for child in rsc.children:
+            found += [node for node in located(child, current, pending, assigned) if node not in found]
+        return found
+    if current:
+        found += rsc.active_nodes
+    if pending and rsc.pending_node is not None and rsc.pending_node not in found:
+        found.append(rsc.pending_node)
+    if assigned and rsc.assigned is not None:
+        found.append(rsc.assigned)
+    return found
 
 
 def is_active(rsc: Resource, everywhere: bool) -> bool:

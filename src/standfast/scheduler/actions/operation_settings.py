@@ -8,7 +8,10 @@ lib/pengine/pe_digest.c).
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from lxml import etree
 
 from standfast.base.cib_values import parse_ms
 from standfast.base.parameter_digest import covered_by_digest, digest_of
@@ -23,15 +26,11 @@ from standfast.scheduler.cluster_options import (
     parse_bool,
     parse_role,
 )
-from standfast.scheduler.memory import Cluster, Digest, Node, OnFail, Resource, op_key
+from standfast.scheduler.flags_and_records import Digest, OnFail
+from standfast.scheduler.iso8601_dates import parse_date
+from standfast.scheduler.memory import Cluster, Node, Resource, op_key
 from standfast.scheduler.rules import Subject, compare_versions, nvpairs
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from lxml import etree
-
-    from standfast.scheduler.unpack.history_entries import HistoryEntry
+from standfast.scheduler.unpack.history_entries import HistoryEntry
 
 
 def find_config(rsc: Resource, task: str, interval: int, include_disabled: bool) -> etree._Element | None:
@@ -114,8 +113,6 @@ def _timeout_ms(text: str | None) -> int:
 
 def _set_start_delay(cluster: Cluster, config: etree._Element | None, interval: int, meta: dict[str, str]) -> None:
     """start-delay in ms; without one, interval-origin gives the time until the interval next elapses."""
-    from standfast.scheduler.iso8601_dates import parse_date
-
     delay = meta.get("start-delay")
     if delay is not None:
         value = parse_ms(delay)
@@ -236,9 +233,6 @@ def role_after_failure(rsc: Resource, task: str, on_fail: OnFail) -> Role:
     if on_fail == OnFail.STOP or (on_fail == OnFail.RESET_REMOTE and rsc.reconnect_ms):
         return Role.STOPPED
     return Role.UNPROMOTED if task == "promote" else Role.STARTED
-
-
-# ---- parameter digests -----------------------------------------------------------------------------------------------
 
 
 _FENCER_PARAMS = ("host_argument", "host_map", "host_list", "host_check", "delay_max", "delay_base", "action_limit")

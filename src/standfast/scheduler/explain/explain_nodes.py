@@ -3,24 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+
+from lxml import etree
 
 from standfast.base.cib_values import INFINITY
 from standfast.base.node_attributes import CALM_FROM
-from standfast.scheduler.actions.current_locations import assigned_to
+from standfast.scheduler.actions.current_locations import assigned_to, located
 from standfast.scheduler.cluster_options import ROLE_TEXT, Role, int_or
 from standfast.scheduler.decision import Reason
 from standfast.scheduler.explain import suggested_changes
 from standfast.scheduler.explain.explanation import Asking, Cause, Entry, Place, failure_text, listed, times
-from standfast.scheduler.memory import Colocation, Node, Resource, lineage, located, primitives
+from standfast.scheduler.memory import Colocation, Node, Resource, lineage, primitives
 from standfast.scheduler.placement.choose_node import is_put_off
 from standfast.scheduler.placement.clone_placement import promotion_score
 from standfast.scheduler.placement.colocation_scores import all_this_with
 from standfast.scheduler.placement.score_changes import add_scores, score_text
 from standfast.scheduler.unpack.fail_counts import fail_count
-
-if TYPE_CHECKING:
-    from lxml import etree
 
 REMOTE_IS_BACK = "start its host, with pacemaker_remote or standfast-remote on it: members look for it, and connect"
 _FAILURES = ("__fail_limit__", "__stop_fail__", "__action_migration_auto__", "hard-error", "fatal-error", "masked-probe-failure")

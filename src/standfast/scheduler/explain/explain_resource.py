@@ -12,7 +12,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from copy import deepcopy
 from dataclasses import replace
-from typing import TYPE_CHECKING
+
+from lxml import etree
 
 from standfast.base import node_attributes
 from standfast.base.dataclass import dataclass
@@ -23,27 +24,10 @@ from standfast.scheduler.decision import Change
 from standfast.scheduler.explain import suggested_changes
 from standfast.scheduler.explain.explain_nodes import UNPROMOTED, place_of, unpromoted
 from standfast.scheduler.explain.explanation import Asking, Cause, Cure, Edit, Explanation, Place, failure_text, listed
+from standfast.scheduler.flags_and_records import OPTIONAL, RUNNABLE, MultipleActive, Order, QuorumPolicy
 from standfast.scheduler.iso8601_dates import from_epoch
-from standfast.scheduler.memory import (
-    AR_ORDERED,
-    OPTIONAL,
-    RUNNABLE,
-    Cluster,
-    MultipleActive,
-    Op,
-    QuorumPolicy,
-    Resource,
-    Variant,
-    lineage,
-    op_key,
-    primitives,
-    walk,
-)
+from standfast.scheduler.memory import Cluster, Op, Resource, Variant, lineage, op_key, primitives, walk
 from standfast.scheduler.plan import decide, unpack
-
-if TYPE_CHECKING:
-    from lxml import etree
-
 
 BLOCKED = "why.blocked"
 """The code of what nobody but a person gets going again."""
@@ -206,7 +190,7 @@ def _follow(op: Op, rsc: Resource, found: dict[str, Cause], seen: set[int], dept
     if op.id in seen or depth > _DEPTH_MAX:
         return
     seen.add(op.id)
-    blockers = [r.op for r in op.before if not r.op.flags & RUNNABLE and r.flags & ~AR_ORDERED and r.op.task in _GOES_UP]
+    blockers = [r.op for r in op.before if not r.op.flags & RUNNABLE and r.flags & ~Order.ORDERED and r.op.task in _GOES_UP]
     for blocker in blockers:
         other = blocker.rsc
         if other is None or other is rsc or other.is_inside(rsc) or rsc.is_inside(other):
@@ -231,9 +215,6 @@ _LOOKS: tuple[Callable[[Asking, Resource], list[Cause]], ...] = (
     _quorum,
     _waiting,
 )
-
-
-# ---- explain resource ------------------------------------------------------------------------------------------------
 
 
 TRIALS_MAX = 10

@@ -137,9 +137,6 @@ def _in_short(place: Place) -> Place:
     return replace(place, clause=listed([cause.what.partition(": ")[0] for cause in causes]))
 
 
-# ---- explain text ----------------------------------------------------------------------------------------------------
-
-
 RC_TEXT = {**OCF_TEXT, 9: "failed (promoted)", 190: "degraded", 191: "degraded (promoted)"}
 _STATUS_TEXT = {2: "timed out", 6: "ended by a fatal error", 7: "agent not installed", 8: "node not connected"}
 

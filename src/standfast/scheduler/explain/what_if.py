@@ -9,7 +9,8 @@ from __future__ import annotations
 
 from copy import deepcopy
 from dataclasses import replace
-from typing import TYPE_CHECKING
+
+from lxml import etree
 
 from standfast.base.dataclass import dataclass
 from standfast.base.report import Refused, error
@@ -23,9 +24,6 @@ from standfast.scheduler.explain.explanation import listed
 from standfast.scheduler.memory import Cluster, Resource, op_key, walk
 from standfast.scheduler.plan import decide
 from standfast.scheduler.simulate import execute
-
-if TYPE_CHECKING:
-    from lxml import etree
 
 ROUNDS_MAX = 6
 NODE_EVENTS = ("down", "leaves", "standby", "online", "maintenance", "ready")

@@ -13,18 +13,17 @@ from __future__ import annotations
 
 from standfast.base.cib_values import INFINITY
 from standfast.base.report import error, notice, warning
-from standfast.scheduler.actions.action_table import find_by_key
+from standfast.scheduler.actions.action_table import find_by_key, get_action
 from standfast.scheduler.actions.current_locations import current_node
 from standfast.scheduler.cluster_options import Role, ms_to_s, name_key, parse_int
 from standfast.scheduler.decision import Score
+from standfast.scheduler.flags_and_records import ProbeMode, QuorumPolicy
 from standfast.scheduler.memory import (
     Allowed,
     Cluster,
     Colocation,
     Location,
     Node,
-    ProbeMode,
-    QuorumPolicy,
     Resource,
     ScoreWalk,
     Variant,
@@ -162,9 +161,6 @@ def _apply_this_with(cluster: Cluster, rsc: Resource, colocation: Colocation) ->
         withdraw(cluster, written, (rsc,))
 
 
-# ---- group placement -------------------------------------------------------------------------------------------------
-
-
 def assign_group(cluster: Cluster, group: Resource, prefer: Node | None, stop_if_fail: bool) -> Node | None:
     """Assign the members in order; the node of the first one that got any is the group's."""
     if not group.unassigned:
@@ -287,9 +283,6 @@ def add_colocated_scores(
     group.updating_nodes = False
 
 
-# ---- location and stickiness -----------------------------------------------------------------------------------------
-
-
 def apply_node_criteria(cluster: Cluster) -> None:
     """Everything that is known before resources are compared with each other."""
     if cluster.shutdown_lock:
@@ -357,8 +350,6 @@ def _apply_exclusive(cluster: Cluster, rsc: Resource, node: Node) -> None:
 
 def _apply_shutdown_lock(cluster: Cluster, rsc: Resource) -> None:
     """shutdown-lock: a resource stays with the node that was stopped in good order."""
-    from standfast.scheduler.actions.resource_actions import get_action
-
     if rsc.fence_device or rsc.connection or rsc.bundle() is not None or rsc.top().variant > Variant.GROUP:
         return
     if rsc.lock_node is not None:
@@ -379,9 +370,6 @@ def _apply_shutdown_lock(cluster: Cluster, rsc: Resource) -> None:
     for node in cluster.nodes:
         if node is not rsc.lock_node:
             add_location(cluster, rsc, node, -INFINITY, "shutdown-lock")
-
-
-# ---- migration threshold ---------------------------------------------------------------------------------------------
 
 
 def threshold_reached(cluster: Cluster, rsc: Resource, node: Node) -> bool:

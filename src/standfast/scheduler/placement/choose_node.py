@@ -17,26 +17,15 @@ from collections.abc import Container, Iterable
 from itertools import pairwise
 
 from standfast.base.cib_values import INFINITY
-from standfast.scheduler.actions.action_table import new_ordering
+from standfast.scheduler.actions.action_table import new_ordering, pseudo_op
 from standfast.scheduler.actions.current_locations import current_node
-from standfast.scheduler.actions.resource_actions import pseudo_op
 from standfast.scheduler.cluster_options import INT_MAX, Role, int_or, name_key
 from standfast.scheduler.decision import Load
-from standfast.scheduler.memory import (
-    AR_IF_ON_SAME_NODE_OR_TARGET,
-    OPTIONAL,
-    RUNNABLE,
-    Allowed,
-    Cluster,
-    Node,
-    Op,
-    Resource,
-    ScoreWalk,
-    Variant,
-)
-from standfast.scheduler.mergesort import merge_sorted
+from standfast.scheduler.flags_and_records import OPTIONAL, RUNNABLE, Order
+from standfast.scheduler.memory import Allowed, Cluster, Node, Op, Resource, ScoreWalk, Variant
 from standfast.scheduler.placement.colocation_scores import Affects, affects, all_this_with, all_with_this
 from standfast.scheduler.placement.score_changes import add_location
+from standfast.scheduler.unpack.history_entries import merge_sorted
 
 
 def sorted_nodes(cluster: Cluster, table: dict[str, Allowed], active: Node | None) -> list[Allowed]:
@@ -198,9 +187,6 @@ def unassign_resource(rsc: Resource) -> None:
         rsc.assigned = None
 
 
-# ---- node order ------------------------------------------------------------------------------------------------------
-
-
 # Tables have 8, 16, 32, ... places; a hash is taken modulo the largest prime below that.
 _PRIMES = {8: 7, 16: 13, 32: 31, 64: 61, 128: 127, 256: 251, 512: 509, 1024: 1021, 2048: 2039, 4096: 4093, 8192: 8191}
 _LARGEST = max(_PRIMES)
@@ -254,9 +240,6 @@ def _enlarge(places: list[_Place | None], count: int) -> set[int]:
             moved.add(target)
             places[target], place = place, places[target]
     return moved
-
-
-# ---- utilization -----------------------------------------------------------------------------------------------------
 
 
 def counts(cluster: Cluster) -> bool:
@@ -412,8 +395,8 @@ def _load_stopped(cluster: Cluster, node: Node) -> Op:
 def order_loads(cluster: Cluster, rsc: Resource) -> None:
     """A resource that needs capacity on a node starts there after those that free it have stopped."""
     for node in rsc.active_nodes:
-        new_ordering(cluster, (rsc, "stop"), _load_stopped(cluster, node), AR_IF_ON_SAME_NODE_OR_TARGET)
+        new_ordering(cluster, (rsc, "stop"), _load_stopped(cluster, node), Order.IF_ON_SAME_NODE_OR_TARGET)
     for entry in sorted(rsc.allowed.values(), key=lambda entry: name_key(entry.node.name)):
         point = _load_stopped(cluster, entry.node)
-        new_ordering(cluster, point, (rsc, "start"), AR_IF_ON_SAME_NODE_OR_TARGET)
-        new_ordering(cluster, point, (rsc, "migrate_to"), AR_IF_ON_SAME_NODE_OR_TARGET)
+        new_ordering(cluster, point, (rsc, "start"), Order.IF_ON_SAME_NODE_OR_TARGET)
+        new_ordering(cluster, point, (rsc, "migrate_to"), Order.IF_ON_SAME_NODE_OR_TARGET)

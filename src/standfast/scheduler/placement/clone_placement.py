@@ -9,9 +9,10 @@ from __future__ import annotations
 
 from standfast.base.cib_values import INFINITY, parse_score
 from standfast.base.report import error, notice
-from standfast.scheduler.actions.current_locations import assigned_to
+from standfast.scheduler.actions.current_locations import assigned_to, located
 from standfast.scheduler.cluster_options import Role, is_true
 from standfast.scheduler.decision import Score
+from standfast.scheduler.flags_and_records import QuorumPolicy
 from standfast.scheduler.location_constraints import require_promotion_tickets
 from standfast.scheduler.memory import (
     Allowed,
@@ -19,15 +20,12 @@ from standfast.scheduler.memory import (
     Colocation,
     Location,
     Node,
-    QuorumPolicy,
     Resource,
     ScoreWalk,
     Variant,
     any_of,
-    located,
     primitives,
 )
-from standfast.scheduler.mergesort import merge_sorted
 from standfast.scheduler.placement.assign_resources import apply_location, record_scores
 from standfast.scheduler.placement.choose_node import assign_resource
 from standfast.scheduler.placement.colocation_scores import (
@@ -49,6 +47,7 @@ from standfast.scheduler.placement.instance_placement import (
 )
 from standfast.scheduler.placement.score_changes import add_scores, add_to, ban, copy_table, float32
 from standfast.scheduler.unpack.fail_counts import base_name
+from standfast.scheduler.unpack.history_entries import merge_sorted
 
 
 def assign_clone(cluster: Cluster, clone: Resource, prefer: Node | None, stop_if_fail: bool) -> Node | None:
@@ -156,9 +155,6 @@ def this_with(clone: Resource, orig: Resource, found: list[Colocation]) -> None:
     extend_this_with(found, clone.this_with)
     if clone.parent is not None:
         clone.parent.act().this_with(clone.parent, orig, found)
-
-
-# ---- promotion -------------------------------------------------------------------------------------------------------
 
 
 class Peers:

@@ -29,7 +29,8 @@ from enum import Enum, auto
 
 from standfast.base.cib_values import INFINITY
 from standfast.scheduler.cluster_options import Role
-from standfast.scheduler.memory import Allowed, Cluster, Colocation, Draw, Node, Pull, Resource, ScoreWalk, Variant
+from standfast.scheduler.flags_and_records import Pull
+from standfast.scheduler.memory import Allowed, Cluster, Colocation, Draw, Node, Resource, ScoreWalk, Variant
 from standfast.scheduler.placement.score_changes import add_scores, any_available, copy_table, float32, note, scaled
 
 
@@ -235,9 +236,6 @@ def apply_to_priority(dependent: Resource, primary: Resource, colocation: Coloca
     return change
 
 
-# ---- dependents scores -----------------------------------------------------------------------------------------------
-
-
 HELD = -100 * INFINITY
 """Marks a score that would have become negative on a node where only positive ones may be added."""
 
@@ -400,9 +398,6 @@ def _joined(first: Pull, then: Pull) -> Pull:
 NOTHING = Pull(0, 0, 0, bans=False, binds=False)
 
 
-# ---- colocation walk -------------------------------------------------------------------------------------------------
-
-
 def _add_matching(
     cluster: Cluster, table: dict[str, Allowed], source: Resource, walk: ScoreWalk, colocation: Colocation, factor: float
 ) -> None:
@@ -481,9 +476,6 @@ def add_dependent_scores(cluster: Cluster, colocation: Colocation, primary: Reso
     assert walk.table is not None
     note_changes(cluster, primary, walk.table, colocation)
     primary.allowed = walk.table
-
-
-# ---- primitive placement ---------------------------------------------------------------------------------------------
 
 
 def apply_coloc_score(

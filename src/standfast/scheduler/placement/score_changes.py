@@ -16,7 +16,8 @@ from collections.abc import Iterable
 
 from standfast.base.cib_values import INFINITY
 from standfast.scheduler.decision import Reason
-from standfast.scheduler.memory import Allowed, Cluster, Node, ProbeMode, Resource, Variant
+from standfast.scheduler.flags_and_records import ProbeMode
+from standfast.scheduler.memory import Allowed, Cluster, Node, Resource, Variant
 
 SENTENCES = {
     "stickiness": "{rsc} is active on {node} and prefers to stay",
@@ -132,9 +133,6 @@ def copy_table(table: dict[str, Allowed]) -> dict[str, Allowed]:
 def any_available(table: dict[str, Allowed]) -> bool:
     """Whether some node of the table is available and not banned."""
     return any(entry.score >= 0 and entry.node.available() for entry in table.values())
-
-
-# ---- score arithmetic ------------------------------------------------------------------------------------------------
 
 
 def add_scores(a: int, b: int) -> int:

@@ -6,25 +6,20 @@ When failures are forgotten: after `failure-timeout`, at a reconnect, or when th
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
+
+from lxml import etree
 
 from standfast.base.cib_values import parse_score
 from standfast.base.dataclass import dataclass
 from standfast.base.report import notice, warning
-from standfast.scheduler.actions.action_table import relate
+from standfast.scheduler.actions.action_table import fence_op, get_action, relate
 from standfast.scheduler.actions.operation_settings import compare_digest, needs_host_address
-from standfast.scheduler.actions.resource_actions import get_action
 from standfast.scheduler.cluster_options import interval_ms, ms_to_s, parse_int
-from standfast.scheduler.fencing import fence_op
-from standfast.scheduler.memory import AR_FIRST_IMPLIES_THEN, Cluster, Node, Resource
+from standfast.scheduler.flags_and_records import Order
+from standfast.scheduler.memory import Cluster, Node, Op, Resource
 from standfast.scheduler.placement.score_changes import add_scores
 from standfast.scheduler.unpack import history_entries as e
 from standfast.scheduler.unpack.history_entries import HistoryEntry
-
-if TYPE_CHECKING:
-    from lxml import etree
-
-    from standfast.scheduler.memory import Op
 
 
 def readable_ms(span_ms: int) -> str:
@@ -150,9 +145,6 @@ def clear_failcount(cluster: Cluster, rsc: Resource, node: Node, reason: str) ->
     return op
 
 
-# ---- failure expiry --------------------------------------------------------------------------------------------------
-
-
 def is_expired(cluster: Cluster, rsc: Resource, node: Node, entry: HistoryEntry) -> bool:
     """Whether failure-timeout has expired this entry; orders clearing of fail counts that expired or no longer apply."""
     if entry.status == e.NOT_INSTALLED:
@@ -185,7 +177,7 @@ def is_expired(cluster: Cluster, rsc: Resource, node: Node, entry: HistoryEntry)
         if behind is not None:
             # Only after the remote node was fenced, if it is to be.
             fencing = fence_op(cluster, behind, None, optional=True, reason="", delay=False)
-            relate(fencing, clear, AR_FIRST_IMPLIES_THEN)
+            relate(fencing, clear, Order.FIRST_IMPLIES_THEN)
 
     found_it = entry.is_probe and entry.rc in (e.RC_OK, e.RC_NOT_RUNNING, e.RC_PROMOTED, e.RC_DEGRADED, e.RC_DEGRADED_PROMOTED)
     return expired and not found_it

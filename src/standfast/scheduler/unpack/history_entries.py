@@ -1,30 +1,19 @@
-"""History entries (`lrm_rsc_op`), parsed once, and kept from one run to the next.
-
-History entries (`lrm_rsc_op`) parsed once, and their order in time.
-
-A cache of what was read in a document: parsed histories, and digests, of elements that have not changed since.
-
-Passed to `plan.unpack` by the owner of a document, who knows what was written to it (cib_follower.py); a single plan starts with
-an empty one. Invariant: what is kept for an element is what reading it now would give. Bounded by the document: what is kept for
-a node's state is exactly what that state holds, `unpack` drops states that are gone, and digests are those last asked for.
-"""
+"""History entries (`lrm_rsc_op`): parsed once, put in order of time, and kept from one run to the next."""
 
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import astuple
-from typing import TYPE_CHECKING
+from typing import TypeVar
+
+from lxml import etree
 
 from standfast.base.dataclass import dataclass
 from standfast.cib.cib_document import compact_xml
 from standfast.scheduler.cluster_options import UINT_MAX, parse_int
-from standfast.scheduler.mergesort import merge_sorted
 
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from lxml import etree
+T = TypeVar("T")
 
 
 PENDING, DONE, CANCELLED, TIMEOUT, NOT_SUPPORTED = -1, 0, 1, 2, 3
@@ -224,6 +213,28 @@ def in_time_order(entries: Sequence[HistoryEntry]) -> list[HistoryEntry]:
     return merge_sorted(newest_first, newer)
 
 
+def merge_sorted(items: list[T], compare: Callable[[T, T], int]) -> list[T]:
+    """A new list, sorted by `compare` (negative: the first argument comes first) as GLib sorts.
+
+    Where comparisons contradict each other, the algorithm decides the result. "Newer than" is not transitive (a pending operation
+    has no call id), nor is the order of instances. The shorter half comes first, and its element first among equals.
+    """
+    if len(items) < 2:
+        return list(items)
+    middle = len(items) // 2
+    left, right = merge_sorted(items[:middle], compare), merge_sorted(items[middle:], compare)
+    merged: list[T] = []
+    i = j = 0
+    while i < len(left) and j < len(right):
+        if compare(left[i], right[j]) <= 0:
+            merged.append(left[i])
+            i += 1
+        else:
+            merged.append(right[j])
+            j += 1
+    return [*merged, *left[i:], *right[j:]]
+
+
 def active_range(entries: Sequence[HistoryEntry]) -> tuple[int, int]:
     """(start index, stop index) in `entries` (in time order): where the resource last became active, and its last good stop."""
     stop = start = -1
@@ -243,11 +254,15 @@ def active_range(entries: Sequence[HistoryEntry]) -> tuple[int, int]:
     return start, stop
 
 
-# ---- parse cache -----------------------------------------------------------------------------------------------------
-
-
 class ParseCache:
-    """See the module. Elements are held, so that lxml gives the same objects for them each time."""
+    """Parsed histories, and digests, of a document's elements that have not changed since they were read.
+
+    The owner of a document knows what was written to it (cib_follower.py), and passes this to `plan.unpack`. Elements are held,
+    so that lxml gives the same objects for them each time.
+
+    Invariant: what is kept for an element is what reading it now would give. Bounded by the document: a node's state has exactly
+    the histories that it holds, `unpack` drops states that are gone, and digests are those last asked for.
+    """
 
     __slots__ = ("_digests", "_fresh", "_states")
 

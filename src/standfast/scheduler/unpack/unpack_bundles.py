@@ -9,20 +9,18 @@ from __future__ import annotations
 from collections.abc import Callable
 from copy import deepcopy
 from dataclasses import field
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-from lxml import etree as tree
+from lxml import etree
 
 from standfast.base.cib_values import INFINITY
 from standfast.base.dataclass import dataclass
 from standfast.base.report import error
 from standfast.scheduler.cluster_options import int_or, parse_bool
-from standfast.scheduler.memory import Allowed, BundleData, Cluster, ProbeMode, Replica, Resource, walk
+from standfast.scheduler.flags_and_records import ProbeMode
+from standfast.scheduler.memory import Allowed, BundleData, Cluster, Replica, Resource, walk
 from standfast.scheduler.placement.score_changes import assign_score, ban
 from standfast.scheduler.unpack.unpack_nodes import add_node, connection_xml, new_op, new_set
-
-if TYPE_CHECKING:
-    from lxml import etree
 
 MAX_REPLICAS = 1000
 REMOTE_PORT = "3121"
@@ -153,7 +151,7 @@ def _read_mounts(cluster: Cluster, config: _Config) -> None:
 def _unpack_clone(cluster: Cluster, config: _Config, data: BundleData, primitive: etree._Element) -> bool:
     """The clone of what runs inside: its instances become the replicas' children."""
     bundle = config.bundle
-    element = tree.Element("clone", id=f"{bundle.id}-{'master' if data.promoted_max else 'clone'}")
+    element = etree.Element("clone", id=f"{bundle.id}-{'master' if data.promoted_max else 'clone'}")
     options: dict[str, str | None] = {
         "ordered": "true",
         "clone-max": str(config.replicas),
@@ -246,7 +244,7 @@ def _sanitized(name: str) -> str:
 
 
 def _primitive_xml(name: str, kind: str) -> etree._Element:
-    made = tree.Element("primitive")
+    made = etree.Element("primitive")
     made.attrib.update({"id": name, "class": "ocf", "provider": "heartbeat", "type": kind})
     return made
 
@@ -257,7 +255,7 @@ def _address_xml(config: _Config, offset: int, address: str) -> etree._Element:
     made = _primitive_xml(name, "IPaddr2")
     values = {"ip": address, "nic": config.net("host-interface"), "cidr_netmask": config.net("host-netmask") or "32"}
     new_set(made, "instance_attributes", f"{bundle.id}-attributes-{offset}", values)
-    new_op(tree.SubElement(made, "operations"), name, "monitor", "60s", None)
+    new_op(etree.SubElement(made, "operations"), name, "monitor", "60s", None)
     return made
 
 
@@ -278,7 +276,7 @@ def _container_xml(config: _Config, offset: int, address: str | None, inside: bo
         "monitor_cmd": "/bin/true",
     }
     new_set(made, "instance_attributes", f"{bundle.id}-attributes-{offset}", values)
-    new_op(tree.SubElement(made, "operations"), name, "monitor", "60s", None)
+    new_op(etree.SubElement(made, "operations"), name, "monitor", "60s", None)
     return made
 
 

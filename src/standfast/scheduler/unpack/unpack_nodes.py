@@ -11,9 +11,7 @@ Cluster options: read with rules, checked, and converted for the phases.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
-from lxml import etree as tree
+from lxml import etree
 
 from standfast.base.cib_values import INFINITY, parse_score
 from standfast.base.report import error, notice, warning
@@ -29,14 +27,12 @@ from standfast.scheduler.cluster_options import (
     name_key,
     parse_bool,
     parse_int,
+    valid_value,
 )
+from standfast.scheduler.flags_and_records import QuorumPolicy
 from standfast.scheduler.location_constraints import by_name
-from standfast.scheduler.memory import Cluster, Node, QuorumPolicy, Resource, Variant, primitives
-from standfast.scheduler.option_values import valid_value
+from standfast.scheduler.memory import Cluster, Node, Resource, Variant, primitives
 from standfast.scheduler.rules import Subject, nvpairs
-
-if TYPE_CHECKING:
-    from lxml import etree
 
 
 def unpack_nodes(cluster: Cluster) -> None:
@@ -124,9 +120,6 @@ def unpack_tags(cluster: Cluster) -> None:
                 refs.append(ref_id)
 
 
-# ---- remote nodes ----------------------------------------------------------------------------------------------------
-
-
 _GUEST_OPTIONS = (
     "remote-node",
     "remote-addr",
@@ -145,15 +138,15 @@ def is_connection(element: etree._Element) -> bool:
 
 def new_set(owner: etree._Element, tag: str, set_id: str, values: dict[str, str | None]) -> None:
     """Add a set of nvpairs to an element; a pair with None is left out."""
-    created = tree.SubElement(owner, tag, id=set_id)
+    created = etree.SubElement(owner, tag, id=set_id)
     for name, value in values.items():
         if value is not None:
-            tree.SubElement(created, "nvpair", id=f"{set_id}-{name}", name=name, value=value)
+            etree.SubElement(created, "nvpair", id=f"{set_id}-{name}", name=name, value=value)
 
 
 def new_op(operations: etree._Element, owner_id: str, name: str, interval: str, timeout: str | None) -> None:
     """Add an `op` to an <operations> element."""
-    op = tree.SubElement(operations, "op", id=f"{owner_id}-{name}-{interval}", name=name, interval=interval)
+    op = etree.SubElement(operations, "op", id=f"{owner_id}-{name}-{interval}", name=name, interval=interval)
     if timeout is not None:
         op.set("timeout", timeout)
 
@@ -168,13 +161,13 @@ def connection_xml(
     timeout: str | None = None,
 ) -> etree._Element:
     """The connection that a guest or bundle node implies, as if it were configured."""
-    made = tree.Element("primitive")
+    made = etree.Element("primitive")
     made.attrib.update({"id": name, "class": "ocf", "provider": "pacemaker", "type": "remote"})
     meta = {"internal_rsc": "true", "container": container, "allow-migrate": migrate, "is-managed": managed}
     new_set(made, "meta_attributes", f"{name}-meta_attributes", meta)
     if address or port:
         new_set(made, "instance_attributes", f"{name}-instance_attributes", {"addr": address, "port": port})
-    operations = tree.SubElement(made, "operations")
+    operations = etree.SubElement(made, "operations")
     new_op(operations, name, "monitor", "30s", "30s")
     if timeout is not None:
         new_op(operations, name, "start", "0", timeout)
@@ -341,9 +334,6 @@ def leave_alone(cluster: Cluster, rsc: Resource) -> None:
             where=rsc.id,
         )
     )
-
-
-# ---- unpack options --------------------------------------------------------------------------------------------------
 
 
 DEPRECATED = {

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 from copy import deepcopy
 from operator import attrgetter
-from typing import TYPE_CHECKING
+
+from lxml import etree
 
 from standfast.base.cib_values import INFINITY, parse_score
 from standfast.base.report import error, warning
 from standfast.scheduler.actions.operation_settings import rsc_params
 from standfast.scheduler.cluster_options import BAD_VALUE, Role, int_or, interval_ms, is_true, parse_bool, parse_role
-from standfast.scheduler.memory import CloneData, Cluster, MultipleActive, QuorumPolicy, Resource, Variant, walk
+from standfast.scheduler.flags_and_records import CloneData, MultipleActive, QuorumPolicy
+from standfast.scheduler.memory import Cluster, Resource, Variant, walk
 from standfast.scheduler.placement.score_changes import add_location, allow_everywhere
 from standfast.scheduler.rules import Subject, find_element, nvpairs, resolve
 from standfast.scheduler.unpack.unpack_bundles import unpack_bundle
@@ -21,9 +23,6 @@ from standfast.scheduler.unpack.unpack_nodes import (
     link_launcher,
     unpack_remote_nodes,
 )
-
-if TYPE_CHECKING:
-    from lxml import etree
 
 VARIANTS = {
     "primitive": Variant.PRIMITIVE,

@@ -9,12 +9,12 @@ from standfast.base.parameter_digest import digest_of
 from standfast.base.report import Refused, error
 from standfast.compat.result_xml import Tree
 from standfast.compat.status_text_parts import Page
+from standfast.scheduler.actions.current_locations import located
 from standfast.scheduler.actions.operation_settings import covered
 from standfast.scheduler.cluster_options import ROLE_TEXT, Role, parse_bool, parse_role
+from standfast.scheduler.constraints import unpack_constraints
 from standfast.scheduler.current_status import health_of
 from standfast.scheduler.memory import Cluster, Colocation, Node, Resource, Variant
-from standfast.scheduler.memory.resource_tree import located
-from standfast.scheduler.order_constraints import unpack_constraints
 from standfast.scheduler.placement.score_changes import score_text
 from standfast.scheduler.plan import set_methods
 from standfast.scheduler.unpack.history_entries import HistoryEntry, newer

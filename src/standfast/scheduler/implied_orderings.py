@@ -1,67 +1,44 @@
-"""Orderings that resources imply by themselves: primitives, groups, clones, bundles, and what runs inside them.
+"""Orderings that need no constraint: stop before start, a group's members in turn, pseudo-actions around instances and replicas.
 
-Orderings of clones: the clone's pseudo-actions around its instances, and what orderings with clones mean for instances.
-
-Orderings between actions: made from constraints and by the resources themselves, applied until nothing changes.
-
-Orderings that resources imply by themselves: stop before start, members of a group one after the other.
-
-Orderings between a resource and what it runs inside of, and the nodes that connections may use.
-
-Orderings of bundles: the bundle's pseudo-actions around its containers and what runs inside, and within a replica.
+A resource inside another one is ordered with its launcher. An action on a Pacemaker Remote node is ordered with the connection
+to that node (Pacemaker: lib/pacemaker/pcmk_sched_remote.c).
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from enum import Enum, auto
 
 from standfast.base.cib_values import INFINITY
-from standfast.scheduler.actions.action_table import find_task, order_tasks, relate
-from standfast.scheduler.cluster_options import Role, is_true
-from standfast.scheduler.colocation_constraints import new_colocation
-from standfast.scheduler.fencing import order_restarts
-from standfast.scheduler.memory import (
-    AR_FIRST_IMPLIES_THEN,
-    AR_FIRST_IMPLIES_THEN_GRAPHED,
-    AR_GUEST_ALLOWED,
-    AR_IF_ON_SAME_NODE,
-    AR_INTERMEDIATE_STOP,
-    AR_NONE,
-    AR_ORDERED,
-    AR_PROMOTED_THEN_IMPLIES_FIRST,
-    AR_THEN_CANCELS_FIRST,
-    AR_THEN_IMPLIES_FIRST,
-    AR_THEN_IMPLIES_FIRST_GRAPHED,
-    AR_UNRUNNABLE_FIRST_BLOCKS,
-    OPTIONAL,
-    PSEUDO,
-    RUNNABLE,
-    Cluster,
-    Node,
-    Op,
-    Resource,
-    Variant,
+from standfast.scheduler.actions.action_table import (
+    fence_node,
+    find_task,
+    new_ordering,
+    order_restarts,
+    order_tasks,
+    relate,
+    waits_for_connection,
 )
-from standfast.scheduler.placement.bundle_placement import data_of
+from standfast.scheduler.actions.current_locations import current_node
+from standfast.scheduler.apply_orderings import CHANGED_FIRST, CHANGED_THEN, update_action, update_ordered
+from standfast.scheduler.cluster_options import Role, is_true
+from standfast.scheduler.constraints import new_colocation
+from standfast.scheduler.flags_and_records import OPTIONAL, PSEUDO, RUNNABLE, Order
+from standfast.scheduler.memory import Cluster, Node, Op, Replica, Resource, Variant
 from standfast.scheduler.placement.choose_node import assign_resource, counts, order_loads
-from standfast.scheduler.placement.instance_placement import compatible_instance, instance_number, instances_of
+from standfast.scheduler.placement.instance_placement import compatible_instance, data_of, instance_number, instances_of
 from standfast.scheduler.placement.score_changes import ban
-from standfast.scheduler.update_actions import CHANGED_FIRST, CHANGED_THEN, update_action, update_ordered
-
-if TYPE_CHECKING:
-    from standfast.scheduler.memory import Replica
 
 
 def primitive_constraints(cluster: Cluster, rsc: Resource) -> None:
     """A primitive's own orderings; an unmanaged one has none."""
     if not rsc.managed:
         return
-    order_tasks(cluster, rsc, "stop", rsc, "start", AR_ORDERED | AR_FIRST_IMPLIES_THEN | AR_INTERMEDIATE_STOP)
+    order_tasks(cluster, rsc, "stop", rsc, "start", Order.ORDERED | Order.FIRST_IMPLIES_THEN | Order.INTERMEDIATE_STOP)
     if rsc.top().promotable or rsc.role > Role.UNPROMOTED:
-        order_tasks(cluster, rsc, "demote", rsc, "stop", AR_PROMOTED_THEN_IMPLIES_FIRST)
-        order_tasks(cluster, rsc, "start", rsc, "promote", AR_UNRUNNABLE_FIRST_BLOCKS)
+        order_tasks(cluster, rsc, "demote", rsc, "stop", Order.PROMOTED_THEN_IMPLIES_FIRST)
+        order_tasks(cluster, rsc, "start", rsc, "promote", Order.UNRUNNABLE_FIRST_BLOCKS)
     # A history that is deleted needs no probe first.
-    order_tasks(cluster, rsc, "lrm_delete", rsc, "monitor", AR_IF_ON_SAME_NODE | AR_THEN_CANCELS_FIRST)
+    order_tasks(cluster, rsc, "lrm_delete", rsc, "monitor", Order.IF_ON_SAME_NODE | Order.THEN_CANCELS_FIRST)
     order_restarts(cluster, rsc)
     if rsc.utilization and counts(cluster):
         order_loads(cluster, rsc)
@@ -72,9 +49,9 @@ def primitive_constraints(cluster: Cluster, rsc: Resource) -> None:
 
 def group_constraints(cluster: Cluster, group: Resource) -> None:
     """A group's pseudo-actions around its members', and the members among themselves."""
-    order_tasks(cluster, group, "stop", group, "stopped", AR_UNRUNNABLE_FIRST_BLOCKS)
-    order_tasks(cluster, group, "stopped", group, "start", AR_ORDERED)
-    order_tasks(cluster, group, "start", group, "running", AR_UNRUNNABLE_FIRST_BLOCKS)
+    order_tasks(cluster, group, "stop", group, "stopped", Order.UNRUNNABLE_FIRST_BLOCKS)
+    order_tasks(cluster, group, "stopped", group, "start", Order.ORDERED)
+    order_tasks(cluster, group, "start", group, "running", Order.UNRUNNABLE_FIRST_BLOCKS)
     promotable = group.top().promotable
     previous: Resource | None = None
     last_active: Resource | None = None
@@ -88,19 +65,19 @@ def group_constraints(cluster: Cluster, group: Resource) -> None:
                 and last_active is not None
                 and last_active.active_nodes
             ):
-                order_tasks(cluster, member, "stop", last_active, "stop", AR_ORDERED)
+                order_tasks(cluster, member, "stop", last_active, "stop", Order.ORDERED)
             last_active = member
         previous = member
 
 
 def _member(cluster: Cluster, group: Resource, member: Resource, previous: Resource | None, promotable: bool) -> None:
     member.act().internal_constraints(cluster, member)
-    down, after_down = AR_THEN_IMPLIES_FIRST_GRAPHED, AR_FIRST_IMPLIES_THEN_GRAPHED
-    up = AR_UNRUNNABLE_FIRST_BLOCKS | AR_FIRST_IMPLIES_THEN | AR_FIRST_IMPLIES_THEN_GRAPHED
+    down, after_down = Order.THEN_IMPLIES_FIRST_GRAPHED, Order.FIRST_IMPLIES_THEN_GRAPHED
+    up = Order.UNRUNNABLE_FIRST_BLOCKS | Order.FIRST_IMPLIES_THEN | Order.FIRST_IMPLIES_THEN_GRAPHED
     if previous is None:
         if group.ordered:
-            down |= AR_ORDERED
-            after_down = AR_FIRST_IMPLIES_THEN
+            down |= Order.ORDERED
+            after_down = Order.FIRST_IMPLIES_THEN
     elif group.colocated:
         new_colocation(cluster, "#group-members", INFINITY, member, previous, influence=member.critical, explicit=False)
 
@@ -108,41 +85,38 @@ def _member(cluster: Cluster, group: Resource, member: Resource, previous: Resou
         order_tasks(cluster, group, "demote", member, "demote", down)
         order_tasks(cluster, member, "demote", group, "demoted", after_down)
         order_tasks(cluster, member, "promote", group, "promoted", up)
-        order_tasks(cluster, group, "promote", member, "promote", AR_THEN_IMPLIES_FIRST_GRAPHED)
+        order_tasks(cluster, group, "promote", member, "promote", Order.THEN_IMPLIES_FIRST_GRAPHED)
 
     order_tasks(cluster, group, "stop", member, "stop", down)
     order_tasks(cluster, member, "stop", group, "stopped", after_down)
-    order_tasks(cluster, group, "start", member, "start", AR_THEN_IMPLIES_FIRST_GRAPHED)
+    order_tasks(cluster, group, "start", member, "start", Order.THEN_IMPLIES_FIRST_GRAPHED)
     order_tasks(cluster, member, "start", group, "running", up)
     if not group.ordered:
         _unordered(cluster, group, member, promotable)
     elif previous is None:
-        order_tasks(cluster, group, "start", member, "start", AR_NONE)
+        order_tasks(cluster, group, "start", member, "start", Order.NONE)
         if promotable:
-            order_tasks(cluster, group, "promote", member, "promote", AR_NONE)
+            order_tasks(cluster, group, "promote", member, "promote", Order.NONE)
     else:
         _after(cluster, member, previous, promotable)
 
 
 def _unordered(cluster: Cluster, group: Resource, member: Resource, promotable: bool) -> None:
-    flags = AR_FIRST_IMPLIES_THEN | AR_UNRUNNABLE_FIRST_BLOCKS | AR_THEN_IMPLIES_FIRST_GRAPHED
+    flags = Order.FIRST_IMPLIES_THEN | Order.UNRUNNABLE_FIRST_BLOCKS | Order.THEN_IMPLIES_FIRST_GRAPHED
     order_tasks(cluster, group, "start", member, "start", flags)
     if promotable:
         order_tasks(cluster, group, "promote", member, "promote", flags)
 
 
 def _after(cluster: Cluster, member: Resource, previous: Resource, promotable: bool) -> None:
-    order_tasks(cluster, previous, "start", member, "start", AR_FIRST_IMPLIES_THEN | AR_UNRUNNABLE_FIRST_BLOCKS)
-    order_tasks(cluster, member, "stop", previous, "stop", AR_ORDERED | AR_INTERMEDIATE_STOP)
+    order_tasks(cluster, previous, "start", member, "start", Order.FIRST_IMPLIES_THEN | Order.UNRUNNABLE_FIRST_BLOCKS)
+    order_tasks(cluster, member, "stop", previous, "stop", Order.ORDERED | Order.INTERMEDIATE_STOP)
     if member.active_nodes and not previous.active_nodes:
         # A later member is active without the one it needs: it must stop before that one starts.
-        order_tasks(cluster, member, "stop", previous, "start", AR_THEN_IMPLIES_FIRST | AR_UNRUNNABLE_FIRST_BLOCKS)
+        order_tasks(cluster, member, "stop", previous, "start", Order.THEN_IMPLIES_FIRST | Order.UNRUNNABLE_FIRST_BLOCKS)
     if promotable:
-        order_tasks(cluster, previous, "promote", member, "promote", AR_FIRST_IMPLIES_THEN | AR_UNRUNNABLE_FIRST_BLOCKS)
-        order_tasks(cluster, member, "demote", previous, "demote", AR_ORDERED)
-
-
-# ---- container orderings ---------------------------------------------------------------------------------------------
+        order_tasks(cluster, previous, "promote", member, "promote", Order.FIRST_IMPLIES_THEN | Order.UNRUNNABLE_FIRST_BLOCKS)
+        order_tasks(cluster, member, "demote", previous, "demote", Order.ORDERED)
 
 
 PREFERRED = 10_000
@@ -159,7 +133,7 @@ def order_with_launcher(cluster: Cluster, rsc: Resource) -> None:
         if not rsc.nesting_allowed:
             avoid_remote_nodes(cluster, launcher)
         # If the launcher's history was cleaned, a probe may find it: no recovery of the connection before that.
-        order_tasks(cluster, launcher, "monitor", rsc, "stop", AR_ORDERED)
+        order_tasks(cluster, launcher, "monitor", rsc, "stop", Order.ORDERED)
     elif launcher.connection:
         behind = launcher
     else:
@@ -171,8 +145,8 @@ def order_with_launcher(cluster: Cluster, rsc: Resource) -> None:
                 ban(cluster, rsc, entry, "inside-launcher")
         return
 
-    order_tasks(cluster, launcher, "start", rsc, "start", AR_FIRST_IMPLIES_THEN | AR_UNRUNNABLE_FIRST_BLOCKS)
-    order_tasks(cluster, rsc, "stop", launcher, "stop", AR_THEN_IMPLIES_FIRST)
+    order_tasks(cluster, launcher, "start", rsc, "start", Order.FIRST_IMPLIES_THEN | Order.UNRUNNABLE_FIRST_BLOCKS)
+    order_tasks(cluster, rsc, "stop", launcher, "stop", Order.THEN_IMPLIES_FIRST)
     # A bundle's connection may be elsewhere, so that its container may run on a remote node.
     score = PREFERRED if rsc.nesting_allowed else INFINITY
     new_colocation(cluster, "#resource-with-container", score, rsc, launcher, explicit=False)
@@ -190,33 +164,30 @@ def avoid_remote_nodes(cluster: Cluster, rsc: Resource) -> None:
             ban(cluster, rsc, entry, "no-connection-there")
 
 
-# ---- clone orderings -------------------------------------------------------------------------------------------------
-
-
 _UNDONE = {"stopped": "stop", "running": "start", "promoted": "promote", "demoted": "demote"}
 
 
 def clone_constraints(cluster: Cluster, clone: Resource) -> None:
     """A clone's own orderings and those of its instances."""
-    order_tasks(cluster, clone, "stopped", clone, "start", AR_ORDERED)
-    order_tasks(cluster, clone, "start", clone, "running", AR_UNRUNNABLE_FIRST_BLOCKS)
-    order_tasks(cluster, clone, "stop", clone, "stopped", AR_UNRUNNABLE_FIRST_BLOCKS)
+    order_tasks(cluster, clone, "stopped", clone, "start", Order.ORDERED)
+    order_tasks(cluster, clone, "start", clone, "running", Order.UNRUNNABLE_FIRST_BLOCKS)
+    order_tasks(cluster, clone, "stop", clone, "stopped", Order.UNRUNNABLE_FIRST_BLOCKS)
     if clone.promotable:
-        order_tasks(cluster, clone, "demoted", clone, "stop", AR_ORDERED)
-        order_tasks(cluster, clone, "running", clone, "promote", AR_UNRUNNABLE_FIRST_BLOCKS)
+        order_tasks(cluster, clone, "demoted", clone, "stop", Order.ORDERED)
+        order_tasks(cluster, clone, "running", clone, "promote", Order.UNRUNNABLE_FIRST_BLOCKS)
 
     ordered = clone.clone_data().ordered
     if ordered:
         clone.children.sort(key=instance_number)
     for index, instance in enumerate(clone.children):
         instance.act().internal_constraints(cluster, instance)
-        order_tasks(cluster, clone, "start", instance, "start", AR_UNRUNNABLE_FIRST_BLOCKS | AR_THEN_IMPLIES_FIRST_GRAPHED)
-        order_tasks(cluster, instance, "start", clone, "running", AR_FIRST_IMPLIES_THEN_GRAPHED)
-        order_tasks(cluster, clone, "stop", instance, "stop", AR_THEN_IMPLIES_FIRST_GRAPHED)
-        order_tasks(cluster, instance, "stop", clone, "stopped", AR_FIRST_IMPLIES_THEN_GRAPHED)
+        order_tasks(cluster, clone, "start", instance, "start", Order.UNRUNNABLE_FIRST_BLOCKS | Order.THEN_IMPLIES_FIRST_GRAPHED)
+        order_tasks(cluster, instance, "start", clone, "running", Order.FIRST_IMPLIES_THEN_GRAPHED)
+        order_tasks(cluster, clone, "stop", instance, "stop", Order.THEN_IMPLIES_FIRST_GRAPHED)
+        order_tasks(cluster, instance, "stop", clone, "stopped", Order.FIRST_IMPLIES_THEN_GRAPHED)
         for later in clone.children[index + 1 :] if ordered else ():
-            order_tasks(cluster, instance, "start", later, "start", AR_ORDERED)
-            order_tasks(cluster, later, "stop", instance, "stop", AR_ORDERED)
+            order_tasks(cluster, instance, "start", later, "start", Order.ORDERED)
+            order_tasks(cluster, later, "stop", instance, "stop", Order.ORDERED)
 
     if clone.promotable:
         _promotable(cluster, clone, ordered)
@@ -234,22 +205,22 @@ def order_clone_restarts(cluster: Cluster, clone: Resource) -> None:
         ("demote", "demoted"),
     )
     for first, then in pairs:
-        order_tasks(cluster, clone, first, clone, then, AR_ORDERED)
+        order_tasks(cluster, clone, first, clone, then, Order.ORDERED)
 
 
 def _promotable(cluster: Cluster, clone: Resource, ordered: bool) -> None:
     order_clone_restarts(cluster, clone)
     previous: Resource | None = None
     for instance in clone.children:
-        order_tasks(cluster, instance, "demote", instance, "promote", AR_ORDERED)
-        order_tasks(cluster, clone, "promote", instance, "promote", AR_ORDERED)
-        order_tasks(cluster, instance, "promote", clone, "promoted", AR_ORDERED)
+        order_tasks(cluster, instance, "demote", instance, "promote", Order.ORDERED)
+        order_tasks(cluster, clone, "promote", instance, "promote", Order.ORDERED)
+        order_tasks(cluster, instance, "promote", clone, "promoted", Order.ORDERED)
         if previous is not None and ordered:
-            order_tasks(cluster, previous, "promote", instance, "promote", AR_ORDERED)
-        order_tasks(cluster, clone, "demote", instance, "demote", AR_THEN_IMPLIES_FIRST_GRAPHED)
-        order_tasks(cluster, instance, "demote", clone, "demoted", AR_FIRST_IMPLIES_THEN_GRAPHED)
+            order_tasks(cluster, previous, "promote", instance, "promote", Order.ORDERED)
+        order_tasks(cluster, clone, "demote", instance, "demote", Order.THEN_IMPLIES_FIRST_GRAPHED)
+        order_tasks(cluster, instance, "demote", clone, "demoted", Order.FIRST_IMPLIES_THEN_GRAPHED)
         if previous is not None and ordered:
-            order_tasks(cluster, instance, "demote", previous, "demote", AR_ORDERED)
+            order_tasks(cluster, instance, "demote", previous, "demote", Order.ORDERED)
         previous = instance
 
 
@@ -339,7 +310,7 @@ def _update_interleaved(cluster: Cluster, first: Op, then: Op, node: Node | None
     for instance in list(instances_of(then.rsc)):
         partner = compatible_instance(cluster, instance, first.rsc, Role.UNKNOWN, current)
         if partner is None:
-            mandatory = not current and kind & (AR_UNRUNNABLE_FIRST_BLOCKS | AR_FIRST_IMPLIES_THEN)
+            mandatory = not current and kind & (Order.UNRUNNABLE_FIRST_BLOCKS | Order.FIRST_IMPLIES_THEN)
             if mandatory and assign_resource(cluster, instance, None, force=True, stop_if_fail=True):
                 changed |= CHANGED_THEN
             continue
@@ -352,9 +323,6 @@ def _update_interleaved(cluster: Cluster, first: Op, then: Op, node: Node | None
         changed |= instance.act().update_ordered(cluster, first_op, then_op, node, partner_flags, wanted, kind)
 
     return changed
-
-
-# ---- bundle orderings ------------------------------------------------------------------------------------------------
 
 
 # What is done to containers; anything else is done to what runs inside.
@@ -370,7 +338,7 @@ def bundle_constraints(cluster: Cluster, bundle: Resource) -> None:
     if clone is None:
         return
 
-    down, up = AR_THEN_IMPLIES_FIRST_GRAPHED, AR_FIRST_IMPLIES_THEN_GRAPHED
+    down, up = Order.THEN_IMPLIES_FIRST_GRAPHED, Order.FIRST_IMPLIES_THEN_GRAPHED
     order_tasks(cluster, bundle, "start", clone, "start", down)
     order_tasks(cluster, clone, "running", bundle, "running", up)
     order_tasks(cluster, bundle, "stop", clone, "stop", down)
@@ -389,16 +357,16 @@ def bundle_constraints(cluster: Cluster, bundle: Resource) -> None:
 def _replica(cluster: Cluster, bundle: Resource, replica: Replica) -> None:
     container = replica.container
     container.act().internal_constraints(cluster, container)
-    order_tasks(cluster, bundle, "start", container, "start", AR_UNRUNNABLE_FIRST_BLOCKS | AR_THEN_IMPLIES_FIRST_GRAPHED)
+    order_tasks(cluster, bundle, "start", container, "start", Order.UNRUNNABLE_FIRST_BLOCKS | Order.THEN_IMPLIES_FIRST_GRAPHED)
     if replica.child is not None:
-        order_tasks(cluster, bundle, "stop", replica.child, "stop", AR_THEN_IMPLIES_FIRST_GRAPHED)
-    order_tasks(cluster, bundle, "stop", container, "stop", AR_THEN_IMPLIES_FIRST_GRAPHED)
-    order_tasks(cluster, container, "start", bundle, "running", AR_FIRST_IMPLIES_THEN_GRAPHED)
-    order_tasks(cluster, container, "stop", bundle, "stopped", AR_FIRST_IMPLIES_THEN_GRAPHED)
+        order_tasks(cluster, bundle, "stop", replica.child, "stop", Order.THEN_IMPLIES_FIRST_GRAPHED)
+    order_tasks(cluster, bundle, "stop", container, "stop", Order.THEN_IMPLIES_FIRST_GRAPHED)
+    order_tasks(cluster, container, "start", bundle, "running", Order.FIRST_IMPLIES_THEN_GRAPHED)
+    order_tasks(cluster, container, "stop", bundle, "stopped", Order.FIRST_IMPLIES_THEN_GRAPHED)
     if replica.ip is not None:
         replica.ip.act().internal_constraints(cluster, replica.ip)
-        order_tasks(cluster, replica.ip, "start", container, "start", AR_UNRUNNABLE_FIRST_BLOCKS | AR_GUEST_ALLOWED)
-        order_tasks(cluster, container, "stop", replica.ip, "stop", AR_THEN_IMPLIES_FIRST | AR_GUEST_ALLOWED)
+        order_tasks(cluster, replica.ip, "start", container, "start", Order.UNRUNNABLE_FIRST_BLOCKS | Order.GUEST_ALLOWED)
+        order_tasks(cluster, container, "stop", replica.ip, "stop", Order.THEN_IMPLIES_FIRST | Order.GUEST_ALLOWED)
         new_colocation(cluster, "#ip-with-container", INFINITY, replica.ip, container, explicit=False)
     if replica.remote is not None:
         # Orders and colocates it with the container, which is its launcher.
@@ -412,3 +380,134 @@ def bundle_action_flags(op: Op, node: Node | None) -> int:
     if data.clone is not None and op.task not in _CONTAINER_TASKS:
         return collective_action_flags(op, data.clone.children, node)
     return collective_action_flags(op, data.containers, node)
+
+
+_MIGRATIONS = ("migrate_to", "migrate_from")
+# Tasks that Pacemaker distinguishes; all others ("cancel", "delete", ...) are "unspecified" there.
+_KNOWN = ("monitor", "start", "running", "stop", "stopped", "promote", "promoted", "demote", "demoted", "notify", "notified")
+
+
+class ConnectionState(Enum):
+    """The state of a connection in this transition."""
+
+    UNKNOWN = auto()  # not up, but it may come up
+    ALIVE = auto()
+    SKIPPED = auto()  # it must first come up elsewhere
+    FAILED = auto()  # and will not come back
+    STOPPED = auto()
+
+
+def connection_state(connection: Resource, node: Node) -> ConnectionState:
+    """The state of the connection to a remote node."""
+    host = current_node(connection)
+    if connection.next_role == Role.STOPPED or connection.assigned is None:
+        if host is not None and host.unclean:
+            return ConnectionState.FAILED
+        if not connection.failed:
+            return ConnectionState.STOPPED
+        waits = connection.next_role == Role.STOPPED and connection.reconnect_ms > 0
+        if waits and node.remote_fenced and node.attrs.get("shutdown") in (None, "0"):
+            # A new attempt to connect is made after the reconnect interval.
+            return ConnectionState.UNKNOWN
+        return ConnectionState.FAILED
+    if host is None:
+        return ConnectionState.UNKNOWN
+    if host.unclean or not host.online:
+        return ConnectionState.SKIPPED
+    if len(connection.active_nodes) > 1 and None not in (connection.migration_source, connection.migration_target):
+        return ConnectionState.SKIPPED
+
+    return ConnectionState.ALIVE
+
+
+def connection_failed(node: Node) -> bool:
+    """Whether a remote node (no guest) can't be reached any more."""
+    return node.is_remote and node.remote is not None and connection_state(node.remote, node) == ConnectionState.FAILED
+
+
+def order_remote_actions(cluster: Cluster) -> None:
+    """Order everything that is done on Pacemaker Remote nodes with their connections."""
+    for op in list(reversed(cluster.actions)):
+        rsc = op.rsc
+        if rsc is None:
+            continue
+        if rsc.connection and op.task == "clear_failcount":
+            new_ordering(cluster, op, (rsc, "start"), Order.ORDERED)
+            continue
+        if op.node is None or op.node.kind != "remote" or op.flags & PSEUDO or op.node.remote is None:
+            continue
+
+        connection = op.node.remote
+        if op.task == "start":
+            # Leave a resource where it is until the connection to its new node is up.
+            for other in reversed(rsc.actions):
+                if other.task == "stop" and other.node is not op.node:
+                    new_ordering(cluster, (connection, "start"), other, Order.ORDERED)
+
+        task = "stop" if op.task in _MIGRATIONS else op.task
+        if connection.launcher is not None:
+            _order_on_guest(cluster, op, task, connection, connection.launcher)
+        else:
+            _order_on_remote(cluster, op, task, connection, op.node)
+
+
+def _after_start(cluster: Cluster, first: Resource, op: Op, flags: int = Order.NONE) -> None:
+    new_ordering(cluster, (first, "start"), op, Order.GUEST_ALLOWED | Order.UNRUNNABLE_FIRST_BLOCKS | flags)
+
+
+def _before_stop(cluster: Cluster, op: Op, then: Resource, flags: int = Order.NONE) -> None:
+    new_ordering(cluster, op, (then, "stop"), Order.GUEST_ALLOWED | flags)
+
+
+def _is_recurring(op: Op) -> bool:
+    return op.meta.get("interval", "0") != "0"
+
+
+def _order_on_remote(cluster: Cluster, op: Op, task: str, connection: Resource, node: Node) -> None:
+    state = connection_state(connection, node)
+    if state == ConnectionState.ALIVE and waits_for_connection(cluster, node):
+        state = ConnectionState.UNKNOWN
+    if task in ("start", "promote"):
+        _after_start(cluster, connection, op, Order.FIRST_IMPLIES_THEN if state == ConnectionState.FAILED else Order.NONE)
+    elif task == "stop":
+        _order_stop(cluster, op, connection, node, state)
+    elif task == "demote":
+        # Otherwise the stop's ordering ensures it.
+        if state in (ConnectionState.SKIPPED, ConnectionState.UNKNOWN):
+            _after_start(cluster, connection, op)
+    elif _is_recurring(op):
+        _after_start(cluster, connection, op, Order.FIRST_IMPLIES_THEN)
+    else:
+        if task == "monitor" and state == ConnectionState.FAILED:
+            fence_node(cluster, node, "resources are in unknown state and connection is unrecoverable")
+        if current_node(connection) is not None and state == ConnectionState.STOPPED:
+            # The connection ends: actions that need it come before.
+            _before_stop(cluster, op, connection, Order.UNRUNNABLE_FIRST_BLOCKS)
+        else:
+            _after_start(cluster, connection, op)
+
+
+def _order_stop(cluster: Cluster, op: Op, connection: Resource, node: Node, state: ConnectionState) -> None:
+    if state == ConnectionState.FAILED:
+        # Fencing will imply the stop.
+        fence_node(cluster, node, "resources are active but connection is unrecoverable")
+    elif state == ConnectionState.ALIVE or connection.next_role == Role.STOPPED:
+        _before_stop(cluster, op, connection, Order.THEN_IMPLIES_FIRST)
+    else:
+        _after_start(cluster, connection, op)
+
+
+def _order_on_guest(cluster: Cluster, op: Op, task: str, connection: Resource, launcher: Resource) -> None:
+    if launcher.failed and op.node is not None:
+        fence_node(cluster, op.node, "container failed")
+    if task in ("start", "promote"):
+        _after_start(cluster, launcher, op, Order.FIRST_IMPLIES_THEN)
+        _after_start(cluster, connection, op)
+    elif task in ("stop", "demote"):
+        # With a failed launcher, its stop implies this.
+        if not launcher.failed:
+            _before_stop(cluster, op, connection)
+    elif not _is_recurring(op):
+        _after_start(cluster, connection, op)
+    elif task in _KNOWN:
+        _after_start(cluster, connection, op, Order.FIRST_IMPLIES_THEN)

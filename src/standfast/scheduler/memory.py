@@ -1,21 +1,24 @@
-"""All of one run: nodes, resources, actions, relations and constraints, what was decided, and the reports. Data only.
+"""The working memory of one scheduler run: nodes, resources, actions, constraints and reports. The phases act on it.
 
-One file, because each of these refers to the others: a node refers to what runs on it, a resource to its nodes and
-its actions, and the run to all of them.
+One file, because these records all refer to each other. A run makes them, throws them away afterwards, and never changes the
+CIB's elements. Lists that Pacemaker prepends to are appended to here and read from the end, so the order is the same.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import field
-from typing import TYPE_CHECKING, Protocol
+from enum import IntEnum
+from typing import Protocol
+
+from lxml import etree
 
 from standfast.base.cib_values import INFINITY
 from standfast.base.dataclass import dataclass
 from standfast.base.report import Report
 from standfast.scheduler.cluster_options import Role
 from standfast.scheduler.decision import Load, Reason, Score
-from standfast.scheduler.memory.record_parts import (
+from standfast.scheduler.flags_and_records import (
     CloneData,
     Digest,
     MultipleActive,
@@ -23,17 +26,21 @@ from standfast.scheduler.memory.record_parts import (
     ProbeMode,
     Pull,
     QuorumPolicy,
+    RscTicket,
     RunNotes,
     Settled,
     Ticket,
-    Variant,
 )
-from standfast.scheduler.unpack.history_entries import ParseCache
+from standfast.scheduler.unpack.history_entries import History, HistoryEntry, ParseCache
 
-if TYPE_CHECKING:
-    from lxml import etree
 
-    from standfast.scheduler.unpack.history_entries import History, HistoryEntry
+class Variant(IntEnum):
+    """Kinds of resources, in Pacemaker's order (compared in places)."""
+
+    PRIMITIVE = 1
+    GROUP = 2
+    CLONE = 3
+    BUNDLE = 4
 
 
 @dataclass(eq=False, slots=True)
@@ -324,15 +331,6 @@ class Location:
     sentence: str
 
 
-@dataclass(frozen=True, slots=True)
-class RscTicket:
-    """A resource's need of a ticket; `policy` is stop, demote, fence or freeze."""
-
-    ticket: Ticket
-    policy: str
-    role: Role
-
-
 @dataclass(eq=False, slots=True)
 class Failure:
     """A failed operation that status commands show."""
@@ -569,3 +567,34 @@ class Cluster:
         """Keep the first report with this mark."""
         self.notes.mark()
         self.notices.setdefault(mark, report)
+
+
+def any_of(rsc: Resource, flag: str) -> bool:
+    """Whether a flag is set on a resource or anything in it."""
+    return bool(getattr(rsc, flag)) or any(any_of(child, flag) for child in rsc.children)
+
+
+def op_key(rsc_id: str, task: str, interval_ms: int = 0) -> str:
+    """RSC_TASK_INTERVAL, the key of an operation, as in Pacemaker."""
+    return f"{rsc_id}_{task}_{interval_ms}"
+
+
+def walk(resources: list[Resource]) -> Iterator[Resource]:
+    """Every resource, parents before children."""
+    for rsc in resources:
+        yield rsc
+        yield from walk(rsc.children)
+
+
+def lineage(rsc: Resource) -> list[Resource]:
+    """A resource and all that it is in, from the inside out."""
+    return [rsc] if rsc.parent is None else [rsc, *lineage(rsc.parent)]
+
+
+def primitives(rsc: Resource) -> Iterator[Resource]:
+    """The leaves of a resource."""
+    if rsc.children:
+        for child in rsc.children:
+            yield from primitives(child)
+    else:
+        yield rsc

@@ -1,24 +1,15 @@
-"""Small records of the working memory, and the flags of actions and orderings.
-
-What a run's records consist of: values that refer to no node, resource or action. Data only.
-
-Flags of actions and relations, and the names used in options and histories.
-
-What a run records about itself, so that the next one can skip what would have the same result (unchanged.py).
-
-Each report, and each use of the time, is recorded for the resource, or constraint, that is being processed.
-"""
+"""The parts of the working memory that refer to no node, resource or action: flags, policies and small records."""
 
 from __future__ import annotations
 
 from dataclasses import field
 from enum import IntEnum
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
+
+from lxml import etree
 
 from standfast.base.dataclass import dataclass
-
-if TYPE_CHECKING:
-    from lxml import etree
+from standfast.scheduler.cluster_options import Role
 
 
 @dataclass(eq=False, slots=True)
@@ -66,7 +57,13 @@ class Ticket:
     standby: bool = False
 
 
-# ---- action flags ----------------------------------------------------------------------------------------------------
+@dataclass(frozen=True, slots=True)
+class RscTicket:
+    """A resource's need of a ticket; `policy` is stop, demote, fence or freeze."""
+
+    ticket: Ticket
+    policy: str
+    role: Role
 
 
 # Flags of an action (Pacemaker: enum pcmk__action_flags).
@@ -83,38 +80,35 @@ ON_PATH: Final = 512  # visited by a walk in progress
 MIGRATION_ABORT: Final = 1024
 PARAMS_SET: Final = 2048
 
-# Flags of a relation (Pacemaker: enum pcmk__action_relation_flags, with its names).
-AR_NONE: Final = 0
-AR_ORDERED: Final = 1 << 0
-AR_IF_FIRST_UNMIGRATABLE: Final = 1 << 1
-AR_THEN_IMPLIES_FIRST: Final = 1 << 4
-AR_FIRST_IMPLIES_THEN: Final = 1 << 5
-AR_PROMOTED_THEN_IMPLIES_FIRST: Final = 1 << 6
-AR_UNMIGRATABLE_THEN_BLOCKS: Final = 1 << 7
-AR_UNRUNNABLE_FIRST_BLOCKS: Final = 1 << 8
-AR_FIRST_ELSE_THEN: Final = 1 << 9
-AR_FIRST_IMPLIES_SAME_NODE_THEN: Final = 1 << 10
-AR_NESTED_REMOTE_PROBE: Final = 1 << 11
-AR_INTERMEDIATE_STOP: Final = 1 << 12
-AR_SERIALIZE: Final = 1 << 14
-AR_IF_ON_SAME_NODE: Final = 1 << 15
-AR_THEN_IMPLIES_FIRST_GRAPHED: Final = 1 << 16
-AR_FIRST_IMPLIES_THEN_GRAPHED: Final = 1 << 17
-AR_ASYMMETRIC: Final = 1 << 20
-AR_IF_ON_SAME_NODE_OR_TARGET: Final = 1 << 21
-AR_MIN_RUNNABLE: Final = 1 << 22
-AR_IF_REQUIRED_ON_SAME_NODE: Final = 1 << 23
-AR_GUEST_ALLOWED: Final = 1 << 24
-AR_THEN_CANCELS_FIRST: Final = 1 << 25
 
+class Order:
+    """Flags of a relation between two actions (Pacemaker: enum pcmk__action_relation_flags, with its names).
 
-class Variant(IntEnum):
-    """Kinds of resources, in Pacemaker's order (compared in places)."""
+    Plain integers, because an IntFlag is too slow for the innermost loops.
+    """
 
-    PRIMITIVE = 1
-    GROUP = 2
-    CLONE = 3
-    BUNDLE = 4
+    NONE: Final = 0
+    ORDERED: Final = 1 << 0
+    IF_FIRST_UNMIGRATABLE: Final = 1 << 1
+    THEN_IMPLIES_FIRST: Final = 1 << 4
+    FIRST_IMPLIES_THEN: Final = 1 << 5
+    PROMOTED_THEN_IMPLIES_FIRST: Final = 1 << 6
+    UNMIGRATABLE_THEN_BLOCKS: Final = 1 << 7
+    UNRUNNABLE_FIRST_BLOCKS: Final = 1 << 8
+    FIRST_ELSE_THEN: Final = 1 << 9
+    FIRST_IMPLIES_SAME_NODE_THEN: Final = 1 << 10
+    NESTED_REMOTE_PROBE: Final = 1 << 11
+    INTERMEDIATE_STOP: Final = 1 << 12
+    SERIALIZE: Final = 1 << 14
+    IF_ON_SAME_NODE: Final = 1 << 15
+    THEN_IMPLIES_FIRST_GRAPHED: Final = 1 << 16
+    FIRST_IMPLIES_THEN_GRAPHED: Final = 1 << 17
+    ASYMMETRIC: Final = 1 << 20
+    IF_ON_SAME_NODE_OR_TARGET: Final = 1 << 21
+    MIN_RUNNABLE: Final = 1 << 22
+    IF_REQUIRED_ON_SAME_NODE: Final = 1 << 23
+    GUEST_ALLOWED: Final = 1 << 24
+    THEN_CANCELS_FIRST: Final = 1 << 25
 
 
 class ProbeMode(IntEnum):
@@ -167,9 +161,6 @@ class MultipleActive(IntEnum):
     STOP_UNEXPECTED = 3
 
 
-# ---- dependency notes ------------------------------------------------------------------------------------------------
-
-
 @dataclass(frozen=True, slots=True)
 class Settled:
     """What a skipped resource does to others in a run: `placed` is how many of its members each node (by its index among the
@@ -184,11 +175,13 @@ class Settled:
 
 @dataclass(slots=True)
 class RunNotes:
-    """See the module. `about` is the one being processed; `unsettled` are those with a report or a use of the time,
-    `general` counts those that belong to none. `asked` are names of node attributes that rules and constraints
-    used. `turns` holds for each resource what it did in its turn of assignment, as in `Settled`, `windows` from which number
-    on and before which one its actions were made, `numbers` how many were made for a history, by its element, and `early` for
-    all of a resource."""
+    """What a run records about itself, so that the next one can skip what would have the same result (unchanged.py).
+
+    Each report, and each use of the time, is recorded for `about`, the resource or constraint being processed. `unsettled` are
+    those that have one; `general` counts those that belong to none. `asked` are the node attributes that rules and constraints
+    used. `turns` holds what each resource did in its turn of assignment, as in `Settled`, and `windows` the range of its action
+    numbers. `numbers` counts the actions made for a history, by its element, and `early` for all histories of a resource.
+    """
 
     about: object = None
     unsettled: set[object] = field(default_factory=set)

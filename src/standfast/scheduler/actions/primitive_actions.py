@@ -1,0 +1,539 @@
+"""The actions of a primitive: the steps from its present role and node to those it was assigned, probes, recurring monitors.
+
+A live migration is migrate_to on the source, migrate_from on the target, then a stop on the source. Before a resource may start
+anywhere, it is probed on each node where its state is unknown. A recurring operation starts with the resource, and is cancelled
+when it is no longer configured, or not for this role.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from lxml import etree
+
+from standfast.base.dataclass import dataclass
+from standfast.base.report import error, notice
+from standfast.scheduler.actions.action_table import (
+    fence_node,
+    find_by_key,
+    find_exact,
+    get_action,
+    new_ordering,
+    order_stop_before_unfencing,
+    order_tasks,
+    order_vs_unfencing,
+    relate,
+    rsc_pseudo_op,
+    set_reason,
+    start_action,
+    stop_action,
+    trigger_unfencing,
+)
+from standfast.scheduler.actions.current_locations import active_node
+from standfast.scheduler.actions.operation_settings import find_config
+from standfast.scheduler.cluster_options import Role, interval_ms, is_true, parse_role
+from standfast.scheduler.flags_and_records import (
+    ALWAYS,
+    MIGRATABLE,
+    MIGRATION_ABORT,
+    OPTIONAL,
+    PSEUDO,
+    RESCHEDULE,
+    RUNNABLE,
+    MultipleActive,
+    Order,
+    ProbeMode,
+)
+from standfast.scheduler.implied_orderings import connection_failed, contained_connection
+from standfast.scheduler.memory import Cluster, Node, Op, Resource, Variant, op_key
+
+# The last argument of a step: whether its actions are optional.
+REQUIRED = False
+Step = Callable[[Cluster, Resource, Node | None, bool], None]
+
+
+def _expected_there(rsc: Resource, node: Node | None) -> bool:
+    """multiple-active=stop_unexpected: the instance where the resource belongs is left running."""
+    return rsc.stop_unexpected and rsc.restarting and rsc.next_role > Role.STOPPED and rsc.assigned is node
+
+
+def _stop(cluster: Cluster, rsc: Resource, _node: Node | None, optional: bool) -> None:
+    for current in rsc.active_nodes:
+        if _expected_there(rsc, current):
+            continue
+        if rsc.migration_target is not None:
+            if current is rsc.migration_target and current is rsc.assigned:
+                continue
+            optional = False
+        stop = stop_action(cluster, rsc, current, optional)
+        if rsc.assigned is None:
+            set_reason(stop, "node availability", overwrite=True)
+        elif rsc.restarting and rsc.stop_unexpected:
+            set_reason(stop, "being multiply active", overwrite=True)
+        if not rsc.managed:
+            stop.flags &= ~RUNNABLE
+        order_stop_before_unfencing(cluster, rsc, stop, current)
+
+
+def _start(cluster: Cluster, rsc: Resource, node: Node | None, optional: bool) -> None:
+    start = start_action(cluster, rsc, node, optional=True)
+    if node is not None:
+        order_vs_unfencing(cluster, rsc, node, start, Order.FIRST_IMPLIES_THEN)
+    if start.flags & RUNNABLE and not optional:
+        start.flags &= ~OPTIONAL
+    if _expected_there(rsc, node):
+        start.flags |= PSEUDO
+
+
+def _promote(cluster: Cluster, rsc: Resource, node: Node | None, optional: bool) -> None:
+    starts = find_exact(rsc, op_key(rsc.id, "start"), node)
+    if all(start.flags & RUNNABLE for start in starts):
+        promote = get_action(cluster, rsc, "promote", node, optional)
+        if _expected_there(rsc, node):
+            promote.flags |= PSEUDO
+    else:
+        for promote in find_exact(rsc, op_key(rsc.id, "promote"), node):
+            promote.flags &= ~RUNNABLE
+
+
+def _demote(cluster: Cluster, rsc: Resource, _node: Node | None, optional: bool) -> None:
+    for current in rsc.active_nodes:
+        if not _expected_there(rsc, current):
+            get_action(cluster, rsc, "demote", current, optional)
+
+
+_S, _R, _U, _P = Role.STOPPED, Role.STARTED, Role.UNPROMOTED, Role.PROMOTED
+# (role now, role wanted): the role after the next step.
+NEXT_ROLE: dict[tuple[Role, Role], Role] = {
+    (Role.UNKNOWN, _S): _S,
+    (Role.UNKNOWN, _R): _S,
+    (Role.UNKNOWN, _U): _S,
+    (Role.UNKNOWN, _P): _S,
+    (_S, _S): _S,
+    (_S, _R): _R,
+    (_S, _U): _U,
+    (_S, _P): _U,
+    (_R, _S): _S,
+    (_R, _R): _R,
+    (_R, _U): _U,
+    (_R, _P): _P,
+    (_U, _S): _S,
+    (_U, _R): _S,
+    (_U, _U): _U,
+    (_U, _P): _P,
+    (_P, _S): _U,
+    (_P, _R): _U,
+    (_P, _U): _U,
+    (_P, _P): _P,
+}
+# (role now, role after the step): the function that does it; a missing pair needs none.
+STEPS: dict[tuple[Role, Role], Step] = {
+    (Role.UNKNOWN, _S): _stop,
+    (_S, _R): _start,
+    (_S, _U): _start,
+    (_R, _S): _stop,
+    (_R, _P): _promote,
+    (_U, _S): _stop,
+    (_U, _R): _stop,
+    (_U, _P): _promote,
+    (_P, _S): _demote,
+    (_P, _R): _demote,
+    (_P, _U): _demote,
+}
+
+
+def _restart(cluster: Cluster, rsc: Resource, current: Node | None, need_stop: bool, need_promote: bool) -> None:
+    """Actions down to Stopped and up again; optional unless a stop is needed, so that orderings can make them required."""
+    rsc.restarting = True
+    role = rsc.role
+    while role != Role.STOPPED:
+        following = NEXT_ROLE.get((role, Role.STOPPED), Role.STOPPED)
+        step = STEPS.get((role, following))
+        if step is None:
+            break
+        step(cluster, rsc, current, not need_stop)
+        role = following
+    while rsc.role <= rsc.next_role and role != rsc.role and not rsc.blocked:
+        following = NEXT_ROLE.get((role, rsc.role), Role.STOPPED)
+        step = STEPS.get((role, following))
+        if step is None:
+            break
+        step(cluster, rsc, rsc.assigned, not (need_stop or (following == Role.PROMOTED and need_promote)))
+        role = following
+    rsc.restarting = False
+
+
+def _change_role(cluster: Cluster, rsc: Resource) -> None:
+    role = rsc.role
+    while role != rsc.next_role:
+        following = NEXT_ROLE.get((role, rsc.next_role), Role.STOPPED)
+        step = STEPS.get((role, following))
+        if step is None:
+            break
+        step(cluster, rsc, rsc.assigned, REQUIRED)
+        role = following
+
+
+def create_primitive_actions(cluster: Cluster, rsc: Resource) -> None:
+    """All actions of one primitive but probes and clean-ups."""
+    if rsc.next_role == Role.UNKNOWN:
+        rsc.next_role = Role.STOPPED if rsc.assigned is None else Role.STARTED
+    current, count, clean = active_node(rsc)
+    for source in reversed(rsc.dangling_sources):
+        abort_dangling(cluster, rsc, source)
+    moving = current is not None and rsc.assigned is not None and current is not rsc.assigned and rsc.next_role >= Role.STARTED
+    migrate = moving and current is not None and can_migrate(rsc, current)
+    need_stop = moving
+    twice = False
+    if migrate and count == 2 and rsc.migration_source is not None and _migration_goes_on(rsc, current):
+        pass
+    elif rsc.migration_source is not None or rsc.migration_target is not None:
+        cluster.tell(notice("scheduler.migration", f"{rsc.id} is recovered", "its migration can't go on", where=rsc.id))
+        need_stop = True
+        rsc.migration_source = rsc.migration_target = None
+        migrate = False
+    else:
+        twice = (count if rsc.needs_fencing else clean) > 1
+
+    rsc.stop_unexpected = False
+    if twice:
+        need_stop = _active_twice(cluster, rsc, count) or need_stop
+    if rsc.start_pending:
+        start_action(cluster, rsc, rsc.assigned, optional=True).flags |= ALWAYS
+    need_promote = False
+    if not moving:
+        if rsc.failed:
+            if rsc.stop_if_failed:
+                need_stop = True
+            elif rsc.next_role == Role.PROMOTED:
+                need_promote = True
+        elif rsc.blocked:
+            need_stop = True
+        elif rsc.role > Role.STARTED and current is not None and rsc.assigned is not None:
+            start = start_action(cluster, rsc, rsc.assigned, optional=True)
+            need_stop = need_stop or not start.flags & OPTIONAL
+
+    _restart(cluster, rsc, current, need_stop, need_promote)
+    _change_role(cluster, rsc)
+    create_recurring(cluster, rsc)
+    if migrate and current is not None:
+        create_migration(cluster, rsc, current)
+
+
+def _migration_goes_on(rsc: Resource, current: Node | None) -> bool:
+    return rsc.migration_target is not None and current is rsc.migration_source and rsc.assigned is rsc.migration_target
+
+
+MULTIPLE_TEXT = {
+    MultipleActive.STOP_ONLY: "shutting it down",
+    MultipleActive.STOP_START: "attempting recovery",
+    MultipleActive.BLOCK: "waiting for an administrator",
+    MultipleActive.STOP_UNEXPECTED: "stopping unexpected instances",
+}
+
+
+def _active_twice(cluster: Cluster, rsc: Resource, count: int) -> bool:
+    what = (
+        f"{rsc.agent[0] or 'Untyped'} resource {rsc.id} might be active on {count} nodes ({MULTIPLE_TEXT[rsc.multiple_active]})"
+    )
+    cluster.tell(error("scheduler.active-twice", what))
+    rsc.stop_unexpected = rsc.multiple_active == MultipleActive.STOP_UNEXPECTED
+    return rsc.multiple_active in (MultipleActive.STOP_START, MultipleActive.STOP_UNEXPECTED)
+
+
+def create_group_actions(cluster: Cluster, group: Resource) -> None:
+    """The members' actions, and the pseudo-actions of the group itself."""
+    for member in group.children:
+        member.act().create_actions(cluster, member)
+    tasks = ["start", "running", "stop", "stopped"]
+    if is_true(group.meta.get("promotable")):
+        tasks += ["demote", "demoted", "promote", "promoted"]
+    for task in tasks:
+        rsc_pseudo_op(cluster, group, task)
+
+
+def can_migrate(rsc: Resource, current: Node) -> bool:
+    """Whether a move from `current` may be a live migration."""
+    if not rsc.migratable or not rsc.managed or rsc.failed or rsc.start_pending:
+        return False
+    return not current.unclean and rsc.assigned is not None and not rsc.assigned.unclean
+
+
+def abort_dangling(cluster: Cluster, rsc: Resource, source: Node) -> None:
+    """A migration that ended on its target but was never stopped on its source."""
+    stop_action(cluster, rsc, source, optional=False).flags |= MIGRATION_ABORT
+
+
+def _mark(op: Op, source: Node, target: Node) -> None:
+    op.meta["migrate_source"] = source.name
+    op.meta["migrate_target"] = target.name
+
+
+def create_migration(cluster: Cluster, rsc: Resource, current: Node) -> None:
+    """The two actions of a migration (only the second, if the first is done), replacing start and stop."""
+    assert rsc.assigned is not None
+    start = start_action(cluster, rsc, rsc.assigned, optional=True)
+    stop = stop_action(cluster, rsc, current, optional=True)
+    migrate_to: Op | None = None
+    if rsc.migration_target is None:
+        migrate_to = get_action(cluster, rsc, "migrate_to", current, optional=True)
+    migrate_from = get_action(cluster, rsc, "migrate_from", rsc.assigned, optional=True)
+    start.flags |= MIGRATABLE | PSEUDO
+    stop.flags |= MIGRATABLE
+    migrate_from.flags |= MIGRATABLE
+    blocks = Order.ORDERED | Order.UNMIGRATABLE_THEN_BLOCKS
+    if migrate_to is not None:
+        migrate_to.flags |= MIGRATABLE
+        migrate_to.needs = start.needs
+        order_tasks(cluster, rsc, "monitor", rsc, "migrate_to", Order.ORDERED)
+        order_tasks(cluster, rsc, "migrate_to", rsc, "migrate_from", blocks)
+    else:
+        migrate_from.needs = start.needs
+        order_tasks(cluster, rsc, "monitor", rsc, "migrate_from", Order.ORDERED)
+
+    order_tasks(cluster, rsc, "migrate_from", rsc, "stop", blocks)
+    order_tasks(cluster, rsc, "migrate_from", rsc, "start", blocks | Order.FIRST_ELSE_THEN)
+    if migrate_to is not None:
+        _mark(migrate_to, current, rsc.assigned)
+        if not rsc.connection:
+            migrate_to.meta["record-pending"] = "true"
+    _mark(migrate_from, current, rsc.assigned)
+
+
+def schedule_probes(cluster: Cluster) -> None:
+    """Probe everything unknown on nodes that are online and clean."""
+    if not cluster.probe_resources:
+        return
+    planned = cluster.planned()
+    for node in cluster.nodes:
+        if not node.online and not node.remote_fenced and connection_failed(node):
+            fence_node(cluster, node, "the connection is unrecoverable")
+        if node.online and not node.unclean and node.probes_allowed:
+            for rsc in cluster.each(planned):
+                rsc.act().create_probe(cluster, rsc, node)
+
+
+def _can_host(rsc: Resource, node: Node) -> bool:
+    """Whether a kind of node can run a kind of resource at all: some need a cluster node, and guests can't host guests."""
+    if node.kind != "remote":
+        return True
+    if rsc.fence_device or rsc.connection:
+        return False
+    return node.launcher is None or contained_connection(rsc) is None
+
+
+def _guest_is_gone(cluster: Cluster, node: Node, launcher: Resource, then: Resource) -> bool:
+    """Whether a guest is down, or will be: it needs no probe then, but a start waits for its launcher's probe or stop."""
+    chosen = launcher.assigned
+    if launcher.role == Role.STOPPED:
+        if chosen is not None and chosen.id not in launcher.probed:
+            order_tasks(cluster, launcher, "monitor", then, "start", Order.ORDERED)
+        return True
+    moves = launcher.role > Role.STOPPED and chosen is not None and chosen not in launcher.active_nodes
+    if node.remote_reset or node.unclean or launcher.failed or launcher.next_role == Role.STOPPED or moves:
+        order_tasks(cluster, launcher, "stop", then, "start", Order.ORDERED)
+        return True
+    return False
+
+
+def probe(cluster: Cluster, rsc: Resource, node: Node) -> bool:
+    """Probe a resource (its members) on a node, if needed and allowed; returns whether anything was created."""
+    if not _can_host(rsc, node):
+        return False
+    if rsc.children:
+        created = False
+        for child in rsc.children:
+            created |= child.act().create_probe(cluster, child, node)
+        return created
+    if rsc.removed or node.id in rsc.probed or (rsc.launcher is not None and not rsc.connection):
+        return False
+
+    top = rsc.top()
+    allowed = rsc.allowed.get(node.id)
+    exclusive = rsc.exclusive_probes or top.exclusive_probes
+    if exclusive and (allowed is None or allowed.probe_mode != ProbeMode.EXCLUSIVE):
+        return False
+    if (node if allowed is None else allowed).probe_mode == ProbeMode.NEVER:
+        return False
+    if node.launcher is not None and _guest_is_gone(cluster, node, node.launcher, top):
+        return False
+
+    op = get_action(cluster, rsc, "monitor", node, optional=False)
+    op.flags &= ~OPTIONAL
+    if node not in rsc.active_nodes:
+        op.meta["op_target_rc"] = "7"
+    elif rsc.role == Role.PROMOTED:
+        op.meta["op_target_rc"] = "8"
+
+    if top.variant != Variant.CLONE:
+        top = rsc
+    order_vs_unfencing(cluster, rsc, node, op, Order.ORDERED)
+    flags = Order.ORDERED
+    if not op.flags & RUNNABLE and not top.active_nodes:
+        flags |= Order.UNRUNNABLE_FIRST_BLOCKS
+    new_ordering(cluster, op, (top, "start"), flags)
+    new_ordering(cluster, op, (top, "reload-agent"), Order.ORDERED)
+    return True
+
+
+ONCE_ONLY = ("stop", "start", "demote", "promote", "reload-agent", "migrate_to", "migrate_from")
+AFTER = Order.FIRST_IMPLIES_THEN | Order.UNRUNNABLE_FIRST_BLOCKS
+
+
+@dataclass(frozen=True, slots=True)
+class Recurring:
+    """One configured recurring operation; role UNKNOWN means any active role but Promoted."""
+
+    id: str
+    name: str
+    interval_ms: int
+    role: Role
+    key: str
+
+
+def create_recurring(cluster: Cluster, rsc: Resource) -> None:
+    """Schedule, keep or cancel each recurring operation of a primitive; none for what is blocked or in maintenance."""
+    if rsc.blocked or rsc.maintenance:
+        return
+    start: Op | None = None
+    node = rsc.assigned
+    if node is not None and not node.maintenance and (rsc.next_role != Role.STOPPED or not rsc.managed):
+        start = start_action(cluster, rsc, node, optional=True)
+    for element in rsc.ops_xml:
+        op = _read(cluster, rsc, element)
+        if op is None:
+            continue
+        if start is not None:
+            _for_active(cluster, rsc, start, node, op)
+        _for_inactive(cluster, rsc, node, op)
+
+
+def _read(cluster: Cluster, rsc: Resource, element: etree._Element) -> Recurring | None:
+    interval = interval_ms(element.get("interval"))
+    if interval == 0:
+        return None
+
+    op_id, name = element.get("id") or "", element.get("name") or ""
+    same = [
+        other
+        for other in rsc.ops_xml
+        if other.get("name") == name and interval_ms(other.get("interval")) == interval and other.get("id")
+    ]
+    role = parse_role(element.get("role"))
+    what = ""
+    if not op_id:
+        what = "Ignoring resource history entry without ID"
+    elif name in ONCE_ONLY:
+        what = f"Ignoring {op_id} because {name} action cannot be recurring"
+    elif len(same) > 1:
+        names = f"{same[1].get('id')} is duplicate of {same[0].get('id')}"
+        what = f"Operation {names} (do not use same name and interval combination more than once per resource)"
+    elif element.get("role") is not None and role == Role.UNKNOWN:
+        what = f"Ignoring {op_id} role because {element.get('role')} is not a valid role"
+
+    if what:
+        cluster.tell(error("scheduler.operation", what, where=op_id or rsc.id))
+        return None
+    if find_config(rsc, name, interval, include_disabled=False) is None:
+        return None
+
+    return Recurring(op_id, name, interval, role, op_key(rsc.id, name, interval))
+
+
+def _runs_already(rsc: Resource, node: Node | None, key: str, start: Op) -> bool:
+    """Whether the operation continues unchanged: no restart, known to run there, definition unchanged."""
+    if node is None or not start.flags & OPTIONAL:
+        return False
+    known = find_exact(rsc, key, node)
+    return bool(known) and not any(op.flags & RESCHEDULE for op in known)
+
+
+def _for_active(cluster: Cluster, rsc: Resource, start: Op, node: Node | None, op: Recurring) -> None:
+    if op.role == Role.STOPPED:
+        return
+    optional = _runs_already(rsc, node, op.key, start)
+    matches = rsc.next_role != Role.PROMOTED if op.role == Role.UNKNOWN else rsc.next_role == op.role
+    if not matches:
+        if optional:
+            _cancel_for_role(cluster, rsc, node, op)
+        return
+
+    monitor = get_action(cluster, rsc, op.name, node, optional, op.interval_ms)
+    if not start.flags & RUNNABLE or node is None or not node.online or node.unclean:
+        monitor.flags &= ~RUNNABLE
+    if rsc.next_role == Role.PROMOTED:
+        monitor.meta["op_target_rc"] = "8"
+    if node is None or rsc.managed:
+        new_ordering(cluster, (rsc, "start"), monitor, AFTER)
+        new_ordering(cluster, (rsc, "reload-agent"), monitor, AFTER)
+        if rsc.next_role == Role.PROMOTED:
+            new_ordering(cluster, (rsc, "promote"), monitor, Order.ORDERED | Order.UNRUNNABLE_FIRST_BLOCKS)
+        elif rsc.role == Role.PROMOTED:
+            new_ordering(cluster, (rsc, "demote"), monitor, Order.ORDERED | Order.UNRUNNABLE_FIRST_BLOCKS)
+
+
+def _cancel_for_role(cluster: Cluster, rsc: Resource, node: Node | None, op: Recurring) -> None:
+    cancel = new_cancel(cluster, rsc, op.name, op.interval_ms, node)
+    after = ""
+    if rsc.role in (Role.UNPROMOTED, Role.STARTED):
+        after = {Role.PROMOTED: "promote", Role.STOPPED: "stop"}.get(rsc.next_role, "")
+    elif rsc.role == Role.PROMOTED:
+        after = "demote"
+    if after:
+        new_ordering(cluster, cancel, (rsc, after), Order.UNRUNNABLE_FIRST_BLOCKS)
+
+
+def _for_inactive(cluster: Cluster, rsc: Resource, node: Node | None, op: Recurring) -> None:
+    """role=Stopped: the operation runs wherever the resource does not."""
+    if op.role != Role.STOPPED or not rsc.unique:
+        return
+    for other in cluster.nodes:
+        known = find_exact(rsc, op.key, other)
+        if other is node:
+            if known:
+                cancel = new_cancel(cluster, rsc, op.name, op.interval_ms, node)
+                if rsc.next_role in (Role.STARTED, Role.UNPROMOTED):
+                    new_ordering(cluster, cancel, (rsc, "start"), Order.UNRUNNABLE_FIRST_BLOCKS)
+            continue
+        monitor = get_action(cluster, rsc, op.name, other, bool(known), op.interval_ms)
+        monitor.meta["op_target_rc"] = "7"
+        if rsc.managed:
+            for probe in find_by_key(rsc, op_key(rsc.id, "monitor"), other):
+                relate(probe, monitor, Order.UNRUNNABLE_FIRST_BLOCKS)
+        _order_after_stops(cluster, rsc, other, monitor)
+        if not other.online or other.unclean:
+            monitor.flags &= ~RUNNABLE
+
+
+def _order_after_stops(cluster: Cluster, rsc: Resource, node: Node, monitor: Op) -> None:
+    for stop in find_exact(rsc, op_key(rsc.id, "stop"), node):
+        if not stop.flags & OPTIONAL and not monitor.flags & OPTIONAL and not rsc.managed:
+            monitor.flags |= OPTIONAL
+        if not stop.flags & RUNNABLE:
+            monitor.flags &= ~RUNNABLE
+        if rsc.managed:
+            new_ordering(cluster, stop, monitor, AFTER)
+
+
+def new_cancel(cluster: Cluster, rsc: Resource, task: str, interval: int, node: Node | None) -> Op:
+    """The action that cancels a recurring operation."""
+    op = get_action(cluster, rsc, "cancel", node, optional=False, interval_ms=interval, key_task=task)
+    op.task = "cancel"
+    op.cancel_task = task
+    op.meta["operation"] = task
+    op.meta["interval"] = str(interval)
+    return op
+
+
+def schedule_cancel(cluster: Cluster, rsc: Resource, call_id: str | None, task: str, interval: int, node: Node) -> None:
+    """Cancel an operation that runs but is no longer wanted, after a stop if there is one."""
+    op = new_cancel(cluster, rsc, task, interval, node)
+    if call_id is not None:
+        op.meta["call-id"] = call_id
+    new_ordering(cluster, (rsc, "stop"), op, Order.ORDERED)
+
+
+def reschedule(cluster: Cluster, rsc: Resource, task: str, interval: int, node: Node) -> None:
+    """Run a recurring operation anew, because its definition changed."""
+    trigger_unfencing(cluster, rsc, node, "Device parameters changed (reschedule)")
+    get_action(cluster, rsc, task, node, optional=True, interval_ms=interval).flags |= RESCHEDULE

@@ -1,0 +1,532 @@
+"""Unpacks all constraints in document order; rsc_order and rsc_colocation themselves, with their resource sets.
+
+location_constraints.py has locations, tickets, and the meaning of tags and templates.
+"""
+
+from __future__ import annotations
+
+from enum import Enum, auto
+
+from lxml import etree
+
+from standfast.base.cib_values import INFINITY, parse_score
+from standfast.base.report import error, warning
+from standfast.scheduler.actions.action_table import new_ordering, order_tasks, pseudo_op
+from standfast.scheduler.cluster_options import Role, int_or, is_true, parse_bool, parse_role
+from standfast.scheduler.flags_and_records import Order
+from standfast.scheduler.location_constraints import (
+    complain,
+    expand_tags,
+    find_resource,
+    health_location,
+    ignored,
+    missing,
+    references,
+    remark,
+    unpack_location,
+    unpack_ticket,
+)
+from standfast.scheduler.memory import Cluster, Colocation, Resource, Variant
+from standfast.scheduler.placement.colocation_scores import add_this_with, add_with_this
+from standfast.scheduler.placement.score_changes import add_scores
+from standfast.scheduler.rules import resolve
+
+INVERSE = {
+    "start": "stop",
+    "stop": "start",
+    "promote": "demote",
+    "demote": "promote",
+    "promoted": "demoted",
+    "demoted": "promoted",
+    "running": "stopped",
+    "stopped": "running",
+}
+
+
+TASKS = frozenset(("start", "stop", "promote", "demote"))
+
+
+class OrderKind(Enum):
+    """How strict an ordering is."""
+
+    OPTIONAL = auto()
+    MANDATORY = auto()
+    SERIALIZE = auto()
+
+
+class Symmetry(Enum):
+    """Whether the inverse holds too; INVERSE marks the inverse itself."""
+
+    ASYMMETRIC = auto()
+    SYMMETRIC = auto()
+    INVERSE = auto()
+
+
+def _kind(cluster: Cluster, element: etree._Element) -> OrderKind:
+    kind = element.get("kind")
+    if kind is None:
+        # Before "kind" there was a score: 0 meant advisory.
+        score = element.get("score")
+        if score is not None:
+            what = "Support for 'score' in rsc_order is deprecated and will be removed in a future release (use 'kind' instead)"
+            cluster.tell_once("order score", warning("scheduler.deprecated", what, where=element.get("id") or ""))
+        return OrderKind.OPTIONAL if score is not None and parse_score(score) in (0, None) else OrderKind.MANDATORY
+    known_kinds = {"Optional": OrderKind.OPTIONAL, "Mandatory": OrderKind.MANDATORY, "Serialize": OrderKind.SERIALIZE}
+    if kind not in known_kinds:
+        name = element.get("id", "missing ID")
+        complain(cluster, element, f"Resetting 'kind' for constraint {name} to 'Mandatory' because '{kind}' is not valid")
+    return known_kinds.get(kind, OrderKind.MANDATORY)
+
+
+def _symmetry(cluster: Cluster, element: etree._Element, parent_kind: OrderKind, parent_value: str | None) -> Symmetry:
+    kind = parent_kind
+    if element.get("kind") is not None or element.get("score") is not None:
+        kind = _kind(cluster, element)
+    stated = parse_bool(element.get("symmetrical"))
+    if stated is None and parent_value is not None:
+        stated = is_true(parent_value)
+    if stated and kind == OrderKind.SERIALIZE:
+        what = f"Ignoring symmetrical for '{element.get('id')}' because not valid with kind of 'Serialize'"
+        remark(cluster, element, what)
+    if stated is not None:
+        return Symmetry.SYMMETRIC if stated and kind != OrderKind.SERIALIZE else Symmetry.ASYMMETRIC
+    return Symmetry.ASYMMETRIC if kind == OrderKind.SERIALIZE else Symmetry.SYMMETRIC
+
+
+def _flags(kind: OrderKind, first_task: str, symmetry: Symmetry) -> int:
+    if kind == OrderKind.OPTIONAL:
+        return Order.ORDERED
+    if kind == OrderKind.SERIALIZE:
+        return Order.SERIALIZE
+    if symmetry == Symmetry.ASYMMETRIC:
+        return Order.ORDERED | Order.ASYMMETRIC
+    if symmetry == Symmetry.INVERSE:
+        return Order.ORDERED | Order.THEN_IMPLIES_FIRST
+    up = first_task in ("start", "promote", "running", "promoted")
+    return Order.ORDERED | Order.FIRST_IMPLIES_THEN | (Order.UNRUNNABLE_FIRST_BLOCKS if up else 0)
+
+
+def unpack_ordering(cluster: Cluster, constraint: etree._Element) -> None:
+    """One rsc_order: two resources, tags, or a chain of sets."""
+    expanded = expand_tags(cluster, constraint, {"first": "first-action", "then": "then-action"}, all_become_sets=True)
+    if expanded is None:
+        return
+
+    kind = _kind(cluster, expanded)
+    symmetry = _symmetry(cluster, expanded, kind, None)
+    last: etree._Element | None = None
+    for element in expanded.iterchildren("resource_set"):
+        resolved = resolve(cluster, element)
+        if resolved is None or not _order_within(cluster, constraint, resolved, kind):
+            return
+        if last is not None:
+            if not _order_sets(cluster, last, resolved, kind, symmetry):
+                return
+            if symmetry == Symmetry.SYMMETRIC and not _order_sets(cluster, resolved, last, kind, Symmetry.INVERSE):
+                return
+        last = resolved
+
+    if last is None:
+        _order_pair(cluster, constraint, kind, symmetry)
+
+
+def _order_pair(cluster: Cluster, constraint: etree._Element, kind: OrderKind, symmetry: Symmetry) -> None:
+    first, then = _end(cluster, constraint, "first"), None
+    if first is not None:
+        then = _end(cluster, constraint, "then")
+    if first is None or then is None:
+        return
+
+    first_task = constraint.get("first-action") or "start"
+    then_task = constraint.get("then-action") or first_task
+    flags = _flags(kind, first_task, symmetry)
+    for task in (first_task, then_task):
+        if task not in TASKS:
+            remark(cluster, constraint, f"Unknown action '{task}' specified in order constraint")
+
+    if first is then and first_task == then_task:
+        ignored(cluster, constraint, f"resource '{first.id}' cannot be ordered relative to itself")
+        return
+
+    least = _least_instances(cluster, first, constraint)
+    if least > 0:
+        _order_least(cluster, constraint, first, first_task, then, then_task, flags, least)
+    else:
+        order_tasks(cluster, first, first_task, then, then_task, flags)
+
+    if symmetry != Symmetry.SYMMETRIC:
+        return
+    if first_task not in INVERSE or then_task not in INVERSE:
+        remark(cluster, constraint, f"Cannot invert constraint '{constraint.get('id')}' (please specify inverse manually)")
+        return
+
+    flags = _flags(kind, INVERSE[first_task], Symmetry.INVERSE)
+    order_tasks(cluster, then, INVERSE[then_task], first, INVERSE[first_task], flags)
+
+
+def _end(cluster: Cluster, constraint: etree._Element, which: str) -> Resource | None:
+    """One of the two resources; what is wrong with its name is reported."""
+    name = constraint.get(which)
+    found = find_resource(cluster, name)
+    if name is None:
+        complain(cluster, constraint, f"Ignoring constraint '{constraint.get('id')}' without {which}")
+    elif found is None:
+        missing(cluster, constraint, name)
+    return found
+
+
+def _least_instances(cluster: Cluster, first: Resource, constraint: etree._Element) -> int:
+    """How many instances of a clone must be up before others follow; 0 for all of them."""
+    if first.variant != Variant.CLONE:
+        return 0
+    clone_min = first.meta.get("clone-min")
+    if clone_min is not None:
+        return max(0, int_or(clone_min, 0))
+    if parse_bool(constraint.get("require-all")) is not None:
+        what = "Support for require-all in ordering constraints is deprecated and will be removed in a future release"
+        told = warning(
+            "scheduler.deprecated", f"{what} (use clone-min clone meta-attribute instead)", where=constraint.get("id") or ""
+        )
+        cluster.tell_once("require-all", told)
+    return 1 if parse_bool(constraint.get("require-all")) is False else 0
+
+
+def _order_least(
+    cluster: Cluster,
+    constraint: etree._Element,
+    first: Resource,
+    first_task: str,
+    then: Resource,
+    then_task: str,
+    flags: int,
+    least: int,
+) -> None:
+    point = pseudo_op(cluster, f"clone-one-or-more:{constraint.get('id')}")
+    point.required_runnable_before = least
+    for instance in first.children:
+        new_ordering(cluster, (instance, first_task), point, Order.MIN_RUNNABLE | Order.FIRST_IMPLIES_THEN_GRAPHED)
+    new_ordering(cluster, point, (then, then_task), flags | Order.UNRUNNABLE_FIRST_BLOCKS)
+
+
+def _members(cluster: Cluster, resource_set: etree._Element) -> list[Resource] | None:
+    found = []
+    for ref in resource_set.iterchildren("resource_ref"):
+        rsc = find_resource(cluster, ref.get("id"))
+        if rsc is None:
+            complain(cluster, resource_set, f"{resource_set.get('id')}: No resource found for {ref.get('id')}")
+            return None
+        found.append(rsc)
+    return found
+
+
+def _order_within(cluster: Cluster, constraint: etree._Element, resource_set: etree._Element, parent_kind: OrderKind) -> bool:
+    members = _members(cluster, resource_set)
+    if members is None:
+        return False
+
+    task = resource_set.get("action") or "start"
+    kind = _kind(cluster, resource_set) if resource_set.get("kind") is not None else parent_kind
+    sequential = resource_set.get("sequential") is None or is_true(resource_set.get("sequential"))
+    symmetry = _symmetry(cluster, resource_set, parent_kind, constraint.get("symmetrical"))
+    flags = _flags(kind, task, symmetry)
+    if len(members) == 1:
+        return True
+
+    for index, rsc in enumerate(members):
+        if kind == OrderKind.SERIALIZE:
+            for other in members[index + 1 :]:
+                order_tasks(cluster, rsc, task, other, task, flags)
+        elif sequential and index > 0:
+            order_tasks(cluster, members[index - 1], task, rsc, task, flags)
+
+    if symmetry == Symmetry.ASYMMETRIC or task not in INVERSE:
+        return True
+    inverse = INVERSE[task]
+    flags = _flags(kind, inverse, Symmetry.INVERSE)
+    for index in range(1, len(members) if sequential else 0):
+        order_tasks(cluster, members[index], inverse, members[index - 1], inverse, flags)
+    return True
+
+
+def _order_sets(cluster: Cluster, first: etree._Element, then: etree._Element, kind: OrderKind, symmetry: Symmetry) -> bool:
+    before, after = _members(cluster, first), _members(cluster, then)
+    if before is None or after is None:
+        return False
+
+    first_task, then_task = first.get("action") or "start", then.get("action") or "start"
+    if symmetry == Symmetry.INVERSE:
+        if first_task not in INVERSE or then_task not in INVERSE:
+            return False
+        first_task, then_task = INVERSE[first_task], INVERSE[then_task]
+
+    require_all = parse_bool(first.get("require-all")) is not False or first_task in ("stop", "demote")
+    flags = _flags(kind, first_task, symmetry)
+    if not require_all:
+        _order_any(cluster, first, before, first_task, after, then_task, flags)
+        return True
+
+    inverse = symmetry == Symmetry.INVERSE
+    if is_true(first.get("sequential")):
+        before = before[:1] if inverse else before[-1:]
+    if is_true(then.get("sequential")):
+        after = after[-1:] if inverse else after[:1]
+    for one in before:
+        for other in after:
+            order_tasks(cluster, one, first_task, other, then_task, flags)
+
+    return True
+
+
+def _order_any(
+    cluster: Cluster,
+    first: etree._Element,
+    before: list[Resource],
+    first_task: str,
+    after: list[Resource],
+    then_task: str,
+    flags: int,
+) -> None:
+    """require-all=false: a pseudo-action that is complete as soon as one of `before` is done."""
+    point = pseudo_op(cluster, f"one-or-more:{first.get('id')}")
+    point.required_runnable_before = 1
+    for rsc in before:
+        new_ordering(cluster, (rsc, first_task), point, Order.MIN_RUNNABLE | Order.FIRST_IMPLIES_THEN_GRAPHED)
+    for rsc in after:
+        new_ordering(cluster, point, (rsc, then_task), flags | Order.UNRUNNABLE_FIRST_BLOCKS)
+
+
+def new_colocation(
+    cluster: Cluster,
+    source: str,
+    score: int,
+    dependent: Resource,
+    primary: Resource,
+    roles: tuple[str | None, str | None] = (None, None),
+    attribute: str | None = None,
+    influence: bool = True,
+    explicit: bool = True,
+) -> None:
+    """Colocate two resources; a score of 0 means nothing, and what must be apart is ordered: stop before start."""
+    parsed = [_role(text) for text in roles]
+    if score == 0 or parsed[0] is None or parsed[1] is None:
+        return
+
+    if attribute:
+        cluster.notes.asked.add(attribute)
+    made = Colocation(source, score, dependent, primary, parsed[0], parsed[1], attribute or "#uname", influence, explicit)
+    add_this_with(dependent.this_with, made)
+    add_with_this(primary.with_this, made)
+    if score <= -INFINITY:
+        _keep_apart(cluster, dependent, made.dependent_role, primary, made.primary_role)
+        _keep_apart(cluster, primary, made.primary_role, dependent, made.dependent_role)
+
+
+def _role(text: str | None) -> Role | None:
+    if text is None:
+        return Role.UNKNOWN
+    role = parse_role(text)
+    if role == Role.UNKNOWN:
+        return None
+    return Role.UNKNOWN if role == Role.STARTED else role
+
+
+def _keep_apart(cluster: Cluster, first: Resource, first_role: Role, then: Resource, then_role: Role) -> None:
+    first_tasks = ["demote"] if first_role == Role.PROMOTED else ["stop"]
+    if first_role == Role.UNPROMOTED:
+        first_tasks.append("promote")
+    then_tasks = ["promote"] if then_role == Role.PROMOTED else ["start"]
+    if then_role == Role.UNPROMOTED:
+        then_tasks.append("demote")
+    for first_task in first_tasks:
+        for then_task in then_tasks:
+            order_tasks(cluster, first, first_task, then, then_task, Order.IF_REQUIRED_ON_SAME_NODE)
+
+
+def _influence(cluster: Cluster, constraint: etree._Element, rsc: Resource) -> bool:
+    text = constraint.get("influence")
+    stated = parse_bool(text)
+    if text is not None and stated is None:
+        what = f"Constraint '{constraint.get('id')}' has invalid value for influence (using default)"
+        complain(cluster, constraint, what)
+    return rsc.critical if stated is None else stated
+
+
+def unpack_colocation(cluster: Cluster, constraint: etree._Element) -> None:
+    """One rsc_colocation: two resources, tags, or chains of sets."""
+    if _joins_two_tags(cluster, constraint):
+        ignored(cluster, constraint, "two templates or tags cannot be colocated")
+        return
+    expanded = expand_tags(cluster, constraint, {"rsc": "rsc-role", "with-rsc": "with-rsc-role"}, all_become_sets=True)
+    if expanded is None:
+        return
+
+    score = parse_score(expanded.get("score"), 0, cluster.health_scores)
+    if score is None:
+        name = constraint.get("id")
+        complain(cluster, constraint, f"Ignoring colocation {name} because '{expanded.get('score')}' is not a valid score")
+        return
+
+    last: etree._Element | None = None
+    for element in expanded.iterchildren("resource_set"):
+        resolved = resolve(cluster, element)
+        if resolved is None:
+            return
+        _colocate_within(cluster, constraint, resolved, score)
+        if last is not None:
+            _colocate_sets(cluster, constraint, last, resolved, score)
+        last = resolved
+
+    if last is None:
+        _colocate_pair(cluster, constraint, score)
+
+
+def _joins_two_tags(cluster: Cluster, constraint: etree._Element) -> bool:
+    names = [constraint.get(end) or "" for end in ("rsc", "with-rsc")]
+    has_sets = constraint.find("resource_set") is not None
+    return not has_sets and all(find_resource(cluster, name) is None and references(cluster, name) for name in names)
+
+
+def _colocate_pair(cluster: Cluster, constraint: etree._Element, score: int) -> None:
+    dependent, primary = (find_resource(cluster, constraint.get(name)) for name in ("rsc", "with-rsc"))
+    if dependent is None or primary is None:
+        missing(cluster, constraint, constraint.get("rsc" if dependent is None else "with-rsc") or "(null)")
+        return
+
+    if parse_bool(constraint.get("symmetrical")):
+        remark(cluster, constraint, "The colocation constraint 'symmetrical' attribute has been removed")
+    roles = (constraint.get("rsc-role"), constraint.get("with-rsc-role"))
+    wrong = next((role for role in roles if _role(role) is None), None) if score != 0 else None
+    if wrong is not None:
+        complain(cluster, constraint, f"Ignoring constraint {constraint.get('id')}: Invalid role '{wrong}'")
+    new_colocation(
+        cluster,
+        constraint.get("id") or "",
+        score,
+        dependent,
+        primary,
+        roles,
+        constraint.get("node-attribute"),
+        _influence(cluster, constraint, dependent),
+    )
+
+
+def _members_so_far(cluster: Cluster, resource_set: etree._Element) -> list[Resource]:
+    """The members up to the first that does not exist."""
+    found = []
+    for ref in resource_set.iterchildren("resource_ref"):
+        rsc = find_resource(cluster, ref.get("id"))
+        if rsc is None:
+            what = f"Ignoring {ref.get('id')} and later resources in set {resource_set.get('id')}: No such resource"
+            complain(cluster, resource_set, what)
+            break
+        found.append(rsc)
+    return found
+
+
+def _is_sequential(resource_set: etree._Element) -> bool:
+    return parse_bool(resource_set.get("sequential")) is not False
+
+
+def _colocate_within(cluster: Cluster, constraint: etree._Element, resource_set: etree._Element, score: int) -> None:
+    """Inside a set: each with the one before it; for negative scores, each apart from all before it."""
+    text, source = resource_set.get("score"), resource_set.get("id") or ""
+    local = parse_score(text, score, cluster.health_scores)
+    if local is None:
+        what = f"Ignoring colocation '{constraint.get('id')}' for set '{source}' because '{text}' is not a valid score"
+        complain(cluster, constraint, what)
+
+    if local is None or local == 0 or not _is_sequential(resource_set):
+        return
+    role = resource_set.get("role")
+    with_previous = (resource_set.get("ordering") or "group").lower() == "group"
+    if local > 0 and not with_previous:
+        what = f"Support for 'ordering' other than 'group' in resource_set (such as {source}) is deprecated"
+        told = warning("scheduler.deprecated", f"{what} and will be removed in a future release", where=source)
+        cluster.tell_once("set ordering", told)
+
+    members = _members_so_far(cluster, resource_set)
+    for index, rsc in enumerate(members):
+        others = members[max(0, index - 1) : index] if local > 0 else members[:index]
+        for other in others:
+            pair = (rsc, other) if with_previous or local < 0 else (other, rsc)
+            new_colocation(cluster, source, local, *pair, (role, role), influence=_influence(cluster, constraint, rsc))
+
+
+def _colocate_sets(
+    cluster: Cluster, constraint: etree._Element, first: etree._Element, second: etree._Element, score: int
+) -> None:
+    """Members of `first` go with members of `second`: only the first and the last where a set is sequential. A member that does
+    not exist is skipped, or cancels all where it is the one that counts."""
+    if score == 0:
+        return
+    both = f"colocation of set {first.get('id')}", f"set {second.get('id')}"
+    dependents, primaries = _ends(first, 0), _ends(second, -1)
+    for wanted, names, which in ((first, dependents, "first"), (second, primaries, "last")):
+        if _is_sequential(wanted) and names and find_resource(cluster, names[0]) is None:
+            complain(cluster, constraint, f"Ignoring {both[0]} with {both[1]} because {which} resource {names[0]} not found")
+            return
+
+    roles = (first.get("role"), second.get("role"))
+    for name in dependents:
+        dependent = find_resource(cluster, name)
+        if dependent is None:
+            complain(cluster, constraint, f"Ignoring {both[0]} resource {name} with {both[1]}: No such resource")
+            continue
+        influence = _influence(cluster, constraint, dependent)
+        for other in primaries:
+            primary = find_resource(cluster, other)
+            if primary is None:
+                what = f"{both[0]} resource {name} with {both[1]} resource {other}"
+                if _is_sequential(first):
+                    what = f"set {first.get('id')} colocation with resource {other} in {both[1]}"
+                complain(cluster, constraint, f"Ignoring {what}: No such resource")
+                continue
+            new_colocation(cluster, constraint.get("id") or "", score, dependent, primary, roles, influence=influence)
+
+
+def _ends(resource_set: etree._Element, which: int) -> list[str | None]:
+    """The names of a set's members, or of a sequential one the first (0) or the last (-1)."""
+    names = [ref.get("id") for ref in resource_set.iterchildren("resource_ref")]
+    return [names[which]] if names and _is_sequential(resource_set) else names
+
+
+KINDS = {
+    "rsc_location": unpack_location,
+    "rsc_colocation": unpack_colocation,
+    "rsc_order": unpack_ordering,
+    "rsc_ticket": unpack_ticket,
+}
+
+
+def apply_node_health(cluster: Cluster) -> None:
+    """node-health-strategy: the sum of a node's #health attributes counts for every resource there."""
+    strategy = cluster.option("node-health-strategy")
+    if strategy == "none":
+        return
+    base = parse_score(cluster.option("node-health-base")) or 0 if strategy == "progressive" else 0
+    for node in cluster.nodes:
+        health = base
+        for name, value in node.attrs.items():
+            if name.startswith("#health"):
+                health = add_scores(parse_score(value, 0, cluster.health_scores) or 0, health)
+        for rsc in cluster.planned() if health else ():
+            if health > 0 or not is_true(rsc.meta.get("allow-unhealthy-nodes")):
+                health_location(cluster, rsc, node, health)
+
+
+def unpack_constraints(cluster: Cluster) -> None:
+    """Locations, colocations, orderings and tickets; any other element is reported."""
+    section = cluster.root.find("configuration/constraints")
+    for constraint in () if section is None else section.iterchildren():
+        if not isinstance(constraint.tag, str) or constraint in cluster.skipped.constraints:
+            continue
+        cluster.notes.about = constraint
+        unpack = KINDS.get(constraint.tag)
+        if constraint.get("id") is None or unpack is None:
+            kind = str(constraint.tag)
+            is_nameless = constraint.get("id") is None
+            what = f"Ignoring <{kind}> constraint without id" if is_nameless else f"Unsupported constraint type: {kind}"
+            cluster.tell(error("scheduler.constraint", what, where=constraint.get("id") or ""))
+            continue
+        unpack(cluster, constraint)
+    cluster.notes.about = None
