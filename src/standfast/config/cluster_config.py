@@ -1,8 +1,6 @@
-"""corosync.conf as typed values, and its grammar.
+"""The grammar of corosync.conf, and its content as frozen, typed values.
 
-The content of a corosync.conf, as typed values. Everything is frozen and bounded; only the parser sees the text.
-
-Where the file has no value, our defaults apply. This is the one table of them:
+If the file has no value, our defaults apply:
 
 | what | ours | Corosync 3.1 | why |
 |---|---|---|---|
@@ -13,15 +11,9 @@ Where the file has no value, our defaults apply. This is the one table of them:
 | totem.interface.mcastport | 5405 + link | 5405 + link | the same |
 | quorum.*, logging.* | as Corosync | | the same |
 
-The grammar of corosync.conf: bytes to a tree of sections and keys, each with its place in the file.
-
-Owns: lines, braces, limits, and the errors that name line and column. Does not own: what a key means (known_keys.py,
-parse_corosync_conf.py).
-
-The grammar, as the original's reader has it (corosync 3.1.7 exec/coroparse.c, parse_section): one thing a line, `name {`,
-`key: value` or `}`; a `#` starts a comment only as the first character of a line; a `{` anywhere makes the line the start of a
-section, else the first `:` splits key from value, else the line must be `}`. Where the original stops at the first mistake, this
-reader goes on and reports all.
+The grammar is Corosync's (3.1.7 exec/coroparse.c, parse_section). Each line is `name {`, `key: value` or `}`. A `#` starts a
+comment only as the first character of a line. A `{` anywhere opens a section; otherwise the first `:` splits key from value.
+Corosync stops at the first mistake; this reader reports them all, with line and column.
 """
 
 from __future__ import annotations
@@ -39,6 +31,9 @@ LINE_BYTES_MAX = 510  # the original reads into char[512]: 510, the newline and 
 DEPTH_MAX = 8
 REPORTS_MAX = 50
 
+Place = tuple[int, int]
+"""Line and column."""
+
 
 @dataclass(frozen=True, slots=True)
 class Item:
@@ -49,6 +44,14 @@ class Item:
     line: int = field(default=0, compare=False)
     key_column: int = field(default=0, compare=False)
     value_column: int = field(default=0, compare=False)
+
+    @property
+    def place(self) -> Place:
+        return self.line, self.key_column
+
+    @property
+    def value_place(self) -> Place:
+        return self.line, self.value_column
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,13 +64,20 @@ class Section:
     column: int = field(default=0, compare=False)
     end_line: int = field(default=0, compare=False)
 
+    @property
+    def place(self) -> Place:
+        return self.line, self.column
+
     def pairs(self) -> Iterator[Item]:
         """The keys that stand directly in this section, in order."""
         return (item for item in self.items if isinstance(item, Item))
 
-    def sections(self, name: str | None = None) -> Iterator[Section]:
-        """The sections directly inside, all or those called `name`, in order."""
-        return (item for item in self.items if isinstance(item, Section) and name in {None, item.name})
+    def sections(self, *path: str) -> list[Section]:
+        """All sections at a path below this one, in order: `sections("nodelist", "node")`."""
+        found = [self]
+        for name in path:
+            found = [item for outer in found for item in outer.items if isinstance(item, Section) and item.name == name]
+        return found
 
 
 @dataclass(slots=True)
@@ -75,8 +85,7 @@ class _Open:
     """A section whose closing brace has not come yet."""
 
     name: str
-    line: int
-    column: int
+    place: Place
     items: list[Item | Section] = field(default_factory=list)
 
 
@@ -87,13 +96,12 @@ class _Reader:
         self.file = file
         self.reports: list[Report] = []
         self.mistakes = 0
-        self.stack = [_Open("", 0, 0)]
+        self.stack = [_Open("", (0, 0))]
 
-    def complain(self, line: int, column: int, code: str, what: str, why: str, remedy: str) -> None:
-        """Keep an error, up to the limit."""
+    def complain(self, place: Place, code: str, what: str, why: str, remedy: str) -> None:
         self.mistakes += 1
         if len(self.reports) < REPORTS_MAX:
-            self.reports.append(error(f"config.{code}", what, why, remedy, f"{self.file}:{line}:{column}"))
+            self.reports.append(error(f"config.{code}", what, why, remedy, f"{self.file}:{place[0]}:{place[1]}"))
 
     def feed(self, number: int, text: str) -> None:
         """One line without its end. Comments and empty lines are not in the tree."""
@@ -101,88 +109,62 @@ class _Reader:
         if not stripped or stripped.startswith("#"):
             return
 
-        column = text.index(stripped[0]) + 1
+        place = number, text.index(stripped[0]) + 1
         junk = next((at for at, char in enumerate(text, 1) if (char < " " and char != "\t") or char == "\x7f"), 0)
         if junk:
             remedy = "is this the right file? `file` tells what it is"
-            self.complain(number, junk, "not-text", "a control character in the text", "corosync.conf is plain text", remedy)
+            self.complain((number, junk), "not-text", "a control character in the text", "corosync.conf is plain text", remedy)
         elif "{" in text:
-            self._opened(number, column, text)
+            self._opened(place, text)
         elif ":" in text:
-            self._keyed(number, column, text)
+            self._keyed(place, text)
+        elif stripped == "}" and len(self.stack) > 1:
+            self._end(number)
         elif stripped == "}":
-            self._closed(number, column)
+            remedy = "remove it, or look for a section closed too early"
+            self.complain(place, "brace", "a closing brace too many", "no section is open here", remedy)
         elif "}" in text:
             self.complain(
-                number,
-                column,
-                "brace",
-                "more than a closing brace on the line",
-                f"{stripped!r}",
-                "put the } on a line of its own",
+                place, "brace", "more than a closing brace on the line", repr(stripped), "put the } on a line of its own"
             )
         else:
             why = f"{_short(stripped)!r} is no `key: value`, no `section {{` and no `}}`"
-            self.complain(
-                number, column, "line", "a line without meaning", why, "add the colon, or start the line with # for a comment"
-            )
+            self.complain(place, "line", "a line without meaning", why, "add the colon, or start the line with # for a comment")
 
-    def _opened(self, number: int, column: int, text: str) -> None:
+    def _opened(self, place: Place, text: str) -> None:
         before, _, after = text.partition("{")
         name, rest = before.strip(" \t:{"), after.strip(" \t")
         if not name:
-            self.complain(number, column, "brace", "a brace without a section name", "", "write for example: totem {")
+            self.complain(place, "brace", "a brace without a section name", "", "write for example: totem {")
             name = "?"
         if rest:
-            remedy = "put what follows on lines of its own, and the } too"
-            self.complain(number, len(before) + 2, "brace", f"text after the brace of `{name} {{`", f"{_short(rest)!r}", remedy)
+            what, remedy = f"text after the brace of `{name} {{`", "put what follows on lines of its own, and the } too"
+            self.complain((place[0], len(before) + 2), "brace", what, repr(_short(rest)), remedy)
             if rest.endswith("}"):
                 return
         if len(self.stack) > DEPTH_MAX:
-            self.complain(
-                number, column, "depth", "sections are nested too deep", f"more than {DEPTH_MAX}", "look for a missing }"
-            )
-        self.stack.append(_Open(name, number, column))
+            self.complain(place, "depth", "sections are nested too deep", f"more than {DEPTH_MAX}", "look for a missing }")
+        self.stack.append(_Open(name, place))
 
-    def _keyed(self, number: int, column: int, text: str) -> None:
+    def _keyed(self, place: Place, text: str) -> None:
         before, _, after = text.partition(":")
         key, value = before.strip(" \t"), after.strip(" \t")
         if not key:
-            self.complain(number, column, "line", "a value without a key", f"{_short(value)!r}", "write key: value")
+            self.complain(place, "line", "a value without a key", repr(_short(value)), "write key: value")
             return
         value_column = len(before) + 2 + (len(after) - len(after.lstrip(" \t")))
-        self.stack[-1].items.append(Item(key, value, number, column, value_column))
-
-    def _closed(self, number: int, column: int) -> None:
-        if len(self.stack) == 1:
-            self.complain(
-                number,
-                column,
-                "brace",
-                "a closing brace too many",
-                "no section is open here",
-                "remove it, or look for a section closed too early",
-            )
-            return
-        self._end(number)
+        self.stack[-1].items.append(Item(key, value, *place, value_column))
 
     def _end(self, last_line: int) -> None:
         done = self.stack.pop()
         if len(self.stack) <= DEPTH_MAX:  # deeper sections were reported and dropped, so code that walks the tree may recurse
-            self.stack[-1].items.append(Section(done.name, tuple(done.items), done.line, done.column, last_line))
+            self.stack[-1].items.append(Section(done.name, tuple(done.items), *done.place, last_line))
 
     def finish(self, last_line: int) -> Section:
         """Close what is open (each is an error) and return the file."""
         for left in self.stack[:0:-1]:
-            what = f"the section `{left.name} {{` is never closed"
-            self.complain(
-                left.line,
-                left.column,
-                "truncated",
-                what,
-                f"the file ends at line {last_line}",
-                "add the missing }, or fetch the whole file again",
-            )
+            what, why = f"the section `{left.name} {{` is never closed", f"the file ends at line {last_line}"
+            self.complain(left.place, "truncated", what, why, "add the missing }, or fetch the whole file again")
             self._end(last_line)
         return Section("", tuple(self.stack[0].items), 0, 0, last_line)
 
@@ -194,7 +176,7 @@ def read_tree(data: bytes | str, file: str) -> tuple[Section, list[Report]]:
     reader = _Reader(file)
     if len(raw) > FILE_BYTES_MAX:
         why = f"{len(raw)} bytes, the limit is {FILE_BYTES_MAX}"
-        reader.complain(1, 1, "too-large", "the file is too large to be a corosync.conf", why, "is this the right file?")
+        reader.complain((1, 1), "too-large", "the file is too large to be a corosync.conf", why, "is this the right file?")
         return Section("", ()), reader.reports
 
     content, notes = read_text(raw, file)
@@ -206,12 +188,10 @@ def read_tree(data: bytes | str, file: str) -> tuple[Section, list[Report]]:
             break  # nobody could use what is left: the file is refused, and no more is said of it
         size = len(text) if text.isascii() else len(text.encode("utf-8", "replace"))
         if size > LINE_BYTES_MAX:
-            why = f"{size} bytes, the limit is {LINE_BYTES_MAX}"
-            reader.complain(
-                number, LINE_BYTES_MAX + 1, "line-too-long", "the line is too long", why, "split it, or shorten the comment"
-            )
-            continue
-        reader.feed(number, text)
+            why, remedy = f"{size} bytes, the limit is {LINE_BYTES_MAX}", "split it, or shorten the comment"
+            reader.complain((number, LINE_BYTES_MAX + 1), "line-too-long", "the line is too long", why, remedy)
+        else:
+            reader.feed(number, text)
 
     return reader.finish(len(lines)), reader.reports
 
@@ -219,9 +199,6 @@ def read_tree(data: bytes | str, file: str) -> tuple[Section, list[Report]]:
 def _short(text: str) -> str:
     """At most 40 characters of a text that goes into a message."""
     return text if len(text) <= 40 else text[:37] + "..."
-
-
-# ---- cluster config --------------------------------------------------------------------------------------------------
 
 
 TOKEN_MS = 1000
@@ -278,7 +255,6 @@ class NodeConfig:
     position: int
 
     def address(self, link: int) -> str | None:
-        """The address on a link, None where it has none."""
         return dict(self.addresses).get(link)
 
 
@@ -419,7 +395,6 @@ class ClusterConfig:
         return self.quorum.expected_votes or sum(node.votes for node in self.nodelist)
 
     def node(self, node_id: int) -> NodeConfig | None:
-        """The node with this id."""
         return next((node for node in self.nodelist if node.id == node_id), None)
 
     def port(self, link: int) -> int:
@@ -427,7 +402,6 @@ class ClusterConfig:
         return next(entry.port for entry in self.totem.links if entry.number == link)
 
     def check(self) -> None:
-        """The invariant."""
         ids = [node.id for node in self.nodelist]
         names = [node.name for node in self.nodelist if node.name]
         places = [place for node in self.nodelist for place in node.addresses]

@@ -1,28 +1,16 @@
-"""Changes to the text of corosync.conf, and which of them apply live.
+"""Edits the text of corosync.conf, and says which changes a running cluster can apply live.
 
-ClusterConfig or text back to text: the writer, and the change of one key that keeps all else.
-
-Owns: the layout of a corosync.conf. Does not own: whether the new text is right: parse it again.
-
-Nodes added to the text of a corosync.conf, and removed from it; with the rules of quorum that depend on their number.
-
-Owns: a new node's id and addresses, two_node and expected_votes. Does not own: whether a running cluster can apply it
-(engine/cluster_reload.py). Comments and all else in the text stay as they are.
-
-How a running cluster applies a changed corosync.conf: what applies live, what needs a restart, what all nodes must share.
-
-Owns: the list of values that apply live. Does not own: when they do (engine/cluster_reload.py), their checks
-(parse_corosync_conf.py).
+An edit keeps comments and everything else in the text. It does not check the result: parse it again. Adding or removing a node
+also adjusts two_node and expected_votes. engine/cluster_reload.py decides when a change is applied.
 """
 
 from __future__ import annotations
 
 import hashlib
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import fields, replace
 from ipaddress import ip_address, ip_interface
-from typing import Any
 
 from standfast.base.exit_codes import EXIT_CONFIG
 from standfast.base.report import Refused, error
@@ -33,26 +21,15 @@ _STEP = re.compile(r"(?P<name>[A-Za-z0-9_]+)(?:\[(?P<number>[0-9]{1,3})\])?")
 
 def write_config(config: ClusterConfig) -> str:
     """The configuration as a file: the keys as they were written, in order, unknown ones too; comments are not part of it."""
-    return write_tree(config.tree)
+    return "".join(f"{line}\n" for line in _lines(config.tree, ""))
 
 
-def write_tree(tree: Section) -> str:
-    """A tree as text, two blanks a level."""
-    lines: list[str] = []
-    for item in tree.items:
-        _write(item, 0, lines)
-    return "".join(line + "\n" for line in lines)
-
-
-def _write(item: Item | Section, depth: int, lines: list[str]) -> None:
-    indent = "  " * depth
-    if isinstance(item, Item):
-        lines.append(f"{indent}{item.key}: {item.value}".rstrip(" "))
-        return
-    lines.append(f"{indent}{item.name} {{")
-    for inner in item.items:
-        _write(inner, depth + 1, lines)
-    lines.append(f"{indent}}}")
+def _lines(section: Section, indent: str) -> Iterator[str]:
+    for item in section.items:
+        if isinstance(item, Item):
+            yield f"{indent}{item.key}: {item.value}".rstrip(" ")
+        else:
+            yield from (f"{indent}{item.name} {{", *_lines(item, indent + "  "), f"{indent}}}")
 
 
 def set_value(text: str, path: str, value: str | None) -> str:
@@ -66,33 +43,22 @@ def set_value(text: str, path: str, value: str | None) -> str:
         raise Refused(*faults, exit_code=EXIT_CONFIG)
 
     *steps, key = path.split(".")
-    _check(path, key, value)
-    section, missing = _find(tree, steps, path)
-    lines = text.split("\n")
-    if missing is None:
-        found = [item for item in section.pairs() if item.key == key]
-        if found:
-            return "\n".join(_replaced(lines, found, value))
-        if value is None:
-            return text
-        new = [f"{_indent(section, lines)}{key}: {value}"]
-    elif value is None:
-        return text
-    else:
-        indent = _indent(section, lines)
-        new = [f"{indent}{missing} {{", f"{indent}  {key}: {value}", f"{indent}}}"]
-
-    at = section.end_line - 1 if section.name else len(lines) - (not lines[-1])
-    return "\n".join([*lines[:at], *new, *lines[at:]])
-
-
-def _check(path: str, key: str, value: str | None) -> None:
     if not _STEP.fullmatch(key):
         raise Refused(error("config.path", f"{path} is no path to a key", "", "write for example totem.token"))
-    if value is None:
-        return
-    if any(char < " " or char in "{\x7f" for char in value) or len(f"{key}: {value}".encode()) > LINE_BYTES_MAX - 16:
+    if value is not None and (
+        any(char < " " or char in "{\x7f" for char in value) or len(f"{key}: {value}".encode()) > LINE_BYTES_MAX - 16
+    ):
         raise Refused(error("config.value", f"{path} cannot be {value[:60]!r}", "a value is one short line without braces"))
+
+    section, missing = _find(tree, steps, path)
+    lines = text.split("\n")
+    if missing is None and (found := [item for item in section.pairs() if item.key == key]):
+        return "\n".join(_replaced(lines, found, value))
+    if value is None:
+        return text
+    new = [f"{key}: {value}"] if missing is None else [f"{missing} {{", f"  {key}: {value}", "}"]
+    at = section.end_line - 1 if section.name else len(lines) - (not lines[-1])
+    return "\n".join([*lines[:at], *(_indent(section, lines) + line for line in new), *lines[at:]])
 
 
 def _find(tree: Section, steps: list[str], path: str) -> tuple[Section, str | None]:
@@ -101,11 +67,10 @@ def _find(tree: Section, steps: list[str], path: str) -> tuple[Section, str | No
     for depth, step in enumerate(steps):
         match = _STEP.fullmatch(step)
         if match is None:
-            raise Refused(
-                error("config.path", f"{path} is no path to a key", f"{step!r}", "write for example nodelist.node[0].name")
-            )
+            remedy = "write for example nodelist.node[0].name"
+            raise Refused(error("config.path", f"{path} is no path to a key", repr(step), remedy))
         name, number = match["name"], match["number"]
-        found = list(section.sections(name))
+        found = section.sections(name)
         if number is None and len(found) > 1:
             raise Refused(error("config.path", f"{name} occurs {len(found)} times", "", f"say which: {name}[0]"))
         position = int(number or 0)
@@ -144,9 +109,6 @@ def _indent(section: Section, lines: list[str]) -> str:
     return own[: len(own) - len(own.lstrip(" \t"))] + "  "
 
 
-# ---- nodelist edit ---------------------------------------------------------------------------------------------------
-
-
 REMOVED = 1
 """The value of the order `kill` (engine/operator_requests.py) to a node that is about to be struck off: it puts its key and
 configuration aside. (Releases that do not know it just leave.)"""
@@ -160,7 +122,8 @@ def with_node(text: str, config: ClusterConfig, name: str, address: str, further
     taken = next((node for node in config.nodelist if name in (node.name, str(node.id))), None)
     if taken is not None:
         remedy = f"give the new host another name (hostnamectl), or the place of {name}: crm cluster join --replace"
-        raise Refused(error("config.name-taken", f"the cluster has a node {name} already", _place(taken), remedy))
+        why = f"it is at {', '.join(place for _, place in taken.addresses)}"
+        raise Refused(error("config.name-taken", f"the cluster has a node {name} already", why, remedy))
     if not _NAME.fullmatch(name):
         raise Refused(error("config.node-name", f"{name[:60]!r} cannot be a node's name", "", "letters, digits, . and -"))
 
@@ -205,8 +168,7 @@ def without_node(text: str, config: ClusterConfig, name: str) -> str:
     node = find_node(config, name)
     if len(config.nodelist) == 1:
         raise Refused(error("config.last-node", f"{node.name or name} is the only node", "", "crm cluster stop ends the cluster"))
-    tree, _ = read_tree(text, "corosync.conf")
-    section = [part for whole in tree.sections("nodelist") for part in whole.sections("node")][node.position]
+    section = _node_sections(text)[node.position]
     lines = text.split("\n")
     text = "\n".join(lines[: section.line - 1] + lines[section.end_line :])
     return _counted(text, config, nodes=-1, votes=-node.votes)
@@ -236,10 +198,12 @@ def _addresses(config: ClusterConfig, address: str, further: Sequence[str]) -> l
     return found
 
 
+def _node_sections(text: str) -> list[Section]:
+    return read_tree(text, "corosync.conf")[0].sections("nodelist", "node")
+
+
 def _has_ids(text: str) -> bool:
-    tree, _ = read_tree(text, "corosync.conf")
-    nodes = [part for whole in tree.sections("nodelist") for part in whole.sections("node")]
-    return any(item.key == "nodeid" for node in nodes for item in node.pairs())
+    return any(item.key == "nodeid" for node in _node_sections(text) for item in node.pairs())
 
 
 def _counted(text: str, before: ClusterConfig, *, nodes: int, votes: int) -> str:
@@ -252,13 +216,6 @@ def _counted(text: str, before: ClusterConfig, *, nodes: int, votes: int) -> str
     if is_pair == quorum.two_node or not quorum.provider:
         return text
     return set_value(text, "quorum.two_node", "1" if is_pair else None)
-
-
-def _place(node: NodeConfig) -> str:
-    return f"it is at {', '.join(address for _, address in node.addresses)}"
-
-
-# ---- reload rules ----------------------------------------------------------------------------------------------------
 
 
 LIVE = ("quorum.expected_votes", "standfast.silence_floor_ms", "totem.token", "totem.token_coefficient")
@@ -287,14 +244,14 @@ _NOT_COMPARED = ("system.may_leave_cgroup",)
 def values(config: ClusterConfig) -> dict[str, str]:
     """Every value by its name in the file, as text, sorted by name."""
     found: dict[str, str] = {}
-    parts: tuple[tuple[str, Any], ...] = (
-        ("totem", config.totem),
-        ("quorum", config.quorum),
-        ("standfast", config.own),
-        ("logging", config.logging),
-        ("system", config.system),
-    )
-    for name, part in parts:
+    parts = {
+        "totem": config.totem,
+        "quorum": config.quorum,
+        "standfast": config.own,
+        "logging": config.logging,
+        "system": config.system,
+    }
+    for name, part in parts.items():
         for each in fields(part):
             key = each.name if name == "standfast" else each.name.removesuffix("_ms").removesuffix("_percent")
             found[f"{name}.{key}"] = repr(getattr(part, each.name))
@@ -333,7 +290,6 @@ def changes(force: ClusterConfig, new: ClusterConfig, *, is_relisted: bool = Fal
     before, after = values(force), values(new)
     differing = (name for name in sorted({**before, **after}) if before.get(name) != after.get(name))
     names = [name for name in differing if name not in _FREE and not name.endswith(".position")]
-
     links_wait = before["totem.links"] != after["totem.links"]
 
     def is_live(name: str) -> bool:

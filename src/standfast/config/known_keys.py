@@ -1,18 +1,7 @@
-"""The keys of corosync.conf.
+"""Every known key of corosync.conf: its type, range, default and effect here. Also the keys as corosync-cmapctl lists them.
 
-Every key of corosync.conf known by name: its type, its range, its default, and what it does here.
-
-Owns: the table. Does not own: the grammar and the typed result (cluster_config.py). Sources:
-corosync.conf(5) of 2.4 and 3.1, votequorum(5), corosync-qdevice(8), and the readers exec/coroparse.c, exec/totemconfig.c,
-exec/logconfig.c of 3.1.7.
-
-A key is one of three kinds. USED: it does what it does in Corosync. IDLE: it is valid, but nothing follows it here, mostly
-because it tunes what Standfast does not have (the rotating token, knet's probes); it is checked and reported once. OLD: without
-meaning in Corosync 3 too; reported once. corosync.conf(5) and docs/configuration.md are made from this table.
-
-The configuration as corosync-cmapctl lists it: flat keys with types, as exec/coroparse.c puts them into icmap.
-
-Owns: names and types of configuration keys. Does not own: run-time keys (`runtime.*`), which the engine adds.
+Sources: corosync.conf(5) of 2.4 and 3.1, votequorum(5), corosync-qdevice(8), and exec/coroparse.c, exec/totemconfig.c and
+exec/logconfig.c of 3.1.7. Our corosync.conf(5) and docs/configuration.md are generated from this table.
 """
 
 from __future__ import annotations
@@ -33,7 +22,9 @@ _NUMBER = re.compile(r"[+-]?[0-9]{1,20}")
 
 
 class KeyUse(Enum):
-    """Whether a key is used."""
+    """USED: the key does what it does in Corosync. IDLE: it is valid and checked, but has no effect here, mostly because it tunes
+    what Standfast does not have (the rotating token, knet's probes). OLD: Corosync 3 ignores it too. IDLE and OLD keys are
+    reported once."""
 
     USED = auto()
     IDLE = auto()
@@ -59,33 +50,24 @@ class Key:
         """The typed value; raises ValueError with a sentence that tells what would be valid."""
         if self.cmap != "str":
             if not _NUMBER.fullmatch(text):
-                raise ValueError(f"a whole number from {self.low} to {self.high} is needed" + _hint(self, text))
+                hint = f": write {int(_SWITCH[text])}" if text in _SWITCH and (self.low, self.high) == (0, 1) else ""
+                raise ValueError(f"a whole number from {self.low} to {self.high} is needed{hint}")
             number = int(text)
             if not self.low <= number <= self.high:
-                raise ValueError(
-                    f"it must be from {self.low} to {self.high}" if self.low < self.high else f"it must be {self.low}"
-                )
+                allowed = f"from {self.low} to {self.high}" if self.low < self.high else self.low
+                raise ValueError(f"it must be {allowed}")
             return number
         if self.on_off:
             if text not in _SWITCH:
                 raise ValueError("yes or no is needed")
             return _SWITCH[text]
         if self.choices and text not in self.choices:
-            raise ValueError(
-                "it must be "
-                + " or ".join((", ".join(self.choices[:-1]), self.choices[-1]) if len(self.choices) > 1 else self.choices)
-            )
-
+            *others, last = self.choices
+            raise ValueError(f"it must be {', '.join(others)} or {last}" if others else f"it must be {last}")
         return text
 
 
 _SWITCH = {"yes": True, "on": True, "no": False, "off": False}
-
-
-def _hint(key: Key, text: str) -> str:
-    if text in _SWITCH and (key.low, key.high) == (0, 1):
-        return f": write {int(_SWITCH[text])}"
-    return ""
 
 
 def _number(cmap: str, default: object = "", low: int = 0, high: int | None = None, note: str = "") -> Key:
@@ -178,16 +160,11 @@ TOTEM: Mapping[str, Key] = {
     "threads": _old("has no effect since Corosync 3", "u32"),
     "vsftype": _old("has no effect since Corosync 1.3"),
     "rrp_mode": _old(_NO_RRP),
-    **{
-        f"rrp_{name}": _old(_NO_RRP, "u32")
-        for name in (
-            "token_expired_timeout",
-            "problem_count_timeout",
-            "problem_count_threshold",
-            "problem_count_mcast_threshold",
-            "autorecovery_check_timeout",
-        )
-    },
+    "rrp_token_expired_timeout": _old(_NO_RRP, "u32"),
+    "rrp_problem_count_timeout": _old(_NO_RRP, "u32"),
+    "rrp_problem_count_threshold": _old(_NO_RRP, "u32"),
+    "rrp_problem_count_mcast_threshold": _old(_NO_RRP, "u32"),
+    "rrp_autorecovery_check_timeout": _old(_NO_RRP, "u32"),
 }
 
 INTERFACE: Mapping[str, Key] = {
@@ -301,13 +278,7 @@ RESOURCES: Mapping[str, Key] = {
 STANDFAST: Mapping[str, Key] = {
     "engine": _choice("embedded", "corosync", "etcd", default="embedded", note="the cluster layer"),
     "silence_floor_ms": _number("u32", 375, 50, 60_000, "ms; no node is lost after a shorter silence"),
-    "lease_ms": _number(
-        "u32",
-        1750,
-        300,
-        600_000,
-        "ms for which a node may hold addresses after the others last confirmed it",
-    ),
+    "lease_ms": _number("u32", 1750, 300, 600_000, "ms for which a node may hold addresses after the others last confirmed it"),
 }
 
 ETCD: Mapping[str, Key] = {
@@ -366,9 +337,6 @@ OLD_SECTIONS: Mapping[str, str] = {
 OLD_TOP_KEYS: Mapping[str, str] = {"compatibility": "has no effect since Corosync 2"}
 
 
-# ---- cmap keys -------------------------------------------------------------------------------------------------------
-
-
 CmapKey = tuple[str, str, str]
 """(key, type, value): type is str, u8, u16, u32, u64, i32; value as cmapctl prints it."""
 
@@ -382,11 +350,8 @@ _UNTOLD = {*_HIDDEN, "totem.config_version"}
 def cmap_keys(config: ClusterConfig, local: NodeConfig | None = None) -> tuple[CmapKey, ...]:
     """Every key of the file, sorted by name, and what Corosync derives from it: nodeid of each node, local_node_pos, and
     runtime.config.totem.* in use (the token in ms). `totem.key` is never shown."""
-    keys: dict[str, CmapKey] = {}
-    for entry in (*_walk(config.tree, ""), *_derived(config, local)):
-        if entry[0] not in _HIDDEN:
-            keys[entry[0]] = entry
-    return tuple(keys[name] for name in sorted(keys))
+    keys = {entry[0]: entry for entry in (*_walk(config.tree, ""), *_derived(config, local))}
+    return tuple(keys[name] for name in sorted(keys) if name not in _HIDDEN)
 
 
 def changed_keys(before: ClusterConfig, after: ClusterConfig) -> tuple[str, ...]:

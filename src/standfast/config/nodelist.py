@@ -1,35 +1,21 @@
-"""The nodelist: the nodes, their names, and their addresses.
+"""`nodelist { }`: the nodes with their ids and addresses, which of them this host is, and whether it has its addresses.
 
-`nodelist { }`: the cluster's nodes, their ids, and which of them this host is.
-
-Owns: ids made from addresses, duplicates, the search for the local node.
-
-Names in the place of addresses: what they lead to on this host, and what is done where that is of no use.
-
-Owns: the verdict on a name that is not known, or that leads to the loopback interface. Does not own: the look-up itself
-(client/host_interfaces.py), who waits for a name (runtime/node_start.py, runtime/engine/corosync_conf_reload.py).
-
-Debian's installer writes `127.0.1.1 alpha` into /etc/hosts of the host alpha. There the name leads to an address at which no
-other node can reach it; so the node takes the one from which this host reaches the others.
-
-Whether a host has the addresses that corosync.conf gives its node; and where not, what is wrong and what to do.
-
-Owns: the verdict and its words. Does not own: how the host's addresses are found out (client/host_interfaces.py), who waits for
-them (runtime/node_start.py).
+Looking up names and interfaces is left to client/host_interfaces.py, and waiting for them to runtime/node_start.py.
 """
 
 from __future__ import annotations
 
 import ipaddress
+import re
 from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import replace
-from typing import NamedTuple, Protocol
+from typing import NamedTuple
 
 from standfast.base.exit_codes import EXIT_CONFIG
 from standfast.base.ids import NODES_MAX, NodeId
 from standfast.base.report import Refused, Report, error, warning
-from standfast.config.check_keys import COMMENT_REMEDY, COMMENT_WHY, has_comment
-from standfast.config.cluster_config import ClusterConfig, Item, NodeConfig, Section, TotemConfig
+from standfast.config.check_keys import COMMENT_REMEDY, COMMENT_WHY, CheckedConf, has_comment
+from standfast.config.cluster_config import LINKS_MAX, ClusterConfig, Item, NodeConfig, Section, TotemConfig
 from standfast.config.known_keys import NODE
 
 Resolve = Callable[[str, str], str | None]
@@ -40,317 +26,12 @@ OwnAddress = Callable[[str, Collection[str], str], str | None]
 name is not this host's."""
 
 UNKNOWN_NAME = "unknown-name"
-
-
-class NameComplaints(Protocol):
-    """Where reports go (check_keys.Context)."""
-
-    def wrong(self, code: str, what: str, why: str, remedy: str, line: int, column: int = 1) -> None:
-        """An error at a place."""
-
-    def say(self, code: str, what: str, line: int, column: int = 1, why: str = "", remedy: str = "") -> None:
-        """A notice at a place."""
-
-    def warn(self, code: str, what: str, line: int, column: int, remedy: str) -> None:
-        """A warning at a place."""
-
-
-class HostNames:
-    """The names of one nodelist. `awaits`: one that is not known stays as it is, because it may be known in a moment."""
-
-    def __init__(
-        self,
-        context: NameComplaints,
-        nodes: Sequence[Section],
-        ip_version: str,
-        resolve: Resolve | None,
-        own_address: OwnAddress | None = None,
-        *,
-        awaits: bool = False,
-    ) -> None:
-        self._context, self._nodes, self._ip_version = context, nodes, ip_version
-        self._resolve, self._own_address = resolve, own_address
-        self.awaits = awaits
-
-    def address(self, item: Item) -> str | None:
-        """What `ringN_addr: NAME` leads to. The name itself where nothing is looked up, or it is awaited; None after an error."""
-        if self._resolve is None:
-            return item.value
-        found = self._resolve(item.value, self._ip_version)
-        if found is None:
-            return self._unknown(item, "no address was found for it")
-        others = self._others(item) if ipaddress.ip_address(found).is_loopback else ()
-        if not others:
-            return str(ipaddress.ip_address(found))
-        own = None if self._own_address is None else self._own_address(item.value, self._names(), others[0])
-        if own is None:
-            return self._unknown(item, f"on this host it leads to {found}, which is no other host")
-        what = f"{own} is taken for {item.value}, from which this host reaches the others"
-        why = f"the name leads to {found} here, where no other node can reach it"
-        self._context.say("loopback-name", what, item.line, item.value_column, why, f"in /etc/hosts: {own} in place of {found}")
-        return own
-
-    def _names(self) -> tuple[str, ...]:
-        keys = [key for node in self._nodes for key in node.pairs()]
-        return tuple(key.value for key in keys if key.key == "name" or key.key.endswith("_addr"))
-
-    def _others(self, item: Item) -> tuple[str, ...]:
-        """Addresses of the other nodes on the same link; none where all are on this host."""
-        found = []
-        for key in (key for node in self._nodes for key in node.pairs() if key.key == item.key and key.value != item.value):
-            try:
-                address: str | None = str(ipaddress.ip_address(key.value))
-            except ValueError:
-                address = self._resolve(key.value, self._ip_version) if self._resolve else None
-            if address is not None and not ipaddress.ip_address(address).is_loopback:
-                found.append(address)
-        return tuple(found)
-
-    def _unknown(self, item: Item, why: str) -> str | None:
-        what = f"the name {item.value} of {item.key} is not known"
-        remedy = "write the address itself, or add the name to /etc/hosts on every node"
-        if self.awaits:
-            self._context.warn(UNKNOWN_NAME, f"{what}: {why}", item.line, item.value_column, f"{remedy}; it is looked up again")
-            return item.value
-        self._context.wrong("address", what, why, remedy, item.line, item.value_column)
-        return None
+_LABEL = re.compile(r"[A-Za-z0-9_-]{1,63}")
 
 
 def is_name(address: str) -> bool:
     """Whether it is not an address, but a name that is not known (yet)."""
-    try:
-        ipaddress.ip_address(address)
-    except ValueError:
-        return True
-    return False
-
-
-# ---- nodelist --------------------------------------------------------------------------------------------------------
-
-
-class Complaints(NameComplaints, Protocol):
-    """Where errors go (check_keys.Context)."""
-
-    def missing(self, code: str, what: str, why: str, remedy: str, line: int, column: int = 1) -> None:
-        """An error for something missing."""
-
-
-def read_nodelist(
-    context: Complaints,
-    tree: Section,
-    totem: TotemConfig,
-    resolve: Resolve | None,
-    own_address: OwnAddress | None = None,
-    *,
-    awaits_names: bool = False,
-) -> tuple[NodeConfig, ...]:
-    """The nodes in the order of the file. Reports everything that is missing, double or impossible."""
-    sections = [part for whole in tree.sections("nodelist") for part in whole.sections("node")]
-    if not sections:
-        _no_nodelist(context, tree)
-        return ()
-    if len(sections) > NODES_MAX:
-        extra = sections[NODES_MAX]
-        context.wrong("nodes", f"{len(sections)} nodes", f"the limit is {NODES_MAX}", "", extra.line, extra.column)
-        return ()
-
-    seen = _Seen(context)
-    names = HostNames(context, sections, totem.ip_version, resolve, own_address, awaits=awaits_names)
-    nodes = [_node(context, seen, section, position, totem, names) for position, section in enumerate(sections)]
-    good = tuple(node for node in nodes if node is not None)
-    _same_links(context, sections, good)
-    return good
-
-
-def with_listed_members(tree: Section) -> Section:
-    """The file with a nodelist made of `interface { member { memberaddr } }`, as udpu had it in Corosync 1 and 2, where it has
-    no nodelist. The members of a second ring stand in the order of the first."""
-    if next(tree.sections("nodelist"), None) is not None:
-        return tree
-    nodes: dict[int, list[Item]] = {}
-    interfaces = [part for whole in tree.sections("totem") for part in whole.sections("interface")]
-    for ring, interface in enumerate(interfaces):
-        number = next((key.value for key in interface.pairs() if key.key in {"ringnumber", "linknumber"}), str(ring))
-        members = [key for part in interface.sections("member") for key in part.pairs() if key.key == "memberaddr"]
-        for position, member in enumerate(members):
-            nodes.setdefault(position, []).append(replace(member, key=f"ring{number}_addr"))
-    if not nodes:
-        return tree
-    made = tuple(Section("node", tuple(keys), keys[0].line, keys[0].key_column, keys[0].line) for keys in nodes.values())
-    return replace(tree, items=(*tree.items, Section("nodelist", made, made[0].line, made[0].column, made[-1].line)))
-
-
-def _no_nodelist(context: Complaints, tree: Section) -> None:
-    totem = next(tree.sections("totem"), None)
-    interfaces = [] if totem is None else list(totem.sections("interface"))
-    bind = next((key for part in interfaces for key in part.pairs() if key.key == "bindnetaddr"), None)
-    remedy = "add nodelist { } with one node { } for each host, and its ring0_addr"
-    if bind is not None:
-        why = "bindnetaddr alone tells a network, not the members; multicast discovery is not offered"
-        context.missing("no-nodelist", "there is no nodelist", why, remedy, bind.line, bind.key_column)
-    else:
-        nodelist = next(tree.sections("nodelist"), None)
-        line = nodelist.line if nodelist else 1
-        context.missing("no-nodelist", "there is no node in a nodelist", "the members must be listed", remedy, line, 1)
-
-
-class _Seen:
-    """What earlier nodes use: (kind, value) -> line of its first use."""
-
-    def __init__(self, context: Complaints) -> None:
-        self._context = context
-        self._first: dict[tuple[str, str], int] = {}
-
-    def claim(self, kind: str, value: str, line: int, column: int, why: str = "") -> None:
-        """Note a use; a second one is an error at its place."""
-        first = self._first.setdefault((kind, value), line)
-        if first != line:
-            remedy = "each node needs its own"
-            cause = f"line {first} has it already" + (f"; {why}" if why else "")
-            self._context.wrong("duplicate", f"two nodes have the {kind} {value}", cause, remedy, line, column)
-
-
-def _node(
-    context: Complaints, seen: _Seen, section: Section, position: int, totem: TotemConfig, names: HostNames
-) -> NodeConfig | None:
-    keys: dict[str, Item] = {item.key: item for item in section.pairs()}
-    addresses: list[tuple[int, str]] = []
-    for link in range(8):
-        item = keys.get(f"ring{link}_addr")
-        if item is None:
-            continue
-        address = _address(context, item, names)
-        if address is not None:
-            addresses.append((link, address))
-            seen.claim("address", address, item.line, item.value_column)
-
-    if not addresses:
-        if not any(f"ring{link}_addr" in keys for link in range(8)):
-            context.wrong("node", "a node without an address", "", "add ring0_addr: ADDRESS", section.line, section.column)
-        return None
-
-    name = keys["name"].value if "name" in keys else ""
-    if name:
-        item = keys["name"]
-        seen.claim("name", name, item.line, item.value_column)
-
-    node_id = _node_id(context, section, keys, addresses[0][1], totem, awaits_names=names.awaits)
-    if node_id is None:
-        return None
-
-    place = keys.get("nodeid") or keys[f"ring{addresses[0][0]}_addr"]
-    seen.claim(
-        "nodeid",
-        str(node_id),
-        place.line,
-        place.value_column,
-        "" if "nodeid" in keys else "a node without nodeid has its address as a number",
-    )
-    return NodeConfig(NodeId(node_id), name, tuple(addresses), _number(keys.get("quorum_votes"), "quorum_votes", 1), position)
-
-
-def _address(context: Complaints, item: Item, names: HostNames) -> str | None:
-    """The address in its canonical form; a name that is not resolved stays as it is."""
-    text = item.value
-    try:
-        ip = ipaddress.ip_address(text)
-    except ValueError:
-        return _named(context, item, names)
-    if ip.is_unspecified or ip.is_multicast or str(ip) == "255.255.255.255":
-        context.wrong(
-            "address", f"{item.key} cannot be {text}", "it is not the address of one host", "", item.line, item.value_column
-        )
-        return None
-    return str(ip)
-
-
-def _named(context: Complaints, item: Item, names: HostNames) -> str | None:
-    text = item.value
-    labels = text.rstrip(".").split(".")
-    is_name = len(text) <= 253 and all(
-        0 < len(part) <= 63 and all(char.isalnum() or char in "-_" for char in part) for part in labels
-    )
-    if not is_name or not text.isascii() or labels[-1].isdecimal():
-        why, remedy = "it is neither an IP address nor a host name", "write an address such as 172.16.0.10"
-        if has_comment(text):
-            why, remedy = COMMENT_WHY, COMMENT_REMEDY
-        context.wrong(
-            "address",
-            f"{item.key} cannot be {text[:60]!r}",
-            why,
-            remedy,
-            item.line,
-            item.value_column,
-        )
-        return None
-
-    return names.address(item)
-
-
-def _node_id(
-    context: Complaints, section: Section, keys: dict[str, Item], address: str, totem: TotemConfig, *, awaits_names: bool
-) -> int | None:
-    if "nodeid" in keys:
-        return _number(keys["nodeid"], "nodeid", 0) or None  # a bad number was reported already
-    try:
-        ip = ipaddress.ip_address(address)
-    except ValueError:
-        remedy = "add nodeid: 1 (2, 3, ... in the others)"
-        context.wrong(
-            UNKNOWN_NAME if awaits_names else "nodeid",
-            "nodeid is missing",
-            f"{address} is a name, and a number cannot be made from it",
-            remedy,
-            section.line,
-            section.column,
-        )
-        return None
-
-    if isinstance(ip, ipaddress.IPv6Address):
-        remedy = "add nodeid: 1 (2, 3, ... in the others)"
-        context.wrong(
-            "nodeid",
-            "nodeid is missing",
-            f"{address} is IPv6, which is too long for a number",
-            remedy,
-            section.line,
-            section.column,
-        )
-        return None
-
-    return node_id_of(str(ip), clear_high_bit=totem.clear_node_high_bit)
-
-
-def node_id_of(ipv4: str, *, clear_high_bit: bool) -> int:
-    """The id of a node without nodeid: its IPv4 address as a 32-bit number (exec/totemconfig.c generate_nodeid)."""
-    number = int(ipaddress.IPv4Address(ipv4))
-    return number & 0x7FFF_FFFF if clear_high_bit else number
-
-
-def _number(item: Item | None, key: str, default: int) -> int:
-    if item is None:
-        return default
-    try:
-        return int(NODE[key].read(item.value))
-    except ValueError:
-        return default
-
-
-def _same_links(context: Complaints, sections: list[Section], nodes: tuple[NodeConfig, ...]) -> None:
-    """Every node must be on the same links, and use the same address family on each."""
-    if not nodes:
-        return
-    first = nodes[0]
-    for node in nodes[1:]:
-        section = sections[node.position]
-        if [link for link, _ in node.addresses] != [link for link, _ in first.addresses]:
-            what = f"node {node.id} is not on the same links as node {first.id}"
-            context.wrong("links", what, "", "give every node the same set of ringN_addr", section.line, section.column)
-            continue
-        for (link, one), (_, other) in zip(first.addresses, node.addresses, strict=True):
-            if {_family(one), _family(other)} == {4, 6}:
-                what = f"link {link} mixes IPv4 and IPv6"
-                context.wrong("family", what, f"{one} and {other}", "use one family on a link", section.line, section.column)
+    return not _family(address)
 
 
 def _family(address: str) -> int:
@@ -361,36 +42,203 @@ def _family(address: str) -> int:
         return 0
 
 
+def with_listed_members(tree: Section) -> Section:
+    """The file with a nodelist made of `interface { member { memberaddr } }`, as udpu had it in Corosync 1 and 2, where it has
+    no nodelist. The members of a second ring stand in the order of the first."""
+    if tree.sections("nodelist"):
+        return tree
+    nodes: dict[int, list[Item]] = {}
+    for ring, interface in enumerate(tree.sections("totem", "interface")):
+        number = next((key.value for key in interface.pairs() if key.key in {"ringnumber", "linknumber"}), str(ring))
+        members = [key for part in interface.sections("member") for key in part.pairs() if key.key == "memberaddr"]
+        for position, member in enumerate(members):
+            nodes.setdefault(position, []).append(replace(member, key=f"ring{number}_addr"))
+    if not nodes:
+        return tree
+    made = tuple(Section("node", tuple(keys), keys[0].line, keys[0].key_column, keys[0].line) for keys in nodes.values())
+    return replace(tree, items=(*tree.items, Section("nodelist", made, made[0].line, made[0].column, made[-1].line)))
+
+
+class NodelistReader:
+    """Reads the nodes of one file, and reports everything that is missing, duplicate or impossible.
+
+    Without `resolve`, names stay as they are. With `awaits_names` an unknown name does too, because it may be known in a moment.
+    """
+
+    def __init__(
+        self,
+        conf: CheckedConf,
+        totem: TotemConfig,
+        resolve: Resolve | None,
+        own_address: OwnAddress | None,
+        *,
+        awaits_names: bool,
+    ) -> None:
+        self._conf, self._totem = conf, totem
+        self._resolve, self._own_address, self._awaits_names = resolve, own_address, awaits_names
+        self._sections = conf.tree.sections("nodelist", "node")
+        self._first_lines: dict[tuple[str, str], int] = {}
+
+    def read(self) -> tuple[NodeConfig, ...]:
+        """The nodes in the order of the file."""
+        if not self._sections:
+            self._report_no_nodes()
+        if len(self._sections) > NODES_MAX:
+            place = self._sections[NODES_MAX].place
+            self._conf.wrong("nodes", f"{len(self._sections)} nodes", f"the limit is {NODES_MAX}", "", place)
+            return ()
+        nodes = tuple(node for position, section in enumerate(self._sections) if (node := self._node(section, position)))
+        for node in nodes[1:]:
+            self._check_same_links(nodes[0], node)
+        return nodes
+
+    def _report_no_nodes(self) -> None:
+        tree = self._conf.tree
+        interfaces = [part for totem in tree.sections("totem")[:1] for part in totem.sections("interface")]
+        remedy = "add nodelist { } with one node { } for each host, and its ring0_addr"
+        if bind := next((key for part in interfaces for key in part.pairs() if key.key == "bindnetaddr"), None):
+            why = "bindnetaddr alone tells a network, not the members; multicast discovery is not offered"
+            self._conf.missing("no-nodelist", "there is no nodelist", why, remedy, bind.place)
+        else:
+            line = next((nodelist.line for nodelist in tree.sections("nodelist")), 1)
+            self._conf.missing("no-nodelist", "there is no node in a nodelist", "the members must be listed", remedy, (line, 1))
+
+    def _node(self, section: Section, position: int) -> NodeConfig | None:
+        keys = {item.key: item for item in section.pairs()}
+        rings = {link: item for link in range(LINKS_MAX) if (item := keys.get(f"ring{link}_addr"))}
+        if not rings:
+            self._conf.wrong("node", "a node without an address", "", "add ring0_addr: ADDRESS", section.place)
+        addresses: list[tuple[int, str]] = []
+        for link, item in rings.items():
+            if (address := self._address(item)) is not None:
+                addresses.append((link, address))
+                self._claim("address", address, item)
+        if not addresses:
+            return None
+
+        name = keys["name"].value if "name" in keys else ""
+        if name:
+            self._claim("name", name, keys["name"])
+
+        link, address = addresses[0]
+        if "nodeid" in keys:
+            if not (node_id := _number(keys["nodeid"], 0)):
+                return None
+            self._claim("nodeid", str(node_id), keys["nodeid"])
+        elif _family(address) == 4:  # as generate_nodeid in exec/totemconfig.c
+            node_id = int(ipaddress.IPv4Address(address)) & (0x7FFF_FFFF if self._totem.clear_node_high_bit else 0xFFFF_FFFF)
+            self._claim("nodeid", str(node_id), rings[link], "; a node without nodeid has its address as a number")
+        else:
+            code = UNKNOWN_NAME if self._awaits_names and is_name(address) else "nodeid"
+            why = "a name, and a number cannot be made from it" if is_name(address) else "IPv6, which is too long for a number"
+            remedy = "add nodeid: 1 (2, 3, ... in the others)"
+            self._conf.wrong(code, "nodeid is missing", f"{address} is {why}", remedy, section.place)
+            return None
+        return NodeConfig(NodeId(node_id), name, tuple(addresses), _number(keys.get("quorum_votes"), 1), position)
+
+    def _claim(self, kind: str, value: str, item: Item, hint: str = "") -> None:
+        """Note that a node uses a value. A second use is an error."""
+        first = self._first_lines.setdefault((kind, value), item.line)
+        if first != item.line:
+            what, why = f"two nodes have the {kind} {value}", f"line {first} has it already{hint}"
+            self._conf.wrong("duplicate", what, why, "each node needs its own", item.value_place)
+
+    def _address(self, item: Item) -> str | None:
+        """What `ringN_addr` leads to, in canonical form; None after an error."""
+        text = item.value
+        if not is_name(text):
+            ip = ipaddress.ip_address(text)
+            if not (ip.is_unspecified or ip.is_multicast or str(ip) == "255.255.255.255"):
+                return str(ip)
+            self._conf.wrong("address", f"{item.key} cannot be {text}", "it is not the address of one host", "", item.value_place)
+            return None
+        labels = text.rstrip(".").split(".")
+        if len(text) <= 253 and all(map(_LABEL.fullmatch, labels)) and not labels[-1].isdecimal():
+            return self._look_up(item, self._resolve) if self._resolve else text
+        why, remedy = "it is neither an IP address nor a host name", "write an address such as 172.16.0.10"
+        if has_comment(text):
+            why, remedy = COMMENT_WHY, COMMENT_REMEDY
+        self._conf.wrong("address", f"{item.key} cannot be {text[:60]!r}", why, remedy, item.value_place)
+        return None
+
+    def _look_up(self, item: Item, resolve: Resolve) -> str | None:
+        """Debian's installer writes `127.0.1.1 alpha` into /etc/hosts of the host alpha. No other node can reach that address, so
+        the node takes the one from which this host reaches the others, unless they are all on this host too."""
+        found = resolve(item.value, self._totem.ip_version)
+        if found is None:
+            return self._unknown_name(item, "no address was found for it")
+        if not ipaddress.ip_address(found).is_loopback:
+            return str(ipaddress.ip_address(found))
+
+        keys = [key for node in self._sections for key in node.pairs()]
+        same_link = [key.value for key in keys if key.key == item.key and key.value != item.value]
+        places = [
+            resolve(text, self._totem.ip_version) if is_name(text) else str(ipaddress.ip_address(text)) for text in same_link
+        ]
+        others = [place for place in places if place is not None and not ipaddress.ip_address(place).is_loopback]
+        if not others:
+            return str(ipaddress.ip_address(found))
+        names = tuple(key.value for key in keys if key.key == "name" or key.key.endswith("_addr"))
+        own = self._own_address(item.value, names, others[0]) if self._own_address else None
+        if own is None:
+            return self._unknown_name(item, f"on this host it leads to {found}, which is no other host")
+        what = f"{own} is taken for {item.value}, from which this host reaches the others"
+        why = f"the name leads to {found} here, where no other node can reach it"
+        self._conf.say("loopback-name", what, item.value_place, why, f"in /etc/hosts: {own} in place of {found}")
+        return own
+
+    def _unknown_name(self, item: Item, why: str) -> str | None:
+        what = f"the name {item.value} of {item.key} is not known"
+        remedy = "write the address itself, or add the name to /etc/hosts on every node"
+        if self._awaits_names:
+            self._conf.warn(UNKNOWN_NAME, f"{what}: {why}", item.value_place, f"{remedy}; it is looked up again")
+            return item.value
+        self._conf.wrong("address", what, why, remedy, item.value_place)
+        return None
+
+    def _check_same_links(self, first: NodeConfig, node: NodeConfig) -> None:
+        """Every node must be on the same links, and use the same address family on each."""
+        place = self._sections[node.position].place
+        if [link for link, _ in node.addresses] != [link for link, _ in first.addresses]:
+            what = f"node {node.id} is not on the same links as node {first.id}"
+            self._conf.wrong("links", what, "", "give every node the same set of ringN_addr", place)
+            return
+        for (link, one), (_, other) in zip(first.addresses, node.addresses, strict=True):
+            if {_family(one), _family(other)} == {4, 6}:
+                what = f"link {link} mixes IPv4 and IPv6"
+                self._conf.wrong("family", what, f"{one} and {other}", "use one family on a link", place)
+
+
+def _number(item: Item | None, default: int) -> int:
+    """The default also stands in for a bad number, which was reported already."""
+    try:
+        return int(NODE[item.key].read(item.value)) if item else default
+    except ValueError:
+        return default
+
+
 def local_node(config: ClusterConfig, host_addresses: Iterable[str], uname: str) -> NodeConfig:
     """Which node this host is. By name first (whole, then up to the first dot), then by any address, as corosync's
     find_local_node. Raises Refused (78) that names what was looked for."""
     addresses = sorted({str(ipaddress.ip_address(text.partition("%")[0])) for text in host_addresses})
-    held = set(addresses)
     short = uname.partition(".")[0]
     for wanted in (uname, short):
         for node in config.nodelist:
             if wanted and wanted in (node.name, *(address for _, address in node.addresses)):
                 return node
 
-    found = [node for node in config.nodelist if held & {address for _, address in node.addresses}]
+    found = [node for node in config.nodelist if any(address in addresses for _, address in node.addresses)]
     if len(found) == 1:
         return found[0]
 
-    listed = ", ".join(address for node in config.nodelist for _, address in node.addresses)
-    mine = f"uname -n is {uname}, addresses are {', '.join(addresses) or 'none'}"
+    why = f"uname -n is {uname}, addresses are {', '.join(addresses) or 'none'}"
     if found:
-        names = " and ".join(str(node.id) for node in found)
+        what = f"this host has the addresses of nodes {' and '.join(str(node.id) for node in found)}"
         remedy = "give each node a name: line with its uname -n"
-        raise Refused(
-            error("config.local-node", f"this host has the addresses of nodes {names}", mine, remedy), exit_code=EXIT_CONFIG
-        )
-
-    remedy = "add this host to the nodelist, correct its ring0_addr, or bring its interface up"
-    why = f"{mine}; the nodelist has {listed}"
-    raise Refused(error("config.local-node", "this host is not in the nodelist", why, remedy), exit_code=EXIT_CONFIG)
-
-
-# ---- own addresses ---------------------------------------------------------------------------------------------------
+    else:
+        what, why = "this host is not in the nodelist", f"{why}; the nodelist has {', '.join(listed_addresses(config))}"
+        remedy = "add this host to the nodelist, correct its ring0_addr, or bring its interface up"
+    raise Refused(error("config.local-node", what, why, remedy), exit_code=EXIT_CONFIG)
 
 
 NO_ADDRESS = "engine.no-address"
@@ -430,7 +278,12 @@ def link_faults(config: ClusterConfig, own: Collection[str], interfaces: Sequenc
     except Refused as refused:
         return refused.reports if own else (_unlisted(listed_addresses(config), interfaces, uname),)  # those of two nodes
     if not any(is_name(address) for _, address in node.addresses) and any(address in own for _, address in node.addresses):
-        return tuple(report for link, address in node.addresses for report in _fault_of_link(link, address, own, interfaces))
+        faults = {link: _fault_of_link(link, address, own, interfaces) for link, address in node.addresses}
+        return tuple(
+            warning("engine.link-down", f"link {link} does not work: {fault[0]}", *fault[1:])
+            for link, fault in faults.items()
+            if fault
+        )
     return (_without_any(node, interfaces),)
 
 
@@ -467,23 +320,19 @@ def taken_address(address: str, mac: str) -> Report:
     return error(NO_ADDRESS, what, why, remedy)
 
 
-def _fault_of_link(link: int, address: str, own: Collection[str], interfaces: Sequence[Interface]) -> tuple[Report, ...]:
-    """Of a node that has another link, or whose address is there."""
+def _fault_of_link(link: int, address: str, own: Collection[str], interfaces: Sequence[Interface]) -> tuple[str, str, str] | None:
+    """What, why and remedy, for a node that has at least one of its addresses."""
     holder = next((each for each in interfaces for held in each.addresses if held.text == address), None)
     if found := _found([address], interfaces):
-        return (warning("engine.link-down", f"link {link} does not work: {found[0]}", *found[1:]),)
+        return found
     if address not in own:
-        what = f"link {link} does not work: this host does not have its address {address}"
         remedy = f"give it the address, and the link works; or correct ring{link}_addr on every node: crm corosync edit"
-        return (warning("engine.link-down", what, f"it has {_shown(interfaces)}", remedy),)
+        return f"this host does not have its address {address}", f"it has {_shown(interfaces)}", remedy
     if holder is not None and not holder.is_up:
-        return (
-            warning("engine.link-down", f"link {link} does not work: {holder.name} is off", "", f"ip link set {holder.name} up"),
-        )
+        return f"{holder.name} is off", "", f"ip link set {holder.name} up"
     if holder is not None and not holder.has_carrier:
-        remedy = f"look at the cable of {holder.name}, and at the port of its switch"
-        return (warning("engine.link-down", f"link {link} does not work: {holder.name} has no carrier", "", remedy),)
-    return ()
+        return f"{holder.name} has no carrier", "", f"look at the cable of {holder.name}, and at the port of its switch"
+    return None
 
 
 def _found(addresses: Sequence[str], interfaces: Sequence[Interface]) -> tuple[str, str, str] | None:

@@ -1,20 +1,7 @@
-"""Files in /etc/default and /etc/sysconfig, and the settings of `sbd` in them.
+"""Files in /etc/default and /etc/sysconfig, read as systemd reads them, and the settings of `sbd` in them.
 
-The text of files that set variables for daemons, /etc/default/* and /etc/sysconfig/*, as systemd reads them.
-
-Owns: what such a text sets, and how one value is changed in it. Does not own: reading files (runtime/, client/), what a variable
-means.
-
-What /etc/default/sbd (Debian) or /etc/sysconfig/sbd (SUSE, Red Hat) says: the disks, the watchdog, the times.
-
-Read as `sbd` reads it (sbd(8), "Configuration via environment"): the options in SBD_OPTS win over the other keys. The times here
-count without a disk only; with one its header does.
-
-Owns: what the keys mean. Does not own: reading the file, the disk.
-
-The settings of `sbd` with which a host that resets itself leaves a dump of its memory (kdump) first.
-
-`sbd` then has SBD_TIMEOUT_ACTION=flush,crashdump, and in SBD_OPTS -C: so many seconds the watchdog leaves to the dump.
+As in sbd(8), "Configuration via environment", the options in SBD_OPTS win over the other keys. The timeouts here count only
+without a disk; with one, its header counts.
 """
 
 from __future__ import annotations
@@ -64,9 +51,6 @@ def _value(text: str) -> str:
         return "".join(shlex.split(text, comments=True)[:1])
     except ValueError:
         return text
-
-
-# ---- sbd settings ----------------------------------------------------------------------------------------------------
 
 
 FILES = ("/etc/default/sbd", "/etc/sysconfig/sbd")
@@ -225,15 +209,13 @@ def _refused(what: str, remedy: str) -> Refused:
     return Refused(error("sbd.settings", what, "", remedy), exit_code=EXIT_CONFIG)
 
 
-# ---- sbd crash dump --------------------------------------------------------------------------------------------------
-
-
 _TIME = re.compile(r"\s*(?<!\S)-C\s*(\d+)")
 _ACTION, _OPTIONS = "SBD_TIMEOUT_ACTION", "SBD_OPTS"
 
 
 def with_dump(variables: Mapping[str, str], seconds: int) -> dict[str, str]:
-    """What is to be set for a dump that may take so long."""
+    """The variables with which a host that resets itself first dumps its memory (kdump). -C is the time that the watchdog leaves
+    to the dump."""
     others = _TIME.sub("", variables.get(_OPTIONS, "")).strip()
     return {_ACTION: "flush,crashdump", _OPTIONS: f"{others} -C {seconds}".strip()}
 

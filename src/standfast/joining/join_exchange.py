@@ -1,20 +1,6 @@
-"""Both sides of a join by token: the new host, and the member that lets it in.
+"""Both sides of a join by token: the new host, and the member that lets it in. No IO.
 
-A new host's side of a join: from the token to the cluster's key and files. No IO.
-
-    step(now_us, datagram or None) -> datagrams to send; `next_us` is when it wants to be called without one; at the end `package`
-
-Owns: whom to ask, repetition, deadlines, what a refusal says. Does not own: the socket, what is done with the package.
-Every address of the token is asked at once; whoever answers first is talked to.
-
-A member's side of a join: datagrams of hosts that have a token, but not the cluster's key. No IO.
-
-    step(now_us, now_s, event) -> effects
-
-Owns: conversations, their limits, and when a host is admitted. Does not own: the change of the nodelist, the files.
-
-A host that begins has to have the token: nothing is computed for others but one hash, and at most a few are told so each second.
-A conversation is forgotten when another one needs its place.
+Changing the nodelist and writing files is left to the callers (runtime/engine/join_host.py and the shell).
 """
 
 from __future__ import annotations
@@ -23,6 +9,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.base.byte_reader import Malformed
+from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, US_PER_S, Entropy
 from standfast.base.report import Refused, Report, Severity, Tell, error, notice
 from standfast.engine.links.rejected_datagrams import RateLimit
@@ -32,12 +19,12 @@ from standfast.joining.join_messages import (
     KEY_BYTES,
     PART_BYTES,
     Cipher,
+    DatagramKind,
     Handshake,
     Head,
     JoinPackage,
     JoinReply,
     JoinRequest,
-    Kind,
     decode,
     encode,
     read_datagram,
@@ -58,13 +45,16 @@ ADMISSION_US = 60 * US_PER_S
 
 
 class JoinClient:
-    """Invariant: a question is repeated as the same bytes until it is answered, and each has its own number."""
+    """The new host's side, from the token to the cluster's key and files (`package`). It asks every address of the token at once
+    and talks to the first that answers. `next_us` is when `step` wants to be called without a datagram.
+
+    Invariant: a question is repeated as the same bytes until it is answered, and each has its own number."""
 
     def __init__(self, now_us: int, token: JoinToken, request: JoinRequest, entropy: Entropy) -> None:
         """`request.part` is filled in here."""
         self._token = token
         self._request = request
-        self._head = Head(Kind.BEGIN, token.id, entropy(CONVERSATION_BYTES), 0)
+        self._head = Head(DatagramKind.BEGIN, token.id, entropy(CONVERSATION_BYTES), 0)
         self._handshake = Handshake(token.key, self._head.prologue, entropy(KEY_BYTES))
         self._pending = self._head.packed() + self._handshake.begin()
         self._targets = token.addresses
@@ -98,7 +88,7 @@ class JoinClient:
                 return False
             if self._ciphers is None:
                 return self._begun(now_us, source, head, body)
-            if head.kind is not Kind.SAY or head.number != self._head.number:
+            if head.kind is not DatagramKind.SAY or head.number != self._head.number:
                 return False
             reply = decode(JoinReply, self._ciphers[1].decrypt(head.number, body, head.packed()))
         except Malformed:
@@ -108,9 +98,9 @@ class JoinClient:
         return True
 
     def _begun(self, now_us: int, source: Address, head: Head, body: bytes) -> bool:
-        if head.kind is Kind.UNKNOWN:
+        if head.kind is DatagramKind.UNKNOWN:
             self._strangers[source] = True
-        if head.kind is not Kind.BEGUN:
+        if head.kind is not DatagramKind.BEGUN:
             return False
         _, *ciphers = self._handshake.finish(body)
         self._ciphers = ciphers[0], ciphers[1]
@@ -140,7 +130,7 @@ class JoinClient:
 
     def _ask(self, now_us: int) -> None:
         assert self._ciphers is not None
-        self._head = replace(self._head, kind=Kind.ASK, number=self._head.number + 1)
+        self._head = replace(self._head, kind=DatagramKind.ASK, number=self._head.number + 1)
         packed = self._head.packed()
         request = encode(replace(self._request, part=len(self._parts)))
         self._pending = packed + self._ciphers[0].encrypt(self._head.number, request, packed)
@@ -156,9 +146,6 @@ class JoinClient:
         if now_us - self._heard_us >= ANSWER_US:
             return error("join.silent", f"the member has stopped answering for {seconds} s", places, "type the same again")
         return error("join.busy", "the cluster has not decided within a minute", "", "crm cluster status on a member")
-
-
-# ---- join server -----------------------------------------------------------------------------------------------------
 
 
 CONVERSATIONS_MAX = 16
@@ -209,22 +196,29 @@ JoinInput = Received | Admitted
 JoinEffect = SendTo | Admit | Save | Tell
 
 
+@dataclass(slots=True)
 class _Conversation:
-    """With one host. `last` is the reply to question `number`: asked again, it is sent again."""
+    """With one host. `answer` is the reply to its `first` message, and `last` the one to question `number`. A repeated message
+    gets the same reply again."""
 
-    __slots__ = ("admission", "answer", "begun_us", "first", "last", "number", "parts", "receive", "refusal", "send", "token")
-
-    def __init__(self, now_us: int, token: bytes, first: bytes, answer: bytes, send: Cipher, receive: Cipher) -> None:
-        self.begun_us, self.token, self.first, self.answer = now_us, token, first, answer
-        self.send, self.receive = send, receive
-        self.number, self.last = 0, b""
-        self.admission = 0
-        self.refusal: Report | None = None
-        self.parts: tuple[bytes, ...] = ()
+    begun_us: int
+    token: bytes
+    first: bytes
+    answer: bytes
+    send: Cipher
+    receive: Cipher
+    number: int = 0
+    last: bytes = b""
+    admission: int = 0
+    refusal: Report | None = None
+    parts: tuple[bytes, ...] = ()
 
 
 class JoinServer:
-    """Invariants (`check`): at most CONVERSATIONS_MAX; one host is being admitted at a time."""
+    """The member's side. A host without the token costs one hash, and only a few a second get an answer. The oldest conversation
+    is forgotten when a new one needs its place.
+
+    Invariants (`check`): at most CONVERSATIONS_MAX; one host is being admitted at a time."""
 
     def __init__(self, invitations: Invitations, entropy: Entropy) -> None:
         self._invitations = invitations
@@ -247,9 +241,9 @@ class JoinServer:
             return self._admitted(now_s, event)
         try:
             head, body = read_datagram(event.data)
-            if head.kind is Kind.BEGIN:
+            if head.kind is DatagramKind.BEGIN:
                 return self._begins(now_us, event.source, head, body)
-            if head.kind is Kind.ASK:
+            if head.kind is DatagramKind.ASK:
                 return self._asks(now_s, event.source, head, body)
         except Malformed:
             pass  # noise of the network, or somebody without the token
@@ -261,13 +255,13 @@ class JoinServer:
             return (SendTo(source, known.answer),) if known.first == body else ()
         invitation = self._invitations.find(head.token)
         if invitation is None:
-            unknown = Head(Kind.UNKNOWN, head.token, head.conversation, 0).packed()
+            unknown = Head(DatagramKind.UNKNOWN, head.token, head.conversation, 0).packed()
             return (SendTo(source, unknown),) if self._unknown.takes(now_us) else ()
         if not self._beginnings.takes(now_us):
             return ()
         handshake = Handshake(invitation.key, head.prologue, self._entropy(KEY_BYTES))
         _empty, message, send, receive = handshake.answer(body)
-        answer = Head(Kind.BEGUN, head.token, head.conversation, 0).packed() + message
+        answer = Head(DatagramKind.BEGUN, head.token, head.conversation, 0).packed() + message
         self._make_room(now_us)
         self._open[source, head.conversation] = _Conversation(now_us, head.token, body, answer, send, receive)
         return (SendTo(source, answer),)
@@ -291,7 +285,7 @@ class JoinServer:
             reply = JoinReply(refusal=(known.refusal.code, known.refusal.what, known.refusal.why, known.refusal.remedy))
         elif known.parts:
             reply = JoinReply(len(known.parts), known.parts[min(max(0, request.part), len(known.parts) - 1)])
-        answer = Head(Kind.SAY, head.token, head.conversation, head.number)
+        answer = Head(DatagramKind.SAY, head.token, head.conversation, head.number)
         known.number = head.number
         known.last = answer.packed() + known.send.encrypt(head.number, encode(reply), answer.packed())
         return (*effects, SendTo(source, known.last))
@@ -331,6 +325,5 @@ class JoinServer:
         return (Save(self._invitations.stored()), Tell(joined))
 
     def check(self) -> None:
-        """The invariants."""
         assert len(self._open) <= CONVERSATIONS_MAX
         self._invitations.check()

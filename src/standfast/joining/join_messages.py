@@ -1,24 +1,16 @@
 """The datagrams of a join, and their encryption.
 
-What a new host and a member say to each other, as datagrams.
-
-Owns: their bytes. Does not own: the encryption, who may join.
-
     magic "Sj" | format u8 | kind u8 | token's id 8 | conversation 8 | number u64 | body
 
-The member never sends more than it was sent, but for the parts of the answer, which only a host with the token can ask for. The
-magic is another than that of the members' own datagrams on the same port.
+The magic tells them from the members' own datagrams on the same port. The member never sends more than it was sent, except for
+the parts of the answer, which only a host with the token can ask for.
 
-Noise_NNpsk0_25519_AESGCM_SHA256: an encrypted conversation between two that share a secret and nothing else.
+The encryption is Noise_NNpsk0_25519_AESGCM_SHA256, after "The Noise Protocol Framework", revision 34 (noiseprotocol.org),
+sections 5, 7.5 and 9. Both sides draw a key for this conversation alone, so a recording stays unreadable after its first message
+even if the secret leaks later. Without the secret nobody can ask, answer or sit in between.
 
-Written after "The Noise Protocol Framework", revision 34 (noiseprotocol.org): sections 5 (the states), 7.5 (NN) and 9 (psk0). The
-ciphers are those of the library. Both sides draw a key for this conversation alone, so who records it and learns the secret later
-can read nothing of what follows the first message; and who does not know the secret can neither ask, answer nor sit in between.
-
-    initiator   -> psk, e     begins: 32 bytes of public key, and a payload that a later thief of the secret could read
-    responder   <- e, ee      answers: from here on nobody else can read
-
-Owns: the handshake and the two keys that come out of it. Does not own: loss, repetition, what is said.
+    initiator   -> psk, e     32 bytes of public key, and a payload that a later thief of the secret could read
+    responder   <- e, ee      from here on nobody else can read
 """
 
 from __future__ import annotations
@@ -40,14 +32,13 @@ from standfast.joining.join_token import ID_BYTES
 MAGIC = b"Sj"
 FORMAT = 1
 CONVERSATION_BYTES = 8
-HEAD_BYTES = 2 + 1 + 1 + ID_BYTES + CONVERSATION_BYTES + 8
 PART_BYTES = 1000
 """Of the answer in one datagram, so that none is cut on its way."""
 
 ANSWER_BYTES_MAX = 1 << 20
 
 
-class Kind(IntEnum):
+class DatagramKind(IntEnum):
     """What a datagram is."""
 
     BEGIN = 1  # host: the first message of the handshake
@@ -60,7 +51,7 @@ class Kind(IntEnum):
 class Head(Struct, frozen=True):
     """What stands in the clear. `number` is 0 in the handshake, and counts the questions after it."""
 
-    kind: Kind
+    kind: DatagramKind
     token: bytes
     conversation: bytes
     number: int
@@ -104,12 +95,11 @@ class JoinPackage(Struct, frozen=True):
 
 Message = TypeVar("Message", JoinRequest, JoinReply, JoinPackage)
 
-_KINDS: dict[int, Kind] = {kind.value: kind for kind in Kind}
+_KINDS: dict[int, DatagramKind] = {kind.value: kind for kind in DatagramKind}
 _ENCODER = msgspec.msgpack.Encoder()
 
 
 def is_joining(datagram: bytes) -> bool:
-    """Whether a datagram on the engine's port is of this kind."""
     return datagram[:2] == MAGIC
 
 
@@ -126,7 +116,6 @@ def read_datagram(datagram: bytes) -> tuple[Head, bytes]:
 
 
 def encode(message: JoinRequest | JoinReply | JoinPackage) -> bytes:
-    """What is encrypted."""
     return _ENCODER.encode(message)
 
 
@@ -136,9 +125,6 @@ def decode(kind: type[Message], data: bytes) -> Message:
         return msgspec.msgpack.decode(data, type=kind)
     except msgspec.DecodeError as bad:
         raise Malformed("join.message", str(bad)) from None
-
-
-# ---- noise handshake -------------------------------------------------------------------------------------------------
 
 
 PROTOCOL = b"Noise_NNpsk0_25519_AESGCM_SHA256"

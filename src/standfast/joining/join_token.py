@@ -1,18 +1,10 @@
-"""Tokens for joining: what they hold, and whom they let in.
-
-The token that is carried by hand from a member to a new host: a secret, and where the member that made it listens.
-
-Owns: the text of a token, and what is derived from its secret.
+"""Join tokens, which are carried by hand from a member to a new host, and the member's record of who may join by them.
 
     u8 format | secret 16 | u8 count | count x (u8 4 or 6, address, u16 port) | 4 bytes of SHA-256 over all before
-    written in base 32 (RFC 4648: no 0, 1, 8, 9 that look like letters) after "sf"; upper and lower case, blanks and "-" are alike
+    written in base 32 (RFC 4648: no 0, 1, 8, 9 that look like letters) after "sf"; case, blanks and "-" are ignored
 
-Who may join: the tokens that this member has given out, and the hosts that have used them.
-
-Owns: how long a token lasts, for how many hosts, each refusal's reason, the bytes on disk. Does not own: time (an argument).
-
-Kept is what a token's conversation is encrypted with, not the token: nobody can print a token again from what is on the disk.
-Tokens that can't be used any more are kept for a while, only to say why.
+The member stores the key that is derived from a token, so nobody can print the token again from the disk. Tokens that are used
+up or expired are kept for a while, only to say why they are refused.
 """
 
 from __future__ import annotations
@@ -52,7 +44,7 @@ class JoinToken:
     @property
     def id(self) -> bytes:
         """Names the token in the clear, and discloses nothing of the secret."""
-        return id_of(self.secret)
+        return hmac.digest(self.secret, b"standfast join id", "sha256")[:ID_BYTES]
 
     @property
     def key(self) -> bytes:
@@ -60,18 +52,12 @@ class JoinToken:
         return hmac.digest(self.secret, b"standfast join key", "sha256")
 
     def text(self) -> str:
-        """As it is shown and typed."""
         writer = Writer().u8(FORMAT).raw(self.secret).u8(len(self.addresses))
         for host, port in self.addresses:
             ip = ip_address(host)
             writer.u8(ip.version).raw(ip.packed).u16(port)
         data = writer.done()
         return _PREFIX + base64.b32encode(data + _check(data)).decode().rstrip("=").lower()
-
-
-def id_of(secret: bytes) -> bytes:
-    """The id of the token with this secret."""
-    return hmac.digest(secret, b"standfast join id", "sha256")[:ID_BYTES]
 
 
 def read_token(text: str) -> JoinToken:
@@ -105,9 +91,6 @@ def _read(data: bytes) -> JoinToken:
 
 def _check(data: bytes) -> bytes:
     return hashlib.sha256(data).digest()[:_CHECK_BYTES]
-
-
-# ---- invitations -----------------------------------------------------------------------------------------------------
 
 
 INVITATIONS_MAX = 64
@@ -171,7 +154,6 @@ class Invitations:
         self._by_id = {each.id: each for each in read.invitations[:INVITATIONS_MAX]}
 
     def stored(self) -> bytes:
-        """For the disk."""
         return msgspec.json.encode(_Stored(FORMAT, tuple(self._by_id.values())))
 
     def find(self, token: bytes) -> Invitation | None:
@@ -199,7 +181,6 @@ class Invitations:
             self._by_id[token] = replace(found, uses=(*found.uses, use))
 
     def check(self) -> None:
-        """The invariants."""
         assert len(self._by_id) <= INVITATIONS_MAX
         assert all(len(each.uses) <= each.count for each in self._by_id.values())
 

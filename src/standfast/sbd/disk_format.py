@@ -7,7 +7,7 @@
 A sector is the device's logical one, 512 or 4096 bytes. Numbers are big-endian, the rest of a sector is zero, and there are no
 checksums. Source: ClusterLabs/sbd, src/sbd.h and src/sbd-md.c; the same bytes as `sbd create` writes.
 
-Owns: the bytes. Does not own: reading and writing them (client/sbd_disk.py).
+client/sbd_disk.py reads and writes these bytes.
 """
 
 from __future__ import annotations
@@ -95,17 +95,14 @@ def is_taken_out(message: int, *, is_first: bool, is_old_fencing_kept: bool) -> 
 
 
 def slot_sector(slot: int) -> int:
-    """Where a slot's name stands."""
     return 1 + 2 * slot
 
 
 def mailbox_sector(slot: int) -> int:
-    """Where its mailbox stands."""
     return 2 + 2 * slot
 
 
 def header_bytes(header: Header) -> bytes:
-    """The header's sector."""
     times = header.watchdog_s, header.allocate_s, header.loop_s, header.msgwait_s
     data = _HEADER.pack(_MAGIC, _VERSION, header.slots, header.sector_bytes, *times, header.minor_version, header.uuid)
     return data.ljust(header.sector_bytes, b"\0")
@@ -115,16 +112,14 @@ def parse_header(sector: bytes) -> Header:
     """Raises Malformed where this is no disk of sbd, or one of another version or sector size than the device's."""
     if len(sector) < _HEADER.size:
         raise Malformed("header", f"{len(sector)} bytes are no sector")
-    magic, version, slots, sector_bytes, watchdog_s, allocate_s, loop_s, msgwait_s, minor_version, uuid = _HEADER.unpack_from(
-        sector
-    )
+    magic, version, slots, sector_bytes, watchdog_s, allocate_s, loop_s, msgwait_s, minor, uuid = _HEADER.unpack_from(sector)
     if magic != _MAGIC:
         raise Malformed("header", "this is no disk of sbd")
     if version != _VERSION:
         raise Malformed("version", f"{version}, and only {_VERSION} is known")
     if sector_bytes != len(sector):
         raise Malformed("sector size", f"{sector_bytes}, but the device has {len(sector)}")
-    return Header(sector_bytes, watchdog_s, allocate_s, loop_s, msgwait_s, uuid if minor_version else b"", slots)
+    return Header(sector_bytes, watchdog_s, allocate_s, loop_s, msgwait_s, uuid if minor else b"", slots)
 
 
 def slot_bytes(name: str, sector_bytes: int) -> bytes:
@@ -138,7 +133,6 @@ def parse_slot(sector: bytes) -> str:
 
 
 def mailbox_bytes(mailbox: Mailbox, sector_bytes: int) -> bytes:
-    """The mailbox's sector."""
     return (bytes([mailbox.message]) + _name_bytes(mailbox.sender)).ljust(sector_bytes, b"\0")
 
 
@@ -148,7 +142,6 @@ def parse_mailbox(sector: bytes) -> Mailbox:
 
 
 def same_node(one: str, other: str) -> bool:
-    """Names are compared without case."""
     return one.lower() == other.lower()
 
 

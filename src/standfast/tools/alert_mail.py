@@ -8,13 +8,13 @@ smtp_password, email_sender (hacluster@ this host).
 
 from __future__ import annotations
 
-import os
 import smtplib
 import socket
 import ssl
 import sys
 from collections.abc import Mapping, Sequence
 from email.message import EmailMessage
+from functools import partial
 
 from standfast.base.ids import US_PER_S
 from standfast.base.report import Refused, error
@@ -23,33 +23,24 @@ from standfast.client.history_source import read_history
 from standfast.compat.alert_calls import sentence
 from standfast.compat.date_text import ctime_text
 from standfast.history.history_text import events_text, told_once
-from standfast.tools.tool_runner import run_tool, say
+from standfast.tools.tool_runner import run_alert_agent
 
 ANSWER_S = 20.0
 EVENTS_SHOWN = 10
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Send one mail about the event in the environment."""
-    return run_tool("standfast-alert-mail", lambda words: _work(words, os.environ), list(sys.argv[1:] if argv is None else argv))
+    return run_alert_agent("standfast-alert-mail", __doc__, _send, argv, needs_recipient=True)
 
 
-def _work(words: Sequence[str], environment: Mapping[str, str]) -> int:
-    recipient = environment.get("CRM_alert_recipient", "")
-    if words or "CRM_alert_kind" not in environment or not recipient:
-        say((__doc__ or "").partition("\n\n")[2])
-        return 0 if words[:1] in (["-h"], ["--help"]) else 64
-
+def _send(environment: Mapping[str, str]) -> None:
+    recipient = environment["CRM_alert_recipient"]
     message = mail(environment, recipient, _last_events())
     host, port = environment.get("smtp_host", "localhost"), int(environment.get("smtp_port", "25"))
     try:
         context = ssl.create_default_context()
-        whole = port == 465
-        server = (
-            smtplib.SMTP_SSL(host, port, timeout=ANSWER_S, context=context)
-            if whole
-            else smtplib.SMTP(host, port, timeout=ANSWER_S)
-        )
+        connect = partial(smtplib.SMTP_SSL, context=context) if port == 465 else smtplib.SMTP
+        server = connect(host, port, timeout=ANSWER_S)
         with server:
             if port == 587:
                 server.starttls(context=context)
@@ -59,8 +50,6 @@ def _work(words: Sequence[str], environment: Mapping[str, str]) -> int:
     except (OSError, smtplib.SMTPException) as fault:
         remedy = "look at smtp_host and smtp_port of the alert, and at the server's log"
         raise Refused(error("alert.mail", f"{host}:{port} does not take mail for {recipient}", str(fault), remedy)) from fault
-
-    return 0
 
 
 def mail(environment: Mapping[str, str], recipient: str, events: str) -> EmailMessage:

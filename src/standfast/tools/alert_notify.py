@@ -13,7 +13,6 @@ are called as they stand.
 
 from __future__ import annotations
 
-import os
 import subprocess
 import sys
 from collections.abc import Iterator, Mapping, Sequence
@@ -21,7 +20,7 @@ from typing import TYPE_CHECKING
 
 from standfast.base import node_attributes
 from standfast.base.report import Refused, error
-from standfast.tools.tool_runner import run_tool, say
+from standfast.tools.tool_runner import run_alert_agent
 
 if TYPE_CHECKING:
     from lxml import etree
@@ -36,16 +35,10 @@ SETTLED_S = 20.0
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Call what belongs to the event in the environment."""
-    return run_tool(
-        "standfast-alert-notify", lambda words: _work(words, os.environ), list(sys.argv[1:] if argv is None else argv)
-    )
+    return run_alert_agent("standfast-alert-notify", __doc__, _notify, argv)
 
 
-def _work(words: Sequence[str], environment: Mapping[str, str]) -> int:
-    if words or "CRM_alert_kind" not in environment:
-        say((__doc__ or "").partition("\n\n")[2])
-        return 0 if words[:1] in (["-h"], ["--help"]) else 64
+def _notify(environment: Mapping[str, str]) -> None:
     state = state_of(environment)
     if state == "BACKUP":
         state = _why_it_stops(environment)
@@ -57,7 +50,6 @@ def _work(words: Sequence[str], environment: Mapping[str, str]) -> int:
         failed += [error("alert.notify", f"{command} ended with {code}", "", "try it by hand")] if code else []
     if failed:
         raise Refused(*failed)
-    return 0
 
 
 def calls(environment: Mapping[str, str], state: str) -> Iterator[tuple[str, tuple[str, ...]]]:

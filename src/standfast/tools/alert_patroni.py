@@ -15,7 +15,6 @@ command where it is not /usr/bin/patroni.
 
 from __future__ import annotations
 
-import os
 import re
 import subprocess
 import sys
@@ -31,7 +30,7 @@ from standfast.base.primitive_settings import agent_of, meta_of, parameters_of
 from standfast.base.report import Refused, error
 from standfast.client.daemon_connection import Connection
 from standfast.scheduler.cluster_options import ACTING_POLICIES
-from standfast.tools.tool_runner import run_tool, say
+from standfast.tools.tool_runner import run_alert_agent
 
 if TYPE_CHECKING:
     from lxml import etree
@@ -62,19 +61,13 @@ print("leader:", leader.name if leader is not None and leader.name else "nobody"
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Look at the event in the environment."""
-    return run_tool(
-        "standfast-alert-patroni", lambda words: _work(words, os.environ), list(sys.argv[1:] if argv is None else argv)
-    )
+    return run_alert_agent("standfast-alert-patroni", __doc__, _on_event, argv)
 
 
-def _work(words: Sequence[str], environment: Mapping[str, str]) -> int:
-    if words or "CRM_alert_kind" not in environment:
-        say((__doc__ or "").partition("\n\n")[2])
-        return 0 if words[:1] in (["-h"], ["--help"]) else 64
+def _on_event(environment: Mapping[str, str]) -> None:
     config, node = environment.get("config") or CONFIG, environment.get("CRM_alert_node", "")
     if not _is_there(config):
-        return 0  # no Patroni on this host
+        return  # no Patroni on this host
     if is_fenced(environment):
         if leaves_hosts_on(_resources()):
             why = "a device of the cluster takes the disks of a lost host, and leaves it on (meta provides=unfencing)"
@@ -85,7 +78,6 @@ def _work(words: Sequence[str], environment: Mapping[str, str]) -> int:
         time.sleep(lease_s(address) + MARGIN_S)
         if _is_surely_gone(node, environment["resource"]):
             _release(environment, config, node)
-    return 0
 
 
 def is_fenced(environment: Mapping[str, str]) -> bool:

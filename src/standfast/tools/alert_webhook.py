@@ -9,7 +9,6 @@ Instance attribute: token (sent as `Authorization: Bearer TOKEN`).
 from __future__ import annotations
 
 import json
-import os
 import sys
 import urllib.error
 import urllib.request
@@ -17,28 +16,21 @@ from collections.abc import Mapping, Sequence
 
 from standfast.base.report import Refused, error
 from standfast.compat.alert_calls import sentence
-from standfast.tools.tool_runner import run_tool, say
+from standfast.tools.tool_runner import run_alert_agent
 
 ANSWER_S = 20.0
 PREFIX = "CRM_alert_"
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Post the event in the environment."""
-    return run_tool(
-        "standfast-alert-webhook", lambda words: _work(words, os.environ), list(sys.argv[1:] if argv is None else argv)
-    )
+    return run_alert_agent("standfast-alert-webhook", __doc__, _post, argv, needs_recipient=True)
 
 
-def _work(words: Sequence[str], environment: Mapping[str, str]) -> int:
-    url = environment.get("CRM_alert_recipient", "")
-    if words or "CRM_alert_kind" not in environment or not url:
-        say((__doc__ or "").partition("\n\n")[2])
-        return 0 if words[:1] in (["-h"], ["--help"]) else 64
+def _post(environment: Mapping[str, str]) -> None:
+    url = environment["CRM_alert_recipient"]
     if not url.startswith(("https://", "http://")):
-        raise Refused(
-            error("alert.url", f"{url!r} is no address of a web server", "", "https://... as the recipient's value"), exit_code=64
-        )
+        what = f"{url!r} is no address of a web server"
+        raise Refused(error("alert.url", what, "", "https://... as the recipient's value"), exit_code=64)
 
     facts = {name.removeprefix(PREFIX): value for name, value in environment.items() if name.startswith(PREFIX)}
     del facts["recipient"]  # it may hold a secret of the receiver's
@@ -48,8 +40,7 @@ def _work(words: Sequence[str], environment: Mapping[str, str]) -> int:
     body = json.dumps({"text": sentence(environment), **facts}, ensure_ascii=False).encode()
     request = urllib.request.Request(url, body, headers, method="POST")  # noqa: S310 - checked above
     try:
-        with urllib.request.urlopen(request, timeout=ANSWER_S):  # noqa: S310
-            return 0
+        urllib.request.urlopen(request, timeout=ANSWER_S).close()  # noqa: S310
     except (urllib.error.URLError, OSError) as fault:
         host = url.split("/")[2]
         raise Refused(error("alert.webhook", f"{host} does not take the event", str(fault), "try it with curl")) from fault

@@ -25,7 +25,6 @@ Without FILE also whether this host has its addresses: until it has one, the dae
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Run the command on the words after `config check`."""
     return run_tool("standfast config check", _work, argv)
 
 
@@ -48,11 +47,10 @@ def _work(argv: Sequence[str]) -> int:
     if "json" in options:
         say(json.dumps({"ok": config is not None, "reports": [_plain(report) for report in reports]}, indent=2) + "\n")
     else:
-        for report in reports:
-            say(f"{report.severity}: {report.sentence()}\n")
-        say(
+        verdict = (
             summary(config) if config else f"{path}: {len(reports)} error{'s' * (len(reports) > 1)}; the daemon would not start\n"
         )
+        say("".join(f"{report.severity}: {report.sentence()}\n" for report in reports) + verdict)
 
     return 0 if config else EXIT_CONFIG
 

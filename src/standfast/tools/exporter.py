@@ -2,7 +2,7 @@
 
 A process of its own without root, which may watch the cluster and nothing else (group standfast-watch, api/permissions.py). It
 asks the daemons for each scrape anew, all at once, and answers within ANSWER_S whatever hangs.
-Owns: asking, the service. Does not own: names and values (compat/ha_cluster_metrics.py, history/failover_list.py).
+Names and values come from compat/ha_cluster_metrics.py and history/failover_list.py.
 """
 
 from __future__ import annotations
@@ -64,7 +64,6 @@ _OPTIONS = (
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Run the service until a signal ends it."""
     return run_tool("standfast-exporter", _work, list(sys.argv[1:] if argv is None else argv))
 
 
@@ -121,11 +120,8 @@ class Cluster:
     def __init__(self, registry: CollectorRegistry) -> None:
         self._lock = threading.Lock()
         self._counted_us = time.time_ns() // 1000
-        labels = ("phase", "cause")
-        help_text = (
-            "Failovers to this node since the exporter was started, by phase (all: from the end of the service to its return)"
-        )
-        self._failovers = Histogram("standfast_failover_seconds", help_text, labels, registry=registry, buckets=BUCKETS_S)
+        text = "Failovers to this node since the exporter was started, by phase (all: from the end of the service to its return)"
+        self._failovers = Histogram("standfast_failover_seconds", text, ("phase", "cause"), registry=registry, buckets=BUCKETS_S)
 
     def collect(self) -> Iterator[Metric]:
         """All families; a part that cannot be had says so in ha_cluster_scrape_success."""
@@ -189,7 +185,6 @@ class _Asking(threading.Thread):
         self.start()
 
     def run(self) -> None:
-        """Ask."""
         begun_s = time.monotonic()
         try:
             self.families = self._part()

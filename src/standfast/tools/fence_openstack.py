@@ -1,7 +1,6 @@
 """fence_openstack: the fencing device that Standfast brings along. Speaks FenceAgentAPI: name=value lines on stdin, or options.
 
-Owns: where credentials come from, calls with a limit, time. Does not own: what is done (openstack/fence_server.py), what the
-parameters mean (openstack/fence_openstack_parameters.py). Nothing here ever prints a password.
+This file finds the credentials and makes the calls that openstack/fence_server.py asks for. It never prints a password.
 """
 
 from __future__ import annotations
@@ -43,7 +42,6 @@ ACTIONS are on, off, reboot, status, list, list-status, monitor, metadata, valid
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Run the agent."""
     return run_tool(NAME, _work, argv)
 
 
@@ -60,11 +58,8 @@ def _work(argv: Sequence[str]) -> int:
         return 0
     result = carry_out(wanted)
     say(result.output or (SPOKEN.get((wanted.order.action, result.rc), "") if argv else ""))  # for a person who tries it
-    remarks = (
-        result.remarks if result.rc == 0 else ("; ".join(result.remarks),)
-    )  # a cluster shows the last line of a failure alone
-    for remark in remarks:
-        sys.stderr.write(f"{remark}\n")
+    remarks = result.remarks if result.rc == 0 else ("; ".join(result.remarks),)  # of a failure, clusters show the last line only
+    sys.stderr.writelines(f"{remark}\n" for remark in remarks)
     return result.rc
 
 
@@ -96,7 +91,9 @@ def carry_out(wanted: FenceSettings) -> Result:
     """Drive the ladder. Raises Refused."""
     from standfast.runtime.cloud_worker import Cloud
 
-    cloud = Cloud(wanted.cloud, None if wanted.cloud else explicit(wanted), _tls(wanted))
+    tls: dict[str, Any] = {"verify": False} if wanted.is_insecure else {}
+    tls |= {"cacert": wanted.cacert} if wanted.cacert else {}
+    cloud = Cloud(wanted.cloud, None if wanted.cloud else explicit(wanted), tls)
     steps = fence(wanted.order)
     with ThreadPoolExecutor(4) as threads:
 
@@ -127,9 +124,8 @@ def explicit(wanted: FenceSettings) -> dict[str, Any]:
         try:
             done = subprocess.run([wanted.password_script], capture_output=True, text=True, timeout=SCRIPT_S, check=True)
         except (OSError, subprocess.SubprocessError) as fault:
-            raise Refused(
-                error("fence.password-script", f"{wanted.password_script} gives no password", type(fault).__name__)
-            ) from fault
+            what = f"{wanted.password_script} gives no password"
+            raise Refused(error("fence.password-script", what, type(fault).__name__)) from fault
         made["auth"]["password"] = done.stdout.rstrip("\n")
     if made["auth"].get("password") == ASKED:
         why = "it asks for the password when it is run, as Horizon's file for a user does; here nobody can answer"
@@ -156,17 +152,10 @@ def from_openrc(path: str) -> dict[str, Any]:
 
     if "auth_url" not in found:
         raise Refused(error("fence.openrc", f"{path} names no OS_AUTH_URL", "", "cloud=NAME of a clouds.yaml"))
-    outer: dict[str, Any] = {
-        name: found.pop(name) for name in ("auth_type", "region_name", "interface", "cacert") if name in found
-    }
+    outer = {name: found.pop(name) for name in ("auth_type", "region_name", "interface", "cacert") if name in found}
     for name in ("identity_api_version", "endpoint_type", "insecure", "cloud"):
         found.pop(name, None)
     return {"auth_type": "password", **outer, "auth": found}
-
-
-def _tls(wanted: FenceSettings) -> dict[str, Any]:
-    made: dict[str, Any] = {"verify": False} if wanted.is_insecure else {}
-    return made | ({"cacert": wanted.cacert} if wanted.cacert else {})
 
 
 if __name__ == "__main__":

@@ -36,7 +36,6 @@ COMMANDS = """\
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Run the command."""
     return run_tool("standfast import", _work, list(sys.argv[1:] if argv is None else argv))
 
 
@@ -58,12 +57,16 @@ def _host(word: str, number: int) -> Host:
     name, has_name, path = word.partition("=")
     path = path if has_name else word
     try:
-        with Path(path).open("rb") as file:
-            text = read_text(file.read(FILE_BYTES_MAX), path)[0]
+        text = _read(path)
     except OSError as fault:
         raise Refused(error("keepalived.file", f"{path} cannot be read", fault.strerror or str(fault))) from fault
     name = name if has_name else _name(text, number)
     return Host(name, read(text, path, name, _included), is_named=bool(has_name) or number == 0)
+
+
+def _read(path: str) -> str:
+    with Path(path).open("rb") as file:
+        return read_text(file.read(FILE_BYTES_MAX), path)[0]
 
 
 def _included(pattern: str, beside: str) -> list[tuple[str, str]]:
@@ -72,8 +75,7 @@ def _included(pattern: str, beside: str) -> list[tuple[str, str]]:
     for path in sorted(glob.glob(str(Path(beside).parent / pattern))):
         with contextlib.suppress(OSError):
             if Path(path).is_file():
-                with Path(path).open("rb") as file:
-                    found.append((path, read_text(file.read(FILE_BYTES_MAX), path)[0]))
+                found.append((path, _read(path)))
     return found
 
 

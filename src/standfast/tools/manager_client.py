@@ -75,17 +75,14 @@ class Manager:
             if reply.get("exit_code") == EXIT_NO_SUCH:  # most often, so without making an exception of it
                 return ""
             raise daemons_refusal(reply)
-        xml: str = reply["xml"]
-        return xml
+        return str(reply["xml"])
 
     def apply(self, *operations: Operation, force: bool = False) -> None:
         """Change the CIB: all operations or none."""
         self.call("cib.apply", user="root", operations=list(operations), client=self.client, force=force)
 
     def whole_cib(self) -> str:
-        """The CIB as XML."""
-        xml: str = self.call("cib.query")["xml"]
-        return xml
+        return str(self.call("cib.query")["xml"])
 
     def local_node(self) -> tuple[str, str]:
         """The name and the id of this node."""

@@ -10,7 +10,7 @@ from standfast.base.exit_codes import EXIT_ERROR, EXIT_USAGE, refusal
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Iterator, Mapping, Sequence
 
 
 class Option:
@@ -136,22 +136,17 @@ def parse_options(argv: Sequence[str], options: Sequence[Option], exit_code: int
             rest += reversed(queue)
             break
         if word.startswith("--"):
-            _long(word, words, older, queue, given, exit_code)
+            given.append(_long(word, words, older, queue, exit_code))
         elif word.startswith("-") and word != "-":
-            _short(word, letters, queue, given, exit_code)
+            given += _short(word, letters, queue, exit_code)
         else:
             rest.append(word)
     return Options(tuple(given), tuple(rest))
 
 
 def _long(
-    word: str,
-    words: Mapping[str, Option],
-    older: Mapping[str, Option],
-    queue: list[str],
-    given: list[tuple[str, str]],
-    exit_code: int,
-) -> None:
+    word: str, words: Mapping[str, Option], older: Mapping[str, Option], queue: list[str], exit_code: int
+) -> tuple[str, str]:
     name, has_value, value = word[2:].partition("=")
     found = [words[name]] if name in words else [item for key, item in words.items() if key.startswith(name)]
     if len({item.key for item in found}) > 1:
@@ -166,24 +161,20 @@ def _long(
         raise refusal("tool.option", f"--{name} takes no value", exit_code=exit_code)
     if item.takes and not has_value:
         value = _next(f"--{name}", item, queue, exit_code)
-    given.append((item.key, value))
+    return item.key, value
 
 
-def _short(word: str, letters: Mapping[str, Option], queue: list[str], given: list[tuple[str, str]], exit_code: int) -> None:
+def _short(word: str, letters: Mapping[str, Option], queue: list[str], exit_code: int) -> Iterator[tuple[str, str]]:
     bundle = word[1:]
     for at, letter in enumerate(bundle, 1):
         item = letters.get(letter)
         if item is None:
             why, remedy = "this tool does not have it", "--help lists the options"
             raise refusal("tool.option", f"unknown option -{letter}", why, remedy, exit_code=exit_code)
-        if not item.takes:
-            given.append((item.key, ""))
-            continue
-        joined = bundle[at:]
-        if not joined:
-            joined = _next(f"-{letter}", item, queue, exit_code)
-        given.append((item.key, joined))
-        return
+        if item.takes:
+            yield item.key, bundle[at:] or _next(f"-{letter}", item, queue, exit_code)
+            return
+        yield item.key, ""
 
 
 def _next(name: str, item: Option, queue: list[str], exit_code: int) -> str:

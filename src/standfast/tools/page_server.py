@@ -1,6 +1,6 @@
 """standfast-web: the cluster as a page for a browser. Off until it is switched on, and on loopback until told otherwise.
 
-Owns: the command line, the certificate, the socket by which users log in. Does not own: the page (web/).
+The page itself is in web/. This file has the command line, the certificate, and the socket through which users log in.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ import struct
 import sys
 import time
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from hashlib import sha256
 from pathlib import Path
 
@@ -53,7 +54,6 @@ _OPTIONS = (
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Run the service until a signal ends it."""
     return run_tool("standfast-web", _work, list(sys.argv[1:] if argv is None else argv))
 
 
@@ -95,15 +95,13 @@ async def serve(host: str, port: int, certificate: str, ended: asyncio.Event, st
 
     shown = socket.gethostname() if host in ("0.0.0.0", "::") else f"[{host}]" if ":" in host else host  # noqa: S104
     answer = {"address": f"http{'s' if tls else ''}://{shown}:{port}/", "fingerprint": fingerprint}
-    door = LogInSocket(logins, answer)
+    door = _LogInSocket(logins, answer)
     notify_ready()
     started(answer["address"])
     while not ended.is_set():
         logins.expire(time.monotonic())
-        try:
+        with suppress(TimeoutError):
             await asyncio.wait_for(ended.wait(), EXPIRE_S)
-        except TimeoutError:
-            continue
 
     door.close()
     logins.close()
@@ -127,7 +125,7 @@ def _certificate(path: str) -> tuple[ssl.SSLContext | None, str]:
         raise Refused(error("web.certificate", what, str(fault), remedy), exit_code=78) from None
 
 
-class LogInSocket:
+class _LogInSocket:
     """Takes the connections that users hand over (client/web_page.py), and answers with a ticket. Anybody on this host may try:
     who may not talk to the manager has nothing to hand over."""
 
@@ -182,10 +180,8 @@ class LogInSocket:
                     answer["users"] = sorted({held.user for held in self._logins.held() if not held.has_ended})
             except (OSError, ValueError, TimeoutError, Refused) as fault:
                 answer = {"why": str(fault)}
-            try:
+            with suppress(OSError):  # the user is gone, and the ticket will expire
                 user.send(json.dumps(answer).encode())
-            except OSError:
-                return  # gone; the ticket runs out
 
 
 async def _readable(connection: socket.socket) -> None:

@@ -1,8 +1,6 @@
 """sbd: the shared disk's command, and the watcher: verbs, texts and exit codes of ClusterLabs' sbd 1.5, which scripts read.
 
-The same disks, the same variables (SBD_DEVICE, ...). Without them and -d this host's file counts, but not for `create`.
-
-`sbd query-watchdog` and `sbd test-watchdog`: which watchdogs this host has, and whether one resets it.
+The same disks, the same variables (SBD_DEVICE, ...). Without them and -d this host's file counts, except for `create`.
 """
 
 from __future__ import annotations
@@ -20,7 +18,7 @@ from standfast.base.report import Refused
 from standfast.client.sbd_disk import SbdDisk
 from standfast.config.service_defaults import FILES, OPTIONS, SbdSettings, settings_of, with_options
 from standfast.runtime.host_watchdog import FoundWatchdog, WatchdogDevice, find_watchdogs
-from standfast.runtime.local_host import read_variables
+from standfast.runtime.local_host import own_node_name, read_variables
 from standfast.runtime.sbd_disk_tasks import Outcome, on_disks
 from standfast.sbd.disk_format import FENCING, SLOTS, WORDS, Header, Mailbox, Message
 from standfast.tools.tool_runner import run_tool, say
@@ -66,7 +64,11 @@ with watch:
 FAILED = "sbd failed; please check the logs.\n"
 READ_S = 10.0
 """So long a disk may take to be read or written, all in all."""
+PING_S_MAX = 600.0
+AFTER_S = 5
+"""How long test-watchdog waits beyond the timeout."""
 _CREATE = {"-1": "watchdog_s", "-2": "allocate_s", "-3": "loop_s", "-4": "msgwait_s"}
+OF_DISKS = ("create", "dump", "list", "allocate", "message", "ping")
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,7 +85,6 @@ class Call:
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Run the tool."""
     return run_tool("sbd", _work, argv)
 
 
@@ -141,6 +142,8 @@ def _complain(outcome: Outcome) -> None:
 
 
 def _create(call: Call) -> bool:
+    import uuid  # late, since fence agents call the other verbs
+
     times: dict[str, Any] = {
         _CREATE[option]: int(value) for option, value in call.options if option in _CREATE and value.strip().isdecimal()
     }
@@ -153,7 +156,7 @@ def _create(call: Call) -> bool:
         say(f"Initializing device {path}\n")
         try:
             with SbdDisk(path) as disk:
-                mine = replace(header, sector_bytes=disk.sector_bytes, uuid=_new_uuid())
+                mine = replace(header, sector_bytes=disk.sector_bytes, uuid=uuid.uuid4().bytes)
                 say(f"Creating version 2.1 header on device {path} (uuid: {mine.uuid_text})\n")
                 say(f"Initializing {SLOTS} slots on device {path}\n")
                 disk.create(mine)
@@ -165,13 +168,6 @@ def _create(call: Call) -> bool:
 
     say("Did you check sbd service down on all nodes before? If not do so now and restart afterwards.\n")
     return bool(call.settings.devices)
-
-
-def _new_uuid() -> bytes:
-    """A random one (RFC 9562, version 4)."""
-    data = bytearray(os.urandom(16))
-    data[6], data[8] = data[6] & 0x0F | 0x40, data[8] & 0x3F | 0x80
-    return bytes(data)
 
 
 def _dump(call: Call) -> bool:
@@ -264,12 +260,11 @@ def _message(call: Call) -> bool:
             continue
         delivered += 1
         if 2 * delivered > len(call.settings.devices):
-            _wait(0 if word == Message.EXIT.word else int(outcome.text))
+            time.sleep(0 if word == Message.EXIT.word else int(outcome.text))
             return True
 
-    sys.stderr.write(
-        f"sbd: {word} for {node} is on {delivered} of {len(call.settings.devices)} disks: more than half are needed\n"
-    )
+    disks = len(call.settings.devices)
+    sys.stderr.write(f"sbd: {word} for {node} is on {delivered} of {disks} disks: more than half are needed\n")
     return False
 
 
@@ -306,7 +301,7 @@ def _ping(call: Call) -> bool:
         for _ in range(disk.header().msgwait_s + 1):
             if disk.mailbox(slot).message != Message.TEST:
                 return ""
-            _wait(1)
+            time.sleep(1)
         raise OSError(0, f"{node} does not answer")
 
     for outcome in on_disks(call.settings.devices, ping, PING_S_MAX):
@@ -315,22 +310,9 @@ def _ping(call: Call) -> bool:
     return True
 
 
-PING_S_MAX = 600.0
-
-
-def _wait(seconds: int) -> None:
-    import time
-
-    time.sleep(seconds)
-
-
 def own_name(settings: SbdSettings) -> str:
     """This node's, as the cluster calls it: fence agents write to that one."""
-    if settings.node_name:
-        return settings.node_name
-    from standfast.runtime.local_host import own_node_name
-
-    return own_node_name()
+    return settings.node_name or own_node_name()
 
 
 # ---- the watchdog ---------------------------------------------------------------------------------------------------
@@ -343,34 +325,6 @@ def _watch(call: Call) -> bool:
 
 
 def _query_watchdog(_: Call) -> bool:
-    return query()
-
-
-def _test_watchdog(call: Call) -> bool:
-    return test(call.settings, is_chosen="SBD_WATCHDOG_DEV" in os.environ or any(option == "-w" for option, _ in call.options))
-
-
-COMMANDS: dict[str, Callable[[Call], bool]] = {
-    "create": _create,
-    "dump": _dump,
-    "list": _list,
-    "allocate": _allocate,
-    "message": _message,
-    "ping": _ping,
-    "watch": _watch,
-    "query-watchdog": _query_watchdog,
-    "test-watchdog": _test_watchdog,
-}
-OF_DISKS = ("create", "dump", "list", "allocate", "message", "ping")
-
-
-# ---- sbd watchdogs ---------------------------------------------------------------------------------------------------
-
-
-AFTER_S = 5
-
-
-def query() -> bool:
     """In the form that crmsh reads."""
     found = find_watchdogs()
     say(f"\nDiscovered {len(found)} watchdog devices:\n")
@@ -387,15 +341,17 @@ def _identity(watchdog: FoundWatchdog) -> str:
     return watchdog.identity or "<unknown>"
 
 
-def test(settings: SbdSettings, *, is_chosen: bool) -> bool:
-    """Arms it and feeds it no more. Done only where somebody says no: a host that is still there afterwards has no watchdog."""
+def _test_watchdog(call: Call) -> bool:
+    """Arms it and stops feeding it. Succeeds only if the test is declined: a host that survives it has no working watchdog."""
+    settings = call.settings
+    is_chosen = "SBD_WATCHDOG_DEV" in os.environ or any(option == "-w" for option, _ in call.options)
     if not settings.watchdog_device or not settings.sets_watchdog_timeout:
         say("\nWatchdog is disabled - aborting test!!!\n")
         return True
     if not is_chosen and len({watchdog.identity for watchdog in find_watchdogs()}) > 1:
         say("\nError: Multiple watchdog devices discovered.\n       Use -w <watchdog> or SBD_WATCHDOG_DEV to specify\n")
         say("       which device to reset the system with\n")
-        query()
+        _query_watchdog(call)
         return False
     if sys.stdin.isatty() and not _is_confirmed():
         say("\nAborting watchdog test!!!\n")
@@ -409,7 +365,7 @@ def test(settings: SbdSettings, *, is_chosen: bool) -> bool:
     except Refused as refused:
         say("Failed to initialize watchdog!!!\n")
         sys.stderr.write("".join(f"sbd: {report.sentence()}\n" for report in refused.reports))
-        query()
+        _query_watchdog(call)
         return False
 
     say(f"\nNOTICE: The watchdog device is expected to reset the system\n        in {timeout_s} seconds.\n\n")
@@ -427,3 +383,16 @@ def _is_confirmed() -> bool:
     say("         without following any shutdown procedures.\n\nProceed? [NO/Proceed] ")
     sys.stdout.flush()
     return sys.stdin.readline() == "Proceed\n"
+
+
+COMMANDS: dict[str, Callable[[Call], bool]] = {
+    "create": _create,
+    "dump": _dump,
+    "list": _list,
+    "allocate": _allocate,
+    "message": _message,
+    "ping": _ping,
+    "watch": _watch,
+    "query-watchdog": _query_watchdog,
+    "test-watchdog": _test_watchdog,
+}

@@ -34,13 +34,9 @@ BOOT_S = 600
 
 def watch(settings: SbdSettings, node: str, *, is_trial: bool) -> bool:
     """Start the watcher; whether it watches. `is_trial`: in place of a reset it ends. Raises Refused."""
-    header = (
-        _first_header(settings)
-        if settings.devices
-        else Header(512, settings.watchdog_timeout_s, msgwait_s=2 * settings.watchdog_timeout_s)
-    )
-    delay_s = header.msgwait_s if settings.start_delay_s < 0 else settings.start_delay_s
-    time.sleep(delay_s)
+    diskless = Header(512, settings.watchdog_timeout_s, msgwait_s=2 * settings.watchdog_timeout_s)
+    header = _first_header(settings) if settings.devices else diskless
+    time.sleep(header.msgwait_s if settings.start_delay_s < 0 else settings.start_delay_s)
     with _locked(Path(settings.pid_file)) as pid_file:
         return _in_background(lambda armed: _run(settings, header, node, pid_file, armed, is_trial=is_trial))
 
@@ -59,9 +55,8 @@ def _first_header(settings: SbdSettings) -> Header:
             outcomes.append(f"{outcome.path}: {outcome.text}")
         if time.monotonic() >= began_s + wait_s:
             what = f"no disk could be read for {settings.disk_wait_s} s"
-            raise Refused(
-                error("sbd.no-disk", what, "; ".join(outcomes), "sbd -d DEVICE dump; sbd -d DEVICE create makes a new one")
-            )
+            remedy = "sbd -d DEVICE dump; sbd -d DEVICE create makes a new one"
+            raise Refused(error("sbd.no-disk", what, "; ".join(outcomes), remedy))
         if not is_told and wait_s == math.inf:
             what = "the cluster starts on this host when a disk of SBD can be read"
             remedy = "look at the storage and its cables; nothing else is to be done here"
@@ -76,9 +71,8 @@ def _locked(path: Path) -> TextIO:
         file = path.open("a+")
         fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
-        raise Refused(
-            error("sbd.runs", "a watcher runs here already", str(path), "systemctl restart sbd starts it anew")
-        ) from None
+        remedy = "systemctl restart sbd starts it anew"
+        raise Refused(error("sbd.runs", "a watcher runs here already", str(path), remedy)) from None
     except OSError as fault:
         raise Refused(error("sbd.pid-file", f"{path} cannot be written", fault.strerror or "", "name another with -p")) from None
     return file
@@ -119,7 +113,7 @@ def _run(settings: SbdSettings, header: Header, node: str, pid_file: TextIO, arm
     pid_file.write(f"{os.getpid():>10}\n")
     pid_file.flush()
     log = Log(LoggingConfig(), "SBD", name="sbd")
-    rules = rules_of(settings, header, is_continued=is_continued)
+    rules = _rules_of(settings, header, is_continued=is_continued)
     for report in (*protect("watcher", real_time=settings.is_real_time), *_doubts(rules, header)):
         log.report(report)
     device = WatchdogDevice(settings.watchdog_device, header.watchdog_s if settings.sets_watchdog_timeout else None)
@@ -139,8 +133,7 @@ def _run(settings: SbdSettings, header: Header, node: str, pid_file: TextIO, arm
     return code
 
 
-def rules_of(settings: SbdSettings, header: Header, *, is_continued: bool) -> Rules:
-    """What the watcher goes by."""
+def _rules_of(settings: SbdSettings, header: Header, *, is_continued: bool) -> Rules:
     return Rules(
         settings.devices,
         header.watchdog_s,

@@ -1,7 +1,4 @@
-"""The `standfast` command: chooses the sub-command and imports only what it needs.
-
-Owns: the list of sub-commands. Does not own: what they do. A sub-command is (module, function, whether it takes its own name).
-"""
+"""The `standfast` command: chooses the sub-command and imports only its module."""
 
 from __future__ import annotations
 
@@ -13,21 +10,19 @@ from standfast import __version__
 from standfast.base.exit_codes import EXIT_USAGE
 from standfast.client.process_priority import raise_session
 
-COMMANDS: dict[str, tuple[str, str, bool]] = {
-    "node": ("standfast.daemon", "main", True),
-    "engine": ("standfast.daemon", "main", True),
-    "keeper": ("standfast.daemon", "main", True),
-    "manager": ("standfast.daemon", "main", True),
-    "remote": ("standfast.remote_host", "main", False),
-    "demo": ("standfast.tools.demo", "main", False),
-    "play": ("standfast.tools.play", "main", False),
-    "bench": ("standfast.tools.bench_failover", "main", False),
-    "rehearse": ("standfast.tools.rehearse", "main", False),
-    "config": ("standfast.tools.config_check", "main", False),
-    "import": ("standfast.tools.import_keepalived", "main", False),
-    "uninstall": ("standfast.tools.uninstall", "main", False),
-    "complete": ("standfast.tools.complete", "main", False),
+COMMANDS = {
+    **dict.fromkeys(("node", "engine", "keeper", "manager"), "daemon"),
+    "remote": "remote_host",
+    "demo": "tools.demo",
+    "play": "tools.play",
+    "bench": "tools.bench_failover",
+    "rehearse": "tools.rehearse",
+    "config": "tools.config_check",
+    "import": "tools.import_keepalived",
+    "uninstall": "tools.uninstall",
+    "complete": "tools.complete",
 }
+"""The module whose `main` runs each sub-command."""
 
 HELP = """\
 usage: standfast COMMAND [OPTIONS]
@@ -68,9 +63,9 @@ def main(argv: Sequence[str] | None = None) -> int:
         sys.stderr.write(f"standfast: there is no command {' '.join([name, *words[:1]])!r}\n{HELP}")
         return EXIT_USAGE
 
-    module, function, takes_name = COMMANDS[name]
-    if module == "standfast.daemon":
+    is_daemon = COMMANDS[name] == "daemon"
+    if is_daemon:
         raise_session()  # before the imports, most of the time that a daemon takes to start
-    run = getattr(import_module(module), function)
-    code: int = run(name, words) if takes_name else run(words)
+    run = import_module(f"standfast.{COMMANDS[name]}").main
+    code: int = run(name, words) if is_daemon else run(words)
     return code

@@ -1,10 +1,6 @@
 """How every tool runs: options are read, reports become lines on stderr, refusals become exit codes, a closed pipe is no fault.
 
-Owns: what is the same for all tools. Does not own: the work, the texts.
-
-What a tool prints: lines of text, or the same facts as one XML document (`--output-as=xml`), to standard output or a file.
-
-What an agent's environment tells a tool that it calls.
+A tool's answer is lines of text, or the same facts as one XML document (`--output-as=xml`), on standard output or in a file.
 """
 
 from __future__ import annotations
@@ -22,10 +18,22 @@ from standfast.tools.option_parser import Command, Options, parse_options, refus
 TYPE_CHECKING = False
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
+    from collections.abc import Callable, Iterable, Mapping, Sequence
 
-    from standfast.base.report import Refused, Report
+    from standfast.base.report import Report
     from standfast.compat.result_xml import Tree
+
+    Work = Callable[[Sequence[str]], int]
+    CommandWork = Callable[[Options, "Output"], int]
+    PlainWork = Callable[[Options, Sequence[str]], int]
+
+OBJECTS_UNCOLLECTED = 100_000
+"""So much a tool may allocate before Python first looks for cycles. Few ever do; Python's own 700 costs them 7 ms of 100."""
+VERSION = f"Pacemaker {PACEMAKER_VERSION}"
+"""Whose commands these are, in the words and the version that scripts look for."""
+ON_NODE = "OCF_RESKEY_CRM_meta_on_node"
+RESOURCE = "OCF_RESOURCE_INSTANCE"
+"""An agent's environment tells the tools that it calls its node and its resource, so they need not ask."""
 
 
 def complain(name: str, reports: Iterable[Report]) -> None:
@@ -42,45 +50,39 @@ WITHOUT_FORMS = ("cibadmin", "crm_diff", "crm_node", "crm_ticket", "iso8601")
 """The originals of these have no --output-as: 64 for what they don't know."""
 
 
-def need_form(name: str, form: str, forms: Sequence[str]) -> None:
+def _need_form(name: str, form: str, forms: Sequence[str]) -> None:
     """Raises Refused for a form that a tool does not have, with the original's exit code."""
     if form not in forms:
         what, remedy = f"--output-as={form} is not known", f"one of: {', '.join(forms)}"
         raise refusal("tool.form", what, "", remedy, exit_code=EXIT_USAGE if name in WITHOUT_FORMS else EXIT_ERROR)
 
 
-def need_writable(path: str) -> None:
-    """Raises Refused (1) for a file that cannot be written: before the tool changes anything, as the originals do."""
-    try:
-        with open(path, "a", encoding="utf-8"):
-            pass
-    except OSError as fault:
-        raise _unwritable(path, fault) from None
-
-
-def _unwritable(path: str, fault: OSError) -> Refused:
-    return refusal("tool.output", f"{path} cannot be written", fault.strerror or "", exit_code=EXIT_ERROR)
-
-
-def check_answer(name: str, options: Options) -> None:
-    """For a tool with --output-as as `form` and --output-to as `to`: raises Refused where its answer cannot be given so."""
-    need_form(name, options.value("form", "text"), ("text", "xml", "none"))
-    if options.value("to", "-") != "-":
-        need_writable(options.value("to"))
-
-
-def put_answer(options: Options, text: str) -> None:
-    """The whole answer of such a tool, where it is wanted."""
-    path = options.value("to", "-")
-    text = "" if options.value("form") == "none" else text
+def _write(path: str, text: str, mode: str = "w") -> None:
+    """To a file, or to standard output for "-". Raises Refused (1)."""
     if path == "-":
         sys.stdout.write(text)
         return
     try:
-        with open(path, "w", encoding="utf-8") as stream:
+        with open(path, mode, encoding="utf-8") as stream:
             stream.write(text)
     except OSError as fault:
-        raise _unwritable(path, fault) from None
+        raise refusal("tool.output", f"{path} cannot be written", fault.strerror or "", exit_code=EXIT_ERROR) from None
+
+
+def _need_writable(path: str) -> None:
+    """Like the originals, a tool finds this out before it changes anything."""
+    _write(path, "", "a")
+
+
+def check_answer(name: str, options: Options) -> None:
+    """For a tool with --output-as as `form` and --output-to as `to`: raises Refused where its answer cannot be given so."""
+    _need_form(name, options.value("form", "text"), ("text", "xml", "none"))
+    _need_writable(options.value("to", "-"))
+
+
+def put_answer(options: Options, text: str) -> None:
+    """The whole answer of such a tool, where it is wanted."""
+    _write(options.value("to", "-"), "" if options.value("form") == "none" else text)
 
 
 class Output:
@@ -94,9 +96,8 @@ class Output:
         self.is_verbose = "verbose" in options
         self.form = options.value("output-as", command.forms[0] if command.forms else "text")
         if command.forms:
-            need_form(self.name, self.form, (*command.forms, "none"))
-        if options.value("output-to", "-") != "-":
-            need_writable(options.value("output-to"))
+            _need_form(self.name, self.form, (*command.forms, "none"))
+        _need_writable(options.value("output-to", "-"))
         self.request = " ".join([command.name, *argv])
         self.tree: Tree | None = None
         self._text: list[str] = []
@@ -156,26 +157,8 @@ class Output:
         path = self.options.value("output-to")
         if path in {"", "-"}:
             self.flush()
-            return
-        try:
-            with open(path, "w", encoding="utf-8") as stream:
-                stream.write("".join(self._text))
-        except OSError as fault:
-            raise _unwritable(path, fault) from None
-
-
-# ---- tool runner -----------------------------------------------------------------------------------------------------
-
-
-if TYPE_CHECKING:
-    Work = Callable[[Sequence[str]], int]
-    CommandWork = Callable[[Options, Output], int]
-    PlainWork = Callable[[Options, Sequence[str]], int]
-OBJECTS_UNCOLLECTED = 100_000
-"""So much a tool may allocate before Python first looks for cycles. Few ever do; Python's own 700 costs them 7 ms of 100."""
-
-VERSION = f"Pacemaker {PACEMAKER_VERSION}"
-"""Whose commands these are, in the words and the version that scripts look for."""
+        else:
+            _write(path, "".join(self._text))
 
 
 def run_command(command: Command, work: CommandWork, argv: Sequence[str] | None) -> int:
@@ -213,6 +196,27 @@ def run_plain(command: Command, work: PlainWork, argv: Sequence[str] | None) -> 
         return work(options, words)
 
     return run_tool(command.name, whole, argv)
+
+
+def run_alert_agent(
+    name: str,
+    doc: str | None,
+    work: Callable[[Mapping[str, str]], None],
+    argv: Sequence[str] | None,
+    *,
+    needs_recipient: bool = False,
+) -> int:
+    """Run `work` on the event in the environment. Called by hand, the agent prints `doc` from its second paragraph on."""
+
+    def whole(words: Sequence[str]) -> int:
+        event = dict(os.environ)
+        if words or "CRM_alert_kind" not in event or (needs_recipient and not event.get("CRM_alert_recipient")):
+            say((doc or "").partition("\n\n")[2])
+            return 0 if words[:1] in (["-h"], ["--help"]) else EXIT_USAGE
+        work(event)
+        return 0
+
+    return run_tool(name, whole, list(sys.argv[1:] if argv is None else argv))
 
 
 def run_tool(name: str, work: Work, argv: Sequence[str] | None) -> int:
@@ -255,14 +259,4 @@ def _run(name: str, work: Work, argv: Sequence[str]) -> int:
 
 
 def say(text: str) -> None:
-    """Text to stdout as it is."""
     sys.stdout.write(text)
-
-
-# ---- agent call ------------------------------------------------------------------------------------------------------
-
-
-ON_NODE = "OCF_RESKEY_CRM_meta_on_node"
-"""The node that it runs on: then nobody needs to be asked."""
-RESOURCE = "OCF_RESOURCE_INSTANCE"
-"""The resource that it works for."""

@@ -1,7 +1,6 @@
 """`standfast uninstall [--purge]`: takes away what `./run install` has put onto this host, and nothing else.
 
-Owns: the order in which that is done. Does not own: the list of files, which packaging/install writes. Where a package of the
-distribution has Standfast there is no list, and its tools take it away.
+packaging/install writes the list of files. A distribution's package has no such list, and is removed with its own tools.
 """
 
 from __future__ import annotations
@@ -32,7 +31,6 @@ UNITS = ("standfast-exporter", "standfast-web", "standfast", "standfast-remote",
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Run the command."""
     return run_tool("standfast uninstall", _work, argv)
 
 

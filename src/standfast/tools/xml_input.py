@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from standfast.base.exit_codes import EXIT_DATA
 from standfast.base.report import Refused, error
-from standfast.client.cib_file import read_xml_file, read_xml_stream
+from standfast.client.cib_file import read_cib, read_xml_file, read_xml_stream
 from standfast.client.local_files import chosen_file
 
 __all__ = ["live_bytes", "parsed", "read_xml_file", "stdin_bytes"]
@@ -29,13 +29,10 @@ def live_bytes(client: str) -> bytes:
     without a cluster."""
     path = chosen_file()
     if path:
-        from standfast.client.cib_file import read_cib
-
         return read_cib(path)
     from standfast.tools.manager_client import Manager
 
-    xml: str = Manager(client).call("cib.query")["xml"]
-    return xml.encode()
+    return Manager(client).whole_cib().encode()
 
 
 def parsed(data: bytes, *, comments: bool = False) -> Element | None:
