@@ -11,6 +11,7 @@ import re
 from collections.abc import Iterator, Sequence
 from dataclasses import fields, replace
 from ipaddress import ip_address, ip_interface
+from typing import Any
 
 from standfast.base.exit_codes import EXIT_CONFIG
 from standfast.base.report import Refused, error
@@ -244,7 +245,7 @@ _NOT_COMPARED = ("system.may_leave_cgroup",)
 def values(config: ClusterConfig) -> dict[str, str]:
     """Every value by its name in the file, as text, sorted by name."""
     found: dict[str, str] = {}
-    parts = {
+    parts: dict[str, Any] = {
         "totem": config.totem,
         "quorum": config.quorum,
         "standfast": config.own,

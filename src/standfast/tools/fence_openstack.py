@@ -152,7 +152,8 @@ def from_openrc(path: str) -> dict[str, Any]:
 
     if "auth_url" not in found:
         raise Refused(error("fence.openrc", f"{path} names no OS_AUTH_URL", "", "cloud=NAME of a clouds.yaml"))
-    outer = {name: found.pop(name) for name in ("auth_type", "region_name", "interface", "cacert") if name in found}
+    outer_names: tuple[str, ...] = ("auth_type", "region_name", "interface", "cacert")
+    outer = {name: found.pop(name) for name in outer_names if name in found}
     for name in ("identity_api_version", "endpoint_type", "insecure", "cloud"):
         found.pop(name, None)
     return {"auth_type": "password", **outer, "auth": found}
