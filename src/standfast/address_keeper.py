@@ -22,6 +22,7 @@ from standfast.agents.ip import ip_effects as ip
 from standfast.agents.ip.failover_ips import RESOURCES_MAX, FailoverIps
 from standfast.base.dataclass import dataclass
 from standfast.base.effects import TimerFired
+from standfast.base.operations import EndNative, NativeChanged, NativeDone
 from standfast.engine.engine_protocols import ConfirmedMembership
 
 Held = tuple[tuple[str, tuple[tuple[str, str], ...]], ...]
@@ -48,7 +49,7 @@ class AddressKeeper:
         self._is_split_possible = False
         self._has_manager = False
         self._runs: dict[int, None] = {}
-        self._unheard: dict[str, ip.Changed] = {}
+        self._unheard: dict[str, NativeChanged] = {}
 
     def start(self, now_us: int) -> tuple[KeeperEffect, ...]:
         """Begin: keep what an earlier process held, if the kernel still has it."""
@@ -74,7 +75,7 @@ class AddressKeeper:
             case ip.Operate(run):
                 self._runs[run] = None
                 self._pass_on(now_us, event, out)
-            case ip.Forget(run):
+            case EndNative(run):
                 self._runs.pop(run, None)
                 self._pass_on(now_us, event, out)
             case _:
@@ -146,16 +147,16 @@ class AddressKeeper:
     def _manager_lost(self, now_us: int, out: list[KeeperEffect]) -> None:
         self._has_manager = False
         for run in tuple(self._runs):
-            self._pass_on(now_us, ip.Forget(run, "the manager that asked for it is gone"), out)
+            self._pass_on(now_us, EndNative(run, "the manager that asked for it is gone"), out)
         self._runs.clear()
 
     def _pass_on(self, now_us: int, event: ip.IpInput, out: list[KeeperEffect]) -> None:
         for effect in self._ips.step(now_us, event):
-            if isinstance(effect, ip.Done):
+            if isinstance(effect, NativeDone):
                 self._runs.pop(effect.run, None)
-            if isinstance(effect, ip.Changed) and not self._has_manager:
+            if isinstance(effect, NativeChanged) and not self._has_manager:
                 self._unheard[effect.resource] = effect
-            elif self._has_manager or not isinstance(effect, ip.Done):
+            elif self._has_manager or not isinstance(effect, NativeDone):
                 out.append(effect)
 
 

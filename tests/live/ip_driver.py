@@ -19,8 +19,6 @@ from standfast.agents.ip.ip_effects import (
     Adopt,
     Announce,
     Ask,
-    Changed,
-    Done,
     DropAddress,
     EndConnections,
     IpEffect,
@@ -36,6 +34,7 @@ from standfast.agents.ip.ip_effects import (
     Watch,
 )
 from standfast.base.effects import SetTimer, TimerFired
+from standfast.base.operations import NativeChanged, NativeDone
 from standfast.base.report import Tell
 from standfast.runtime.keeper.netlink import Network
 
@@ -74,10 +73,10 @@ class Driver:
             if self.timer is not None:
                 self.timer.cancel()
             self.timer = self.loop.call_later(max(0, effect.at_us - now_us()) / 1e6, self.give, TimerFired())
-        elif isinstance(effect, Done):
-            self.say("Done", run=effect.run, rc=effect.rc, reason=effect.reason)
-        elif isinstance(effect, Changed):
-            self.say("Changed", rc=effect.rc, reason=effect.reason)
+        elif isinstance(effect, NativeDone):
+            self.say("NativeDone", run=effect.run, rc=effect.rc, reason=effect.reason)
+        elif isinstance(effect, NativeChanged):
+            self.say("NativeChanged", rc=effect.rc, reason=effect.reason)
         elif isinstance(effect, Tell):
             self.say("Tell", code=effect.report.code, text=effect.report.sentence())
 

@@ -18,28 +18,13 @@ from jeepney import Header, HeaderFields, Message, MessageType, Parser
 from jeepney.low_level import Endianness
 
 from standfast.base.effects import SetTimer, TimerFired
+from standfast.base.operations import Agent, AgentClass, AgentExited, EndAgent, Fault, OpStatus, Request, RunAgent
 from standfast.base.report import Refused
 from standfast.client import installed_agents
 from standfast.executor import agent_environment
 from standfast.executor.agent_metadata import parse
 from standfast.executor.executor import Executor
-from standfast.executor.executor_effects import (
-    OUTPUT_BYTES_MAX,
-    Agent,
-    AgentClass,
-    AgentExited,
-    Completed,
-    EndAgent,
-    ExecutorInput,
-    Fault,
-    OpStatus,
-    Perform,
-    Request,
-    Result,
-    RunAgent,
-    RunUnit,
-    WatchProcess,
-)
+from standfast.executor.executor_effects import OUTPUT_BYTES_MAX, ExecutorInput, Result, RunUnit, WatchProcess
 from standfast.runtime.agents.agent_processes import is_session_alive
 from standfast.runtime.agents.agent_runner import fork_agent_runner, read_left_operations
 from standfast.runtime.agents.operation_processes import LOOK_S, Processes
@@ -417,7 +402,7 @@ class Whole:
                     if self.timer is not None:
                         self.timer.cancel()
                     self.timer = self.loop.call_at(at_us / 1e6, self.feed, TimerFired())
-                case Completed(result):
+                case Result() as result:
                     self.results.put_nowait(result)
                 case _:
                     pass
@@ -427,7 +412,7 @@ class Whole:
         return await asyncio.wait_for(self.results.get(), 20)
 
     async def perform(self, agent: Agent, action: str, interval_ms: int = 0, timeout_ms: int = 20_000) -> Result:
-        self.feed(Perform(Request("d", agent, action, interval_ms, timeout_ms, (), (), "1:1:0:u")))
+        self.feed(Request("d", agent, action, interval_ms, timeout_ms, (), (), "1:1:0:u"))
         return await self.result()
 
 

@@ -11,7 +11,6 @@ from tests.sim.runs.play_run import ClusterRun
 from tests.sim.runs.run_plan import read
 
 from standfast.base.ids import US_PER_S, NodeId
-from standfast.controller import node_effects as fx
 from standfast.openstack.neutron_api import PORTS, list_ports
 from standfast.openstack.openstack_effects import Call, Fault, Replied, Request, Service
 from standfast.sim.cluster.cluster_world import ClusterWorld
@@ -41,9 +40,8 @@ class Asker:
         self.neutron.perform(self.machine, Call("reconciler", self.count, "sim", request))
         self.world.run(12 * US_PER_S)
         event = self.answers.pop()
-        assert isinstance(event, fx.FromCloud)
-        assert isinstance(event.event, Replied)
-        reply = event.event.reply
+        assert isinstance(event, Replied)
+        reply = event.reply
         return reply.status, reply.fault, reply.body
 
     def reads(self) -> Request:

@@ -1,7 +1,8 @@
 """Messages between processes of one host: frames of `u32 length, u8 kind, msgpack body` over a Unix stream.
 
-Owns: the framing and its limit. Does not own: which kinds a connection knows. Both ends are the same release, so the format
-carries no version; a frame that does not decode ends the connection.
+Owns: the framing and its limit. Does not own: which kinds a connection knows. The format carries no version, and a frame
+that does not decode ends the connection. The two ends can be of different releases while a package is upgraded: a kind keeps its
+place in the list and the names of its fields, and a new field has a default (unknown ones are skipped).
 """
 
 from __future__ import annotations

@@ -13,10 +13,10 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from standfast.base.exit_codes import EXIT_TIMEOUT
+from standfast.base.operations import AgentClass, Request
 from standfast.base.report import Refused, error
 from standfast.client.installed_agents import NATIVE, resolve
 from standfast.executor import agent_environment
-from standfast.executor.executor_effects import AgentClass, Request
 
 
 class Ended(NamedTuple):

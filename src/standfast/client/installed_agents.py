@@ -24,10 +24,10 @@ from typing import TYPE_CHECKING
 from standfast.base import agent_names
 from standfast.base.agent_names import NATIVE_AGENTS
 from standfast.base.dataclass import dataclass
+from standfast.base.operations import Agent, AgentClass, Request
 from standfast.base.report import Refused, error
 from standfast.base.xml_escape import escape
 from standfast.executor import agent_environment
-from standfast.executor.executor_effects import Agent, AgentClass, Request
 
 if TYPE_CHECKING:
     from standfast.executor.agent_metadata import AgentMetadata

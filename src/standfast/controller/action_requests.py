@@ -9,13 +9,13 @@ from standfast.base.agent_names import is_native
 from standfast.base.cib_values import is_false
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import NodeId
+from standfast.base.operations import Agent, AgentClass, Request
 from standfast.base.report import Refused, error
 from standfast.cib.change_format import Operation
 from standfast.controller import status_records
 from standfast.controller.manager_messages import Cancel, Execute, Forget, Order, RemoteOrder, StopNode
 from standfast.controller.status_records import NodeKey, StatusChange
 from standfast.executor import lrm_rsc_op
-from standfast.executor.executor_effects import Agent, AgentClass, Request
 from standfast.executor.lrm_rsc_op import TransitionKey
 from standfast.fencing import fencing_devices
 from standfast.scheduler.cluster_options import DEFAULT_TIMEOUT_MS

@@ -12,6 +12,7 @@ from standfast import __version__
 from standfast.base.byte_reader import Malformed
 from standfast.base.ids import NodeId
 from standfast.base.node_attributes import CALM_FROM, calm_text
+from standfast.base.operations import STARTS, Request
 from standfast.base.report import Refused, Tell, error, warning
 from standfast.cib import cib_effects
 from standfast.cib.apply_change import Outcome
@@ -41,7 +42,7 @@ from standfast.controller.present_managers import PresentManagers
 from standfast.controller.tool_requests import Identity
 from standfast.controller.transition_driver import CalmAfterReturn, SchedulerRequests, TransitionDriver
 from standfast.executor import lrm_rsc_op
-from standfast.executor.executor_effects import STARTS, CancelRecurring, LimitActions, Perform, Request, Result
+from standfast.executor.executor_effects import CancelRecurring, LimitActions, Result
 from standfast.fencing.fencing_effects import Finished, GiveUp, Go, Ran
 
 PUSHED_OUT = 75
@@ -151,7 +152,7 @@ class AgreedMessages:
         self._remote.has_missed |= self._out.drop_remote_results()
         for void in self._orders.void():
             match void:
-                case Perform(request):
+                case Request() as request:
                     self._withdraw(request)
                 case Go(job):
                     self._out.add(GiveUp(job, "the view changed before it began"))
@@ -174,7 +175,7 @@ class AgreedMessages:
         node."""
         for request in requests:
             if self._managers.view is not None and request.transition_key not in self._outdated:
-                self._orders.take(Perform(request))
+                self._orders.take(request)
                 continue
             self._forget(request)
         self._orders.ask()
@@ -455,7 +456,7 @@ class AgreedMessages:
                 operation = (request.resource, request.action, request.interval_ms)
                 if target == local:
                     self._operations.begun(request, self._identity.name, self._out.now.wall_s)
-                    self._orders.take(Perform(request))
+                    self._orders.take(request)
                 self._out.publish_operation(target, operation, state="started")
             case Cancel(target, resource, action, interval_ms, key) if target == local:
                 self._out.add(CancelRecurring(resource, action, interval_ms, key))

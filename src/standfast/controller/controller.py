@@ -50,7 +50,7 @@ from standfast.engine.engine_contract import (
     Stable,
     ViewInstalled,
 )
-from standfast.executor.executor_effects import Completed, Result, StartsWaited
+from standfast.executor.executor_effects import Result, StartsWaited
 from standfast.fencing.fencing_effects import AboutToAct, Finished
 from standfast.openstack import wanted_addresses
 from standfast.openstack.openstack_effects import PORTS_ATTRIBUTE, SERVER_ATTRIBUTE, ClosedPorts, Owned, Taken, write_nics
@@ -62,7 +62,7 @@ ENOUGH_ROUNDS = ROUNDS_AHEAD // 2
 
 Input = (
     node_effects.NodeInput
-    | Completed
+    | Result
     | StartsWaited
     | Announce
     | Finished
@@ -171,7 +171,7 @@ class Controller:
                 self._asked(event)
             case node_effects.PlanMade():
                 self._driver.plan_made(event)
-            case Completed() | StartsWaited():
+            case Result() | StartsWaited():
                 self._executor_said(event)
             case CameUp() | WentDown() | IsStopping() | Ended():
                 self._remote.heard(event)
@@ -273,11 +273,11 @@ class Controller:
         else:
             self._driver.fencing.finished(event.ran)
 
-    def _executor_said(self, event: Completed | StartsWaited) -> None:
+    def _executor_said(self, event: Result | StartsWaited) -> None:
         if isinstance(event, StartsWaited):
             self._agreed.starts_waited(event.requests)
         else:
-            self._operation_completed(event.result)
+            self._operation_completed(event)
 
     def _operation_completed(self, result: Result) -> None:
         """An operation of this node ended: keep it, and let everybody know."""

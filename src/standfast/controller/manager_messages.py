@@ -10,7 +10,7 @@ import msgspec
 
 from standfast.base.byte_reader import Malformed
 from standfast.base.ids import NodeId
-from standfast.executor.executor_effects import Request
+from standfast.base.operations import Request
 from standfast.fencing.fencing_effects import Job, Ran, Record
 
 MESSAGE_BYTES_MAX = 1 << 20

@@ -13,10 +13,11 @@ from msgspec import Struct
 from standfast.agents.check.health_checks import Answered, AskService
 from standfast.agents.ip.ip_effects import KeeperAnswer, KeeperRequest
 from standfast.base.effects import SetTimer, TimerFired
+from standfast.base.operations import AgentExited, EndAgent, RunAgent
 from standfast.base.report import Report, Tell
 from standfast.cib.cib_document import Version
 from standfast.engine.engine_contract import ClientEvent, ClientRequest
-from standfast.executor.executor_effects import AgentExited, EndAgent, RunAgent, RunUnit, WatchProcess
+from standfast.executor.executor_effects import RunUnit, WatchProcess
 from standfast.openstack.openstack_effects import Call, Replied
 from standfast.openstack.openstack_node import Identified, Identify
 from standfast.remote.remote_effects import ForLine, FromLine, ToolAnswered
@@ -66,18 +67,6 @@ class HungUp(Struct, frozen=True):
     connection: int
 
 
-class FromAgent(Struct, frozen=True):
-    """A process that RunAgent or RunUnit started has ended."""
-
-    event: AgentExited
-
-
-class FromKeeper(Struct, frozen=True):
-    """The address keeper answers, or an address has changed by itself."""
-
-    answer: KeeperAnswer
-
-
 class KeeperConnected(Struct, frozen=True):
     """There is a connection to an address keeper: the first one, or another after the last has closed."""
 
@@ -89,30 +78,12 @@ class MayStartAgain(Struct, frozen=True):
     reason: str
 
 
-class FromService(Struct, frozen=True):
-    """The answer to AskService, or that there was none."""
-
-    answer: Answered
-
-
-class FromCloud(Struct, frozen=True):
-    """The cloud worker answers a Call or an Identify."""
-
-    event: Replied | Identified
-
-
 class WatcherSeen(Struct, frozen=True):
     """Whether a watcher (`sbd`) feeds this host's watchdog; told again and again. `resets_in_s`: when this node is lost, its host
     is down after so many seconds; 0 where it may go on for longer."""
 
     is_there: bool
     resets_in_s: int = 0
-
-
-class FromRemote(Struct, frozen=True):
-    """Something about a connection to a remote host, or the reply to AskManager."""
-
-    event: FromLine | ToolAnswered
 
 
 class PlanMade(Struct, frozen=True):
@@ -143,7 +114,8 @@ class Terminate(Struct, frozen=True):
     """The process was asked to end (a signal): leave in order."""
 
 
-FromHelper = FromRemote | FromAgent | FromKeeper | KeeperConnected | FromService | FromCloud
+FromHelper = AgentExited | KeeperAnswer | KeeperConnected | Answered | Replied | Identified | FromLine | ToolAnswered
+"""Answers of agents, the address keeper, checked services, the cloud and remote hosts."""
 Disk = DiskFailed | DiskWorks
 NodeInput = EngineSaid | EngineLost | Asked | HungUp | FromHelper | WatcherSeen | PlanMade | Disk | TimerFired | Terminate
 

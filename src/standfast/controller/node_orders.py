@@ -43,6 +43,7 @@ from lxml.etree import _Element as Element
 from standfast.base.agent_names import CONNECTION, FAILOVER_IP
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import NodeId
+from standfast.base.operations import STARTS, OpStatus, Rc, Request
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import cib_queries, status_records
 from standfast.controller.manager_messages import Cancel, Execute, Forget, OperationEnded, RemoteOperationEnded
@@ -52,7 +53,7 @@ from standfast.controller.own_status import RemoteAttributes, agent_of
 from standfast.controller.present_managers import PresentManagers
 from standfast.controller.status_records import NodeKey, StatusChange
 from standfast.executor import lrm_rsc_op
-from standfast.executor.executor_effects import STARTS, CancelRecurring, OpStatus, Perform, Rc, Result
+from standfast.executor.executor_effects import CancelRecurring, Result
 from standfast.fencing.fencing_effects import Go
 from standfast.remote.remote_effects import (
     AnswerShutdown,
@@ -68,7 +69,7 @@ from standfast.remote.remote_effects import (
 from standfast.remote.tool_sessions import AskManager
 from standfast.scheduler.unpack.history_entries import read_history
 
-Order = Perform | OrderRemotely | Go
+Order = Request | OrderRemotely | Go
 
 
 @dataclass(slots=True)
@@ -144,18 +145,15 @@ class ConfirmedOrders:
 
 def _could_harm(order: Order) -> bool:
     """Whether it could if it were old."""
-    if not isinstance(order, Perform):
+    if not isinstance(order, Request):
         return True
-    request, agent = order.request, agent_of(order.request)
-    if agent == CONNECTION and request.action == "stop":
-        return True
-    return request.action in STARTS
+    return order.action in STARTS or (order.agent.parts == CONNECTION and order.action == "stop")
 
 
 def _thing(order: Order) -> tuple[str, str]:
     """What keeps the order of what is done to it: a resource here, a remote node, a fencing."""
     match order:
-        case Perform(request):
+        case Request() as request:
             return "resource", request.resource
         case OrderRemotely(node):
             return "node", node
@@ -183,9 +181,12 @@ def as_known(root: Element, place: NodeKey, result: Result) -> Result:
     """What is to be told of a result from the node `place`: an unanswered probe counts as cancelled while another node runs the
     resource. Instances of a clone run on several."""
     request = result.request
-    is_probe = request.action == "monitor" and not request.interval_ms
     is_unanswered = result.status in (OpStatus.TIMEOUT, OpStatus.ERROR) and result.rc == Rc.UNKNOWN_ERROR
-    if not (is_probe and is_unanswered) or "clone" in dict(request.meta) or not _runs_elsewhere(root, place, request.resource):
+    if (
+        not (request.is_probe and is_unanswered)
+        or "clone" in dict(request.meta)
+        or not _runs_elsewhere(root, place, request.resource)
+    ):
         return result
     return replace(result, status=OpStatus.CANCELLED)
 
@@ -323,7 +324,7 @@ class RemoteReports:
         match order:
             case Execute(target, request):
                 if target == local:
-                    orders.take(OrderRemotely(remote, Perform(request)))
+                    orders.take(OrderRemotely(remote, request))
                 operation = (request.resource, request.action, request.interval_ms)
                 self._out.publish_operation(target, operation, remote, state="started")
             case Cancel(target, resource, action, interval_ms, key) if target == local:

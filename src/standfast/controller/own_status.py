@@ -43,6 +43,7 @@ from lxml.etree import _Element as Element
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import NodeId
 from standfast.base.node_attributes import CALM_FROM
+from standfast.base.operations import Rc, Request
 from standfast.base.report import Refused, notice, warning
 from standfast.cib.change_format import Change, Operation, OpKind, Origin
 from standfast.cib.cib_document import Cib, compact_xml, parse_xml
@@ -54,7 +55,7 @@ from standfast.controller import cib_queries, status_records
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.present_managers import PresentManagers
 from standfast.executor import lrm_rsc_op
-from standfast.executor.executor_effects import Rc, Request, Result
+from standfast.executor.executor_effects import Result
 from standfast.scheduler.cluster_options import OUT_OF_CLUSTER
 
 RESOURCES_MAX = 8192

@@ -34,6 +34,7 @@ from lxml.etree import _Element as Element
 
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import NodeId
+from standfast.base.operations import OpStatus, Rc
 from standfast.base.xml_escape import attributes_text, escape
 from standfast.cib import element_lookup
 from standfast.cib.change_format import Operation, OpKind
@@ -43,7 +44,6 @@ from standfast.controller.manager_messages import OperationEnded
 from standfast.controller.present_managers import PresentManagers
 from standfast.engine.layer_outage import NO_CLUSTER_LAYER
 from standfast.executor import lrm_rsc_op
-from standfast.executor.executor_effects import OpStatus, Rc
 from standfast.executor.lrm_rsc_op import Entry
 from standfast.fencing.fencing_devices import ATTRIBUTE
 from standfast.scheduler.cluster_options import OUT_OF_CLUSTER, option_value

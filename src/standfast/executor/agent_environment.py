@@ -12,10 +12,10 @@ from dataclasses import replace
 
 from standfast.base.agent_names import agent_in_place_of, parameters_for_agent
 from standfast.base.dataclass import dataclass
+from standfast.base.operations import Agent, AgentClass, OpStatus, Request
 from standfast.base.releases import FEATURE_SET
 from standfast.base.report import Refused, error
 from standfast.executor.agent_metadata import visible
-from standfast.executor.executor_effects import Agent, AgentClass, OpStatus, Request
 from standfast.executor.exit_status import LOG_TO_STDERR, REASON_PREFIX, Outcome, writes_to_disk
 
 VALUE_BYTES_MAX = 64 * 1024

@@ -19,7 +19,9 @@ The rules:
 * A stop waits for nothing that it makes pointless: waiting starts, promotes and reloads are cancelled, a native start that still
   waits is abandoned.
 * A question without an answer is asked again (unanswered_questions.py).
-* Every Perform is answered exactly once (a repeated one: at least once).
+* On a cluster node no start begins that has waited for its turn. The host may have frozen meanwhile, and its clock can't tell.
+  The start is given back (StartsWaited), and comes again once the cluster has confirmed it (controller/node_orders.py).
+* Every Request is answered exactly once (a repeated one: at least once).
 """
 
 from __future__ import annotations
@@ -30,31 +32,33 @@ from typing import ClassVar
 
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS
+from standfast.base.operations import (
+    STARTS,
+    Agent,
+    AgentClass,
+    AgentExited,
+    EndAgent,
+    EndNative,
+    NativeChanged,
+    NativeDone,
+    OpStatus,
+    Rc,
+    Request,
+    RunAgent,
+    RunNative,
+)
 from standfast.base.report import InvariantBroken, Refused, Report, Tell, error, notice, warning
 from standfast.executor import agent_environment, exit_status
 from standfast.executor.agent_metadata import visible
 from standfast.executor.executor_effects import (
-    Agent,
-    AgentClass,
-    AgentExited,
     CancelRecurring,
-    Completed,
-    EndAgent,
-    EndNative,
     ExecutorEffect,
     ExecutorInput,
     LeftOperation,
     LimitActions,
-    NativeChanged,
-    NativeDone,
-    OpStatus,
-    Perform,
-    Rc,
-    Request,
     Result,
-    RunAgent,
-    RunNative,
     RunUnit,
+    StartsWaited,
     WatchProcess,
 )
 from standfast.executor.exit_status import STALL_MS, Outcome, after_signal_us, stuck
@@ -91,11 +95,12 @@ class Executor:
         own_action_limit: int = 0,
         *,
         asks_agents: bool = False,
+        returns_waited_starts: bool = False,
     ) -> None:
         """`parallel_max`: how many single (and how many repeated) operations may run at once, twice the cores;
         `own_action_limit`, if not 0, is what single ones are limited to on this node, whatever the cluster's options say.
         `first_call_id`: above every call-id of this node's history in the CIB, for the scheduler sorts by it. `asks_agents`:
-        for their meta-data, which goes with each result."""
+        for their meta-data, which goes with each result. `returns_waited_starts`: on a cluster node, see the module."""
         assert parallel_max > 0, parallel_max
         self._settings = settings
         self._parallel_max = parallel_max
@@ -113,11 +118,15 @@ class Executor:
         self._now_us = 0
         self._wall_s = 0
         self._out: list[ExecutorEffect] = []
+        self._returns_waited_starts = returns_waited_starts
+        self._event: ExecutorInput | None = None
+        self._waited: list[Request] = []
 
     def step(self, now_us: int, wall_s: int, event: ExecutorInput) -> tuple[ExecutorEffect, ...]:
         """Apply one input at `now_us` (monotonic) and `wall_s` (time of day, for records). Never raises for what agents,
         users or the environment do."""
         self._now_us, self._wall_s, self._out = max(now_us, self._now_us), wall_s, []
+        self._event, self._waited = event, []
         due = self._agenda.take_due(self._now_us)
         touched = self._resource_of(event)
         self._take(event, due)
@@ -125,8 +134,7 @@ class Executor:
             self._review(resource)
         self._start_what_may()
         self._arm()
-        effects, self._out = tuple(self._out), []
-        return effects
+        return (*self._out, StartsWaited(tuple(self._waited))) if self._waited else tuple(self._out)
 
     @property
     def is_idle(self) -> bool:
@@ -143,9 +151,7 @@ class Executor:
     def _resource_of(self, event: ExecutorInput) -> str:
         """Whose queue the event may change ("" for none, or for those that are due)."""
         match event:
-            case Perform(request):
-                return request.resource
-            case LeftOperation() | CancelRecurring() | NativeChanged():
+            case Request() | LeftOperation() | CancelRecurring() | NativeChanged():
                 return event.resource
             case AgentExited() | NativeDone():
                 run = self._runs.get(event.run)
@@ -158,7 +164,7 @@ class Executor:
 
     def _take(self, event: ExecutorInput, due: list[str]) -> None:
         match event:
-            case Perform():
+            case Request():
                 self._perform(event)
             case LeftOperation():
                 self._wait_for_left(event)
@@ -176,8 +182,7 @@ class Executor:
             case TimerFired():
                 self._timer_fired(due)
 
-    def _perform(self, event: Perform) -> None:
-        request = event.request
+    def _perform(self, request: Request) -> None:
         job = Job(request, self._call_id(), self._order(), self._now_us + request.start_delay_ms * US_PER_MS)
         queue = self._queues.get(request.resource)
         if queue is None:
@@ -399,8 +404,14 @@ class Executor:
         return refused
 
     def _start(self, queue: OperationQueue, job: Job) -> bool:
-        """Begin the run of a job; False when it was refused, and answered."""
+        """Begin the run of a job; False when it was answered at once, or given back."""
         queue.waiting.remove(job)
+        has_waited = job.request is not self._event
+        if self._returns_waited_starts and has_waited and job.request.action in STARTS and not job.request.native:
+            self._waited.append(replace(job.request, start_delay_ms=0))
+            self._tidy(queue)
+            return False
+
         request = job.request = self._agents.as_supported(self._started.of(job.request))
         kind, effect = Kind.NATIVE, None
         refusal = None
@@ -546,7 +557,7 @@ class Executor:
         changed_s = time_of_change_s(job, began_s, self._wall_s)
         job.told, job.changed_s = (outcome.status, outcome.rc), changed_s
         how, times = (outcome.status, outcome.rc, outcome.reason), (began_s, changed_s, exec_ms, queue_ms)
-        self._out.append(Completed(Result(job.request, job.call_id, *how, *times, self._agents.of(job.request))))
+        self._out.append(Result(job.request, job.call_id, *how, *times, self._agents.of(job.request)))
 
     def _tell(self, report: Report) -> None:
         self._out.append(Tell(report))

@@ -30,9 +30,10 @@ from standfast.base.dataclass import dataclass
 from standfast.base.exit_codes import EXECUTION_TEXT, OCF_TEXT
 from standfast.base.fencing_configuration import last_reason
 from standfast.base.ids import US_PER_MS
+from standfast.base.operations import AgentClass, AgentExited, Fault, OpStatus, Rc, Request
 from standfast.base.report import Report, error
 from standfast.executor.agent_metadata import visible
-from standfast.executor.executor_effects import AgentClass, AgentExited, Fault, OpStatus, Rc, Request, Result
+from standfast.executor.executor_effects import Result
 
 REASON_PREFIX = "ocf-exit-reason:"
 """What an OCF agent writes before the reason, on stderr (ocf-shellfuncs, ocf_exit_reason)."""

@@ -25,10 +25,11 @@ import re
 from standfast.base.agent_names import CHECK
 from standfast.base.byte_reader import Malformed
 from standfast.base.dataclass import dataclass
+from standfast.base.operations import AgentClass, OpStatus, Rc, Request
 from standfast.base.parameter_digest import covered_by_digest, digest_of
 from standfast.base.releases import FEATURE_SET
 from standfast.executor.agent_metadata import AgentMetadata
-from standfast.executor.executor_effects import AgentClass, OpStatus, Rc, Request, Result
+from standfast.executor.executor_effects import Result
 from standfast.executor.exit_status import is_failure, is_full
 
 ORIGIN = "standfast"

@@ -18,7 +18,7 @@ from enum import Enum, auto
 
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS
-from standfast.executor.executor_effects import AgentClass, AgentExited, Fault, OpStatus, Request
+from standfast.base.operations import AgentClass, AgentExited, Fault, OpStatus, Request
 from standfast.executor.exit_status import Outcome
 
 

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, US_PER_S
-from standfast.executor.executor_effects import OpStatus, Rc, Request
+from standfast.base.operations import OpStatus, Rc, Request
 from standfast.executor.exit_status import Outcome
 from standfast.executor.operation_queues import Job, OperationQueue
 

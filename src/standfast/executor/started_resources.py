@@ -23,8 +23,8 @@ from dataclasses import replace
 
 from standfast.base.agent_names import FENCE_WATCHDOG
 from standfast.base.byte_reader import Malformed
+from standfast.base.operations import Agent, AgentClass, AgentExited, OpStatus, Rc, Request
 from standfast.executor.agent_metadata import AgentMetadata, parse
-from standfast.executor.executor_effects import Agent, AgentClass, AgentExited, OpStatus, Rc, Request
 from standfast.executor.exit_status import Outcome, is_running
 
 _TELLS = frozenset({"start", "monitor", "status", "reload", "reload-agent"})

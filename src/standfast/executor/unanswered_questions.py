@@ -23,7 +23,7 @@ becomes of a probe that stays without an answer (controller/node_orders.py).
 from __future__ import annotations
 
 from standfast.base.ids import US_PER_MS
-from standfast.executor.executor_effects import AgentClass, AgentExited, Fault, OpStatus
+from standfast.base.operations import AgentClass, AgentExited, Fault, OpStatus
 from standfast.executor.exit_status import Outcome
 from standfast.executor.operation_queues import Job, Kind, Run
 

@@ -28,23 +28,10 @@ from standfast.base.cib_values import is_true
 from standfast.base.dataclass import dataclass
 from standfast.base.effects import SetTimer
 from standfast.base.fencing_configuration import Pairs, last_reason
+from standfast.base.operations import AgentExited, EndAgent, RunAgent
 from standfast.base.report import Refused, Tell, error, notice, warning
 from standfast.fencing import fencing_devices
-from standfast.fencing.fencing_effects import (
-    AboutToAct,
-    AgentEnded,
-    End,
-    Finished,
-    GiveUp,
-    Go,
-    Job,
-    Launch,
-    Ran,
-    Recall,
-    Run,
-    RunnerEffect,
-    RunnerInput,
-)
+from standfast.fencing.fencing_effects import AboutToAct, Finished, GiveUp, Go, Job, Ran, Recall, Run, RunnerEffect, RunnerInput
 
 XML_BYTES_MAX = 1024 * 1024
 SBIN = "/usr/sbin"
@@ -213,7 +200,7 @@ class Runner:
         self._ending: dict[int, _Ending] = {}
         self._abilities: dict[str, Abilities] = {}
         self._done: dict[str, Ran] = {}
-        self._next_run = 1
+        self._next_run = -1
         self._now_us = 0
         self._armed_us: int | None = None
         self._out: list[RunnerEffect] = []
@@ -229,7 +216,7 @@ class Runner:
                     self._recall(work, reason)
             case Go(name) | GiveUp(name):
                 self._answered(self._works.get(name), event)
-            case AgentEnded():
+            case AgentExited():
                 self._ended(event)
             case _:
                 self._armed_us = None
@@ -373,13 +360,13 @@ class Runner:
         except Refused as refusal:
             self._finish(work, ok=False, reason=refusal.reports[0].sentence())
             return
-        work.stage, work.run, self._next_run = stage, self._next_run, self._next_run + 1
+        work.stage, work.run, self._next_run = stage, self._next_run, self._next_run - 1
         self._runs[work.run] = work.job.id
         limit_ms = work.job.timeout_ms if stage is Stage.ACT else fencing_devices.timeout_ms(work.job.parameters, action, 20_000)
         work.limit_us = min(self._now_us + limit_ms * 1000, work.deadline_us)
-        self._out.append(Launch(work.run, argv, self._environment, data, work.job.device))
+        self._out.append(RunAgent(work.run, argv, self._environment, data, secrets_of=work.job.device))
 
-    def _ended(self, event: AgentEnded) -> None:
+    def _ended(self, event: AgentExited) -> None:
         self._ending.pop(event.run, None)
         name = self._runs.pop(event.run, None)
         work = self._works.get(name) if name is not None else None
@@ -396,7 +383,7 @@ class Runner:
             case _:
                 self._proof_ended(work, event)
 
-    def _know(self, work: _Work, event: AgentEnded) -> None:
+    def _know(self, work: _Work, event: AgentExited) -> None:
         if event.rc is None:
             self._finish(work, ok=False, reason=reason_of(event))
             return
@@ -408,7 +395,7 @@ class Runner:
         self._abilities[work.job.agent] = able
         self._ask_fit(work)
 
-    def _checked(self, work: _Work, event: AgentEnded) -> None:
+    def _checked(self, work: _Work, event: AgentExited) -> None:
         is_list = "list" in self._able(work).actions and dict(work.job.parameters).get("pcmk_host_check", "") != "status"
         names: tuple[str, ...] = ()
         if is_list:
@@ -424,7 +411,7 @@ class Runner:
             why = reason_of(event) if event.rc != 0 else _unlisted(work.job, names)
             self._finish(work, ok=False, reason=f"{work.job.device} does not fence {work.job.target} ({why})", unfit=True)
 
-    def _act_ended(self, work: _Work, event: AgentEnded) -> None:
+    def _act_ended(self, work: _Work, event: AgentExited) -> None:
         if event.rc == 0:
             self._acted(work)
             return
@@ -438,7 +425,7 @@ class Runner:
             return
         self._finish(work, ok=False, reason=reason)
 
-    def _proof_ended(self, work: _Work, event: AgentEnded) -> None:
+    def _proof_ended(self, work: _Work, event: AgentExited) -> None:
         if event.rc == STATUS_OFF:
             self._finish(work, ok=True)
         elif event.rc == STATUS_ON and work.proofs < PROOF_TRIES:
@@ -456,7 +443,7 @@ class Runner:
     def _time_passes(self) -> None:
         for run, ending in list(self._ending.items()):
             if self._now_us >= ending.kill_us:
-                self._out.append(End(run, force=True))
+                self._out.append(EndAgent(run, force=True))
                 ending.kill_us = self._now_us + 10 * TERM_PATIENCE_US
         for work in list(self._works.values()):
             if self._now_us >= work.deadline_us or (work.run and self._now_us >= work.limit_us):
@@ -483,7 +470,7 @@ class Runner:
 
     def _end_process(self, work: _Work) -> None:
         if work.run:
-            self._out.append(End(work.run, force=False))
+            self._out.append(EndAgent(work.run, force=False))
             self._ending[work.run] = _Ending(self._now_us + TERM_PATIENCE_US)
             self._runs.pop(work.run, None)
             work.run = 0
@@ -539,7 +526,7 @@ def _unlisted(job: Job, names: tuple[str, ...]) -> str:
     return "its list is empty: it may not reach its disk, switch or server"
 
 
-def reason_of(event: AgentEnded) -> str:
+def reason_of(event: AgentExited) -> str:
     """Why an agent failed: what it says, else its exit code."""
     if event.rc is None:
         return event.failure or "the agent cannot be started"

@@ -14,6 +14,11 @@ from enum import StrEnum
 from standfast.base.dataclass import dataclass
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.fencing_configuration import Pairs
+from standfast.base.operations import (
+    AgentExited,
+    EndAgent,
+    RunAgent,
+)
 from standfast.base.report import Tell
 
 
@@ -151,19 +156,8 @@ class GiveUp:
     reason: str
 
 
-@dataclass(frozen=True, slots=True)
-class AgentEnded:
-    """A process that Launch started has ended. `rc` is None when it could not be started at all."""
-
-    run: int
-    rc: int | None
-    stdout: bytes
-    stderr: bytes
-    failure: str = ""
-
-
 RequestInput = Want | Heard | Members | Returning | Confirmed | TimerFired
-RunnerInput = Run | Recall | Go | GiveUp | AgentEnded | TimerFired
+RunnerInput = Run | Recall | Go | GiveUp | AgentExited | TimerFired
 
 # ---- effects --------------------------------------------------------------------------------------------------------
 
@@ -211,29 +205,10 @@ class Ended:
 
 
 @dataclass(frozen=True, slots=True)
-class Launch:
-    """Start a device's agent; `run` counts from 1."""
-
-    run: int
-    argv: tuple[str, ...]
-    environment: Pairs
-    stdin: bytes
-    device: str = ""
-
-
-@dataclass(frozen=True, slots=True)
 class AboutToAct:
     """The device is to act now. That may be long after the order: its host may have been frozen."""
 
     job: Job
-
-
-@dataclass(frozen=True, slots=True)
-class End:
-    """End the agent's whole process group."""
-
-    run: int
-    force: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -244,7 +219,7 @@ class Finished:
 
 
 RequestEffect = Order | CallBack | Began | Ended | SetTimer | Tell
-RunnerEffect = AboutToAct | Launch | End | Finished | SetTimer | Tell
+RunnerEffect = AboutToAct | RunAgent | EndAgent | Finished | SetTimer | Tell
 
 
 # ---- fencing history -------------------------------------------------------------------------------------------------

@@ -20,19 +20,9 @@ from lxml.etree import _Element as Element
 
 from standfast.base.dataclass import dataclass
 from standfast.base.effects import SetTimer, TimerFired
+from standfast.base.operations import Agent, AgentClass, AgentExited, EndAgent, Request, RunAgent
 from standfast.base.report import Tell
-from standfast.executor.executor_effects import (
-    Agent,
-    AgentClass,
-    AgentExited,
-    EndAgent,
-    LeftOperation,
-    Request,
-    Result,
-    RunAgent,
-    RunUnit,
-    WatchProcess,
-)
+from standfast.executor.executor_effects import LeftOperation, Result, RunUnit, WatchProcess
 
 PROTOCOL = "1.1"
 NO_SUCH, INVALID, UNSUPPORTED, IN_PROGRESS = -19, -22, -95, -115  # ENODEV, EINVAL, EOPNOTSUPP, EINPROGRESS

@@ -40,11 +40,12 @@ from lxml.etree import _Element as Element
 from standfast.base.byte_reader import Malformed
 from standfast.base.dataclass import dataclass
 from standfast.base.effects import SetTimer, TimerFired
+from standfast.base.operations import Agent, AgentExited, EndAgent, EndNative, OpStatus, RunAgent, RunNative
 from standfast.base.report import Report, Tell, notice, warning
 from standfast.executor import executor_effects as ex
 from standfast.executor.agent_environment import Settings
 from standfast.executor.executor import Executor
-from standfast.executor.executor_effects import Agent, AgentExited, LeftOperation
+from standfast.executor.executor_effects import LeftOperation
 from standfast.remote import client_requests as requests
 from standfast.remote import command_requests
 from standfast.remote.client_requests import (
@@ -417,7 +418,7 @@ class OrderedOperations:
         elif request.action not in _LEAVES_REPEATED:
             out += self.cancel_all(now_us, wall_s, request.resource)
         self._orders[order.call_id] = order
-        return out + self.step(now_us, wall_s, ex.Perform(request))
+        return out + self.step(now_us, wall_s, request)
 
     def cancel(self, now_us: int, wall_s: int, key: Repeated) -> list[ForProcesses | Tell | Done] | None:
         """Repeat an operation no longer; None when it was not repeated."""
@@ -447,7 +448,7 @@ class OrderedOperations:
     def step(self, now_us: int, wall_s: int, event: ex.ExecutorInput) -> list[ForProcesses | Tell | Done]:
         """Apply one input of the executor."""
         ended, printed = "", ""
-        if isinstance(event, ex.AgentExited):
+        if isinstance(event, AgentExited):
             ended = self._resources.pop(event.run, "")
             printed = (event.stderr or event.stdout).decode(errors="replace")
         elif isinstance(event, TimerFired):
@@ -456,21 +457,21 @@ class OrderedOperations:
         out: list[ForProcesses | Tell | Done] = []
         for effect in self._executor.step(now_us, wall_s, event):
             match effect:
-                case ex.Completed(result):
+                case ex.Result() as result:
                     if (order := self._ended(result)) is not None:
-                        is_its_own = result.request.resource == ended and result.status is not ex.OpStatus.CANCELLED
+                        is_its_own = result.request.resource == ended and result.status is not OpStatus.CANCELLED
                         out.append(Done(order, result, printed if is_its_own else ""))
                 case SetTimer(at_us):
                     self.timer_us = at_us
                 case Tell():
                     out.append(effect)
-                case ex.RunAgent() | ex.RunUnit():
-                    if isinstance(effect, ex.RunAgent):
+                case RunAgent() | ex.RunUnit():
+                    if isinstance(effect, RunAgent):
                         self._resources[effect.run] = effect.resource
                     out.append(effect)
-                case ex.WatchProcess() | ex.EndAgent():
+                case ex.WatchProcess() | EndAgent():
                     out.append(effect)
-                case ex.RunNative() | ex.EndNative():
+                case RunNative() | EndNative():
                     raise AssertionError("no agent is a part of this daemon")
 
         return out
@@ -479,7 +480,7 @@ class OrderedOperations:
         """Whose result this is; None where another order has taken its place."""
         call_id = int(result.request.transition_key)
         order = self._orders.get(call_id)
-        if order is not None and (not order.request.interval_ms or result.status is ex.OpStatus.CANCELLED):
+        if order is not None and (not order.request.interval_ms or result.status is OpStatus.CANCELLED):
             del self._orders[call_id]
             key = (order.request.resource, order.request.action, order.request.interval_ms)
             if self._repeated.get(key) == call_id:

@@ -4,28 +4,18 @@ from __future__ import annotations
 
 from standfast.base.dataclass import dataclass
 from standfast.base.effects import SetTimer, TimerFired
+from standfast.base.operations import (
+    EndNative,
+    NativeChanged,
+    NativeDone,
+    Request,
+    RunNative,
+)
 from standfast.base.report import Tell
-from standfast.executor.executor_effects import CancelRecurring, NativeChanged, NativeDone, Perform, Request, Result
+from standfast.executor.executor_effects import CancelRecurring, Result
 from standfast.remote.tool_sessions import AskManager, Json
 
 # ---- events ---------------------------------------------------------------------------------------------------------
-
-
-@dataclass(frozen=True, slots=True)
-class Operate:
-    """An operation of a connection (ocf:pacemaker:remote) on this node; answered by NativeDone with `run`. `is_fenced`: its host
-    was fenced, and nobody has heard of it since."""
-
-    run: int
-    request: Request
-    is_fenced: bool = False
-
-
-@dataclass(frozen=True, slots=True)
-class Abandon:
-    """Nobody waits for that operation any more."""
-
-    run: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +38,7 @@ class ForgetHistory:
     resource: str
 
 
-Order = Perform | CancelRecurring | ForgetHistory
+Order = Request | CancelRecurring | ForgetHistory
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,7 +98,7 @@ class ToolAnswered:
 
 FromLine = LineOpened | LineHeard | LineClosed
 RemoteInput = (
-    Operate | Abandon | Serve | TellAgain | OrderRemotely | AnswerShutdown | ToolAnswered | GiveUp | FromLine | TimerFired
+    RunNative | EndNative | Serve | TellAgain | OrderRemotely | AnswerShutdown | ToolAnswered | GiveUp | FromLine | TimerFired
 )
 
 # ---- effects --------------------------------------------------------------------------------------------------------
@@ -182,4 +172,4 @@ class Ended:
 
 ForLine = OpenLine | WriteLine | CloseLine
 AboutNode = CameUp | WentDown | IsStopping | HostIsBack | Ended
-RemoteEffect = ForLine | AskManager | AboutNode | SetTimer | Tell | NativeDone | NativeChanged | Perform
+RemoteEffect = ForLine | AskManager | AboutNode | SetTimer | Tell | NativeDone | NativeChanged | Request

@@ -23,22 +23,23 @@ it is tried every few seconds whether its daemon answers again; if so, the failu
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import field, replace
 
 from standfast.base.agent_names import NO_CONNECTION
 from standfast.base.dataclass import dataclass
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S
+from standfast.base.operations import Agent, AgentClass, EndNative, NativeChanged, NativeDone, OpStatus, Rc, Request, RunNative
 from standfast.base.report import Tell, warning
 from standfast.executor import executor_effects as ex
 from standfast.executor.agent_environment import Settings
 from standfast.executor.executor import Executor
-from standfast.executor.executor_effects import NativeChanged, NativeDone, OpStatus, Perform, Rc, Request, Result
+from standfast.executor.executor_effects import Result
 from standfast.remote import remote_effects as fx
 from standfast.remote import remote_session
 from standfast.remote.remote_effects import Ended
-from standfast.remote.remote_session import PORT, ClientCame, OperationDone, RemoteSession, ToolSaid
+from standfast.remote.remote_session import PORT, ClientCame, RemoteSession, ToolSaid
 from standfast.remote.tool_sessions import AskManager, Reply, ToolSessions, Unknown
 
 AGAIN_US = US_PER_S
@@ -97,7 +98,9 @@ class Connection:
 class RemoteNodes:
     """See the module. `step` takes one input and gives the effects, in order."""
 
-    def __init__(self) -> None:
+    def __init__(self, was_fenced: Callable[[str], bool]) -> None:
+        """`was_fenced`: whether the host of a connection was fenced, and nobody has heard of it since."""
+        self._was_fenced = was_fenced
         self._connections: dict[str, Connection] = {}
         self._awaited = AwaitedHosts()
         self._questions: dict[int, str] = {}
@@ -115,9 +118,9 @@ class RemoteNodes:
         """Apply one input."""
         self._now_us, self._wall_s = max(now_us, self._now_us), wall_s
         match event:
-            case fx.Operate():
-                self._operate(event)
-            case fx.Abandon(run):
+            case RunNative(run, request):
+                self._operate(run, request)
+            case EndNative(run):
                 self._abandon(run)
             case fx.LineOpened() | fx.LineHeard() | fx.LineClosed():
                 self._line_said(event)
@@ -169,12 +172,11 @@ class RemoteNodes:
 
     # ---- the connection as a resource ------------------------------------------------------------------------------
 
-    def _operate(self, event: fx.Operate) -> None:
-        run, request = event.run, event.request
+    def _operate(self, run: int, request: Request) -> None:
         connection = self._connections.get(request.resource)
         match request.action:
             case "start" | "migrate_from":
-                self._start(run, request, is_fenced=event.is_fenced)
+                self._start(run, request)
             case "monitor":
                 self._monitor(run, request, connection)
             case "stop":
@@ -190,7 +192,7 @@ class RemoteNodes:
             case _:
                 self._done(run, Rc.UNIMPLEMENT_FEATURE)
 
-    def _start(self, run: int, request: Request, *, is_fenced: bool) -> None:
+    def _start(self, run: int, request: Request) -> None:
         former = self._connections.get(request.resource)
         if former is not None and former.is_up:
             self._done(run, Rc.OK)
@@ -203,7 +205,7 @@ class RemoteNodes:
         port = given.get("port", "")
         last_try_us = min(LAST_TRY_US, request.timeout_ms * US_PER_MS // 4)
         patience_us = request.timeout_ms * US_PER_MS - last_try_us
-        give_up_us = self._now_us + (min(patience_us, FENCED_US) if is_fenced else patience_us)
+        give_up_us = self._now_us + (min(patience_us, FENCED_US) if self._was_fenced(request.resource) else patience_us)
         connection = Connection(request, server, int(port) if port.isdecimal() else PORT, run, give_up_us)
         self._connections[request.resource] = connection
         connection.next_us = self._taken_until_us.pop(request.resource, 0)
@@ -301,8 +303,8 @@ class RemoteNodes:
                 polls, connection.polls = connection.polls, []
                 for run in polls:
                     self._done(run, Rc.OK)
-            case OperationDone(run, status, rc, reason):
-                self._feed(connection, NativeDone(run, rc, reason, status))
+            case NativeDone():
+                self._feed(connection, said)
             case ClientCame() if not connection.is_handed_over:
                 self._taken_until_us[connection.name] = self._now_us + TAKEN_US
                 self._lost(connection, "another cluster, or another part of this one, has connected to its host")
@@ -354,7 +356,7 @@ class RemoteNodes:
             self._out.append(NativeChanged(connection.name, Rc.UNKNOWN_ERROR, connection.trouble))
         elif not polls:
             own = connection.request
-            self._out.append(Perform(Request(own.resource, own.agent, "monitor", 0, own.timeout_ms, (), (), NO_KEY, native=True)))
+            self._out.append(Request(own.resource, own.agent, "monitor", 0, own.timeout_ms, (), (), NO_KEY, native=True))
 
     def _awaited_said(self, event: fx.FromLine) -> None:
         host = self._awaited.of_line(event.line)
@@ -420,11 +422,11 @@ class RemoteNodes:
             self._out.append(SetTimer(nearest_us, "remote"))
 
 
-def _request(order: Perform | ex.CancelRecurring) -> Request:
+def _request(order: Request | ex.CancelRecurring) -> Request:
     """What an order is about, for the answer that nothing was done."""
-    if isinstance(order, Perform):
-        return order.request
-    nobody = ex.Agent(ex.AgentClass.OCF, "", "")
+    if isinstance(order, Request):
+        return order
+    nobody = Agent(AgentClass.OCF, "", "")
     return Request(order.resource, nobody, order.action, order.interval_ms, 0, (), (), order.transition_key)
 
 
@@ -451,20 +453,20 @@ class RemoteQueue:
 
     def step(self, now_us: int, wall_s: int, event: ex.ExecutorInput) -> tuple[Ended | Tell, ...]:
         """Apply one input of the queue."""
-        if isinstance(event, ex.Perform):
-            event = ex.Perform(replace(event.request, native=True))  # whoever is asked to run it, it is no process of this host
-            self._open[event.request.transition_key] = event.request
-            if event.request.interval_ms:
-                self._repeated[event.request.resource, event.request.action, event.request.interval_ms] = None
+        if isinstance(event, Request):
+            event = replace(event, native=True)  # whoever is asked to run it, it is no process of this host
+            self._open[event.transition_key] = event
+            if event.interval_ms:
+                self._repeated[event.resource, event.action, event.interval_ms] = None
         elif isinstance(event, TimerFired):
             self.timer_us = None
 
         out: list[Ended | Tell] = []
         for effect in self._executor.step(now_us, wall_s, event):
             match effect:
-                case ex.RunNative(run, request):
+                case RunNative(run, request):
                     self._session.execute(run, request)
-                case ex.Completed(result):
+                case ex.Result() as result:
                     self._open.pop(result.request.transition_key, None)
                     out.append(Ended(self._node, result))
                 case SetTimer(at_us):

@@ -33,8 +33,8 @@ from lxml.etree import _Element as Element
 
 from standfast.base.byte_reader import Malformed
 from standfast.base.dataclass import dataclass
+from standfast.base.operations import NativeDone, OpStatus, Rc, Request
 from standfast.base.releases import FEATURE_SET
-from standfast.executor.executor_effects import OpStatus, Rc, Request
 
 PROTOCOL = "1.1"
 """From 1.2 on the host asks its cluster for schema files."""
@@ -50,16 +50,6 @@ class Reply:
 
     number: int
     rc: int
-
-
-@dataclass(frozen=True, slots=True)
-class OperationDone:
-    """The end of an operation that `execute` ordered as `run`."""
-
-    run: int
-    status: OpStatus
-    rc: int
-    reason: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,7 +71,7 @@ class ToolSaid:
     message: Element | None
 
 
-Message = Reply | OperationDone | ClientCame | ToolSaid
+Message = Reply | NativeDone | ClientCame | ToolSaid
 
 _WANTS_REPLY = 512  # crm_ipc_client_response
 
@@ -115,7 +105,7 @@ def forget(number: int, resource: str) -> Element:
 
 
 def execute(number: int, run: int, request: Request) -> Element:
-    """Run an operation of a known resource now, once; its end comes as OperationDone with `run`."""
+    """Run an operation of a known resource now, once; its end comes as NativeDone with `run`."""
     about = {
         "lrmd_rsc_id": request.resource,
         "lrmd_rsc_action": request.action,
@@ -166,7 +156,7 @@ def meaning(message: Element) -> Message | None:
     status = _STATUSES.get(_number(message, "lrmd_exec_op_status"), OpStatus.ERROR)
     rc = _number(message, "lrmd_exec_rc", Rc.UNKNOWN_ERROR)
     reason = message.get("lrmd_rsc_exit_reason", "")
-    return OperationDone(_number(message, "lrmd_rsc_userdata_str"), status, rc, reason)
+    return NativeDone(_number(message, "lrmd_rsc_userdata_str"), rc, reason, status)
 
 
 def _of_tool(message: Element) -> ToolSaid:
@@ -243,7 +233,7 @@ class Unusable:
     reason: str
 
 
-Event = Ready | Poked | OperationDone | ClientCame | ToolSaid | Unusable
+Event = Ready | Poked | NativeDone | ClientCame | ToolSaid | Unusable
 
 
 class RemoteSession:
@@ -277,7 +267,7 @@ class RemoteSession:
         self._send(poke(number))
 
     def execute(self, run: int, request: Request) -> None:
-        """Order an operation; it ends with OperationDone."""
+        """Order an operation; it ends with NativeDone."""
         assert self.is_ready, "an order before the registration"
         agent = (request.agent.standard.value, request.agent.provider, request.agent.type)
         if self._known.get(request.resource) != agent:
@@ -316,7 +306,7 @@ class RemoteSession:
                 said = meaning(message)
                 if isinstance(said, Reply):
                     out += self._replied(said)
-                elif isinstance(said, OperationDone):
+                elif isinstance(said, NativeDone):
                     if self._runs.pop(said.run, None) is not None:
                         out.append(said)
                 elif said is not None:
@@ -349,7 +339,7 @@ class RemoteSession:
         for run in refused:
             del self._runs[run]
         why = f"the host refuses it (error {-reply.rc})"
-        return [OperationDone(run, OpStatus.ERROR, Rc.UNKNOWN_ERROR, why) for run in refused]
+        return [NativeDone(run, Rc.UNKNOWN_ERROR, why, OpStatus.ERROR) for run in refused]
 
     def _next(self) -> int:
         self._number += 1

@@ -21,8 +21,9 @@ from pathlib import Path
 from standfast.api import permissions
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.exit_codes import EXIT_CONFIG, EXIT_PRIVILEGES
+from standfast.base.operations import AgentExited, EndAgent, RunAgent
 from standfast.base.report import Refused, Report, Tell, error, warning
-from standfast.executor.executor_effects import AgentExited, EndAgent, LeftOperation, RunAgent, RunUnit, WatchProcess
+from standfast.executor.executor_effects import LeftOperation, RunUnit, WatchProcess
 from standfast.remote.client_requests import (
     AcceptNobody,
     AnswerCaller,

@@ -24,6 +24,7 @@ from typing import TYPE_CHECKING
 from standfast.agents.ip import ip_effects as ip
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
+from standfast.base.operations import RunAgent
 from standfast.controller import node_effects as fx
 from standfast.engine.engine_effects import NodeConfig
 from standfast.engine.engine_settings import EngineConfig
@@ -61,7 +62,7 @@ class RehearsalAgents(SimulatedAgents):
         self.changed: Callable[[], None] = lambda: None
         self._agent_ms = agent_ms
 
-    def run(self, life: int, effect: ex.RunAgent, _now_us: int = 0) -> None:
+    def run(self, life: int, effect: RunAgent, _now_us: int = 0) -> None:
         """An agent begins, and takes its assumed time. (That two never overlap is checked in the simulator.)"""
         resource = next((value for name, value in effect.environment if name == "OCF_RESOURCE_INSTANCE"), "")
         self.begin(life, effect.run, resource, effect.argv[-1])

@@ -11,16 +11,13 @@ from standfast.agents.check.health_checks import (
     Answered,
     AskService,
     CheckEffect,
-    Done,
-    Forget,
     HealthChecks,
-    Operate,
-    RunCommand,
     Service,
     SetAttribute,
     parse,
     target_of,
 )
+from standfast.base.operations import Agent, AgentClass, AgentExited, EndNative, NativeDone, Request, RunAgent, RunNative
 from standfast.base.report import Refused
 from standfast.runtime.agents.service_checks import ServiceChecks
 
@@ -37,18 +34,20 @@ class Rig:
 
     def operate(self, action: str, is_probe: bool = False) -> tuple[CheckEffect, ...]:
         self.run += 1
-        effects = self.machine.step(Operate(self.run, "web:0", action, self.parameters, is_probe))
+        interval_ms = 2_000 if action == "monitor" and not is_probe else 0
+        request = Request("web:0", Agent(AgentClass.OCF, "standfast", "check"), action, interval_ms, 0, self.parameters, (), "")
+        effects = self.machine.step(RunNative(self.run, request))
         self.machine.check()
         return effects
 
     def answer(self, action: str, is_good: bool) -> tuple[str, int]:
         """The attribute and the exit code after an answer."""
         (asked,) = self.operate(action)
-        assert isinstance(asked, RunCommand)
-        attribute, done = self.machine.step(Answered(self.run, is_good, "" if is_good else "exit code 1"))
+        assert isinstance(asked, RunAgent)
+        attribute, done = self.machine.step(AgentExited(asked.run, 0 if is_good else 1, b"", b""))
         self.machine.check()
         assert isinstance(attribute, SetAttribute)
-        assert isinstance(done, Done)
+        assert isinstance(done, NativeDone)
         assert attribute.name == "web"
         assert done.reason == ("the check `killall -0 haproxy` fails: exit code 1" if done.rc else "")
         return attribute.value, done.rc
@@ -56,13 +55,13 @@ class Rig:
 
 def test_the_attribute_follows_the_answers() -> None:
     rig = Rig()
-    assert rig.operate("monitor", is_probe=True) == (Done(1, 7),)
+    assert rig.operate("monitor", is_probe=True) == (NativeDone(1, 7),)
     assert rig.answer("start", is_good=True) == ("1", 0)
     assert rig.answer("monitor", is_good=False) == ("0", 190)
-    assert rig.operate("monitor", is_probe=True) == (Done(4, 190),)
+    assert rig.operate("monitor", is_probe=True) == (NativeDone(4, 190),)
     assert rig.answer("monitor", is_good=True) == ("1", 0)
-    assert rig.operate("stop") == (SetAttribute("web", ""), Done(6, 0))
-    assert rig.operate("monitor") == (Done(7, 7),)
+    assert rig.operate("stop") == (SetAttribute("web", ""), NativeDone(6, 0))
+    assert rig.operate("monitor") == (NativeDone(7, 7),)
 
 
 def test_a_host_whose_check_fails_at_the_start_has_started_all_the_same() -> None:
@@ -86,14 +85,14 @@ def test_an_answer_that_points_to_another_host_is_no_failure_and_no_success() ->
         said.append(rig.machine.step(Answered(rig.run, is_good=False, detail=detail, status=status)))
     refused = "the check `killall -0 haproxy` fails: Connection refused"
     verdict = SetAttribute("web", "0")
-    assert said == [(verdict, Done(2, 0)), (verdict, Done(3, 190, refused)), (verdict, Done(4, 0))]
+    assert said == [(verdict, NativeDone(2, 0)), (verdict, NativeDone(3, 190, refused)), (verdict, NativeDone(4, 0))]
 
 
 def test_what_nobody_waits_for_changes_nothing() -> None:
     rig = Rig()
     rig.operate("start")
     assert rig.machine.owns(1)
-    rig.machine.step(Forget(1))
+    rig.machine.step(EndNative(1))
     assert rig.machine.step(Answered(1, is_good=True)) == ()
 
 

@@ -13,9 +13,7 @@ from standfast.agents.ip.ip_effects import (
     Adopt,
     Announce,
     Ask,
-    Changed,
     Denied,
-    Done,
     DropAddress,
     EndConnections,
     Interface,
@@ -38,6 +36,7 @@ from standfast.agents.ip.ip_effects import (
     Watch,
 )
 from standfast.base.effects import SetTimer, TimerFired
+from standfast.base.operations import NativeChanged, NativeDone
 from standfast.base.report import Tell
 
 MS, S = 1_000, 1_000_000
@@ -81,8 +80,8 @@ class Rig:
         self.deaf = False  # the kernel refuses every put
         self.is_reconfigured = False  # a network manager has removed the host's own address and put it back, behind ours
         self.log: list[str] = []
-        self.done: dict[int, Done] = {}
-        self.changed: list[Changed] = []
+        self.done: dict[int, NativeDone] = {}
+        self.changed: list[NativeChanged] = []
         self.told: list[str] = []
         self.remembered: dict[str, tuple[tuple[str, str], ...]] = {}
         self.announced: list[int] = []
@@ -197,11 +196,11 @@ class Rig:
                 self.note("announce")
             case Look():
                 self.tell_network()
-            case Done():
+            case NativeDone():
                 assert effect.run not in self.done, "answered twice"
                 self.done[effect.run] = effect
                 self.note(f"done {effect.rc} {effect.reason}".strip())
-            case Changed():
+            case NativeChanged():
                 self.changed.append(effect)
                 self.note(f"changed {effect.rc} {effect.reason}")
             case Tell():

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import msgspec
 import pytest
 from tests.unit.agents_ip.ip_rig import MS, ROUTES, SEED, STATICS, VIP, S
 
 from standfast.address_keeper import AddressKeeper, KeeperEffect, KeeperInput, ManagerLost
 from standfast.agents.ip import ip_effects as ip
 from standfast.base.effects import TimerFired
+from standfast.base.message_frames import HEADER_BYTES, MessageFrames
+from standfast.base.operations import EndNative, NativeChanged, NativeDone
 from standfast.engine.engine_protocols import ConfirmedMembership
+from standfast.runtime.keeper.address_keeper_connection import ANSWERS, REQUESTS
 
 LINK = ip.Interface("eth0", 2, bytes(6), is_up=True, carrier=True)
 LEASE_US = 1_750 * MS
@@ -58,7 +62,7 @@ def host() -> Host:
     made.run(S)
     made.give(ip.ManagerConnected(is_new=True))
     made.operate(1, "start")
-    assert ip.Done(1, 0, "") in made.said
+    assert NativeDone(1, 0, "") in made.said
     assert made.has_address
     return made
 
@@ -121,12 +125,46 @@ def test_an_answer_is_for_the_manager_that_asked(host: Host) -> None:
     host.said.clear()
     host.give(ip.ManagerConnected(is_new=True))
     host.run(S)
-    assert not [effect for effect in host.said if isinstance(effect, ip.Done)]
+    assert not [effect for effect in host.said if isinstance(effect, NativeDone)]
 
 
 def test_what_happened_while_no_manager_was_there_is_told_to_the_one_that_knew(host: Host) -> None:
     host.give(ManagerLost())
     host.give(ip.Revoked("a test"))
-    assert not [effect for effect in host.said if isinstance(effect, ip.Changed)]
+    assert not [effect for effect in host.said if isinstance(effect, NativeChanged)]
     host.give(ip.ManagerConnected(is_new=False))
-    assert [effect.rc for effect in host.said if isinstance(effect, ip.Changed)] == [7]
+    assert [effect.rc for effect in host.said if isinstance(effect, NativeChanged)] == [7]
+
+
+ON_THE_SOCKET = [
+    (
+        REQUESTS,
+        2,
+        ip.Operate(4, "vip", "start", (("ip", "10.0.0.9"),), 20_000, handover=True),
+        {
+            "run": 4,
+            "resource": "vip",
+            "action": "start",
+            "parameters": [["ip", "10.0.0.9"]],
+            "timeout_ms": 20_000,
+            "handover": True,
+            "probe": False,
+            "namesakes": [],
+            "heir": "",
+        },
+    ),
+    (REQUESTS, 3, EndNative(4), {"run": 4, "reason": "the start took longer than its timeout"}),
+    (ANSWERS, 0, NativeDone(4, 1, "in use"), {"run": 4, "rc": 1, "reason": "in use"}),
+    (ANSWERS, 1, NativeChanged("vip", 7, "gone"), {"resource": "vip", "rc": 7, "reason": "gone"}),
+]
+
+
+@pytest.mark.parametrize(("frames", "kind", "message", "fields"), ON_THE_SOCKET)
+def test_a_keeper_or_manager_of_the_last_release_is_understood_and_understands(
+    frames: MessageFrames, kind: int, message: object, fields: dict[str, object]
+) -> None:
+    """Kinds and fields as 982d6828 has them. It skips fields that it does not know."""
+    assert frames.decode(bytes([kind]) + msgspec.msgpack.encode(fields)) == message
+    body = frames.encode(message)[HEADER_BYTES:]
+    assert body[0] == kind
+    assert fields.items() <= msgspec.msgpack.decode(body[1:]).items()

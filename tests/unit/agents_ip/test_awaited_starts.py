@@ -5,12 +5,13 @@ from __future__ import annotations
 import pytest
 
 from standfast.agents.ip.address_place import NOT_INSTALLED, AwaitedStarts, Obstacle
-from standfast.agents.ip.ip_effects import Done, Operate
+from standfast.agents.ip.ip_effects import Operate
 from standfast.base.ids import US_PER_S
+from standfast.base.operations import NativeDone
 
 START = Operate(7, "vip", "start", (("ip", "172.16.0.100"),), 20_000)
-NO_NETWORK = Done(7, NOT_INSTALLED, "no interface")
-TAKEN = Done(7, 1, "172.16.0.100 is in use by aa:00:00:00:00:01: another host")
+NO_NETWORK = NativeDone(7, NOT_INSTALLED, "no interface")
+TAKEN = NativeDone(7, 1, "172.16.0.100 is in use by aa:00:00:00:00:01: another host")
 
 
 def answers(starts: AwaitedStarts, *codes: int) -> list[Obstacle | None]:
@@ -22,7 +23,7 @@ def answers(starts: AwaitedStarts, *codes: int) -> list[Obstacle | None]:
         (question,) = starts.questions(starts.next_us)
         assert (question.action, question.parameters) == ("validate-all", START.parameters)
         assert question.run < 0
-        out.append(starts.answered(question, Done(question.run, rc, "")))
+        out.append(starts.answered(question, NativeDone(question.run, rc, "")))
     return out
 
 
@@ -42,7 +43,7 @@ def test_a_network_in_which_another_node_has_the_address_is_whole() -> None:
     found = []
     for at_us in (5 * US_PER_S, 10 * US_PER_S):
         (question,) = starts.questions(at_us)
-        found.append(starts.answered(question, Done(question.run, 1, TAKEN.reason)))
+        found.append(starts.answered(question, NativeDone(question.run, 1, TAKEN.reason)))
     assert found == [None, Obstacle.NETWORK]
 
 
@@ -54,11 +55,11 @@ def test_a_stranger_that_has_gone_ends_it_with_the_first_silence() -> None:
     assert answers(starts, 1, 1, 0) == [None, None, Obstacle.IN_USE]
 
 
-@pytest.mark.parametrize("done", [Done(8, 0, ""), Done(8, 1, "Operation not permitted")])
-def test_other_ends_of_a_start_are_not_waited_for(done: Done) -> None:
+@pytest.mark.parametrize("done", [NativeDone(8, 0, ""), NativeDone(8, 1, "Operation not permitted")])
+def test_other_ends_of_a_start_are_not_waited_for(done: NativeDone) -> None:
     starts = AwaitedStarts()
     starts.started(0, START, NO_NETWORK)
     (question,) = starts.questions(5 * US_PER_S)
     starts.started(0, START, done)
-    assert starts.answered(question, Done(question.run, 0, "")) is None
+    assert starts.answered(question, NativeDone(question.run, 0, "")) is None
     assert starts.next_us is None

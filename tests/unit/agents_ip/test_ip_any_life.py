@@ -11,14 +11,8 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 from tests.repeats import examples
 
-from standfast.agents.ip.ip_effects import (
-    AnnounceAgain,
-    Forget,
-    Neighbour,
-    NeighbourHeard,
-    Revoked,
-    SplitSuspected,
-)
+from standfast.agents.ip.ip_effects import AnnounceAgain, Neighbour, NeighbourHeard, Revoked, SplitSuspected
+from standfast.base.operations import EndNative
 
 if TYPE_CHECKING:
     from tests.unit.agents_ip.ip_rig import CLIENT, MS, PEER, PEERS, VIP, VIP6, Rig, S, reborn
@@ -32,7 +26,7 @@ INTERRUPTIONS: dict[str, Callable[[Rig], object]] = {
     "revoked": lambda rig: rig.give(Revoked("out of quorum")),
     "pulse lost": lambda rig: setattr(rig, "pulsing", False),
     "interface gone": lambda rig: rig.set_link(index=0),
-    "forgotten": lambda rig: rig.give(Forget(1)),
+    "forgotten": lambda rig: rig.give(EndNative(1)),
     "stopped": lambda rig: rig.operate("stop"),
     "frozen": lambda rig: setattr(rig, "frozen", True),
 }
@@ -76,7 +70,7 @@ def test_a_stop_cut_at_every_step_still_removes_it(how: str, after_ms: int) -> N
     run = rig.operate("stop")
     rig.run(after_ms * MS)
     if how == "forgotten":
-        rig.give(Forget(run))
+        rig.give(EndNative(run))
     else:
         INTERRUPTIONS[how](rig)
     rig.stubborn = False
@@ -119,7 +113,7 @@ class AnyLife(RuleBasedStateMachine):
 
     @rule(back=st.integers(1, 3))
     def forget(self, back: int) -> None:
-        self.rig.give(Forget(max(0, max(self.rig.done, default=1) + 2 - back)))
+        self.rig.give(EndNative(max(0, max(self.rig.done, default=1) + 2 - back)))
 
     @rule()
     def revoke(self) -> None:

@@ -11,9 +11,7 @@ import pytest
 from standfast.agents.ip.ip_effects import (
     NEIGHBOURS_MAX,
     AnnounceAgain,
-    Changed,
     Denied,
-    Done,
     Interface,
     Neighbour,
     NeighbourHeard,
@@ -26,6 +24,7 @@ from standfast.agents.ip.ip_effects import (
     Surveyed,
 )
 from standfast.agents.ip.isolation_check import IsolationCheck, SurveyResult
+from standfast.base.operations import NativeChanged, NativeDone
 
 if TYPE_CHECKING:
     from tests.unit.agents_ip.ip_rig import CLIENT, MS, OWN, PEER, PEERS, ROUTES, SEED, VIP, Rig, S, reborn
@@ -243,7 +242,7 @@ def test_a_cluster_that_does_not_ask_after_the_doubt_is_told() -> None:
     run = rig.operate("start")
     rig.cut = False
     rig.run(200 * MS)
-    assert rig.done[run] == Done(run, 0, "")
+    assert rig.done[run] == NativeDone(run, 0, "")
 
 
 def test_held_unseen_it_is_asked_for_at_the_first_sign_of_life() -> None:
@@ -401,7 +400,7 @@ def test_a_start_without_carrier_on_a_lone_node_is_suspended_not_failed() -> Non
     rig.living = {"172.16.0.200": CLIENT}
     rig.run(2 * S)
     assert rig.is_up
-    assert rig.changed == [Changed("vip", 0, "")]
+    assert rig.changed == [NativeChanged("vip", 0, "")]
 
 
 # ---- a link that has just come back ---------------------------------------------------------------------------------

@@ -9,8 +9,6 @@ import pytest
 from standfast.agents.ip.failover_ips import FailoverIps
 from standfast.agents.ip.ip_effects import (
     AnnounceAgain,
-    Changed,
-    Done,
     LeaveUp,
     Look,
     MayHoldUntil,
@@ -22,6 +20,7 @@ from standfast.agents.ip.ip_effects import (
     Revoked,
 )
 from standfast.base.effects import SetTimer, TimerFired
+from standfast.base.operations import NativeChanged, NativeDone
 
 if TYPE_CHECKING:
     from tests.unit.agents_ip.ip_rig import FOREIGN, MS, PEER, PEERS, SEED, VIP, VIP6, Rig, S, reborn
@@ -101,7 +100,7 @@ def test_the_lease_is_renewed_and_stop_removes_every_copy() -> None:
     assert not rig.connections, "their clients are told"
     assert run not in rig.done, "answered before the proof"
     rig.run(5 * MS)
-    assert rig.done[run] == Done(run, 0, "")
+    assert rig.done[run] == NativeDone(run, 0, "")
     assert not rig.is_up
     assert not rig.remembered
     assert sum("drop" in line for line in rig.log) == 3
@@ -122,7 +121,7 @@ def test_stop_after_a_start_that_found_a_stranger_hands_nothing_over() -> None:
     rig.run(10 * MS)
     run = rig.operate("stop")
     rig.run(5 * MS)
-    assert rig.done[run] == Done(run, 0, f"{VIP} was not on this node")
+    assert rig.done[run] == NativeDone(run, 0, f"{VIP} was not on this node")
     assert rig.connections
 
 
@@ -204,7 +203,7 @@ def test_an_ipv6_lease_leaves_the_on_link_route_alone_once_another_address_lives
 def test_what_comes_before_the_first_picture_waits_for_it() -> None:
     ips = FailoverIps()
     assert ips.step(0, Operate(1, "vip", "monitor", SEED, 20_000, probe=True)) == (Look(),)
-    assert Done(1, 7, f"{VIP} is not on this node") in ips.step(1, NetworkChanged(NetworkState()))
+    assert NativeDone(1, 7, f"{VIP} is not on this node") in ips.step(1, NetworkChanged(NetworkState()))
 
 
 # ---- somebody else has it -------------------------------------------------------------------------------------------
@@ -448,7 +447,7 @@ def test_revoked_drops_at_once() -> None:
     rig.pulsing = False
     rig.give(Revoked("quorum was lost"))
     assert not rig.is_up
-    assert rig.changed == [Changed("vip", 7, "quorum was lost")]
+    assert rig.changed == [NativeChanged("vip", 7, "quorum was lost")]
 
 
 def test_an_unmanaged_address_outlives_the_cluster_on_its_node() -> None:
@@ -508,7 +507,7 @@ def test_deleted_again_and_again_is_given_up() -> None:
 def test_interface_trouble_is_told_at_once(more: dict[str, bool | int], reason: str) -> None:
     rig = Rig().started()
     rig.set_link(**more)
-    assert rig.changed == [Changed("vip", 7, reason)]
+    assert rig.changed == [NativeChanged("vip", 7, reason)]
     assert not rig.is_up
 
 
@@ -580,7 +579,7 @@ def test_start_that_the_kernel_refuses() -> None:
     rig.run(10 * MS)
     run = rig.operate("start")
     rig.run(1 * S)
-    assert rig.done[run] == Done(run, 4, "Operation not permitted")
+    assert rig.done[run] == NativeDone(run, 4, "Operation not permitted")
 
 
 def test_one_address_belongs_to_one_resource() -> None:

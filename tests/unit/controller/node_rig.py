@@ -17,6 +17,7 @@ from standfast.agents.ip import ip_effects as ip
 from standfast.api.api_protocol import EVENTS
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import NodeId
+from standfast.base.operations import AgentExited, EndAgent, NativeChanged, NativeDone, RunAgent
 from standfast.base.releases import NEWEST
 from standfast.base.report import Tell
 from standfast.cib.journal import recover
@@ -37,7 +38,6 @@ from standfast.engine.engine_contract import (
     ViewInstalled,
 )
 from standfast.engine.engine_protocols import MembershipSummary
-from standfast.executor import executor_effects as ex
 from standfast.node import Node, NodeSettings
 from standfast.scheduler.cib_follower import Follower
 from standfast.scheduler.plan import schedule, situation
@@ -228,9 +228,9 @@ class Rig:
             case ("cast", sender, view_seq, payload):
                 self.deliver(sender, view_seq, payload)
             case ("agent", host_id, run, rc):
-                self.step_agent(host_id, ex.AgentExited(run, rc, b"", b""))
+                self.step_agent(host_id, AgentExited(run, rc, b"", b""))
             case ("says", host_id, run, output):
-                self.step_agent(host_id, ex.AgentExited(run, 0, output, b""))
+                self.step_agent(host_id, AgentExited(run, 0, output, b""))
             case ("net", host_id):
                 host = self.hosts[host_id]
                 self.keep(host, ip.NetworkChanged(host.state()))
@@ -239,7 +239,7 @@ class Rig:
             case ("keeper", host_id, request):
                 self.keep(self.hosts[host_id], request)
             case ("answer", host_id, answer):
-                self.step(self.hosts[host_id], fx.FromKeeper(answer))
+                self.step(self.hosts[host_id], answer)
             case ("absent", node):
                 gone = self.hosts[node]
                 if gone.membership.manager_is(absent=True):
@@ -270,9 +270,9 @@ class Rig:
         host.node.check()
         self.look()
 
-    def step_agent(self, host_id: NodeId, event: ex.AgentExited) -> None:
+    def step_agent(self, host_id: NodeId, event: AgentExited) -> None:
         """An agent's process has ended."""
-        self.step(self.hosts[host_id], fx.FromAgent(event))
+        self.step(self.hosts[host_id], event)
 
     def say(self, host: Host, event: ClientEvent) -> None:
         """The cluster layer tells keeper and manager."""
@@ -295,7 +295,7 @@ class Rig:
                     host.timers[KEEPER] = at_us
                 case Tell(report):
                     host.told.append(report.sentence())
-                case ip.Done() | ip.Changed():
+                case NativeDone() | NativeChanged():
                     self.at(20, ("answer", host.id, effect))
                 case _:
                     self.touch(host, effect)
@@ -417,9 +417,9 @@ class Rig:
                         self._reply(host, interface, address, bytes([2, 0, 0, 0, 0, other.id]), to)
                 if address == self.stranger:
                     self._reply(host, interface, address, b"\xaa\0\0\0\0\1", to)
-            case ex.RunAgent(run, argv, _) if argv[-1] == "meta-data":
+            case RunAgent(run, argv, _) if argv[-1] == "meta-data":
                 self.at(0, ("says", host.id, run, b"<resource-agent/>"))
-            case ex.RunAgent(run, argv, environment):
+            case RunAgent(run, argv, environment):
                 kind, action = argv[0].rpartition("/")[2], argv[-1]
                 instance = (host.name, dict(environment).get("OCF_RESOURCE_INSTANCE", ""))
                 self.ran.append(f"{host.name} {kind} {action}")
@@ -429,7 +429,7 @@ class Rig:
                 if action in ("start", "stop"):
                     self.agents.pop((kind, "monitor"), None)
                     (self.running.add if action == "start" else self.running.discard)(instance)
-            case ex.EndAgent(run, force):
+            case EndAgent(run, force):
                 self.at(1_000, ("agent", host.id, run, -9 if force else -15))
             case _:
                 pass

@@ -19,8 +19,8 @@ from tests.agent_calls.calls_text import Calls, seen
 from tests.agent_calls.histories import Cut, History, Meanwhile, Order, Step, Wait
 
 from standfast.base.ids import US_PER_S
+from standfast.base.operations import AgentExited, EndAgent, RunAgent
 from standfast.controller import node_effects as fx
-from standfast.executor import executor_effects as ex
 from standfast.tools import manager_client
 
 CALL_US = 5_000
@@ -46,11 +46,11 @@ class NotingRig(Rig):
 
     def touch(self, host: Host, effect: Any) -> None:
         match effect:
-            case ex.RunAgent(run, argv, environment) if argv[-1] == "meta-data":
+            case RunAgent(run, argv, environment) if argv[-1] == "meta-data":
                 self.at(CALL_US, ("says", host.id, run, METADATA))
-            case ex.RunAgent(run, argv, environment):
+            case RunAgent(run, argv, environment):
                 self._called(host, run, argv[-1], dict(environment))
-            case ex.EndAgent(run, force):
+            case EndAgent(run, force):
                 self.under_way.pop((host.name, run), None)
                 self.at(1_000, ("agent", host.id, run, -9 if force else -15))
             case _:
@@ -65,7 +65,7 @@ class NotingRig(Rig):
             case ("done", host_id, run):
                 finish = self.under_way.pop((self.hosts[host_id].name, run), None)
                 if finish is not None:
-                    self.step_agent(host_id, ex.AgentExited(run, finish(), b"", b""))
+                    self.step_agent(host_id, AgentExited(run, finish(), b"", b""))
             case _:
                 super().happen(what)
 

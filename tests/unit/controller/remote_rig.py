@@ -59,7 +59,7 @@ class RemoteRig(Rig):
         for effect in effects:
             match effect:
                 case fx.Answer(connection, message) if connection < 0:
-                    reply = fx.FromRemote(ToolAnswered(-connection, message))
+                    reply = ToolAnswered(-connection, message)
                     self.at(10, lambda reply=reply: self.step(host, reply))
                 case AskManager():
                     question = remote_asked(effect, 990)
@@ -85,26 +85,26 @@ class RemoteRig(Rig):
         if not self.is_reachable or host.name in self.blind:
             return  # it waits for an answer that does not come
         if not self.far.is_up:
-            self.step(host, fx.FromRemote(LineClosed(line, "Connection refused")))
+            self.step(host, LineClosed(line, "Connection refused"))
             return
         if not only_looks and not self.takes_key:
-            self.step(host, fx.FromRemote(LineClosed(line, "it refuses the key", is_final=True)))
+            self.step(host, LineClosed(line, "it refuses the key", is_final=True))
             return
         if not only_looks:
             self.tie += 1
             wire = self.lines[host.name, line] = self.tie
             self.far.connect(wire, lambda data: self.at(200, lambda: self.hear(host, line, data)))
-        self.step(host, fx.FromRemote(LineOpened(line)))
+        self.step(host, LineOpened(line))
 
     def hear(self, host: Host, line: int, data: bytes) -> None:
         if (host.name, line) in self.lines and self.is_reachable:
-            self.step(host, fx.FromRemote(LineHeard(line, data)))
+            self.step(host, LineHeard(line, data))
 
     def hang_up(self, reason: str) -> None:
         """Every connection to the host ends for the cluster."""
         lines, self.lines = self.lines, {}
         for name, line in lines:
-            self.step(self.host(name), fx.FromRemote(LineClosed(line, reason)))
+            self.step(self.host(name), LineClosed(line, reason))
 
     def restart_daemon(self) -> None:
         self.far.restart()

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from standfast.base.ids import NodeId
+from standfast.base.operations import Agent, AgentClass, Request
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller.node_effects import ToEngine
 from standfast.controller.node_orders import ConfirmedOrders
@@ -15,7 +16,6 @@ from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.pending_answers import JournalConfirmations, PendingAnswers
 from standfast.controller.present_managers import PresentManagers
 from standfast.engine.engine_contract import Quorum, View, ViewId
-from standfast.executor.executor_effects import Agent, AgentClass, Perform, Request
 
 DUMMY = Agent(AgentClass.OCF, "heartbeat", "Dummy")
 START = Request("db", DUMMY, "start", 0, 20_000, (), (), transition_key="4:1:0:x")
@@ -35,7 +35,7 @@ class Node:
     def order(self, *requests: Request) -> int:
         """The number of the message that was sent for them."""
         for request in requests:
-            self.orders.take(Perform(request))
+            self.orders.take(request)
         assert self.out.take() == ()
         self.orders.ask()
         self.orders.check()
@@ -44,7 +44,7 @@ class Node:
         return self.out._number
 
     def performed(self) -> list[str]:
-        return [effect.request.resource for effect in self.out.take() if isinstance(effect, Perform)]
+        return [effect.resource for effect in self.out.take() if isinstance(effect, Request)]
 
 
 def test_starts_that_were_ordered_together_wait_for_one_message() -> None:
@@ -69,7 +69,7 @@ def test_who_numbers_the_messages_waits_until_all_hold_its_own() -> None:
 def test_an_order_is_void_when_its_view_has_ended() -> None:
     node = Node()
     number = node.order(START)
-    assert node.orders.void() == (Perform(START),)
+    assert node.orders.void() == (START,)
     node.orders.delivered(1, number)
     assert node.performed() == []
 
@@ -78,11 +78,11 @@ def test_a_stop_that_is_ordered_after_a_start_waits_behind_it() -> None:
     node = Node()
     first = node.order(START)
     second = node.order(dataclasses.replace(START, action="stop"))
-    node.orders.take(Perform(dataclasses.replace(START, resource="web", action="stop")))
+    node.orders.take(dataclasses.replace(START, resource="web", action="stop"))
     assert node.performed() == ["web"]
     node.orders.delivered(11, first)
     node.orders.delivered(12, second)
-    assert [effect.request.action for effect in node.out.take() if isinstance(effect, Perform)] == ["start", "stop"]
+    assert [effect.action for effect in node.out.take() if isinstance(effect, Request)] == ["start", "stop"]
 
 
 ADDRESS = Agent(AgentClass.OCF, "heartbeat", "IPaddr2")
@@ -91,5 +91,5 @@ ADDRESS = Agent(AgentClass.OCF, "heartbeat", "IPaddr2")
 @pytest.mark.parametrize("other", [{"action": "stop"}, {"action": "monitor", "interval_ms": 10_000}])
 def test_nothing_else_waits(other: dict[str, Any]) -> None:
     node = Node()
-    node.orders.take(Perform(dataclasses.replace(START, **other)))
+    node.orders.take(dataclasses.replace(START, **other))
     assert node.performed() == ["db"]

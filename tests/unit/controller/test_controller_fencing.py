@@ -9,9 +9,9 @@ from node_rig import DUMMY, Host, Rig, options
 from tests.repeats import repeats
 
 from standfast.base.ids import NodeId
+from standfast.base.operations import AgentExited, RunAgent
 from standfast.controller import node_effects as fx
 from standfast.engine.engine_contract import LostNodes
-from standfast.executor import executor_effects as ex
 
 METADATA = (
     b'<resource-agent><parameters><parameter name="plug"/></parameters>'
@@ -44,7 +44,7 @@ class FencedRig(Rig):
         super().__init__(count)
 
     def touch(self, host: Host, effect: Any) -> None:
-        if not isinstance(effect, ex.RunAgent) or not effect.argv[0].rpartition("/")[2].startswith("fence_"):
+        if not isinstance(effect, RunAgent) or not effect.argv[0].rpartition("/")[2].startswith("fence_"):
             super().touch(host, effect)
             return
         words = dict(line.split("=", 1) for line in effect.stdin.decode().splitlines())
@@ -74,9 +74,8 @@ class FencedRig(Rig):
 
     @staticmethod
     def exited(run: int, rc: int, output: bytes) -> Any:
-        from standfast.controller import node_effects as fx
 
-        return fx.FromAgent(ex.AgentExited(run, rc, output, b"the device says no" if rc == 1 else b""))
+        return AgentExited(run, rc, output, b"the device says no" if rc == 1 else b"")
 
     def start_again(self, name: str) -> None:
         """The host has booted."""

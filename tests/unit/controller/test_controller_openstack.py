@@ -45,7 +45,7 @@ class CloudRig(Rig):
 
     def happen(self, what: Any) -> None:
         if what[0] == "cloud":
-            self.step(self.hosts[what[1]], fx.FromCloud(what[2]))
+            self.step(self.hosts[what[1]], what[2])
         else:
             super().happen(what)
 

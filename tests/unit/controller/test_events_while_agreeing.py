@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from node_rig import VIP, Host, Rig, options
 
-from standfast.agents.ip import ip_effects as ip
+from standfast.base.operations import NativeDone
 from standfast.controller import node_effects as fx
 
 
@@ -17,7 +17,7 @@ class AgreeingRig(Rig):
     agrees = False
 
     def step(self, host: Host, event: fx.NodeInput) -> None:
-        if self.agrees and isinstance(event, fx.FromKeeper) and isinstance(event.answer, ip.Done):
+        if self.agrees and isinstance(event, NativeDone):
             self.install(1, 2, wait=False)
             self.at(100, ("late", host.id, event))
         else:

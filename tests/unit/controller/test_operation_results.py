@@ -7,8 +7,9 @@ from lxml import etree
 from tests.unit.executor.executor_lab import request
 
 from standfast.base.ids import NodeId
+from standfast.base.operations import OpStatus, Rc
 from standfast.controller.node_orders import as_known
-from standfast.executor.executor_effects import OpStatus, Rc, Result
+from standfast.executor.executor_effects import Result
 
 HERE = NodeId(2)
 STARTED = ("start", 0, "0")

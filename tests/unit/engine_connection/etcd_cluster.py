@@ -13,12 +13,12 @@ import msgspec
 
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import NodeId
+from standfast.base.operations import AgentExited, RunAgent
 from standfast.base.report import Report, Tell
 from standfast.cib.journal import recover
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import node_effects as fx
 from standfast.engine.engine_contract import ClientEvent, ViewInstalled
-from standfast.executor import executor_effects as ex
 from standfast.node import Node, NodeSettings
 from standfast.runtime.call_with_deadline import Stuck, Unreachable
 from standfast.runtime.manager.cluster_layer_connection import NodeNames
@@ -223,9 +223,9 @@ class Manager:
                     self._timers[room] = later(at_us / 1e6 - loop.time(), lambda room=room: TimerFired(room))  # type: ignore[misc]
                 case Tell(report):
                     self._tell(report)
-                case ex.RunAgent(run, argv, environment):
+                case RunAgent(run, argv, environment):
                     rc = self._agent(argv[-1], dict(environment)["OCF_RESOURCE_INSTANCE"])
-                    later(0.01, lambda run=run, rc=rc: fx.FromAgent(ex.AgentExited(run, rc, b"", b"")))  # type: ignore[misc]
+                    later(0.01, lambda run=run, rc=rc: AgentExited(run, rc, b"", b""))  # type: ignore[misc]
                 case _:
                     pass
 

@@ -5,26 +5,27 @@ from __future__ import annotations
 import shlex
 
 from standfast.base.effects import SetTimer, TimerFired
-from standfast.executor.agent_environment import Settings
-from standfast.executor.executor import Executor
-from standfast.executor.executor_effects import (
+from standfast.base.operations import (
     Agent,
     AgentClass,
     AgentExited,
-    CancelRecurring,
-    Completed,
     EndAgent,
     EndNative,
-    ExecutorEffect,
-    ExecutorInput,
     Fault,
-    LeftOperation,
     NativeChanged,
     NativeDone,
-    Perform,
     Request,
     RunAgent,
     RunNative,
+)
+from standfast.executor.agent_environment import Settings
+from standfast.executor.executor import Executor
+from standfast.executor.executor_effects import (
+    CancelRecurring,
+    ExecutorEffect,
+    ExecutorInput,
+    LeftOperation,
+    Result,
     RunUnit,
     StartsWaited,
     WatchProcess,
@@ -92,7 +93,7 @@ def show(effect: ExecutorEffect) -> str:
             return f"forget {run}"
         case WatchProcess(run, pid):
             return f"watch {run} pid {pid}"
-        case Completed(result):
+        case Result() as result:
             reason = f" ({result.reason})" if result.reason else ""
             timing = f" {result.exec_ms}+{result.queue_ms}ms" if result.exec_ms or result.queue_ms else ""
             return f"= {result.request.key}: {explain(result.status, result.rc)}{reason} call {result.call_id}{timing}"
@@ -114,16 +115,14 @@ def _event(words: list[str]) -> ExecutorInput:
         if "agent" in options:
             standard, kind = options["agent"].split(":")
             agent = Agent(AgentClass(standard), "", kind)
-        return Perform(
-            request(
-                plain[0],
-                action,
-                int(interval or 0),
-                int(options.get("timeout", 20_000)),
-                int(options.get("delay", 0)),
-                native="native" in plain,
-                agent=agent,
-            )
+        return request(
+            plain[0],
+            action,
+            int(interval or 0),
+            int(options.get("timeout", 20_000)),
+            int(options.get("delay", 0)),
+            native="native" in plain,
+            agent=agent,
         )
     if verb == "cancel":
         action, _, interval = plain[1].partition("/")

@@ -6,9 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from standfast.base.operations import AgentClass, AgentExited, Fault, OpStatus, Rc
 from standfast.executor import exit_status
 from standfast.executor.agent_metadata import REASON_CHARS_MAX
-from standfast.executor.executor_effects import AgentClass, AgentExited, Fault, OpStatus, Rc
 from standfast.executor.exit_status import Outcome
 
 

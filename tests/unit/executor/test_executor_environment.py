@@ -8,6 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from standfast.base.operations import Agent, AgentClass, Request
 from standfast.base.report import Refused
 from standfast.executor.agent_environment import (
     ENVIRONMENT_BYTES_MAX,
@@ -19,7 +20,6 @@ from standfast.executor.agent_environment import (
     invocation,
     package_hint,
 )
-from standfast.executor.executor_effects import Agent, AgentClass, Request
 
 if TYPE_CHECKING:
     from tests.unit.executor.executor_lab import DUMMY

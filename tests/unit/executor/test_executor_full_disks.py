@@ -6,9 +6,10 @@ from dataclasses import replace
 
 import pytest
 
+from standfast.base.operations import Agent, AgentClass, OpStatus, Request
 from standfast.executor import exit_status, lrm_rsc_op
 from standfast.executor.agent_environment import Process, Settings, invocation
-from standfast.executor.executor_effects import Agent, AgentClass, OpStatus, Request, Result
+from standfast.executor.executor_effects import Result
 from standfast.executor.exit_status import Outcome
 
 MONITOR = Request(

@@ -17,10 +17,11 @@ from hypothesis import strategies as st
 from lxml import etree
 
 from standfast.base.byte_reader import Malformed
+from standfast.base.operations import Agent, AgentClass, OpStatus, Request
 from standfast.base.parameter_digest import digest_of
 from standfast.executor import lrm_rsc_op
 from standfast.executor.agent_metadata import AgentMetadata, parse
-from standfast.executor.executor_effects import Agent, AgentClass, OpStatus, Request, Result
+from standfast.executor.executor_effects import Result
 
 if TYPE_CHECKING:
     from tests.unit.executor.executor_lab import DUMMY

@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING
 import pytest
 
 from standfast.base.ids import US_PER_S
-from standfast.executor.executor_effects import ExecutorEffect, LimitActions, Perform, RunAgent
+from standfast.base.operations import RunAgent
+from standfast.executor.executor_effects import ExecutorEffect, LimitActions
 from standfast.executor.operation_turns import FORGET_US, JUDGE_US, ActionLimit
 
 if TYPE_CHECKING:
@@ -58,7 +59,7 @@ def test_the_nodes_own_limit_wins_over_the_clusters() -> None:
 def test_the_option_counts_for_what_starts_next() -> None:
     lab = Lab(parallel_max=4)
     lab.step(LimitActions(2, 80.0))
-    assert started([e for n in range(5) for e in lab.step(Perform(request(f"r{n}", "start")))]) == 2
+    assert started([e for n in range(5) for e in lab.step(request(f"r{n}", "start"))]) == 2
     assert started(lab.step(LimitActions(0, 80.0))) == 2
 
 

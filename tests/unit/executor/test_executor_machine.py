@@ -9,21 +9,10 @@ from typing import TYPE_CHECKING
 import pytest
 
 from standfast.base.effects import SetTimer, TimerFired
+from standfast.base.operations import Agent, AgentClass, AgentExited, NativeChanged, NativeDone, OpStatus, Rc, RunAgent
 from standfast.executor.agent_environment import Settings
 from standfast.executor.executor import WAITING_MAX, Executor
-from standfast.executor.executor_effects import (
-    Agent,
-    AgentClass,
-    AgentExited,
-    CancelRecurring,
-    Completed,
-    NativeChanged,
-    NativeDone,
-    OpStatus,
-    Perform,
-    Rc,
-    RunAgent,
-)
+from standfast.executor.executor_effects import CancelRecurring, Result
 from standfast.executor.operation_queues import RunInput, RunState
 
 if TYPE_CHECKING:
@@ -539,11 +528,11 @@ def test_the_table_names_every_state_with_every_input() -> None:
 def test_limit_for_single_operations_and_the_same_again_for_repeated_ones() -> None:
     lab = Lab(parallel_max=2)
     for name in ("a", "b", "c"):
-        lab.step(Perform(request(name, "monitor", 1_000)))
-    ran = [lab.step(Perform(request(name, "start"))) for name in ("x", "y", "z")]
+        lab.step(request(name, "monitor", 1_000))
+    ran = [lab.step(request(name, "start")) for name in ("x", "y", "z")]
     assert [any(isinstance(e, RunAgent) for e in effects) for effects in ran] == [True, True, False]
     assert lab.executor.waiting == 2  # c and z wait; a stop that comes last goes first
-    lab.step(Perform(request("w", "stop")))
+    lab.step(request("w", "stop"))
     runs = [e for e in lab.step(AgentExited(3, 0, b"", b"")) if isinstance(e, RunAgent)]
     assert [run.argv[1] for run in runs] == ["stop"]
     runs = [e for e in lab.step(AgentExited(1, 0, b"", b"")) if isinstance(e, RunAgent)]
@@ -552,68 +541,68 @@ def test_limit_for_single_operations_and_the_same_again_for_repeated_ones() -> N
 
 def test_processes_that_cannot_be_ended_take_no_room_from_others() -> None:
     lab = Lab(parallel_max=1)
-    lab.step(Perform(request("a", "start", timeout_ms=1_000)))
+    lab.step(request("a", "start", timeout_ms=1_000))
     lab.step(TimerFired(), 1_000)
-    assert any(isinstance(e, RunAgent) for e in lab.step(Perform(request("b", "start"))))
+    assert any(isinstance(e, RunAgent) for e in lab.step(request("b", "start")))
 
 
 def test_natives_need_no_room() -> None:
     lab = Lab(parallel_max=1)
-    lab.step(Perform(request("a", "start")))
-    assert lab.step(Perform(request("ip", "start", native=True)))
+    lab.step(request("a", "start"))
+    assert lab.step(request("ip", "start", native=True))
 
 
 def test_line_of_a_resource_is_bounded_and_a_stop_still_finds_room() -> None:
     lab = Lab()
-    lab.step(Perform(request("d", "start")))
+    lab.step(request("d", "start"))
     for _ in range(WAITING_MAX):
-        assert not any(isinstance(e, Completed) for e in lab.step(Perform(request("d", "start"))))
-    (refused,) = [e.result for e in lab.step(Perform(request("d", "start"))) if isinstance(e, Completed)]
+        assert not any(isinstance(e, Result) for e in lab.step(request("d", "start")))
+    (refused,) = [e for e in lab.step(request("d", "start")) if isinstance(e, Result)]
     assert (refused.status, refused.rc) == (OpStatus.ERROR, Rc.UNKNOWN_ERROR)
     assert "wait already" in refused.reason
-    cancelled = [e.result for e in lab.step(Perform(request("d", "stop"))) if isinstance(e, Completed)]
+    cancelled = [e for e in lab.step(request("d", "stop")) if isinstance(e, Result)]
     assert {r.status for r in cancelled} == {OpStatus.CANCELLED}
     assert len(cancelled) == WAITING_MAX
 
 
 def test_call_ids_go_on_where_the_history_ends_and_times_are_told() -> None:
     executor = Executor(Settings("n1"), 1, first_call_id=41)
-    executor.step(0, WALL_S, Perform(request("d", "monitor", 10_000)))
-    (first,) = [e.result for e in executor.step(5_000_000, WALL_S + 5, AgentExited(1, 0, b"", b"")) if isinstance(e, Completed)]
+    executor.step(0, WALL_S, request("d", "monitor", 10_000))
+    (first,) = [e for e in executor.step(5_000_000, WALL_S + 5, AgentExited(1, 0, b"", b"")) if isinstance(e, Result)]
     assert (first.call_id, first.last_run_s, first.last_rc_change_s, first.exec_ms) == (41, WALL_S, WALL_S + 5, 5_000)
 
 
 def test_a_failure_in_the_second_of_the_success_before_it_is_told_as_later() -> None:
     executor = Executor(Settings("n1"), 1)
-    executor.step(0, WALL_S, Perform(request("ip", "monitor", 10_000, native=True)))
+    executor.step(0, WALL_S, request("ip", "monitor", 10_000, native=True))
     told = []
     for event in (NativeDone(1, 0, ""), NativeChanged("ip", 7, "the address is gone"), NativeChanged("ip", 0, "")):
-        told += [e.result.last_rc_change_s for e in executor.step(1, WALL_S, event) if isinstance(e, Completed)]
+        told += [e.last_rc_change_s for e in executor.step(1, WALL_S, event) if isinstance(e, Result)]
     assert told == [WALL_S, WALL_S + 1, WALL_S + 2], "or the scheduler could not tell which came last"
 
 
 def test_a_frozen_host_does_not_make_its_agents_late() -> None:
     """SIGSTOP of the manager for a minute: the timer comes first, the agent's answer right behind it."""
     lab = Lab()
-    lab.step(Perform(request("d", "start", timeout_ms=20_000)))
+    lab.step(request("d", "start", timeout_ms=20_000))
     effects = lab.step(TimerFired(), 60_000)
-    assert not any(isinstance(e, Completed) for e in effects)
+    assert not any(isinstance(e, Result) for e in effects)
     assert [e.at_us for e in effects if isinstance(e, SetTimer)] == [61_000_000]
-    (done,) = [e.result for e in lab.step(AgentExited(1, 0, b"", b""), 60_010) if isinstance(e, Completed)]
+    (done,) = [e for e in lab.step(AgentExited(1, 0, b"", b""), 60_010) if isinstance(e, Result)]
     assert (done.status, done.rc) == (OpStatus.DONE, 0)
 
 
 def test_a_frozen_host_grants_that_once() -> None:
     lab = Lab()
-    lab.step(Perform(request("d", "start", timeout_ms=20_000)))
+    lab.step(request("d", "start", timeout_ms=20_000))
     lab.step(TimerFired(), 60_000)
-    assert any(isinstance(e, Completed) for e in lab.step(TimerFired(), 120_000))
+    assert any(isinstance(e, Result) for e in lab.step(TimerFired(), 120_000))
 
 
 def test_is_idle_does_not_count_monitors_that_wait() -> None:
     lab = Lab()
     assert lab.executor.is_idle
-    lab.step(Perform(request("d", "monitor", 1_000)))
+    lab.step(request("d", "monitor", 1_000))
     assert not lab.executor.is_idle
     lab.step(AgentExited(1, 0, b"", b""))
     assert lab.executor.is_idle
@@ -621,14 +610,14 @@ def test_is_idle_does_not_count_monitors_that_wait() -> None:
 
 def test_a_cancel_of_something_never_asked_for_is_answered_with_its_own_key() -> None:
     lab = Lab()
-    (answer,) = [e.result for e in lab.step(CancelRecurring("x", "monitor", 1_000, "5:6:0:u")) if isinstance(e, Completed)]
+    (answer,) = [e for e in lab.step(CancelRecurring("x", "monitor", 1_000, "5:6:0:u")) if isinstance(e, Result)]
     assert answer.request.transition_key == "5:6:0:u"
     assert answer.request.agent == Agent(AgentClass.OCF, "", "")
 
 
 def stopped_with(lab: Lab, parameters: tuple[tuple[str, str], ...]) -> str | None:
     """The directory that the agent's stop is given when the configuration has these parameters by then."""
-    (run,) = [e for e in lab.step(Perform(replace(request(action="stop"), parameters=parameters))) if isinstance(e, RunAgent)]
+    (run,) = [e for e in lab.step(replace(request(action="stop"), parameters=parameters)) if isinstance(e, RunAgent)]
     lab.step(AgentExited(run.run, 0, b"", b""))
     return dict(run.environment).get("OCF_RESKEY_directory")
 
@@ -639,7 +628,7 @@ def test_a_resource_is_stopped_with_the_parameters_that_it_runs_with(action: str
     lab = Lab()
     for parameters in (old, new) if interval_ms else (new, old):  # a repeated monitor may ask with newer ones than the start
         asked = replace(request(action=action, interval_ms=interval_ms), parameters=parameters)
-        (run,) = [e for e in lab.step(Perform(asked)) if isinstance(e, RunAgent)]
+        (run,) = [e for e in lab.step(asked) if isinstance(e, RunAgent)]
         lab.step(AgentExited(run.run, 0, b"", b""))
     assert stopped_with(lab, new) == "/old"
     assert stopped_with(lab, new) == "/new", "it was stopped: nothing is known any more"
@@ -647,32 +636,32 @@ def test_a_resource_is_stopped_with_the_parameters_that_it_runs_with(action: str
 
 def test_a_resource_that_was_deleted_is_stopped_with_its_parameters_too() -> None:
     lab = Lab()
-    (run,) = [e for e in lab.step(Perform(replace(request(), parameters=(("directory", "/old"),)))) if isinstance(e, RunAgent)]
+    (run,) = [e for e in lab.step(replace(request(), parameters=(("directory", "/old"),))) if isinstance(e, RunAgent)]
     lab.step(AgentExited(run.run, 0, b"", b""))
     assert stopped_with(lab, ()) == "/old"
 
 
 def test_a_host_that_is_behind_sets_no_timer_to_what_is_over() -> None:
     lab = Lab()
-    lab.step(Perform(request("a", "start", timeout_ms=20_000)))
-    lab.step(Perform(request("b", "start", timeout_ms=21_000)))
+    lab.step(request("a", "start", timeout_ms=20_000))
+    lab.step(request("b", "start", timeout_ms=21_000))
     effects = lab.step(AgentExited(1, 0, b"", b""), 30_000)
     assert [e.at_us for e in effects if isinstance(e, SetTimer)] == [30_000_000]
     effects = lab.step(TimerFired(), 30_001)
-    assert not any(isinstance(e, Completed) for e in effects), "the answer of b may be here already, behind this timer"
+    assert not any(isinstance(e, Result) for e in effects), "the answer of b may be here already, behind this timer"
 
 
 def test_a_monitor_between_the_word_of_a_demotion_and_the_demotion_is_no_failure() -> None:
     """MariaDB's agent ends writes as soon as it hears of it. If nobody demotes it, that is a failure the next time."""
     lab = Lab()
     told = (("notify_operation", "demote"), ("notify_type", "pre"))
-    lab.step(Perform(request(action="monitor", interval_ms=5_000)), 0)
+    lab.step(request(action="monitor", interval_ms=5_000), 0)
     lab.step(AgentExited(1, int(Rc.RUNNING_PROMOTED), b"", b""), 10)
-    lab.step(Perform(replace(request(action="notify"), meta=told)), 1_000)
+    lab.step(replace(request(action="notify"), meta=told), 1_000)
     lab.step(AgentExited(2, 0, b"", b""), 1_010)
     seen = []
     for run, at_ms in ((3, 5_100), (4, 10_200)):
         lab.step(TimerFired(), at_ms)
         effects = lab.step(AgentExited(run, 0, b"", b""), at_ms + 10)
-        seen.append([effect.result.rc for effect in effects if isinstance(effect, Completed)])
+        seen.append([effect.rc for effect in effects if isinstance(effect, Result)])
     assert seen == [[], [0]]

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from standfast.base.operations import AgentExited, Request
 from standfast.executor.agent_environment import Settings
-from standfast.executor.executor_effects import AgentExited, Perform
-from standfast.node import NodeExecutor
+from standfast.executor.executor import Executor
 
 if TYPE_CHECKING:
     from tests.unit.executor.executor_lab import Lab, request, show
@@ -16,17 +16,17 @@ else:
 
 def test_a_start_that_has_waited_begins_when_it_is_ordered_again() -> None:
     lab = Lab()
-    lab.executor = NodeExecutor(Settings("n1"), 1)
+    lab.executor = Executor(Settings("n1"), 1, returns_waited_starts=True)
 
-    def said(event: AgentExited | Perform) -> list[str]:
+    def said(event: AgentExited | Request) -> list[str]:
         return [text for effect in lab.step(event) if not (text := show(effect)).startswith(("timer", "="))]
 
-    delayed = Perform(request("c", start_delay_ms=1_000))
-    assert said(Perform(request("a"))) == ["agent 1: Dummy start"]
-    assert said(Perform(request("b"))) == said(delayed) == said(Perform(request("d", "stop"))) == []
+    delayed = request("c", start_delay_ms=1_000)
+    assert said(request("a")) == ["agent 1: Dummy start"]
+    assert said(request("b")) == said(delayed) == said(request("d", "stop")) == []
     assert said(AgentExited(1, 0, b"", b"")) == ["agent 2: Dummy stop"]
     lab.now_ms = 2_000
     assert said(AgentExited(2, 0, b"", b"")) == ["waited: b_start_0 c_start_0"]
-    assert said(Perform(request("c"))) == ["agent 3: Dummy start"]
+    assert said(request("c")) == ["agent 3: Dummy start"]
     assert said(AgentExited(3, 0, b"", b"")) == []
-    assert said(Perform(request("b"))) == ["agent 4: Dummy start"]
+    assert said(request("b")) == ["agent 4: Dummy start"]

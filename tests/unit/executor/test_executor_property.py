@@ -11,25 +11,20 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, ru
 from tests.repeats import examples
 
 from standfast.base.effects import SetTimer, TimerFired
-from standfast.executor.executor_effects import (
+from standfast.base.operations import (
     Agent,
     AgentClass,
     AgentExited,
-    CancelRecurring,
-    Completed,
     EndAgent,
     EndNative,
-    ExecutorInput,
     Fault,
     NativeChanged,
     NativeDone,
     OpStatus,
-    Perform,
-    Result,
     RunAgent,
     RunNative,
-    RunUnit,
 )
+from standfast.executor.executor_effects import CancelRecurring, ExecutorInput, Result, RunUnit
 
 if TYPE_CHECKING:
     from tests.unit.executor.executor_lab import DUMMY, Lab, request
@@ -69,7 +64,7 @@ class Host(RuleBasedStateMachine):
                     assert run in self.living
                 case SetTimer(at_us):
                     self.timer_ms = at_us // 1000
-                case Completed(result):
+                case Result() as result:
                     self.answer(result)
                 case _:
                     pass
@@ -90,13 +85,13 @@ class Host(RuleBasedStateMachine):
     def ask(self, resource: str, action: str, agent: Agent, native: bool, timeout: int) -> None:
         key = f"1:{len(self.asked)}:0:u"
         self.asked[key] = False
-        self.step(Perform(request(resource, action, 0, timeout, native=native, agent=agent, key=key)))
+        self.step(request(resource, action, 0, timeout, native=native, agent=agent, key=key))
 
     @rule(resource=RESOURCES, interval=INTERVALS, native=st.booleans(), delay=st.sampled_from([0, 700]))
     def ask_again_and_again(self, resource: str, interval: int, native: bool, delay: int) -> None:
         key = f"1:{len(self.asked)}:0:u"
         self.asked[key] = True
-        self.step(Perform(request(resource, "monitor", interval, 2_000, delay, native=native, key=key)))
+        self.step(request(resource, "monitor", interval, 2_000, delay, native=native, key=key))
 
     @rule(resource=RESOURCES, interval=INTERVALS)
     def cancel(self, resource: str, interval: int) -> None:

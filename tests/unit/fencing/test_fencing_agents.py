@@ -10,8 +10,9 @@ import pytest
 from lxml import etree
 from tests.unit.fencing.agent_table import Said, agents
 
+from standfast.base.operations import AgentExited, RunAgent
 from standfast.fencing.device_actions import Runner
-from standfast.fencing.fencing_effects import AgentEnded, Finished, Job, Launch, Ran, Run
+from standfast.fencing.fencing_effects import Finished, Job, Ran, Run
 
 HERE = "helper"
 
@@ -27,12 +28,12 @@ def carry_out(agent: str, said: Said, action: str, target: str = "lost") -> tupl
         for effect in effects:
             if isinstance(effect, Finished):
                 return asked, effect.ran
-        launch = next(effect for effect in effects if isinstance(effect, Launch))
+        launch = next(effect for effect in effects if isinstance(effect, RunAgent))
         words = dict(line.split("=", 1) for line in launch.stdin.decode().splitlines())
         if words["action"] != "metadata":
             asked.append(words)
         is_metadata, is_status = words["action"] == "metadata", words["action"] == "status"
-        ended = AgentEnded(launch.run, 2 if is_status else 0, said.metadata() if is_metadata else b"", b"")
+        ended = AgentExited(launch.run, 2 if is_status else 0, said.metadata() if is_metadata else b"", b"")
         effects = runner.step(0, ended)
 
 

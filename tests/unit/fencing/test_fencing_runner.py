@@ -10,22 +10,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from standfast.base.effects import SetTimer, TimerFired
+from standfast.base.operations import AgentExited, EndAgent, RunAgent
 from standfast.fencing.device_actions import Runner
-from standfast.fencing.fencing_effects import (
-    RECORDS_MAX,
-    AgentEnded,
-    End,
-    Finished,
-    History,
-    Job,
-    Launch,
-    Phase,
-    Ran,
-    Recall,
-    Record,
-    Run,
-    RunnerEffect,
-)
+from standfast.fencing.fencing_effects import RECORDS_MAX, Finished, History, Job, Phase, Ran, Recall, Record, Run, RunnerEffect
 
 SECOND = 1_000_000
 
@@ -50,24 +37,24 @@ class Bench:
         self.running: dict[int, str] = {}
         self.timer_us: int | None = None
 
-    def feed(self, event: Run | Recall | AgentEnded | TimerFired) -> None:
+    def feed(self, event: Run | Recall | AgentExited | TimerFired) -> None:
         queue = [event]
         while queue:
             for effect in self.runner.step(self.now_us, queue.pop(0)):
                 queue += self.perform(effect)
             self.runner.check()
 
-    def perform(self, effect: RunnerEffect) -> list[Run | Recall | AgentEnded | TimerFired]:
+    def perform(self, effect: RunnerEffect) -> list[Run | Recall | AgentExited | TimerFired]:
         match effect:
-            case Launch(run, _, _, stdin):
+            case RunAgent(run, _, _, stdin):
                 self.read = stdin
                 action = stdin.decode().split("\n")[0].removeprefix("action=")
                 self.asked.append(action)
                 said = self.says.get(action, (0, b""))
                 self.running[run] = action
-                return [AgentEnded(run, said[0], said[1], b"no\n" if said[0] == 1 else b"")] if said is not None else []
-            case End(run, force) if force and run in self.running:
-                return [AgentEnded(run, -9, b"", b"")]
+                return [AgentExited(run, said[0], said[1], b"no\n" if said[0] == 1 else b"")] if said is not None else []
+            case EndAgent(run, force) if force and run in self.running:
+                return [AgentExited(run, -9, b"", b"")]
             case Finished(ran):
                 self.ran.append(ran)
             case SetTimer(at_us):
@@ -134,7 +121,7 @@ def test_one_action_at_a_time_and_device() -> None:
     bench.feed(Run(job(number=1)))
     bench.feed(Run(job(number=2)))
     assert bench.asked == ["metadata", "off"]
-    bench.feed(AgentEnded(2, 0, b"", b""))
+    bench.feed(AgentExited(-2, 0, b"", b""))
     assert bench.asked == ["metadata", "off", "off"]
 
 
@@ -165,7 +152,7 @@ def test_a_liar_is_asked_five_times() -> None:
 def test_an_agent_that_is_not_there() -> None:
     bench = Bench("off", metadata=None)
     bench.feed(Run(job()))
-    bench.feed(AgentEnded(1, None, b"", b"", "no such file"))
+    bench.feed(AgentExited(-1, None, b"", b"", "no such file"))
     assert bench.ran == [Ran("j1", ok=False, reason="no such file")]
 
 

@@ -9,9 +9,9 @@ import pytest
 from lxml import etree
 
 from standfast.base.effects import SetTimer, TimerFired
+from standfast.base.operations import Agent, AgentClass, AgentExited, EndAgent, NativeDone, OpStatus, Request, RunAgent
 from standfast.cib.cib_document import Cib
 from standfast.executor.agent_environment import Settings
-from standfast.executor.executor_effects import Agent, AgentClass, AgentExited, EndAgent, OpStatus, Request, RunAgent
 from standfast.remote.client_requests import (
     AcceptNobody,
     AnswerCaller,
@@ -26,7 +26,7 @@ from standfast.remote.client_requests import (
     ToClient,
 )
 from standfast.remote.remote_daemon import RemoteDaemon
-from standfast.remote.remote_session import MessageReader, OperationDone, Poked, Ready, RemoteSession, ToolSaid, records
+from standfast.remote.remote_session import MessageReader, Poked, Ready, RemoteSession, ToolSaid, records
 from standfast.remote.tool_sessions import AskManager, Reply, ToolSessions
 
 DUMMY = Agent(AgentClass.OCF, "pacemaker", "Dummy")
@@ -162,8 +162,8 @@ def test_a_member_has_operations_run_and_the_next_one_finds_the_host_as_it_was()
     member.session.execute(8, request("stop"))
     assert member.talk() == [
         Poked(),
-        OperationDone(7, OpStatus.DONE, 0, ""),
-        OperationDone(8, OpStatus.DONE, 1, "it is gone"),
+        NativeDone(7, 0, "", OpStatus.DONE),
+        NativeDone(8, 1, "it is gone", OpStatus.DONE),
     ]
     host.step(ClientLeft(1, "its host is silent"))
     assert Member(host, 2).events == [Ready(is_new=False)]

@@ -10,19 +10,9 @@ from pathlib import Path
 import pytest
 
 from standfast.base.byte_reader import Malformed
-from standfast.executor.executor_effects import Agent, AgentClass, OpStatus, Request
+from standfast.base.operations import Agent, AgentClass, NativeDone, OpStatus, Request
 from standfast.remote import remote_session
-from standfast.remote.remote_session import (
-    ClientCame,
-    MessageReader,
-    OperationDone,
-    Poked,
-    Ready,
-    RemoteSession,
-    ToolSaid,
-    Unusable,
-    records,
-)
+from standfast.remote.remote_session import ClientCame, MessageReader, Poked, Ready, RemoteSession, ToolSaid, Unusable, records
 
 RECORDED = [
     (line[0], ast.literal_eval(line[2:]))
@@ -57,9 +47,9 @@ def test_what_a_real_daemon_said_means_the_same_however_it_is_cut(seed: int) -> 
     assert events[:5] == [
         Ready(is_new=True),
         Poked(),
-        OperationDone(7, OpStatus.DONE, 0, ""),
-        OperationDone(8, OpStatus.DONE, 0, ""),
-        OperationDone(9, OpStatus.NOT_INSTALLED, 5, "Nix: No such file or directory"),
+        NativeDone(7, 0, "", OpStatus.DONE),
+        NativeDone(8, 0, "", OpStatus.DONE),
+        NativeDone(9, 5, "Nix: No such file or directory", OpStatus.NOT_INSTALLED),
     ]
     tools = [event for event in events if isinstance(event, ToolSaid)]
     assert [(tool.what, tool.server) for tool in tools if tool.what == "new"] == [("new", "attrd"), ("new", "crmd")]
@@ -112,5 +102,5 @@ def test_an_order_that_the_daemon_refuses_is_answered() -> None:
     session.execute(5, request("start"))
     reply = b'<lrmd_reply lrmd_rc="-19" lrmd_remote_msg_id="%d"/>' % session._runs[5]
     header = struct.pack("=IIQQIIII", 0xBADADBBD, 1, 1, 0, 41 + len(reply), 40, 0, len(reply) + 1)
-    assert session.received(header + reply + b"\0") == [OperationDone(5, OpStatus.ERROR, 1, "the host refuses it (error 19)")]
+    assert session.received(header + reply + b"\0") == [NativeDone(5, 1, "the host refuses it (error 19)", OpStatus.ERROR)]
     session.check()

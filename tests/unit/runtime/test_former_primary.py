@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from standfast.executor.executor_effects import RunAgent
+from standfast.base.operations import RunAgent
 from standfast.runtime.agents.former_primary import LOCK, by_way_of_the_proof
 
 CONTROL = """pg_control version number:            1300

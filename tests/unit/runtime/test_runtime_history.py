@@ -9,9 +9,8 @@ from typing import Any
 
 import pytest
 
+from standfast.base.operations import AgentExited, RunAgent
 from standfast.base.report import Report
-from standfast.controller.node_effects import FromAgent
-from standfast.executor.executor_effects import AgentExited, RunAgent
 from standfast.history.history_entries import AGE_US_MAX, FACTS_BYTES_MAX, FILE, Entry, entry_of_row, row_of
 from standfast.runtime.manager.history_store import HistoryStore
 from standfast.runtime.manager.record_history import HistoryRecorder
@@ -74,8 +73,8 @@ def test_what_a_failing_agent_prints_is_in_the_log(tmp_path: Path) -> None:
     recorder = HistoryRecorder(node, (tmp_path, tmp_path), lambda _: None, told.append)
     for run, (action, rc) in enumerate((("stop", 1), ("monitor", 7))):
         started = RunAgent(run, ("/etc/init.d/export", action), (), b"", "export", 0)
-        recorder.saw(FromAgent(AgentExited(99, 0, b"", b"")), (started,))
-        recorder.saw(FromAgent(AgentExited(run, rc, b"", b"stopping\numount: /srv: target is busy.\n")), ())
+        recorder.saw(AgentExited(99, 0, b"", b""), (started,))
+        recorder.saw(AgentExited(run, rc, b"", b"stopping\numount: /srv: target is busy.\n"), ())
     assert [report.sentence() for report in told] == [
         "stop of export failed (exit code 1): stopping / umount: /srv: target is busy."
     ]

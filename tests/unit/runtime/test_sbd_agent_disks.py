@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from standfast.executor.executor_effects import RunAgent
+from standfast.base.operations import RunAgent
 from standfast.runtime.agents.agent_processes import with_disks
 
 FENCE = RunAgent(-1, ("/usr/sbin/fence_sbd",), (), b"action=reboot\nplug=n1\n")

@@ -21,6 +21,17 @@ from urllib.parse import urlsplit
 from standfast.base import node_attributes
 from standfast.base.cib_values import parse_ms
 from standfast.base.dataclass import dataclass
+from standfast.base.exit_codes import EXIT_TIMEOUT
+from standfast.base.operations import (
+    CHECKS_FROM,
+    AgentExited,
+    EndNative,
+    NativeDone,
+    Rc,
+    Request,
+    RunAgent,
+    RunNative,
+)
 from standfast.base.report import Refused, error
 
 TIMEOUT_MS = 1_500
@@ -116,20 +127,6 @@ def _statuses(text: str) -> frozenset[int]:
 # ---- health checks ---------------------------------------------------------------------------------------------------
 
 
-OK, NOT_CONFIGURED, NOT_RUNNING, DEGRADED = 0, 6, 7, 190  # OCF's exit codes
-
-
-@dataclass(frozen=True, slots=True)
-class Operate:
-    """An operation of the resource; answered by Done with the same `run`."""
-
-    run: int
-    resource: str
-    action: str
-    parameters: tuple[tuple[str, str], ...]
-    is_probe: bool = False
-
-
 @dataclass(frozen=True, slots=True)
 class Answered:
     """How a question ended; `detail` says what was wrong. `status` is that of an HTTP answer, 0 without one."""
@@ -138,23 +135,6 @@ class Answered:
     is_good: bool
     detail: str = ""
     status: int = 0
-
-
-@dataclass(frozen=True, slots=True)
-class Forget:
-    """Nobody waits for the operation `run` any more."""
-
-    run: int
-
-
-@dataclass(frozen=True, slots=True)
-class RunCommand:
-    """Run a command of sh for at most `timeout_ms`: good when it ends with 0."""
-
-    run: int
-    resource: str
-    command: str
-    timeout_ms: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -167,15 +147,6 @@ class AskService:
 
 
 @dataclass(frozen=True, slots=True)
-class Done:
-    """The answer to an operation."""
-
-    run: int
-    rc: int
-    reason: str = ""
-
-
-@dataclass(frozen=True, slots=True)
 class SetAttribute:
     """This node's attribute has this value; "" for none."""
 
@@ -183,8 +154,8 @@ class SetAttribute:
     value: str
 
 
-CheckInput = Operate | Answered | Forget
-CheckEffect = RunCommand | AskService | Done | SetAttribute
+CheckInput = RunNative | EndNative | Answered | AgentExited
+CheckEffect = RunAgent | AskService | NativeDone | SetAttribute
 
 
 @dataclass(slots=True)
@@ -202,7 +173,8 @@ class HealthChecks:
     """Invariant (`check`): each question belongs to a check that has been started, and fewer answers than would change a verdict
     speak against it."""
 
-    def __init__(self) -> None:
+    def __init__(self, environment: tuple[tuple[str, str], ...] = ()) -> None:
+        self._environment = environment
         self._checks: dict[str, _Check] = {}
         self._questions: dict[int, tuple[str, str]] = {}
 
@@ -212,40 +184,42 @@ class HealthChecks:
 
     def step(self, event: CheckInput) -> tuple[CheckEffect, ...]:
         match event:
-            case Forget(run):
+            case EndNative(run):
                 self._questions.pop(run, None)
                 return ()
             case Answered():
                 return self._answered(event)
-            case Operate(run, resource, "stop"):
-                return self._stopped(run, resource)
-            case Operate(run, resource, "monitor", _, is_probe=True):
-                return (self._state(run, resource),)
-            case Operate(run, resource, "monitor") if resource not in self._checks:
-                return (Done(run, NOT_RUNNING),)
-            case _:
-                return self._asks(event)
+            case AgentExited():
+                return self._answered(_answer_of(event))
+            case RunNative(run, request):
+                if request.action == "stop":
+                    return self._stopped(run, request.resource)
+                if request.is_probe or (request.action == "monitor" and request.resource not in self._checks):
+                    return (self._state(run, request.resource),)
+                return self._asks(run, request)
 
     def check(self) -> None:
         assert {resource for resource, _ in self._questions.values()} <= set(self._checks)
         for each in self._checks.values():
             assert each.against < max(each.asked.fall, each.asked.rise)
 
-    def _asks(self, operation: Operate) -> tuple[CheckEffect, ...]:
+    def _asks(self, run: int, request: Request) -> tuple[CheckEffect, ...]:
         try:
-            asked = parse(operation.resource, operation.parameters)
+            asked = parse(request.resource, request.parameters)
         except Refused as refused:
-            return (Done(operation.run, NOT_CONFIGURED, refused.reports[0].sentence()),)
-        if operation.action not in ("start", "monitor"):
-            return (Done(operation.run, OK),)  # validate-all, reload
-        if operation.action == "start":
-            self._checks[operation.resource] = _Check(asked)
+            return (NativeDone(run, Rc.NOT_CONFIGURED, refused.reports[0].sentence()),)
+        if request.action not in ("start", "monitor"):
+            return (NativeDone(run, Rc.OK),)  # validate-all, reload
+        if request.action == "start":
+            self._checks[request.resource] = _Check(asked)
         else:
-            self._checks[operation.resource].asked = asked
-        self._questions[operation.run] = operation.resource, operation.action
+            self._checks[request.resource].asked = asked
+        self._questions[run] = request.resource, request.action
         if isinstance(asked.target, Service):
-            return (AskService(operation.run, asked.target, asked.timeout_ms),)
-        return (RunCommand(operation.run, operation.resource, asked.target, asked.timeout_ms),)
+            return (AskService(run, asked.target, asked.timeout_ms),)
+        # timeout(1) ends the command in time, even if this manager is gone by then.
+        argv = ("/usr/bin/timeout", "--kill-after=1", f"{asked.timeout_ms / 1000:g}", "/bin/sh", "-c", asked.target)
+        return (RunAgent(CHECKS_FROM + run, argv, self._environment),)
 
     def _answered(self, answer: Answered) -> tuple[CheckEffect, ...]:
         resource, action = self._questions.pop(answer.run, ("", ""))
@@ -263,17 +237,23 @@ class HealthChecks:
         # Told each time: a node that was cut off comes back without its attributes.
         attribute = SetAttribute(found.asked.attribute, "1" if found.is_good else "0")
         if found.is_good or action == "start" or not found.detail:
-            return (attribute, Done(answer.run, OK))
-        return (attribute, Done(answer.run, DEGRADED, node_attributes.check_failure(found.asked.text, found.detail)))
+            return (attribute, NativeDone(answer.run, Rc.OK))
+        return (attribute, NativeDone(answer.run, Rc.DEGRADED, node_attributes.check_failure(found.asked.text, found.detail)))
 
     def _stopped(self, run: int, resource: str) -> tuple[CheckEffect, ...]:
         found = self._checks.pop(resource, None)
         self._questions = {number: asked for number, asked in self._questions.items() if asked[0] != resource}
         gone = (SetAttribute(found.asked.attribute, ""),) if found is not None else ()
-        return (*gone, Done(run, OK))
+        return (*gone, NativeDone(run, Rc.OK))
 
-    def _state(self, run: int, resource: str) -> Done:
+    def _state(self, run: int, resource: str) -> NativeDone:
         found = self._checks.get(resource)
         if found is None:
-            return Done(run, NOT_RUNNING)
-        return Done(run, DEGRADED if found.is_good is False and found.detail else OK)
+            return NativeDone(run, Rc.NOT_RUNNING)
+        return NativeDone(run, Rc.DEGRADED if found.is_good is False and found.detail else Rc.OK)
+
+
+def _answer_of(exited: AgentExited) -> Answered:
+    said = exited.failure or " ".join((exited.stderr or exited.stdout).decode(errors="replace").split())
+    detail = "no answer in time" if exited.rc == EXIT_TIMEOUT else f"exit code {exited.rc}" + (f" ({said})" if said else "")
+    return Answered(exited.run - CHECKS_FROM, exited.rc == 0, detail)

@@ -58,7 +58,6 @@ from standfast.agents.ip.failover_ip import (
 from standfast.agents.ip.ip_effects import (
     AnnounceAgain,
     Ask,
-    Changed,
     Denied,
     IpInput,
     LeaveUp,
@@ -76,6 +75,7 @@ from standfast.agents.ip.isolation_check import Moment, SurveyResult
 from standfast.base.agent_names import IN_USE
 from standfast.base.effects import TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S
+from standfast.base.operations import NativeChanged
 from standfast.base.report import Tell, error, warning
 
 RELEASED_US = 5 * US_PER_S
@@ -101,7 +101,7 @@ def resume(one: FailoverIp, m: Moment, _event: IpInput) -> None:
         if one.wait_us and not is_pausing:
             reason = one.reason
             one.release()
-            one.emit(Changed(one.resource, NOT_RUNNING, reason))
+            one.emit(NativeChanged(one.resource, NOT_RUNNING, reason))
         return
 
     if not is_pausing:

@@ -23,11 +23,13 @@ from dataclasses import replace
 from enum import Enum
 from ipaddress import IPv4Interface, ip_network
 
-from standfast.agents.ip.ip_effects import AddressSeen, Done, Interface, NetworkState, Operate
+from standfast.agents.ip.ip_effects import AddressSeen, Interface, NetworkState, Operate
 from standfast.agents.ip.ipaddr2_parameters import LABEL_CHARS_MAX, LEASE_S_MAX, NOT_CONFIGURED, Parameters
 from standfast.base.agent_names import IN_USE
 from standfast.base.dataclass import dataclass
+from standfast.base.effects import SetTimer
 from standfast.base.ids import US_PER_S
+from standfast.base.operations import NativeDone
 from standfast.base.report import Refused, error
 
 NOT_INSTALLED = 5
@@ -233,6 +235,9 @@ class AwaitedStarts:
     def next_us(self) -> int | None:
         return min((one.due_us for one in self._waiting.values()), default=None)
 
+    def timer(self) -> tuple[SetTimer, ...]:
+        return () if self.next_us is None else (SetTimer(self.next_us, "awaited-starts"),)
+
     @property
     def resources(self) -> tuple[str, ...]:
         return tuple(self._waiting)
@@ -242,7 +247,7 @@ class AwaitedStarts:
         one = self._waiting.get(resource)
         return one is not None and one.obstacle is Obstacle.IN_USE
 
-    def started(self, now_us: int, start: Operate, done: Done) -> None:
+    def started(self, now_us: int, start: Operate, done: NativeDone) -> None:
         self._waiting.pop(start.resource, None)
         obstacle = _obstacle(done)
         if obstacle is not None:
@@ -258,7 +263,7 @@ class AwaitedStarts:
             self._waiting[one.start.resource] = replace(one, due_us=now_us + one.obstacle.every_us)
         return tuple(replace(one.start, run=-one.start.run, action="validate-all") for one in due)
 
-    def answered(self, question: Operate, done: Done) -> Obstacle | None:
+    def answered(self, question: Operate, done: NativeDone) -> Obstacle | None:
         """An answer; returns what has passed when the address may start here again. That is told again and again until the ban is
         over (`forget`): the members may be agreeing just now, and nobody would hear it."""
         one = self._waiting.get(question.resource)
@@ -271,7 +276,7 @@ class AwaitedStarts:
         return one.obstacle if good >= one.obstacle.calm else None
 
 
-def _obstacle(done: Done) -> Obstacle | None:
+def _obstacle(done: NativeDone) -> Obstacle | None:
     if done.rc == NOT_INSTALLED:
         return Obstacle.NETWORK
     return Obstacle.IN_USE if done.rc and IN_USE in done.reason else None

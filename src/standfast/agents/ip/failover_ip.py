@@ -22,8 +22,6 @@ from standfast.agents.ip.ip_effects import (
     AddressSeen,
     Announce,
     Ask,
-    Changed,
-    Done,
     DropAddress,
     EndConnections,
     IpEffect,
@@ -39,6 +37,7 @@ from standfast.agents.ip.ipaddr2_parameters import Parameters
 from standfast.agents.ip.isolation_check import Moment
 from standfast.base.agent_names import SUSPENDED
 from standfast.base.ids import US_PER_MS, US_PER_S
+from standfast.base.operations import NativeChanged, NativeDone
 from standfast.base.report import Tell, error, notice
 
 OK, GENERIC, DENIED, NOT_RUNNING, DEGRADED = 0, 1, 4, 7, 190
@@ -205,7 +204,7 @@ class FailoverIp:
 
     def stop(self, m: Moment, ip: str | None) -> None:
         """Remove every copy of the address, and of `ip`; the operation is answered when the kernel's snapshot shows none. The
-        answer tells when there was nothing to remove: such a stop proves nothing about who else has the address (see Done)."""
+        answer tells when there was nothing to remove: such a stop proves nothing about who else has the address."""
         asked = sorted({self.ip, ip or ""} - {""})
         had_it = self.lease is not None or any(copies(each, m.network) for each in asked)
         if had_it:
@@ -317,7 +316,7 @@ class FailoverIp:
             self.answer(OK, "")
         elif self.reason:  # it was suspended
             what = f"{self.place.ip} is back on {self.place.interface}"
-            self._out += (Tell(notice("ip.resumed", what, where=self.resource)), Changed(self.resource, OK, ""))
+            self._out += (Tell(notice("ip.resumed", what, where=self.resource)), NativeChanged(self.resource, OK, ""))
         self.reason = ""
 
     def keep(self, m: Moment) -> None:
@@ -372,7 +371,7 @@ class FailoverIp:
         if self.run is not None:
             self.answer(rc, reason)
         else:
-            self._out.append(Changed(self.resource, NOT_RUNNING, reason))
+            self._out.append(NativeChanged(self.resource, NOT_RUNNING, reason))
         self._out.append(Tell(error("ip.lost", "the address is given up", reason, where=self.resource)))
         self.await_proof(m)
 
@@ -389,7 +388,7 @@ class FailoverIp:
         if self.run is not None:
             self.answer(DEGRADED, f"{what}: {reason}")
         else:
-            self._out.append(Changed(self.resource, DEGRADED, f"{what}: {reason}"))
+            self._out.append(NativeChanged(self.resource, DEGRADED, f"{what}: {reason}"))
 
     def pause(self, until_us: int, reason: str = "") -> None:
         """SUSPENDED: send no probe until then (0: no pause)."""
@@ -450,5 +449,5 @@ class FailoverIp:
     def answer(self, rc: int, reason: str) -> None:
         """Answer the operation that waits, once."""
         assert self.run is not None
-        self._out.append(Done(self.run, rc, reason))
+        self._out.append(NativeDone(self.run, rc, reason))
         self.run = None

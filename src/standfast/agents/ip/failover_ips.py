@@ -19,10 +19,7 @@ from standfast.agents.ip.failover_ip import DEGRADED, GENERIC, NOT_RUNNING, OK, 
 from standfast.agents.ip.ip_effects import (
     Adopt,
     Ask,
-    Changed,
     Denied,
-    Done,
-    Forget,
     IpEffect,
     IpInput,
     Look,
@@ -45,6 +42,7 @@ from standfast.base.agent_names import SUSPENDED
 from standfast.base.bounded_queue import Bounded
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S
+from standfast.base.operations import EndNative, NativeChanged, NativeDone
 from standfast.base.report import Refused, Tell, warning
 
 EVIDENCE_WAIT_US = 10 * US_PER_S
@@ -85,12 +83,12 @@ def start(one: FailoverIp, m: Moment, op: Operate, wanted: Parameters, place: Pl
 def could_start(one: FailoverIp, m: Moment, op: Operate, wanted: Parameters, place: Place) -> None:
     """Answer whether a start would succeed now: the interface can serve the address, and no other host has it."""
     if reason := trouble(place, wanted, m.network):
-        one.emit(Done(op.run, NOT_INSTALLED, reason))
+        one.emit(NativeDone(op.run, NOT_INSTALLED, reason))
         return
     interface = interface_of(place.interface, m.network)
     assert interface is not None
     if one.phase is not Phase.STOPPED or not speaks_ethernet(interface):
-        one.emit(Done(op.run, OK, f"{place.ip}/{place.prefix} on {place.interface}"))
+        one.emit(NativeDone(op.run, OK, f"{place.ip}/{place.prefix} on {place.interface}"))
         return
     one.begin_run(op.run, "another question came")
     one.settle(Phase.ASKING, one.raw, wanted, place)
@@ -104,29 +102,29 @@ def monitor(one: FailoverIp, m: Moment, op: Operate, wanted: Parameters) -> None
     here = copies(str(wanted.ip), m.network)
     if one.phase is Phase.SUSPENDED:
         if m.isolation.is_split_possible and not op.probe:
-            one.emit(Done(op.run, DEGRADED, f"{one.place.ip} {SUSPENDED}: {one.reason}"))
+            one.emit(NativeDone(op.run, DEGRADED, f"{one.place.ip} {SUSPENDED}: {one.reason}"))
         else:  # it is simply not up
-            one.emit(Done(op.run, NOT_RUNNING, one.reason))
+            one.emit(NativeDone(op.run, NOT_RUNNING, one.reason))
             one.release()
     elif one.phase is Phase.HELD and not op.probe:
         if one.announcements is not None and one.wanted.arp_count_refresh:
             one.announcements = one.announcements.refreshed(one.wanted.arp_count_refresh)
         rival = one.conflicts.rival(m.now_us)
-        one.emit(Look(), Done(op.run, OK, f"also claimed by {mac_text(rival)}" if rival else ""))
+        one.emit(Look(), NativeDone(op.run, OK, f"also claimed by {mac_text(rival)}" if rival else ""))
     elif one.phase is Phase.HELD or (here and (op.probe or one.phase is Phase.ADOPTED)):
-        one.emit(Done(op.run, OK, ""))
+        one.emit(NativeDone(op.run, OK, ""))
     elif here and one.phase is Phase.STOPPED and not one.reason and m.is_entitled:
         # We never started it (a cluster that was taken over from IPaddr2's shell agent): it is ours to renew from now on.
         copy = here[0]
         one.lease = None
         one.settle(Phase.TAKING, op.parameters, wanted, Place(copy.interface, copy.ip, copy.prefix, None, copy.label or None))
         one.take(m)
-        one.emit(Done(op.run, OK, "the address was here already; it is leased and watched from now on"))
+        one.emit(NativeDone(op.run, OK, "the address was here already; it is leased and watched from now on"))
     else:
-        one.emit(Done(op.run, NOT_RUNNING, one.reason or f"{wanted.ip} is not on this node"))
+        one.emit(NativeDone(op.run, NOT_RUNNING, one.reason or f"{wanted.ip} is not on this node"))
 
 
-def forget(one: FailoverIp, m: Moment, event: Forget) -> None:
+def forget(one: FailoverIp, m: Moment, event: EndNative) -> None:
     """This operation is cancelled; a start that has not finished is given up."""
     if one.run != event.run:
         return
@@ -148,7 +146,7 @@ def adopt(one: FailoverIp, m: Moment, parameters: tuple[tuple[str, str], ...], w
     copy = next((c for c in copies(str(wanted.ip), m.network) if place is None or c.interface == place.interface), None)
     if copy is None or place is None:
         gone = "the kernel removed it before it could be renewed"
-        one.emit(Remember(one.resource, None), Changed(one.resource, NOT_RUNNING, gone))
+        one.emit(Remember(one.resource, None), NativeChanged(one.resource, NOT_RUNNING, gone))
         return
     if own_copy(place, m.network) is None:
         place = Place(copy.interface, copy.ip, copy.prefix, place.broadcast, place.label)
@@ -222,7 +220,7 @@ class FailoverIps:
         match event:
             case Operate() | Adopt():
                 (self._ask if self._knows_network else self._keep_early)(now_us, event)
-            case Forget():
+            case EndNative():
                 for one in self._all():
                     forget(one, self._moment(now_us), event)
             case Revoked():
@@ -299,7 +297,7 @@ class FailoverIps:
         if not self._early.is_full:
             self._early.push(event)
         elif isinstance(event, Operate):
-            self._out.append(Done(event.run, GENERIC, "the kernel has not told about this host's network yet"))
+            self._out.append(NativeDone(event.run, GENERIC, "the kernel has not told about this host's network yet"))
 
     # ---- operations -------------------------------------------------------------------------------------------------
 
@@ -319,7 +317,7 @@ class FailoverIps:
             elif event.action == "validate-all":
                 self._validate(m, event, wanted)
             else:
-                self._out.append(Done(event.run, UNIMPLEMENTED, f"IPaddr2 has no action {event.action}"))
+                self._out.append(NativeDone(event.run, UNIMPLEMENTED, f"IPaddr2 has no action {event.action}"))
         except Refused as refused:
             self._refused(m, event, refused)
         self._collect()
@@ -332,15 +330,15 @@ class FailoverIps:
             ip = only_ip(event.parameters)
             self._stop(m, event, None if ip is None else str(ip))
         else:
-            self._out.append(Done(event.run, NOT_RUNNING if event.probe else refused.exit_code, str(refused)))
+            self._out.append(NativeDone(event.run, NOT_RUNNING if event.probe else refused.exit_code, str(refused)))
 
     def _start(self, m: Moment, op: Operate, wanted: Parameters) -> None:
         other = self._other_owner(m, op, str(wanted.ip))
         if other is not None:
             reason = f"{wanted.ip} is already managed here by {other.resource}: each address belongs to one resource"
-            self._out.append(Done(op.run, NOT_CONFIGURED, reason))
+            self._out.append(NativeDone(op.run, NOT_CONFIGURED, reason))
         elif op.resource not in self._resources and len(self._resources) >= RESOURCES_MAX:
-            self._out.append(Done(op.run, GENERIC, f"this node manages {RESOURCES_MAX} addresses already"))
+            self._out.append(NativeDone(op.run, GENERIC, f"this node manages {RESOURCES_MAX} addresses already"))
         else:
             place = find(wanted, m.network)
             start(self._of(op.resource), m, op, wanted, place)
@@ -361,9 +359,9 @@ class FailoverIps:
         if other is None:
             monitor(self._of(op.resource), m, op, wanted)
         elif other.phase is Phase.HELD:
-            self._out.append(Done(op.run, OK, f"{wanted.ip} is here, for {other.resource}"))
+            self._out.append(NativeDone(op.run, OK, f"{wanted.ip} is here, for {other.resource}"))
         else:
-            self._out.append(Done(op.run, NOT_RUNNING, f"{wanted.ip} is not here; {other.resource} has the same address"))
+            self._out.append(NativeDone(op.run, NOT_RUNNING, f"{wanted.ip} is not here; {other.resource} has the same address"))
 
     def _other_owner(self, m: Moment, op: Operate, ip: str) -> FailoverIp | None:
         """Another resource that has this address here, and keeps it. One that is no longer configured with it was renamed, or
@@ -388,7 +386,7 @@ class FailoverIps:
     def _validate(self, m: Moment, op: Operate, wanted: Parameters) -> None:
         place = find(wanted, m.network)
         if place.ip in self._ips():
-            self._out.append(Done(op.run, OK, f"{place.ip} is managed here already"))
+            self._out.append(NativeDone(op.run, OK, f"{place.ip} is managed here already"))
             return
         could_start(self._of(op.resource), m, op, wanted, place)
 

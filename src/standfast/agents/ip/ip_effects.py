@@ -11,6 +11,12 @@ from __future__ import annotations
 
 from standfast.base.dataclass import dataclass
 from standfast.base.effects import SetTimer, TimerFired
+from standfast.base.operations import (
+    EndNative,
+    NativeChanged,
+    NativeDone,
+    RunNative,
+)
 from standfast.base.report import Tell
 
 NEIGHBOURS_MAX = 16
@@ -80,7 +86,11 @@ class Operate:
     """An operation of the resource: start | stop | monitor | validate-all. `parameters` are IPaddr2's, as configured.
     `handover`: the last holder's stop is confirmed. `probe`: a monitor that only looks (before any start).
     `namesakes` are the other resources that are configured with this address. `heir`: the address is that resource's from now on,
-    for this one is no longer configured, and the cluster is about to ask where the other runs."""
+    for this one is no longer configured, and the cluster is about to ask where the other runs.
+
+    This is RunNative as it goes over keeper.sock. It keeps its flat form, because manager and keeper can be of different releases
+    during an upgrade.
+    """
 
     run: int
     resource: str
@@ -92,13 +102,18 @@ class Operate:
     namesakes: tuple[str, ...] = ()
     heir: str = ""
 
-
-@dataclass(frozen=True, slots=True)
-class Forget:
-    """The operation `run` is cancelled: no answer is wanted, and a start that is waiting is given up."""
-
-    run: int
-    reason: str = "the start took longer than its timeout"
+    @classmethod
+    def of(cls, native: RunNative) -> Operate:
+        request = native.request
+        return cls(
+            native.run,
+            request.resource,
+            request.action,
+            request.parameters,
+            request.timeout_ms,
+            request.handover,
+            request.is_probe,
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -293,28 +308,10 @@ class Remember:
     parameters: tuple[tuple[str, str], ...] | None
 
 
-@dataclass(frozen=True, slots=True)
-class Done:
-    """Answer to Operate. A successful stop with a reason found nothing to remove, so it is no handover."""
-
-    run: int
-    rc: int
-    reason: str
-
-
-@dataclass(frozen=True, slots=True)
-class Changed:
-    """The resource's state has changed and could not be repaired here: `rc` as a monitor would return."""
-
-    resource: str
-    rc: int
-    reason: str
-
-
 KernelEffect = PutAddress | DropAddress | EndConnections | Ask | Survey | Announce | Watch | Promote | Look
 """What runtime/keeper/netlink.Network performs; the rest is for the node."""
 
-IpEffect = KernelEffect | Remember | Done | Changed | SetTimer | Tell
+IpEffect = KernelEffect | Remember | NativeDone | NativeChanged | SetTimer | Tell
 
 # ---- the answer to an effect that failed ----------------------------------------------------------------------------
 
@@ -339,7 +336,7 @@ class LeaveUp:
 
 IpInput = (
     Operate
-    | Forget
+    | EndNative
     | LeaveUp
     | NetworkChanged
     | NeighbourHeard
@@ -365,7 +362,7 @@ class GoOnWithoutQuorum:
     is_allowed: bool
 
 
-KeeperRequest = ManagerConnected | GoOnWithoutQuorum | Operate | Forget | LeaveUp | Revoked | AnnounceAgain
+KeeperRequest = ManagerConnected | GoOnWithoutQuorum | Operate | EndNative | LeaveUp | Revoked | AnnounceAgain
 """What the manager sends to the address keeper."""
 
 
@@ -376,7 +373,7 @@ class LateRenewals:
     count: int
 
 
-KeeperAnswer = Done | Changed
+KeeperAnswer = NativeDone | NativeChanged
 """What the address keeper sends to the manager."""
 
 
@@ -396,13 +393,13 @@ class KeeperRequests:
         match request:
             case Operate(run):
                 self._waiting[run] = request
-            case Forget(run):
+            case EndNative(run):
                 self._waiting.pop(run, None)
             case GoOnWithoutQuorum():
                 self._policy = request
         return request
 
-    def answered(self, done: Done) -> Operate | None:
+    def answered(self, done: NativeDone) -> Operate | None:
         """An answer came; returns its operation, if that still waits."""
         return self._waiting.pop(done.run, None)
 

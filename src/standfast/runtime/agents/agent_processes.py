@@ -29,10 +29,11 @@ from dataclasses import replace
 from pathlib import Path
 
 from standfast.base.agent_names import DISKS, SBD_AGENT
+from standfast.base.operations import AgentExited, EndAgent, Fault, RunAgent
 from standfast.base.report import Refused
 from standfast.client.sbd_host import read_settings
 from standfast.client.secret_files import FOLDER, MARK, SecretMissing, read_secret
-from standfast.executor.executor_effects import OUTPUT_BYTES_MAX, AgentExited, EndAgent, Fault, RunAgent
+from standfast.executor.executor_effects import OUTPUT_BYTES_MAX
 from standfast.runtime.agents.former_primary import by_way_of_the_proof
 
 PROCESSES_MAX = 256

@@ -25,7 +25,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
-from standfast.executor.executor_effects import RunAgent
+from standfast.base.operations import RunAgent
 
 AGENT = "/resource.d/heartbeat/pgsql"
 LOCK = "PGSQL.lock"

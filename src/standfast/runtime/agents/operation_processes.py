@@ -26,7 +26,8 @@ from jeepney.auth import BEGIN, AuthenticationError, Authenticator
 from jeepney.bus_messages import message_bus
 from jeepney.low_level import HeaderFields
 
-from standfast.executor.executor_effects import AgentExited, EndAgent, Fault, RunAgent, RunUnit, WatchProcess
+from standfast.base.operations import AgentExited, EndAgent, Fault, RunAgent
+from standfast.executor.executor_effects import RunUnit, WatchProcess
 from standfast.runtime.agents.agent_processes import AgentProcesses
 from standfast.runtime.agents.agent_runner import AgentRunner, LeftProcesses
 

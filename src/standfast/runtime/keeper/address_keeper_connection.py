@@ -26,9 +26,6 @@ import msgspec
 
 from standfast.agents.ip.ip_effects import (
     AnnounceAgain,
-    Changed,
-    Done,
-    Forget,
     GoOnWithoutQuorum,
     KeeperAnswer,
     KeeperRequest,
@@ -40,6 +37,7 @@ from standfast.agents.ip.ip_effects import (
 )
 from standfast.base.byte_reader import Malformed
 from standfast.base.message_frames import FrameBuffer, MessageFrames
+from standfast.base.operations import EndNative, NativeChanged, NativeDone
 from standfast.base.report import Report, notice
 from standfast.engine.engine_contract import Reported
 from standfast.engine.engine_protocols import ConfirmedMembership
@@ -99,10 +97,10 @@ class KeeperConnection:
 
 FRAME_BYTES_MAX = 1 << 20
 REQUESTS = MessageFrames(
-    (ManagerConnected, GoOnWithoutQuorum, Operate, Forget, Revoked, AnnounceAgain, ConfirmedMembership, LeaveUp),
+    (ManagerConnected, GoOnWithoutQuorum, Operate, EndNative, Revoked, AnnounceAgain, ConfirmedMembership, LeaveUp),
     FRAME_BYTES_MAX,
 )
-ANSWERS = MessageFrames((Done, Changed, LateRenewals, Reported), FRAME_BYTES_MAX)
+ANSWERS = MessageFrames((NativeDone, NativeChanged, LateRenewals, Reported), FRAME_BYTES_MAX)
 
 Request = KeeperRequest | ConfirmedMembership
 Answer = KeeperAnswer | LateRenewals | Reported

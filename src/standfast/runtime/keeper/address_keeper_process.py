@@ -16,10 +16,11 @@ from collections.abc import Callable
 from pathlib import Path
 
 from standfast.address_keeper import AddressKeeper, KeeperEffect, KeeperInput, ManagerLost
-from standfast.agents.ip.ip_effects import Changed, Done, LateRenewals, ManagerConnected, Remember
+from standfast.agents.ip.ip_effects import LateRenewals, ManagerConnected, Remember
 from standfast.base.byte_reader import Malformed
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.message_frames import FrameBuffer
+from standfast.base.operations import NativeChanged, NativeDone
 from standfast.base.report import Report, Tell, error
 from standfast.engine.engine_contract import Reported
 from standfast.engine.engine_protocols import MEMBERSHIP_FRAMES
@@ -115,7 +116,7 @@ class AddressKeeperHost:
         assert self._network is not None
         for effect in effects:
             match effect:
-                case Done() | Changed():
+                case NativeDone() | NativeChanged():
                     if self._manager is not None:
                         self._manager.write(ANSWERS.encode(effect))
                 case SetTimer(at_us):

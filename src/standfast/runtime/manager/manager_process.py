@@ -32,6 +32,7 @@ from standfast.api.permissions import may_watch
 from standfast.base.durations import DurationCounts
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import NodeId
+from standfast.base.operations import EndAgent, RunAgent
 from standfast.base.report import Report, Tell, error, warning
 from standfast.cib.journal import JOURNAL_BYTES_MAX, recover
 from standfast.cib.replicated_cib import ReplicatedCib
@@ -47,11 +48,6 @@ from standfast.controller.node_effects import (
     EngineLost,
     EngineSaid,
     Follow,
-    FromAgent,
-    FromCloud,
-    FromKeeper,
-    FromRemote,
-    FromService,
     HungUp,
     Keep,
     KeeperConnected,
@@ -69,7 +65,7 @@ from standfast.controller.node_effects import (
 )
 from standfast.engine.engine_contract import ClientEvent, Reported
 from standfast.engine.engine_protocols import ConfirmedMembership, MembershipSummary
-from standfast.executor.executor_effects import AgentExited, EndAgent, RunAgent, RunUnit, WatchProcess
+from standfast.executor.executor_effects import RunUnit, WatchProcess
 from standfast.node import Node
 from standfast.openstack.openstack_effects import Call
 from standfast.openstack.openstack_node import Identify
@@ -149,10 +145,10 @@ class ManagerHost:
         for signal_number in (signal.SIGTERM, signal.SIGINT):
             self._loop.add_signal_handler(signal_number, self._step, Terminate())
 
-        self._processes = Processes(self._agent_exited, runner=self._runner)
-        self._services = ServiceChecks(lambda answered: self._step(FromService(answered)))
-        self._cloud = CloudWorkerConnection(self._loop, lambda event: self._step(FromCloud(event)), self._tell)
-        self._remote = RemoteLines(self._loop, lambda said: self._step(FromRemote(said)))
+        self._processes = Processes(self._step, runner=self._runner)
+        self._services = ServiceChecks(self._step)
+        self._cloud = CloudWorkerConnection(self._loop, self._step, self._tell)
+        self._remote = RemoteLines(self._loop, self._step)
 
         tasks = [
             asyncio.create_task(self._planner_line(), name="planner"),
@@ -246,7 +242,7 @@ class ManagerHost:
 
     def _answer_remotely(self, answer: Answer) -> None:
         assert self._loop is not None
-        self._loop.call_soon(self._step, FromRemote(ToolAnswered(-answer.connection, answer.message)))
+        self._loop.call_soon(self._step, ToolAnswered(-answer.connection, answer.message))
 
     def _arm(self, room: str, at_us: int) -> None:
         assert self._loop is not None
@@ -303,7 +299,7 @@ class ManagerHost:
         elif isinstance(answer, Reported):
             self._history.reported(answer.report)
         else:
-            self._step(FromKeeper(answer))
+            self._step(answer)
 
     async def _planner_line(self) -> None:
         with contextlib.suppress(asyncio.CancelledError):
@@ -313,14 +309,11 @@ class ManagerHost:
 
     async def _runner_connection(self) -> None:
         with contextlib.suppress(asyncio.CancelledError):
-            await self._runner.serve(self._agent_exited)
+            await self._runner.serve(self._step)
             self._tell(
                 error("manager.no-runner", "the process that starts agents died", "", "the manager starts again with a new one")
             )
             raise SystemExit(1)
-
-    def _agent_exited(self, event: AgentExited) -> None:
-        self._step(FromAgent(event))
 
     def _asked(self, caller: Caller, request: Json) -> None:
         if request["verb"] == "history":

@@ -31,15 +31,15 @@ from standfast import __version__
 from standfast.api import permissions
 from standfast.base.byte_reader import Malformed
 from standfast.base.exit_codes import EXIT_PRIVILEGES
+from standfast.base.operations import AgentExited, RunAgent
 from standfast.base.report import Refused, Report, Tell, error, warning
 from standfast.cib import access_rules
 from standfast.cib.access_rules import is_restricted
 from standfast.client.daemon_connection import Connection
 from standfast.compat.alert_calls import Agent, Environment, Event, agents, attribute_events, attributes_of, events_of
-from standfast.controller.node_effects import Answer, Asked, EngineSaid, FromAgent, NodeEffect, NodeInput, Stop
+from standfast.controller.node_effects import Answer, Asked, EngineSaid, NodeEffect, NodeInput, Stop
 from standfast.engine.engine_contract import Broadcast, Delivered, ViewInstalled
 from standfast.executor.agent_metadata import visible
-from standfast.executor.executor_effects import RunAgent
 from standfast.history import entry_exchange
 from standfast.history.history_entries import ENTRIES_MAX, Entry, Row, Signs, entry_of_row, row_of, shortened, summary
 from standfast.history.history_observer import Draft, HistoryObserver, Service, service_of
@@ -126,7 +126,7 @@ class HistoryRecorder:
                     self._arm("exchange", EXCHANGE_S, self._share)
             case Asked(connection, uid, _, request) if connection != FOLLOWER:
                 self._asked(connection, uid, request)
-            case FromAgent(exited) if exited.run in self._runs:
+            case AgentExited() as exited if exited.run in self._runs:
                 resource, operation = self._runs.pop(exited.run)
                 if exited.rc:
                     said = (exited.stderr or exited.stdout)[-2000:].decode(errors="replace")

@@ -25,7 +25,6 @@ from typing import Any, Protocol
 from lxml import etree
 
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
-from standfast.controller import node_effects as fx
 from standfast.openstack import wanted_addresses
 from standfast.openstack.cloud_survey import Done, until_right
 from standfast.openstack.neutron_api import is_single
@@ -215,7 +214,7 @@ class FaultyNeutron:
 
     def _answer(self, machine: SimulatedHost, after_us: int, event: Replied | Identified) -> None:
         life = machine.life
-        self._world.at(after_us, lambda: machine.feed(fx.FromCloud(event)) if machine.life == life else None)
+        self._world.at(after_us, lambda: machine.feed(event) if machine.life == life else None)
 
     def _paced(self, machine: SimulatedHost, request: Request) -> None:
         now_us = machine.now.us

@@ -19,6 +19,7 @@ from standfast.base.dataclass import dataclass
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.exit_codes import EXIT_CONFIG
 from standfast.base.ids import US_PER_MS, US_PER_S, Entropy, NodeId
+from standfast.base.operations import AgentExited, EndAgent, RunAgent
 from standfast.base.report import Refused, Report, Tell, error
 from standfast.cib.journal import Recovered, recover
 from standfast.cib.replicated_cib import ReplicatedCib
@@ -398,9 +399,9 @@ class SimulatedHost:
         self.keeper.soon(NETWORK_CHANGE)
         self.world.segment.changed()
 
-    def _agent_exited(self, life: int, event: ex.AgentExited) -> None:
+    def _agent_exited(self, life: int, event: AgentExited) -> None:
         if life == self.life:
-            self.feed(fx.FromAgent(event))
+            self.feed(event)
 
     # ---- effects out ------------------------------------------------------------------------------------------------
 
@@ -457,13 +458,13 @@ class SimulatedHost:
             case fx.ToKeeper(request):
                 self.keeper.soon(request)
             case AskService(run):  # whatever is asked is well here
-                self.feed(fx.FromService(Answered(run, is_good=True)))
-            case ex.RunAgent():
+                self.feed(Answered(run, is_good=True))
+            case RunAgent():
                 self.agents.run(self.life, effect, self.world.now_us)
             case Call() | Identify() | ex.RunUnit() | ex.WatchProcess():
                 assert not isinstance(effect, ex.RunUnit | ex.WatchProcess), f"no units, no agents of old here: {effect}"
                 self._cloud.perform(self, effect)
-            case ex.EndAgent():
+            case EndAgent():
                 self.agents.end(self.life, effect)
             case fx.Stop(exit_code, _):
                 self.world.invariants.stopped(self, exit_code)

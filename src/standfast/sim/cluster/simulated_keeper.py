@@ -15,6 +15,7 @@ from standfast.agents.ip import ip_effects as ip
 from standfast.base.dataclass import dataclass
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import NodeId
+from standfast.base.operations import NativeChanged, NativeDone
 from standfast.base.report import Report, Tell
 from standfast.controller import node_effects as fx
 from standfast.engine.engine_protocols import ConfirmedMembership
@@ -205,8 +206,8 @@ class SimulatedKeeper:
 
     def _perform_one(self, effect: KeeperEffect) -> None:
         match effect:
-            case ip.Done() | ip.Changed():
-                self._machine.soon(fx.FromKeeper(effect))
+            case NativeDone() | NativeChanged():
+                self._machine.soon(effect)
             case SetTimer(at_us):
                 self._arm(at_us)
             case Tell(report):

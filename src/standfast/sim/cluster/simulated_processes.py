@@ -37,9 +37,9 @@ from enum import StrEnum
 from standfast.base.dataclass import dataclass
 from standfast.base.effects import TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
+from standfast.base.operations import AgentExited, EndAgent, RunAgent
 from standfast.controller import node_effects as fx
 from standfast.engine.engine_contract import Delivered
-from standfast.executor import executor_effects as ex
 from standfast.executor.started_resources import QUESTION
 from standfast.scheduler.cib_follower import PREPARED_MAX, Follower, Made
 from standfast.sim.seeded_random import SeededRandom
@@ -50,8 +50,8 @@ WHOLE = 1000
 CHANGE_US = 650
 """A message of another manager: nearly all of them change the CIB."""
 
-EVENT_US: dict[type, int] = {fx.FromAgent: 500, fx.PlanMade: 4_000, fx.Asked: 900, TimerFired: 200}
-EFFECT_US: dict[type, int] = {ex.RunAgent: 3_000}
+EVENT_US: dict[type, int] = {AgentExited: 500, fx.PlanMade: 4_000, fx.Asked: 900, TimerFired: 200}
+EFFECT_US: dict[type, int] = {RunAgent: 3_000}
 OTHER_US = 100
 """An event of the engine that is no message."""
 
@@ -149,7 +149,7 @@ class SimulatedAgents:
         self.behaviours: dict[str, AgentBehaviour] = {}
         self.processes: dict[tuple[int, int], AgentProcess] = {}
         self.begun_us: dict[str, int] = {}
-        self.exited: Callable[[int, ex.AgentExited], None] = lambda _life, _event: None
+        self.exited: Callable[[int, AgentExited], None] = lambda _life, _event: None
         self.overlap: Callable[[AgentProcess, AgentProcess], None] = lambda _one, _other: None
         self.started: Callable[[str], None] = lambda _resource: None
         self.promoted: dict[str, bool] = {}
@@ -160,7 +160,7 @@ class SimulatedAgents:
         self.processor = ProcessorShare()
         self.count = 0
 
-    def run(self, life: int, effect: ex.RunAgent, now_us: int = 0) -> None:
+    def run(self, life: int, effect: RunAgent, now_us: int = 0) -> None:
         """An agent begins; it ends after some milliseconds, or never. `begun_us` is when a service's last one did."""
         if effect.argv[0].endswith(AGENT):
             self._speak_to_switch(life, effect)
@@ -179,7 +179,7 @@ class SimulatedAgents:
         took_us = self.processor.lasting_us(self._chance.between(2_000, 30_000)) + behaviour.slow_ms * US_PER_MS
         self._at(took_us, lambda: self._finish(life, effect.run))
 
-    def _speak_to_switch(self, life: int, effect: ex.RunAgent) -> None:
+    def _speak_to_switch(self, life: int, effect: RunAgent) -> None:
         assert self.switch is not None
         action, host = asked(effect)
         if action in ("off", "reboot"):
@@ -187,7 +187,7 @@ class SimulatedAgents:
         self.processes[life, effect.run] = AgentProcess(effect.run, life, AGENT, f"{effect.run}")
         self.switch.run(effect, lambda rc, output: self._exit(life, effect.run, rc, output))
 
-    def end(self, life: int, effect: ex.EndAgent) -> None:
+    def end(self, life: int, effect: EndAgent) -> None:
         """TERM or KILL to the whole group."""
         process = self.processes.get((life, effect.run))
         if process is None or (not effect.force and self.behaviours.get(process.resource, AgentBehaviour()).stubborn):
@@ -251,7 +251,7 @@ class SimulatedAgents:
 
     def _exit(self, life: int, run: int, rc: int, output: bytes) -> None:
         if self.processes.pop((life, run), None) is not None:
-            self.exited(life, ex.AgentExited(run, rc, output, output))
+            self.exited(life, AgentExited(run, rc, output, output))
 
 
 HANG_US_MAX = 60 * US_PER_S
@@ -303,7 +303,7 @@ class PowerSwitch:
         self.cut_off: dict[NodeId, None] = {}
         self.gave_access: Callable[[NodeId], None] = lambda _node: None
 
-    def run(self, effect: ex.RunAgent, answer: Callable[[int, bytes], None]) -> None:
+    def run(self, effect: RunAgent, answer: Callable[[int, bytes], None]) -> None:
         """An agent's process calls it; `answer` is its exit code and what it prints."""
         action, name = asked(effect)
         if action == "metadata":
@@ -351,7 +351,7 @@ class PowerSwitch:
             self.cut_off[node] = None
 
 
-def asked(effect: ex.RunAgent) -> tuple[str, str]:
+def asked(effect: RunAgent) -> tuple[str, str]:
     """The action that an agent is to carry out, and on which host ("" for none)."""
     given = dict(line.split("=", 1) for line in effect.stdin.decode().splitlines() if "=" in line)
     return given.get("action", ""), given.get("plug") or given.get("nodename", "")
