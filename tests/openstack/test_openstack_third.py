@@ -15,6 +15,7 @@ from os_lab import PATIENCE_S, OpenStackLab, Session
 from test_openstack_cluster import prepare
 
 from standfast.base.effects import SetTimer, TimerFired
+from standfast.engine.engine_effects import ThirdVoteAnswer
 from standfast.lab import engine_clusters, lab_network
 from standfast.lab.cluster_stacks import Standfast
 from standfast.lab.lab_network import wait_until
@@ -22,7 +23,7 @@ from standfast.lab.outage_measurements import Rig
 from standfast.lab.port_relay import Relay
 from standfast.openstack import neutron_api
 from standfast.openstack.openstack_effects import Call, Replied
-from standfast.openstack.third_vote_lock import Arbiter, ArbiterInput, Asked, Lock, Opinion, Together
+from standfast.openstack.third_vote_lock import Arbiter, ArbiterInput, Asked, Lock, Together
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(900), pytest.mark.filterwarnings("ignore")]
 LOCK_IP = "172.16.0.9"
@@ -55,7 +56,7 @@ class Contender:
         self.name = name
         self.created = 0
         self.refused = 0
-        self.opinions: list[tuple[int, Opinion]] = []
+        self.opinions: list[tuple[int, ThirdVoteAnswer]] = []
         self._thread = threading.Thread(target=self._run, daemon=True)
         self._thread.start()
 
@@ -102,7 +103,7 @@ class Contender:
                         self.say(Replied(owner, number, reply))
                     case SetTimer(at_us):
                         timer_us = at_us
-                    case Opinion():
+                    case ThirdVoteAnswer():
                         self.opinions.append((now_us(), effect))
             self._arbiter.check()
 

@@ -15,13 +15,13 @@ from standfast.base.report import Refused
 from standfast.engine.engine_contract import Quorum, QuorumChanged, ViewInstalled
 from standfast.engine.engine_effects import (
     ChangeSettled,
-    CommandReceived,
     EngineEffect,
     FileCame,
     FileFound,
     FileRead,
     FilesWanted,
     NodeConfig,
+    OperatorCommand,
     ReadFile,
     ReloadAsked,
     ReloadedSettings,
@@ -261,7 +261,7 @@ def test_the_last_ones_go_on_when_somebody_says_that_the_others_are_lost(count: 
     listed.remove(lost[0])
     with pytest.raises(Refused, match=f"if all are lost, corosync-quorumtool -e {len(left)}"):
         world.change(left[0], *listed)
-    world.give(NodeId(left[0]), CommandReceived("expected_votes", NodeId(0), len(left)))
+    world.give(NodeId(left[0]), OperatorCommand("expected_votes", NodeId(0), len(left)))
     world.run(US_PER_S)
     for node in lost[1:]:
         world.change(left[0], *listed)
@@ -381,7 +381,7 @@ def test_whoever_comes_back_while_a_change_is_tried_gets_it_when_it_is_confirmed
     world.run(2 * US_PER_S)
     assert world.members(1) == (1, 2, 3)
     assert world.caught == []
-    world.give(NodeId(2), CommandReceived("confirm", NodeId(0), 0))
+    world.give(NodeId(2), OperatorCommand("confirm", NodeId(0), 0))
     world.run(2 * US_PER_S)
     assert world.caught == [3]
     assert world.files[NodeId(3)] == "1,2,3#on trial"
@@ -473,15 +473,15 @@ def test_an_address_that_nobody_confirms_is_taken_back(is_wrong: bool) -> None:
         world.change(1, 1, 2, 3)
     if is_wrong:
         with pytest.raises(Refused, match="node2 cannot be reached since the change"):
-            world.give(NodeId(1), CommandReceived("confirm", NodeId(0), 0))
+            world.give(NodeId(1), OperatorCommand("confirm", NodeId(0), 0))
     else:
-        world.give(NodeId(1), CommandReceived("confirm", NodeId(0), 0))
+        world.give(NodeId(1), OperatorCommand("confirm", NodeId(0), 0))
     world.run(8 * US_PER_S)
     # Where the others can't reach node 2 any more, it never learns that the last of them has agreed, and keeps its file.
     assert world.kept == [not is_wrong] * (2 if is_wrong else 3)
     assert world.members(1) == world.members(2) == (1, 2, 3)
     with pytest.raises(Refused, match="no change waits to be confirmed"):
-        world.give(NodeId(1), CommandReceived("confirm", NodeId(0), 0))
+        world.give(NodeId(1), OperatorCommand("confirm", NodeId(0), 0))
 
 
 def test_a_node_that_comes_or_goes_cannot_wait_to_be_confirmed() -> None:

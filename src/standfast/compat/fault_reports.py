@@ -3,7 +3,7 @@
 What the engine finds wrong between the nodes (EngineStatus as JSON, `faults`): for `crm status`, the page and Prometheus.
 
 Owns: the forms, and the nodes' names in them: the engine calls a node by its address where corosync.conf has no name for it. Does
-not own: the verdicts (engine/network_faults.py).
+not own: the verdicts (engine/engine_status.py).
 
 Wall clocks that differ between the nodes: failures expire, rules hold and the history is sorted by them.
 

@@ -1,7 +1,7 @@
 """The level that the engines of this cluster speak (base/releases.py says what a level is).
 
 Owns: which level a view has, and that no later one has a lower. Does not own: how engines tell each other what they know
-(links/handshake.py), what belongs to which level.
+(links/sessions.py), what belongs to which level.
 
 A view with every configured node has the highest level that all of them know. Any other view has the highest that one of its
 members has spoken before: a node that is away for a moment may come back with the release that it had. So the level changes where
@@ -16,9 +16,9 @@ from collections.abc import Collection, Iterable
 from standfast.base.ids import NodeId
 from standfast.base.releases import LOWEST
 from standfast.base.report import Refused, error, notice
-from standfast.engine.links.handshake import Levels
+from standfast.engine.engine_effects import StepOutput
 from standfast.engine.links.links import Links
-from standfast.engine.step_output import StepOutput
+from standfast.engine.links.sessions import Levels
 
 LEVEL_FILE = "level"
 

@@ -5,7 +5,7 @@ nodes, order, quorum: Corosync decides those. Nor the libraries (runtime/other_e
 
 *Views.* CPG tells of processes that come and go; it has no number for that, and none that outlives a restart. So after each
 change every process sends its State in order, and when all are delivered, all reach the same result at the same message
-(corosync_agreement.py). Meanwhile nothing is delivered: a message carries the view it was sent in, is dropped by every member
+(corosync_members.py). Meanwhile nothing is delivered: a message carries the view it was sent in, is dropped by every member
 when that is not the view in force, and its sender sends it again. A manager that ends while its host stays in the ring is
 *away*: the view goes on, and if it is not back within its grace, its absence is announced, in order. One that falls silent is
 announced absent too; one that does not send its State in time is excluded, and joins again when it runs.
@@ -31,29 +31,21 @@ from standfast.base.byte_reader import Malformed
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.report import Tell, error, warning
-from standfast.engine.corosync_agreement import (
+from standfast.engine.corosync_effects import (
     NO_VIEW,
     SEGMENT_BYTES,
     Ack,
-    AgreementResult,
-    AgreementRound,
-    Data,
-    Exclude,
-    Frame,
-    Heartbeat,
-    ManagerMissing,
-    State,
-    ViewKey,
-    decode,
-    encode,
-)
-from standfast.engine.corosync_effects import (
     CorosyncEffect,
     CorosyncInput,
     CorosyncTimes,
+    Data,
     Disconnected,
+    Exclude,
+    Frame,
+    Heartbeat,
     LeaveGroup,
     LookAtRing,
+    ManagerMissing,
     MembersChanged,
     MessageReceived,
     Multicast,
@@ -64,8 +56,20 @@ from standfast.engine.corosync_effects import (
     RingChanged,
     RingId,
     RingSeen,
+    State,
+    ViewKey,
+    decode,
+    encode,
 )
-from standfast.engine.corosync_members import Gathering, QuorumLack, QuorumReports, ViewMembers, quorum_of
+from standfast.engine.corosync_members import (
+    AgreementResult,
+    AgreementRound,
+    Gathering,
+    QuorumLack,
+    QuorumReports,
+    ViewMembers,
+    quorum_of,
+)
 from standfast.engine.engine_contract import (
     CONFIRMATION_STEP_US,
     PAYLOAD_BYTES_MAX,
@@ -89,8 +93,8 @@ from standfast.engine.engine_contract import (
 )
 from standfast.engine.engine_effects import Persist, Requested, ToClient
 from standfast.engine.layer_outage import LastSigns
-from standfast.engine.packet_records import EntryKind
-from standfast.engine.sequencer import Outbox
+from standfast.engine.outbox import Outbox
+from standfast.engine.packet_format import EntryKind
 from standfast.engine.view_numbers import ViewNumbers
 
 CONGESTED_AT, RELIEVED_AT = 0.5, 0.25

@@ -3,7 +3,7 @@
 Owns: the path of every event through the parts, this node's own stalls, the orderly leave. Does not own: any part's rules.
 
 `start`, then `step` for each event, return the effects in the order in which they have to be performed; there is one timer.
-What a node does that finds its timer fired much too late is in stall_recovery.py.
+What a node does that finds its timer fired much too late is in membership_lease.py.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import Entropy, NodeId, name_of
 from standfast.base.report import notice
 from standfast.engine.cluster_level import LEVEL_FILE, ClusterLevel
-from standfast.engine.cluster_reload import ListedNodes
+from standfast.engine.cluster_reload import VERSION_FILE, FileVersions
 from standfast.engine.engine_contract import (
     Alive,
     Attach,
@@ -41,23 +41,23 @@ from standfast.engine.engine_effects import (
     OwnLinks,
     Requested,
     SendDatagram,
+    StepOutput,
     ThirdVoteAnswer,
+    in_packets,
 )
 from standfast.engine.engine_protocols import ConfirmedMembership
-from standfast.engine.engine_settings import EngineConfig
-from standfast.engine.engine_status import names_of, status_of
-from standfast.engine.failure_detector import Detector
-from standfast.engine.file_versions import VERSION_FILE, FileVersions
+from standfast.engine.engine_settings import EngineConfig, ListedNodes
+from standfast.engine.engine_status import KernelAnswer, NetworkFaults, names_of, pass_on, status_of
+from standfast.engine.failure_detector import Detector, PeerState
 from standfast.engine.impossible_claims import ImpossibleClaims
 from standfast.engine.links.links import Links, Message
 from standfast.engine.lost_nodes import LostNodeWatch
 from standfast.engine.manager_liveness import GracefulLeave, ManagerEvent, ManagerLiveness, broadcast, tell_absence
 from standfast.engine.membership import Installed, Membership
-from standfast.engine.membership_lease import Acknowledgements
-from standfast.engine.network_faults import KernelAnswer, NetworkFaults, pass_on
+from standfast.engine.membership_lease import Acknowledgements, StallRecovery
 from standfast.engine.operator_requests import OperatorRequests
-from standfast.engine.packet_format import ENTRY_OVERHEAD_BYTES, read_packet
-from standfast.engine.packet_records import (
+from standfast.engine.packet_format import (
+    ENTRY_OVERHEAD_BYTES,
     NO_VIEW,
     Ack,
     Entry,
@@ -69,11 +69,10 @@ from standfast.engine.packet_records import (
     Progress,
     Propose,
     Submit,
+    read_packet,
 )
 from standfast.engine.quorum_settings import QUORUM_FILE, PeerVotes, read_quorum, write_remembered
 from standfast.engine.reachability import ReachabilityTable
-from standfast.engine.stall_recovery import StallRecovery
-from standfast.engine.step_output import StepOutput, in_packets
 from standfast.engine.third_vote import ThirdVote
 from standfast.engine.total_order import Ordering
 from standfast.engine.view_numbers import SEQ_FILE
@@ -582,7 +581,7 @@ class Engine:
     @property
     def has_probationers(self) -> bool:
         """Whether a peer that comes and goes is heard, but not counted in yet."""
-        return self._detector.has_probationers
+        return any(p.state is PeerState.HELD for p in self._detector.peers.values())
 
     def check(self) -> None:
         """The invariants of all parts; the simulator calls it after each step."""

@@ -11,7 +11,7 @@ from standfast.base.dataclass import dataclass
 from standfast.base.ids import NODES_MAX, US_PER_MS, NodeId
 from standfast.base.releases import NEWEST
 from standfast.base.report import Refused, error
-from standfast.engine.engine_effects import NodeConfig
+from standfast.engine.engine_effects import Address, NodeConfig
 from standfast.engine.links.encryption import KeyRing
 from standfast.engine.links.links import LinksConfig
 from standfast.engine.quorum_settings import QuorumSettings
@@ -160,3 +160,22 @@ class EngineConfig:
             mtu_bytes=self.mtu_bytes,
             priorities=self.priorities,
         )
+
+
+class ListedNodes:
+    """What the engine looks up in its nodelist: the votes of each node, its name (its address where it has none), the peers in
+    order, and whose an address is."""
+
+    __slots__ = ("names", "owners", "peers", "votes")
+
+    def __init__(self, config: EngineConfig) -> None:
+        self.votes: dict[NodeId, int] = {node.id: node.votes for node in config.nodes}
+        self.names: dict[NodeId, str] = {node.id: node.name or _address(node) for node in config.nodes}
+        self.peers = tuple(node.id for node in config.peers)
+        self.owners: dict[tuple[int, Address], NodeId] = {
+            (link, address): node.id for node in config.peers for link, address in enumerate(node.addresses) if address
+        }
+
+
+def _address(node: NodeConfig) -> str:
+    return next((host for host, _ in filter(None, node.addresses)), "")

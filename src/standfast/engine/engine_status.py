@@ -1,18 +1,41 @@
 """The engine's state as the corosync tools print it.
 
 Owns: the choice and names of what is shown (cmap_keys.7). Does not own: any state.
+
+What is wrong between this node and the others, for people: the log, `crm status`, the page and Prometheus.
+
+Owns: the verdicts, their words, and that each is logged when it begins and when it is over. Does not own: any consequence. What
+the engine does about a lost link or a narrow path is decided where that belongs.
+
+One node sees half of a path. So it says which direction fails as far as that can be known: a peer that greets although it has a
+session does not hear the answers; the kernel of a silent one is asked whether the host runs at all.
+
+What kernels say about datagrams and addresses: this host's own, or that of another one.
+
+Owns: whom it concerns, and which parts are told. Does not own: what follows.
 """
 
 from __future__ import annotations
 
-from collections.abc import Container, Mapping
+from collections.abc import Container, Iterator, Mapping
 
-from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
+from standfast.base.ids import US_PER_MS, US_PER_S, NodeId, name_of
+from standfast.base.report import Report, Severity, error, notice, warning
 from standfast.engine.engine_contract import EngineStatus, NetworkFault, PeerStatus, Quorum, View
-from standfast.engine.engine_effects import NodeConfig
-from standfast.engine.engine_settings import EngineConfig
-from standfast.engine.failure_detector import Detector
-from standfast.engine.links.links import Links
+from standfast.engine.engine_effects import (
+    Address,
+    AddressClaimed,
+    DatagramTooLarge,
+    NodeConfig,
+    PingAnswered,
+    PortUnreachable,
+    StepOutput,
+)
+from standfast.engine.engine_settings import EngineConfig, ListedNodes
+from standfast.engine.failure_detector import Detector, Peer
+from standfast.engine.links.links import LinkHealth, Links
+from standfast.engine.links.rejected_datagrams import NO_MEMBER, RejectReason
+from standfast.engine.votequorum import VoteQuorum
 
 LINK_FRESH_US = US_PER_S
 """A link that brought nothing for so long is shown as disconnected (a heartbeat goes over every link)."""
@@ -121,3 +144,261 @@ def names_of(config: EngineConfig, nodes: Container[NodeId]) -> tuple[str, ...]:
     """Peers for display: by name, or by the first address."""
     named = [node for node in config.peers if node.id in nodes]
     return tuple(node.name or next((a[0] for a in node.addresses if a), str(node.id)) for node in named)
+
+
+LOOK_EVERY_US = US_PER_S
+LASTING_US = 3 * US_PER_S
+"""What is over sooner is not worth a line."""
+
+LINK_SILENT_US = 2 * US_PER_S
+ABSENT_US = 5 * US_PER_S
+"""A peer that has been away for so long is looked into: until then it may be starting."""
+
+PING_EVERY_US = 10 * US_PER_S
+CLAIM_US = 60 * US_PER_S
+"""A host that has not claimed this node's address for so long has given it up."""
+
+REPEAT_US = 60 * US_PER_S
+"""What comes and goes is told of so often at most."""
+
+_RULES = "nft list ruleset, firewall-cmd --list-all or ufw status shows the rules"
+
+_PORT = "corosync.conf has another port (mcastport)"
+
+OLD_RELEASE = f"links.{RejectReason.OLD_RELEASE}"
+LOGGED = frozenset((OLD_RELEASE, *(f"links.{reason}" for reason in NO_MEMBER)))
+"""What the links log themselves, each time that they refuse it."""
+
+Key = tuple[str, NodeId, int]
+"""(code, peer, link)"""
+
+
+class _Absence:
+    """What is known of the host of a peer that is away."""
+
+    __slots__ = ("answered_us", "pinged_us", "refused_us", "since_us")
+
+    def __init__(self, now_us: int) -> None:
+        self.since_us = self.pinged_us = now_us
+        self.answered_us = self.refused_us = -1
+
+
+class NetworkFaults:
+    """Looks once a second.
+
+    Invariant: what is in `current` has been there for LASTING_US at least, and was logged unless it was so a moment ago.
+    """
+
+    def __init__(self, output: StepOutput, links: Links) -> None:
+        self._output, self._links = output, links
+        self.current: dict[Key, Report] = {}
+        self._since_us: dict[Key, int] = {}
+        self._told_us: dict[Key, int] = {}
+        self._absent: dict[NodeId, _Absence] = {}
+        self._claims: dict[str, tuple[int, str]] = {}
+        self._next_us: int | None = None
+
+    def shown(self, now_us: int) -> tuple[NetworkFault, ...]:
+        """What somebody should look at; a notice is only worth its line in the log."""
+        found = []
+        for key, report in sorted(self.current.items(), key=lambda item: (item[0][1:], item[0][0])):
+            if report.severity is not Severity.NOTICE:
+                lasts_ms = (now_us - self._since_us[key]) // US_PER_MS
+                texts = report.severity.value, report.what, report.why, report.remedy
+                found.append(NetworkFault(key[1], key[2], key[0], *texts, lasts_ms))
+        return tuple(found)
+
+    def kernel_answered(self, now_us: int, node: NodeId, *, is_refusal: bool) -> None:
+        """The host of a peer runs; with `is_refusal` nothing there listens on our port."""
+        absence = self._absent.get(node)
+        if absence is not None and is_refusal:
+            absence.refused_us = now_us
+        elif absence is not None:
+            absence.answered_us = now_us
+
+    def claimed(self, now_us: int, address: str, mac: str) -> None:
+        """Another host has this node's address."""
+        self._claims[address] = now_us, mac
+
+    def due(self, now_us: int, listed: ListedNodes, detector: Detector, view: View | None, quorum: VoteQuorum) -> None:
+        """Look at every peer. To be called often; it looks once a second."""
+        if self._next_us is not None and now_us < self._next_us:
+            return
+        self._next_us = now_us + LOOK_EVERY_US
+        members = () if view is None else view.members
+        found: dict[Key, Report] = {}
+        if (reason := quorum.lack) is not None:
+            found["quorum.none", quorum.local, 0] = reason
+        self._claims = {address: claim for address, claim in self._claims.items() if now_us - claim[0] < CLAIM_US}
+        for number, (address, (_, mac)) in enumerate(self._claims.items()):
+            found["links.address-taken", quorum.local, number] = _taken(address, mac)
+        too_old = [node for node in listed.peers if node not in members and self._links.is_too_old(node)]
+        if reason is not None and too_old:  # to start them, or to go on without them, would be wrong
+            names = " and ".join(name_of(node, listed.names) for node in too_old)
+            remedy = f"install the other nodes' release on {names}, and start it again"
+            found["quorum.none", quorum.local, 0] = reason._replace(remedy=remedy)
+        for node in listed.peers:
+            name = name_of(node, listed.names)
+            if node in too_old:
+                found[OLD_RELEASE, node, 0] = _too_old(name, self._links.said_level(node))
+            elif node in members:
+                self._absent.pop(node, None)
+                found.update(self._of_links(now_us, node, name))
+            elif _has_left(detector.peers[node]):
+                self._absent.pop(node, None)
+            else:
+                found.update(self._of_absence(now_us, node, name, listed))
+            if self._links.has_twin(now_us, node):
+                found["links.twin", node, 0] = _twin(name, self._links.health(node))
+        self._note(now_us, found)
+
+    def _note(self, now_us: int, found: dict[Key, Report]) -> None:
+        """Log what has lasted, and what is over."""
+        self._since_us = {key: self._since_us.get(key, now_us) for key in found}
+        lasting = {key: report for key, report in found.items() if now_us - self._since_us[key] >= LASTING_US}
+        for key, report in lasting.items():
+            if key[0] not in LOGGED and key not in self.current and now_us - self._told_us.get(key, -REPEAT_US) >= REPEAT_US:
+                self._told_us[key] = now_us
+                self._output.tell(report)
+        for key in self.current:
+            if key not in lasting and key in self._told_us and key[0] == "links.link-down":
+                self._output.tell(notice("links.link-up", f"link: host: {key[1]} link: {key[2]} is up"))
+        self._told_us = {key: told_us for key, told_us in self._told_us.items() if now_us - told_us < REPEAT_US or key in lasting}
+        self.current = lasting
+
+    # ---- a peer that is here ----------------------------------------------------------------------------------------
+
+    def _of_links(self, now_us: int, node: NodeId, name: str) -> Iterator[tuple[Key, Report]]:
+        health = self._links.health(node)
+        silent = [each for each in health if each.last_heard_us is None or now_us - each.last_heard_us >= LINK_SILENT_US]
+        if len(silent) == len(health):
+            return  # the peer itself is silent: the detector's business
+        good = ", ".join(str(each.link) for each in health if each not in silent)
+        for each in silent:
+            what = f"link: host: {node} link: {each.link} is down"
+            why = f"nothing comes from {name} at {each.address[0]}; link {good} is left"
+            remedy = f"look at that network's cables and switch, and at firewalls: UDP port {each.address[1]} must be open"
+            yield ("links.link-down", node, each.link), warning("links.link-down", what, why, remedy)
+        for each in health:
+            if each not in silent and each.is_unusable:
+                yield ("links.path-unusable", node, each.link), _unusable(name, each)
+            elif each not in silent and 0 < each.carries_bytes < self._links.allowed_bytes:
+                yield ("links.path-narrow", node, each.link), _narrow(name, each)
+
+    # ---- a peer that is away ----------------------------------------------------------------------------------------
+
+    def _of_absence(self, now_us: int, node: NodeId, name: str, listed: ListedNodes) -> Iterator[tuple[Key, Report]]:
+        absence = self._absent.setdefault(node, _Absence(now_us))
+        if now_us - absence.since_us < ABSENT_US:
+            return
+        if now_us - absence.pinged_us >= PING_EVERY_US or absence.pinged_us == absence.since_us:
+            absence.pinged_us = now_us
+            self._output.send_ping(now_us, [place for place, owner in listed.owners.items() if owner == node])
+        health = self._links.health(node)
+        unusable = [each for each in health if each.is_unusable]
+        if unusable:
+            yield ("links.path-unusable", node, unusable[0].link), _unusable(name, unusable[0])
+            return
+        verdict = self._verdict(now_us, node, name, absence, health[0].address) if health else None
+        if verdict is not None:
+            yield (verdict.code, node, 0), verdict
+
+    def _verdict(self, now_us: int, node: NodeId, name: str, absence: _Absence, address: Address) -> Report | None:
+        if refused := self._links.why_refused(now_us, node):
+            return refused
+        host, port = address
+        if self._links.is_deaf(now_us, node):
+            what = f"{name} is heard, but does not hear this node"
+            why = f"what this host sends to {host} does not arrive at its UDP port {port}"
+            remedy = f"open UDP port {port} for what comes in at {name}, and for what goes out here: {_RULES}"
+            return error("links.deaf-peer", what, why, remedy)
+
+        recent_us = max(absence.since_us, now_us - 2 * PING_EVERY_US)
+        if absence.refused_us >= recent_us:
+            remedy = f"start the cluster there: crm cluster start. If it runs, {_PORT} there, or a firewall rejects it: {_RULES}"
+            return notice("links.port-closed", f"the host of {name} runs, but its UDP port {port} is closed", "", remedy)
+        if absence.answered_us >= recent_us and not self._is_heard(now_us, node):
+            what = f"the host of {name} answers ping, but nothing comes from its UDP port {port}"
+            why = f"a firewall drops it on the way from {host} to here, {_PORT} there, or the cluster hangs"
+            return error("links.port-silent", what, why, f"open UDP port {port} in both directions on both hosts: {_RULES}")
+        if self._links.session(node) is None:
+            what = f"{name} ({host}) was not heard since this node started, and its host does not answer ping"
+            remedy = f"is the host on, and its cable in? Then open UDP port {port} on both hosts: {_RULES}"
+            return notice("links.never-heard", what, "", remedy)
+
+        return None
+
+    def _is_heard(self, now_us: int, node: NodeId) -> bool:
+        """Whether something comes from a peer that is no member yet: it may have to be calm for a while first."""
+        heard = [each.last_heard_us for each in self._links.health(node) if each.last_heard_us is not None]
+        return bool(heard) and now_us - max(heard) < LINK_SILENT_US
+
+
+def _has_left(peer: Peer) -> bool:
+    """Whether it said goodbye, and was not heard since."""
+    return peer.boot == 0 and peer.ended_boot != 0
+
+
+def _too_old(name: str, level: int) -> Report:
+    what = f"{name} runs a release that is too old for this cluster, and sees nobody"
+    why = f"it {'runs 0.1.0' if level == 1 else f'knows level {level}'}, and may run services a second time"
+    remedy = "stop the cluster there at once, and install the other nodes' release: crm cluster upgrade shows it"
+    return error(OLD_RELEASE, what, why, remedy)
+
+
+def _taken(address: str, mac: str) -> Report:
+    what = f"another host, with the MAC {mac}, uses this node's address {address}"
+    why = "a copied virtual machine, or an address that was given twice; this node tells the network each time that it has it"
+    return error(
+        "links.address-taken", what, why, f"switch that host off, or give it another address: {mac} in the switch's table"
+    )
+
+
+def _twin(name: str, health: tuple[LinkHealth, ...]) -> Report:
+    where = ", ".join(each.address[0] for each in health)
+    why = "a copied virtual machine runs beside its original: it has the node's id and authkey. The first one is listened to"
+    remedy = (
+        f"switch the copy off, or end its cluster there: systemctl disable --now standfast-engine; arping {where} shows both MACs"
+    )
+    return error("links.twin", f"two hosts say that they are {name} ({where})", why, remedy)
+
+
+def _unusable(name: str, link: LinkHealth) -> Report:
+    what = f"{name} cannot be a member by link {link.link}: only small datagrams reach {link.address[0]}"
+    why = f"heartbeats arrive there, and {link.carries_bytes} bytes do not"
+    remedy = (
+        f"find what drops them: ping -M do -s {link.carries_bytes} {link.address[0]}; ip link shows the MTU of each interface"
+    )
+    return error("links.path-unusable", what, why, remedy)
+
+
+def _narrow(name: str, link: LinkHealth) -> Report:
+    what = f"datagrams of more than {link.carries_bytes} bytes do not reach {name} at {link.address[0]}: smaller ones are sent"
+    why = "an interface there, here or between has a smaller MTU, such as that of a VPN or a tunnel"
+    return notice("links.path-narrow", what, why)
+
+
+# ---- kernel answers --------------------------------------------------------------------------------------------------
+
+
+KernelAnswer = PortUnreachable | PingAnswered | DatagramTooLarge | AddressClaimed
+
+
+def pass_on(
+    now_us: int, event: KernelAnswer, listed: ListedNodes, links: Links, detector: Detector, faults: NetworkFaults
+) -> None:
+    """Tell the parts that have to know."""
+    if isinstance(event, AddressClaimed):
+        faults.claimed(now_us, event.address, event.mac)
+        return
+    if isinstance(event, DatagramTooLarge):
+        links.too_large(event.link, event.address, event.size)
+        return
+    node = listed.owners.get((event.link, event.address))
+    if node is None:
+        return
+    faults.kernel_answered(now_us, node, is_refusal=isinstance(event, PortUnreachable))
+    if isinstance(event, PingAnswered):
+        detector.peers[node].ping_answered(event.asked_us)
+    else:
+        detector.refused(now_us, node)

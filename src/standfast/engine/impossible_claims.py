@@ -16,7 +16,7 @@ from typing import Protocol
 from standfast.base.ids import NODES_MAX, US_PER_S, NodeId, name_of
 from standfast.base.report import Report, warning
 from standfast.engine.engine_contract import ViewId
-from standfast.engine.packet_records import (
+from standfast.engine.packet_format import (
     Accept,
     Ack,
     Entry,

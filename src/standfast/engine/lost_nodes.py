@@ -14,8 +14,8 @@ silent for as long as it bears, and then has STOP_US to plan and to stop. It hea
 not known here, for each host learns from the stalls that it sees; but it is `token` at most, or `frozen_us_max` where kernels
 answer and only the cluster's datagrams are dropped. So nothing starts before that is over, however soon this host gave it up.
 
-Owns: these times, and what the manager was told last. Does not own: who is heard (peer_state.py), fencing (controller/), carriers
-(runtime/engine/reachable_hosts.py).
+Owns: these times, and what the manager was told last. Does not own: who is heard (failure_detector.py), fencing (controller/),
+carriers (runtime/engine/reachable_hosts.py).
 """
 
 from __future__ import annotations
@@ -26,9 +26,8 @@ from standfast.base.assumptions import PORT_SETTLING_US
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.report import warning
 from standfast.engine.engine_contract import LostNodes
-from standfast.engine.engine_effects import LookAtLinks
-from standfast.engine.peer_state import Peer
-from standfast.engine.step_output import StepOutput
+from standfast.engine.engine_effects import LookAtLinks, StepOutput
+from standfast.engine.failure_detector import Peer
 
 SILENT_US = 3_500 * US_PER_MS
 """From the last sign of life of a lost node until it may be fenced."""

@@ -23,9 +23,9 @@ from standfast.base.bounded_queue import Full
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.report import Report, error, notice
 from standfast.engine.engine_contract import PAYLOAD_BYTES_MAX
+from standfast.engine.engine_effects import StepOutput
 from standfast.engine.engine_settings import Times
-from standfast.engine.packet_records import EntryKind
-from standfast.engine.step_output import StepOutput
+from standfast.engine.packet_format import EntryKind
 from standfast.engine.total_order import Ordering
 
 

@@ -1,7 +1,7 @@
 """Membership: the views of one node, and its part in agreeing on them.
 
-Owns: promises, proposals, installation, the reserved sequence numbers. Does not own: who is heard (peer_state.py), the flush
-itself (total_order.py), quorum, the client.
+Owns: promises, proposals, installation, the reserved sequence numbers. Does not own: who is heard (failure_detector.py), the
+flush itself (total_order.py), quorum, the client.
 
     lowest id of the wanted members        every member
       Propose(id, members)  ------------>  has promised nothing higher, and hears all members: stops delivering
@@ -27,7 +27,8 @@ from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.engine.cluster_level import ClusterLevel
 from standfast.engine.engine_contract import ViewId
-from standfast.engine.packet_records import (
+from standfast.engine.engine_effects import StepOutput
+from standfast.engine.packet_format import (
     NO_VIEW,
     Accept,
     Gossip,
@@ -42,13 +43,11 @@ from standfast.engine.packet_records import (
 )
 from standfast.engine.quorum_settings import PeerVotes
 from standfast.engine.reachability import ReachabilityTable
-from standfast.engine.step_output import StepOutput
 from standfast.engine.view_numbers import SEQ_FILE, SEQ_LOW, SEQ_RESERVED, read_seq, write_seq
-from standfast.engine.view_proposals import Proposal
 
 SETTLE_US = 200 * US_PER_MS
 RETURN_US = 2_500 * US_PER_MS
-"""What a peer takes to count in who has come back (engine/peer_state.py), but for one that has done so many times."""
+"""What a peer takes to count in who has come back (engine/failure_detector.py), but for one that has done so many times."""
 
 PAIR_RETURN_US = 10_500 * US_PER_MS
 """The same for whoever it is. Of two nodes each may have quorum alone, and would act; others stop by a view without quorum."""
@@ -529,3 +528,57 @@ class Membership:
             self._proposal.check()
             assert self._proposal.id == self.promised
         assert self.view == NO_VIEW or self.me in self.members
+
+
+class Proposal:
+    """One ballot. Invariant: the members are sorted, and only they can accept or be ready."""
+
+    __slots__ = ("accepts", "begun_us", "id", "members", "ready")
+
+    def __init__(self, now_us: int, view: ViewId, members: Sequence[Incarnation]) -> None:
+        self.begun_us = now_us
+        self.id = view
+        self.members = tuple(members)
+        self.accepts: dict[NodeId, Accept] = {}
+        self.ready: dict[NodeId, bool] = {}
+
+    @property
+    def missing(self) -> list[NodeId]:
+        """Members that have not accepted yet."""
+        return [life.node for life in self.members if life.node not in self.accepts]
+
+    def cuts(self) -> dict[ViewId, tuple[int, NodeId]]:
+        """For each view that ends: the last entry that its members will have delivered, and who holds it (the lowest id)."""
+        cuts: dict[ViewId, tuple[int, NodeId]] = {}
+        for life in self.members:
+            accept = self.accepts[life.node]
+            if accept.old not in cuts or accept.held > cuts[accept.old][0]:
+                cuts[accept.old] = accept.held, life.node
+        return cuts
+
+    def members_behind(self) -> list[tuple[NodeId, ViewId, int, NodeId]]:
+        """Members that still lack entries: (member, its old view, the cut, who has the entries)."""
+        cuts = self.cuts()
+        out = []
+        for life in self.members:
+            accept = self.accepts[life.node]
+            cut, holder = cuts[accept.old]
+            if accept.held < cut and life.node not in self.ready:
+                out.append((life.node, accept.old, cut, holder))
+        return out
+
+    def install(self, level: int) -> Install:
+        """The order to install a view of this level, once all members have what they need."""
+        cuts = self.cuts()
+        origins = []
+        for life in self.members:
+            accept = self.accepts[life.node]
+            origins.append(Origin(life, accept.old, cuts[accept.old][0], accept.votes))
+        return Install(self.id, tuple(origins), level)
+
+    def check(self) -> None:
+        """The invariant, for tests and the simulator."""
+        nodes = [life.node for life in self.members]
+        assert nodes == sorted(nodes)
+        assert all(node in nodes for node in (*self.accepts, *self.ready))
+        assert self.id.coordinator == nodes[0]

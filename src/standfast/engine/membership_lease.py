@@ -21,15 +21,35 @@ resource must wait for `until` (the leased address does, and probes before it is
 compared; they only have to run at the same rate over one lease. A node alone in its view has no peer to confirm it: its pulse is
 now + lease while it does not notice a stall of its own. If it is frozen between the pulse and its use, only what expires by
 itself (the kernel's own lifetime of the address, a watchdog) covers that.
+
+This node's own stalls: how it learns of them, and which answers it needs before it acts again.
+
+A node that finds its timer fired much too late has not been running (SIGSTOP, a frozen machine, starved of CPU): it counts no
+peer as silent for that time, and if it was long, it does nothing on its own (no pulse, no proposal) until every peer that it
+counted in has answered a probe sent after it resumed, or has been silent for a whole bound since.
+
+A virtual machine that its hypervisor pauses (suspend, snapshot, live migration) has no late timer, because its clock stood still
+as well. Its peers' clocks did not. A heartbeat names the last one that its sender has received from here, and how long ago:
+
+    here      sent at 100 ms  ---- paused for 9 s ----  now 130 ms: 30 ms have passed since
+    the peer        got it, held it for 9.03 s and answers
+
+What the peer has held it for is longer than what has passed here, so this node stood still for the difference. That needs no
+common time, only clocks that run at about the same rate.
+
+Owns: the wait after a stall, and what heartbeats prove of one. Does not own: late timers (the engine's), the probes
+(failure_detector.py).
 """
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Mapping, Sequence
 
-from standfast.base.ids import US_PER_S, NodeId
-from standfast.engine.engine_settings import CONFIRMATIONS_PER_LEASE
-from standfast.engine.packet_records import Heartbeat
+from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
+from standfast.base.report import Report, warning
+from standfast.engine.engine_settings import CONFIRMATIONS_PER_LEASE, Times
+from standfast.engine.packet_format import Heartbeat
 
 
 class Acknowledgements:
@@ -70,3 +90,97 @@ class Acknowledgements:
             gathered += votes[node]
             since_us = acked_us
         return since_us
+
+
+NOTICED_US = 20 * US_PER_MS
+DRIFT = 1_000
+"""Two clocks differ by up to a thousandth: each may be slewed by 500 ppm (adjtimex(2))."""
+
+PAUSES_MAX = 8
+"""So many pauses are remembered."""
+
+RECENT_US = 3 * US_PER_S
+"""For so long after a stall, a node alone sends no pulse while it hears a peer: a common view comes first."""
+
+
+class StallRecovery:
+    """Invariants (`check`): `until_us` is set exactly while something is waited for; pauses are remembered in their order."""
+
+    __slots__ = ("_least_us", "_most_us", "_pauses", "_stood_us", "_waiting", "noticed_us", "until_us", "woke_us")
+
+    def __init__(self, times: Times) -> None:
+        self.woke_us = -RECENT_US
+        self.until_us: int | None = None
+        self._waiting: dict[NodeId, bool] = {}
+        self._stood_us = 0
+        self._pauses: deque[tuple[int, int]] = deque(maxlen=PAUSES_MAX)
+        """When this node learned of a pause that its own clock does not show, and how long it was."""
+        self.retime(times)
+
+    def retime(self, times: Times) -> None:
+        """Use these from now on."""
+        self.noticed_us = min(NOTICED_US, times.suspect_us)
+        self._least_us, self._most_us = times.bound_us_min, times.bound_us_max
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether this node must not act."""
+        return self.until_us is not None
+
+    def paused_us(self, now_us: int, beat: Heartbeat) -> int:
+        """For how long this node has stood still with its clock since it sent what a peer's heartbeat names; 0 if that is known
+        already, or may be drift. What came in during the pause is read in its order, and each heartbeat shows a little more."""
+        if not beat.echo_us:
+            return 0
+        paused_us = beat.held_us - (now_us - beat.echo_us)
+        known_us = sum(length_us for learned_us, length_us in self._pauses if learned_us >= beat.echo_us)
+        if paused_us - known_us < self.noticed_us + beat.held_us // DRIFT:
+            return 0
+        if self._pauses and self._pauses[-1][0] >= beat.echo_us:
+            self._pauses[-1] = (now_us, self._pauses[-1][1] + paused_us - known_us)
+        else:
+            self._pauses.append((now_us, paused_us - known_us))
+        return paused_us
+
+    def begin(self, now_us: int, stood_us: int, peers: Sequence[NodeId]) -> None:
+        """A stall of `stood_us` ends now: these have to answer, or be silent for a bound; a node alone listens for others."""
+        self._stood_us = max(self._stood_us, stood_us)
+        self.woke_us = now_us
+        self.until_us = now_us + (self._most_us if peers else self._least_us)
+        self._waiting = dict.fromkeys(peers, True)
+
+    def answered(self, node: NodeId) -> bool:
+        """`node` has answered a probe sent after the stall; True when it was the last to be waited for."""
+        return self._waiting.pop(node, False) and not self._waiting
+
+    def lost(self, now_us: int, nodes: Sequence[NodeId]) -> bool:
+        """These stayed silent for a whole bound; True when no peer is left to be waited for.
+
+        Not before the shortest bound has passed: what ends a peer at once (a goodbye, a refusal) may have waited in the socket
+        during the stall, and be long out of date.
+        """
+        struck = [node for node in nodes if self._waiting.pop(node, False)]
+        if struck and not self._waiting:
+            self.until_us = self.woke_us + self._least_us
+        return self.elapsed(now_us)
+
+    def elapsed(self, now_us: int) -> bool:
+        """Whether the longest wait is over."""
+        return self.until_us is not None and now_us >= self.until_us
+
+    def end(self) -> Report:
+        """Act again. Gives what the log says."""
+        self.until_us = None
+        self._waiting = {}
+        stood_us, self._stood_us = self._stood_us, 0
+        what = f"this node was not running for {stood_us // US_PER_MS} ms"
+        return warning("engine.stalled", what, "frozen, paused, migrated, or starved of CPU")
+
+    def check(self) -> None:
+        """The invariants, for tests and the simulator."""
+        assert self.until_us is not None or not self._waiting, self._waiting
+        assert list(self._pauses) == sorted(self._pauses, key=lambda pause: pause[0])
+
+    def is_recent(self, now_us: int) -> bool:
+        """Whether a stall ended not long ago."""
+        return now_us - self.woke_us < RECENT_US

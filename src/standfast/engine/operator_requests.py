@@ -24,28 +24,26 @@ from typing import Protocol
 
 from standfast.base.bounded_queue import Full
 from standfast.base.byte_reader import Malformed, Reader, Writer
-from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.base.report import Refused, error, notice, warning
 from standfast.config.corosync_conf_edit import REMOVED
-from standfast.engine.cluster_reload import FIRST_BYTE, Reload, is_relisted, obstacle
+from standfast.engine.cluster_reload import FIRST_BYTE, FileVersions, Reload, is_relisted, obstacle
 from standfast.engine.engine_contract import Quorum
 from standfast.engine.engine_effects import (
     ChangeSettled,
-    CommandReceived,
     FileFound,
     FileRead,
     FilesWanted,
     NodesFound,
+    OperatorCommand,
     OperatorInput,
     ReloadAsked,
     ReloadedSettings,
+    StepOutput,
 )
 from standfast.engine.engine_settings import EngineConfig
-from standfast.engine.file_versions import FileVersions
-from standfast.engine.packet_records import EntryKind, FileAsked, FileShown, Incarnation
+from standfast.engine.packet_format import EntryKind, FileAsked, FileShown, Incarnation
 from standfast.engine.quorum_settings import votes_of_device
-from standfast.engine.step_output import StepOutput
 from standfast.engine.total_order import Ordering
 from standfast.engine.votequorum import VoteQuorum
 
@@ -120,10 +118,10 @@ class OperatorRequests:
     def take(self, now_us: int, event: OperatorInput) -> None:
         """An order, or a message about corosync.conf. Raises Refused when it cannot be carried out."""
         match event:
-            case CommandReceived("leave"):
+            case OperatorCommand("leave"):
                 self._body.leave(now_us)
                 return
-            case CommandReceived():
+            case OperatorCommand():
                 self._order(now_us, event)
             case ReloadAsked():
                 self._change(now_us, event)
@@ -139,10 +137,10 @@ class OperatorRequests:
                 self._output.send(asker, FileShown(number, text, fault))
         self.run_commands(now_us)
 
-    def _order(self, now_us: int, event: CommandReceived) -> None:
+    def _order(self, now_us: int, event: OperatorCommand) -> None:
         if event.verb == "confirm":
             self._may_confirm()
-            event = CommandReceived(event.verb, event.node, self._files.mark)
+            event = OperatorCommand(event.verb, event.node, self._files.mark)
         order = write_command(event, self._nodes, self._quorum)
         try:
             self._say(now_us, order)
@@ -278,16 +276,7 @@ VERBS = ("expected_votes", "votes", "cancel_wait_for_all", "kill", "leave", "con
 """A verb's index is its number in messages."""
 
 
-@dataclass(frozen=True, slots=True)
-class OperatorCommand:
-    """One order as it was delivered."""
-
-    verb: str
-    node: NodeId
-    value: int
-
-
-def write_command(event: CommandReceived, nodes: Container[NodeId], quorum: VoteQuorum) -> bytes:
+def write_command(event: OperatorCommand, nodes: Container[NodeId], quorum: VoteQuorum) -> bytes:
     """The bytes of an order to all members. Raises Refused when it cannot be carried out."""
     if event.verb not in VERBS:
         raise Refused(error("engine.unknown-verb", f"{event.verb!r} is no order", remedy="one of " + ", ".join(VERBS)))

@@ -1,51 +1,249 @@
-"""The protocol between engines: packets of records, inside what links/ has decrypted and accepted.
+"""The protocol between engines: its records, their bytes, and the level from which each may be sent.
 
-Owns: the bytes of every record, and the level from which on it may be sent. Does not own: what a record leads to, encryption,
-fragments.
-
-A packet is `u8 version, u64 boot of the sender's engine`, then records `u8 kind, u32 length, body`. A packet that does not parse
-is dropped as a whole: its sender has the key and is faulty, so it is counted and named.
+A packet is what links/ has decrypted and accepted: `u8 version, u64 boot of the sender's engine`, then records `u8 kind, u32
+length, body`. A packet that does not parse is dropped as a whole: its sender has the key and is faulty, so it is counted and
+named. What a record leads to is decided in failure_detector.py, membership.py and total_order.py.
 """
 
 from __future__ import annotations
 
 import struct
 from collections.abc import Callable, Sequence
+from enum import IntEnum
 from functools import lru_cache
 from itertools import pairwise
+from typing import NamedTuple
+
+from msgspec import Struct
 
 from standfast.base.byte_reader import Malformed, Reader, Writer
 from standfast.base.ids import NODES_MAX, NodeId
 from standfast.base.releases import LOWEST
 from standfast.engine.engine_contract import ViewId
-from standfast.engine.packet_records import (
-    Accept,
-    Ack,
-    Entry,
-    EntryKind,
-    Fetch,
-    FileAsked,
-    FileChange,
-    FileSent,
-    FileShown,
-    FileTold,
-    FileVersion,
-    Gossip,
-    Heartbeat,
-    Incarnation,
-    Install,
-    Leaving,
-    Origin,
-    Progress,
-    Propose,
-    ReachabilityRow,
-    Ready,
-    Record,
-    Recover,
-    Refuse,
-    Submit,
+from standfast.engine.quorum_settings import PeerVotes, read_peer_votes, write_peer_votes
+
+NO_VIEW = ViewId(0, NodeId(0))
+"""Before the first view."""
+
+
+class Incarnation(NamedTuple):
+    """One incarnation of a node: its id, and the random number that its engine drew at its start."""
+
+    node: NodeId
+    boot: int
+
+
+class EntryKind(IntEnum):
+    """What an ordered entry is: a client's segment, a manager's absence, an operator's order."""
+
+    DATA = 0
+    ABSENT = 1
+    COMMAND = 2
+
+
+class Heartbeat(Struct, frozen=True):
+    """A heartbeat. `sent_us` by the sender's clock; `echo_us` is the newest `sent_us` it has from the receiver, `held_us` how
+    long ago that came; `view` and `promised` are the sender's; `digest` is that of the rows it knows. `wants_answer`: a probe."""
+
+    wants_answer: bool
+    sent_us: int
+    echo_us: int
+    held_us: int
+    view: ViewId
+    promised: ViewId
+    digest: int
+
+
+class ReachabilityRow(Struct, frozen=True):
+    """Whom one incarnation hears, and its view with all members: its own report, the newest `version` counts."""
+
+    life: Incarnation
+    version: int
+    hears: tuple[Incarnation, ...]
+    view: ViewId = NO_VIEW
+    members: tuple[Incarnation, ...] = ()
+
+
+class Gossip(Struct, frozen=True):
+    """All rows that the sender knows."""
+
+    rows: tuple[ReachabilityRow, ...]
+
+
+class Propose(Struct, frozen=True):
+    """The coordinator of `id` asks the members to stop delivery and to report at which entry."""
+
+    id: ViewId
+    members: tuple[Incarnation, ...]
+
+
+class Accept(Struct, frozen=True):
+    """A member has stopped: it holds its `old` view's entries up to `held`. `votes` is its vote announcement."""
+
+    id: ViewId
+    old: ViewId
+    held: int
+    votes: PeerVotes
+    spoken: int = LOWEST
+    """The highest level that the member has spoken (engine/cluster_level.py)."""
+
+
+class Refuse(Struct, frozen=True):
+    """A member cannot accept `id`: it has promised `promised` (higher), or it does not hear a member (then it gossips)."""
+
+    id: ViewId
+    promised: ViewId
+
+
+class Recover(Struct, frozen=True):
+    """A member lacks entries of its `old` view up to `cut`, and `holder` has them."""
+
+    id: ViewId
+    old: ViewId
+    cut: int
+    holder: NodeId
+
+
+class Ready(Struct, frozen=True):
+    """The member now holds its old view's entries up to the cut."""
+
+    id: ViewId
+
+
+class Origin(Struct, frozen=True):
+    """A member of a new view and the view it comes from, with the `cut` at which that one ended."""
+
+    life: Incarnation
+    old: ViewId
+    cut: int
+    votes: PeerVotes
+
+
+class Install(Struct, frozen=True):
+    """The view `id` begins, and speaks `level`."""
+
+    id: ViewId
+    origins: tuple[Origin, ...]
+    level: int = LOWEST
+
+
+class Fetch(Struct, frozen=True):
+    """Send me the entries `first..last` of `view` again."""
+
+    view: ViewId
+    first: int
+    last: int
+
+
+class Submit(Struct, frozen=True):
+    """A member's segment for the coordinator to order; `number` counts the sender's segments in the view from 1."""
+
+    view: ViewId
+    number: int
+    kind: EntryKind
+    is_last: bool
+    data: bytes
+
+
+class Entry(Struct, frozen=True):
+    """One ordered segment: `seq` counts from 1 in the view, over all senders."""
+
+    view: ViewId
+    seq: int
+    sender: NodeId
+    number: int
+    kind: EntryKind
+    is_last: bool
+    data: bytes
+
+
+class Ack(Struct, frozen=True):
+    """The sender holds everything up to `held`, and lacks `holes` (first, last) below what it has seen."""
+
+    view: ViewId
+    held: int
+    holes: tuple[tuple[int, int], ...]
+
+
+class Progress(Struct, frozen=True):
+    """From the coordinator: all members hold everything up to `stable`."""
+
+    view: ViewId
+    stable: int
+
+
+class Leaving(Struct, frozen=True):
+    """The sender leaves in an orderly way, now. `is_answer`: it acknowledges that the receiver leaves."""
+
+    is_answer: bool
+
+
+class FileChange(Struct, frozen=True, order=True):
+    """A change of corosync.conf: the view in which it was applied, and its number there."""
+
+    view: ViewId
+    number: int
+
+
+class FileVersion(Struct, frozen=True, order=True):
+    """Of a corosync.conf: its last change with quorum, and the last one without since then (engine/cluster_reload.py)."""
+
+    agreed: FileChange
+    apart: FileChange
+
+
+class FileTold(Struct, frozen=True):
+    """Of the sender: its corosync.conf's version, and quorum. `asks`: for the receiver's version; `wants_file`: for its text."""
+
+    version: FileVersion
+    is_quorate: bool
+    asks: bool
+    wants_file: bool
+
+
+class FileSent(Struct, frozen=True):
+    """The sender's corosync.conf."""
+
+    version: FileVersion
+    is_quorate: bool
+    text: str
+
+
+class FileAsked(Struct, frozen=True):
+    """Show me your corosync.conf as it stands on the disk: somebody here compares all."""
+
+    number: int
+
+
+class FileShown(Struct, frozen=True):
+    """The answer to FileAsked `number`. `fault`: why it cannot be read."""
+
+    number: int
+    text: str
+    fault: str
+
+
+Record = (
+    Heartbeat
+    | Gossip
+    | Propose
+    | Accept
+    | Refuse
+    | Recover
+    | Ready
+    | Install
+    | Fetch
+    | Submit
+    | Entry
+    | Ack
+    | Progress
+    | Leaving
+    | FileTold
+    | FileSent
+    | FileAsked
+    | FileShown
 )
-from standfast.engine.quorum_settings import read_peer_votes, write_peer_votes
+
 
 VERSION = 1
 HEAD = struct.Struct("!BQ")
@@ -66,6 +264,7 @@ _BEAT = struct.Struct("!BQQIQIQII")
 _SUBMIT = struct.Struct("!QIQBB")
 _ENTRY = struct.Struct("!QIQIQBB")
 _ACK = struct.Struct("!QIQB")
+_RANGE = struct.Struct("!QQ")
 _VIEW = struct.Struct("!QI")
 _LIFE = struct.Struct("!IQ")
 
@@ -103,8 +302,7 @@ def _write_entry(m: Entry) -> bytes:
 
 def _read_entry(r: Reader) -> Entry:
     vs, vc, seq, sender, number, kind, is_last = _ENTRY.unpack(r.take("entry", _ENTRY.size))
-    view = _id(vs, vc)
-    return Entry(view, seq, NodeId(sender), number, _kind(kind), _flag("entry.last", is_last), r.rest())
+    return Entry(_id(vs, vc), seq, NodeId(sender), number, _kind(kind), _flag("entry.last", is_last), r.rest())
 
 
 def _write_ack(m: Ack) -> bytes:
@@ -112,21 +310,22 @@ def _write_ack(m: Ack) -> bytes:
     return body + b"".join(_RANGE.pack(first, last) for first, last in m.holes)
 
 
-_RANGE = struct.Struct("!QQ")
-
-
 def _read_ack(r: Reader) -> Ack:
     seq, coordinator, held, count = _ACK.unpack(r.take("ack", _ACK.size))
     if count > HOLES_MAX:
         raise Malformed("ack.holes", f"{count} is over the limit of {HOLES_MAX}")
     holes = tuple(_RANGE.unpack(r.take("ack.hole", _RANGE.size)) for _ in range(count))
-    return Ack(_id(seq, coordinator), held, tuple((first, last) for first, last in holes))
+    return Ack(_id(seq, coordinator), held, holes)
 
 
 def _flag(field: str, value: int) -> bool:
     if value > 1:
         raise Malformed(field, f"{value} is no flag")
     return bool(value)
+
+
+def _read_flag(r: Reader, field: str) -> bool:
+    return _flag(field, r.u8(field))
 
 
 def _kind(value: int) -> EntryKind:
@@ -233,10 +432,6 @@ def _write_accept(m: Accept) -> bytes:
     return _view(_view(Writer(), m.id), m.old).u64(m.held).raw(write_peer_votes(m.votes)).u8(m.spoken).done()
 
 
-def _read_accept(r: Reader) -> Accept:
-    return Accept(_read_view(r), _read_view(r), r.u64("accept.held"), read_peer_votes(r), _read_level(r))
-
-
 def _read_level(r: Reader) -> int:
     """At the end of a record. Release 0.2.0 leaves it out where its cluster has spoken level 1 until now."""
     return max(LOWEST, r.u8("level")) if r.left else LOWEST
@@ -262,38 +457,6 @@ def _members(field: str, view: ViewId, nodes: list[NodeId]) -> None:
         raise Malformed(field, "the coordinator is not the lowest member")
 
 
-def _write_refuse(m: Refuse) -> bytes:
-    return _view(_view(Writer(), m.id), m.promised).done()
-
-
-def _write_recover(m: Recover) -> bytes:
-    return _view(_view(Writer(), m.id), m.old).u64(m.cut).u32(m.holder).done()
-
-
-def _read_recover(r: Reader) -> Recover:
-    return Recover(_read_view(r), _read_view(r), r.u64("recover.cut"), NodeId(r.u32("recover.holder")))
-
-
-def _write_fetch(m: Fetch) -> bytes:
-    return _view(Writer(), m.view).u64(m.first).u64(m.last).done()
-
-
-def _read_fetch(r: Reader) -> Fetch:
-    return Fetch(_read_view(r), r.u64("fetch.first"), r.u64("fetch.last"))
-
-
-def _write_progress(m: Progress) -> bytes:
-    return _view(Writer(), m.view).u64(m.stable).done()
-
-
-def _read_progress(r: Reader) -> Progress:
-    return Progress(_read_view(r), r.u64("progress.stable"))
-
-
-def _read_leaving(r: Reader) -> Leaving:
-    return Leaving(_flag("leaving.answer", r.u8("leaving.answer")))
-
-
 def _version(m: FileTold | FileSent) -> Writer:
     w = Writer()
     for change in (m.version.agreed, m.version.apart):
@@ -303,15 +466,7 @@ def _version(m: FileTold | FileSent) -> Writer:
 
 def _read_version(r: Reader) -> tuple[FileVersion, bool]:
     agreed, apart = (FileChange(_read_view(r), r.u32("file.change")) for _ in range(2))
-    return FileVersion(agreed, apart), _flag("file.quorate", r.u8("file.quorate"))
-
-
-def _read_told(r: Reader) -> FileTold:
-    return FileTold(*_read_version(r), _flag("file.asks", r.u8("file.asks")), _flag("file.wanted", r.u8("file.wanted")))
-
-
-def _read_shown(r: Reader) -> FileShown:
-    return FileShown(r.u64("file.number"), r.text("file.text", FILE_BYTES_MAX), r.text("file.fault", FAULT_BYTES_MAX))
+    return FileVersion(agreed, apart), _read_flag(r, "file.quorate")
 
 
 _BEAT_KIND = 1
@@ -320,15 +475,15 @@ _WRITERS: dict[type, tuple[int, Callable[..., bytes]]] = {
     Gossip: (2, _write_gossip),
     Propose: (3, _write_propose),
     Accept: (4, _write_accept),
-    Refuse: (5, _write_refuse),
-    Recover: (6, _write_recover),
+    Refuse: (5, lambda m: _view(_view(Writer(), m.id), m.promised).done()),
+    Recover: (6, lambda m: _view(_view(Writer(), m.id), m.old).u64(m.cut).u32(m.holder).done()),
     Ready: (7, lambda m: _view(Writer(), m.id).done()),
     Install: (8, _write_install),
-    Fetch: (9, _write_fetch),
+    Fetch: (9, lambda m: _view(Writer(), m.view).u64(m.first).u64(m.last).done()),
     Submit: (10, _write_submit),
     Entry: (11, _write_entry),
     Ack: (12, _write_ack),
-    Progress: (13, _write_progress),
+    Progress: (13, lambda m: _view(Writer(), m.view).u64(m.stable).done()),
     Leaving: (14, lambda m: Writer().u8(m.is_answer).done()),
     FileTold: (15, lambda m: _version(m).u8(m.asks).u8(m.wants_file).done()),
     FileSent: (16, lambda m: _version(m).text(m.text).done()),
@@ -338,21 +493,21 @@ _WRITERS: dict[type, tuple[int, Callable[..., bytes]]] = {
 _READERS: dict[int, Callable[[Reader], Record]] = {
     2: _read_gossip,
     3: _read_propose,
-    4: _read_accept,
+    4: lambda r: Accept(_read_view(r), _read_view(r), r.u64("accept.held"), read_peer_votes(r), _read_level(r)),
     5: lambda r: Refuse(_read_view(r), _read_view(r)),
-    6: _read_recover,
+    6: lambda r: Recover(_read_view(r), _read_view(r), r.u64("recover.cut"), NodeId(r.u32("recover.holder"))),
     7: lambda r: Ready(_read_view(r)),
     8: _read_install,
-    9: _read_fetch,
+    9: lambda r: Fetch(_read_view(r), r.u64("fetch.first"), r.u64("fetch.last")),
     10: _read_submit,
     11: _read_entry,
     12: _read_ack,
-    13: _read_progress,
-    14: _read_leaving,
-    15: _read_told,
+    13: lambda r: Progress(_read_view(r), r.u64("progress.stable")),
+    14: lambda r: Leaving(_read_flag(r, "leaving.answer")),
+    15: lambda r: FileTold(*_read_version(r), _read_flag(r, "file.asks"), _read_flag(r, "file.wanted")),
     16: lambda r: FileSent(*_read_version(r), r.text("file.text", FILE_BYTES_MAX)),
     17: lambda r: FileAsked(r.u64("file.number")),
-    18: _read_shown,
+    18: lambda r: FileShown(r.u64("file.number"), r.text("file.text", FILE_BYTES_MAX), r.text("file.fault", FAULT_BYTES_MAX)),
 }
 
 SINCE_LEVEL: dict[type, int] = {}
@@ -367,7 +522,6 @@ def write_record(record: Record) -> bytes:
 
 
 def write_packet(boot: int, records: list[bytes]) -> bytes:
-    """A packet of written records."""
     return HEAD.pack(VERSION, boot) + b"".join(records)
 
 

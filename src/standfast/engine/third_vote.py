@@ -26,8 +26,7 @@ from collections.abc import Sequence
 from standfast.base.assumptions import over_everywhere_us
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.engine.engine_contract import Quorum, View, ViewId
-from standfast.engine.engine_effects import AskThirdVote, ReleaseThirdVote, ThirdVoteAnswer
-from standfast.engine.step_output import StepOutput
+from standfast.engine.engine_effects import AskThirdVote, ReleaseThirdVote, StepOutput, ThirdVoteAnswer
 from standfast.engine.votequorum import VoteQuorum
 
 UNDECIDED_US_MAX = 21 * US_PER_S

@@ -31,6 +31,7 @@ from standfast.base.dataclass import dataclass
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.base.report import Tell, error, notice, warning
+from standfast.engine.engine_effects import ThirdVoteAnswer
 from standfast.openstack import neutron_api
 from standfast.openstack.neutron_api import Verdict, detail, verdict
 from standfast.openstack.openstack_effects import Call, Json, Replied, Reply, Request
@@ -72,20 +73,8 @@ class Together:
     """A view with the peer: nobody needs the lock. Before the first event nothing is asked of Neutron."""
 
 
-@dataclass(frozen=True, slots=True)
-class Opinion:
-    """This node may act from `from_us` to `until_us` (0: not at all). `is_first`: nobody else can have had the lock since the
-    common view, so what this node has, it keeps also before `from_us`. `is_lost`: Neutron has answered, and against it."""
-
-    until_us: int
-    from_us: int
-    reason: str
-    is_first: bool = False
-    is_lost: bool = False
-
-
 ArbiterInput = Asked | Together | Replied | TimerFired
-ArbiterEffect = Call | SetTimer | Tell | Opinion
+ArbiterEffect = Call | SetTimer | Tell | ThirdVoteAnswer
 
 
 class State(Enum):
@@ -282,7 +271,7 @@ class Arbiter:
             what = "the third opinion cannot be had from Neutron"
             self._out.append(Tell(warning("openstack.lock-unanswered", what, why, "see crm openstack doctor")))
         if self.state is State.ASKING:
-            self._out.append(Opinion(0, 0, f"Neutron does not answer: {why}"))
+            self._out.append(ThirdVoteAnswer(0, 0, f"Neutron does not answer: {why}"))
 
     # ---- what was found ----------------------------------------------------------------------------------------------
 
@@ -307,7 +296,7 @@ class Arbiter:
         self.state, self._until_us = State.HELD, until_us
         self._due_us = max(self._now_us, sent_us + self._hold_us // RENEWALS)
         is_first = self._from_us == self._free_us
-        self._out.append(Opinion(until_us, self._from_us, "this node has the lock in Neutron", is_first))
+        self._out.append(ThirdVoteAnswer(until_us, self._from_us, "this node has the lock in Neutron", is_first))
         if is_news:
             wait_ms = max(0, self._from_us - self._now_us) // US_PER_MS
             why = f"it may begin in {wait_ms} ms, when the peer has surely let go"
@@ -379,11 +368,11 @@ class Arbiter:
             what = f"the lock's address {self._lock.address} belongs to something else"
             remedy = "give quorum.device.openstack.address a free address of the network"
             self._out.append(Tell(error("openstack.lock-used", what, f"port {port['id']}", remedy)))
-        self._out.append(Opinion(0, 0, "the lock's address belongs to something else", is_lost=True))
+        self._out.append(ThirdVoteAnswer(0, 0, "the lock's address belongs to something else", is_lost=True))
         self._later(self._hold_us // RENEWALS)
 
     def _tell_lost(self, reason: str) -> None:
-        self._out.append(Opinion(0, 0, reason, is_lost=True))
+        self._out.append(ThirdVoteAnswer(0, 0, reason, is_lost=True))
         if self._told != "lost":
             self._told = "lost"
             what = "Neutron's third opinion is against this node"

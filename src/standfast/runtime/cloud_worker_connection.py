@@ -24,7 +24,7 @@ from standfast.base.report import Report, Tell, error
 from standfast.engine.engine_effects import AskThirdVote, ReleaseThirdVote, ThirdVoteAnswer
 from standfast.openstack.openstack_effects import Call, Fault, Identity, Replied, Reply, read_identity, read_reply, write_request
 from standfast.openstack.openstack_node import Identified, Identify
-from standfast.openstack.third_vote_lock import Arbiter, ArbiterInput, Asked, Opinion, Together
+from standfast.openstack.third_vote_lock import Arbiter, ArbiterInput, Asked, Together
 
 IDLE_S = 120.0
 HUNG_S = 15.0
@@ -200,6 +200,5 @@ class ThirdVoteConnection:
                     self._timer = self._loop.call_at(at_us / 1e6, self._fired)
                 case Tell(report):
                     self._tell(report)
-                case Opinion(until_us, from_us, reason, is_first, is_lost):
-                    said = ThirdVoteAnswer(until_us, from_us, reason, is_first=is_first, is_lost=is_lost)
-                    self._loop.call_soon(self._said, said)
+                case ThirdVoteAnswer():
+                    self._loop.call_soon(self._said, effect)

@@ -19,18 +19,19 @@ from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S, Entropy, NodeId
 from standfast.base.releases import LOWEST, NEWEST
 from standfast.base.report import Refused, Report, Tell
+from standfast.engine.cluster_reload import VERSION_FILE, write_version
 from standfast.engine.embedded_engine import Engine
 from standfast.engine.engine_contract import Alive, Attach, Broadcast, ClientEvent, Congested, Leave, MembershipConfirmed
 from standfast.engine.engine_effects import (
     AskThirdVote,
     ClientGone,
-    CommandReceived,
     DatagramReceived,
     EngineEffect,
     EngineInput,
     Halt,
     LookAtLinks,
     NodeConfig,
+    OperatorCommand,
     OwnLinks,
     Persist,
     PingAnswered,
@@ -44,9 +45,8 @@ from standfast.engine.engine_effects import (
 )
 from standfast.engine.engine_protocols import ConfirmedMembership
 from standfast.engine.engine_settings import EngineConfig, Times
-from standfast.engine.file_versions import VERSION_FILE, write_version
 from standfast.engine.links.encryption import AuthKey, KeyRing
-from standfast.engine.packet_records import FileSent
+from standfast.engine.packet_format import FileSent
 from standfast.engine.quorum_settings import QuorumSettings
 from standfast.sim.engine_invariants import EngineInvariants
 from standfast.sim.seeded_random import SeededRandom
@@ -245,7 +245,7 @@ class EngineWorld:
         """Orderly leave."""
         self.give(node, Requested(Leave()))
 
-    def adjust(self, node: NodeId, order: CommandReceived) -> None:
+    def adjust(self, node: NodeId, order: OperatorCommand) -> None:
         """An operator's order; the engine may refuse it."""
         with suppress(Refused):
             self.give(node, order)

@@ -13,7 +13,7 @@ from collections.abc import Callable
 
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
-from standfast.engine.engine_effects import CommandReceived
+from standfast.engine.engine_effects import OperatorCommand
 from standfast.engine.links.fragments import SMALLEST_BYTES
 from standfast.engine.quorum_settings import QuorumSettings
 from standfast.sim.engine_invariants import InvariantViolated
@@ -31,7 +31,7 @@ GOODBYE_US = 600 * US_PER_MS
 """Whoever was leaving when the faults ended has left by then, and is started again."""
 
 PROBATION_US = 12 * US_PER_S
-"""The same where a peer that comes and goes has to be calm first (engine/peer_state.py)."""
+"""The same where a peer that comes and goes has to be calm first (engine/failure_detector.py)."""
 
 MIXED_SEEDS = 200
 NARROW_SEEDS = 200
@@ -294,7 +294,7 @@ class EngineRun:
         node = self._node()
         host = self.world.hosts[node]
         if host.is_up and not host.is_paused:
-            self.world.adjust(node, CommandReceived("cancel_wait_for_all", NodeId(0), 0))
+            self.world.adjust(node, OperatorCommand("cancel_wait_for_all", NodeId(0), 0))
 
     def _burst(self) -> None:
         node = self._node()

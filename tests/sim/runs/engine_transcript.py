@@ -21,7 +21,7 @@ from collections.abc import Callable
 
 from standfast.base.ids import US_PER_MS, NodeId
 from standfast.engine.engine_contract import ClientAbsent, ClientEvent, Delivered, QuorumChanged, ViewInstalled
-from standfast.engine.engine_effects import CommandReceived, EngineEffect, Halt, ToClient
+from standfast.engine.engine_effects import EngineEffect, Halt, OperatorCommand, ToClient
 from standfast.engine.quorum_settings import QuorumSettings
 from standfast.sim.engine_world import EngineWorld
 from standfast.sim.simulated_engine import NetworkConditions
@@ -114,7 +114,7 @@ class EngineTranscript:
         self._world.broadcast(node, f"{node}/{host.life}/{host.counter}/{' '.join(words[1:])}".encode())
 
     def _adjust(self, words: list[str]) -> None:
-        self._world.adjust(NodeId(int(words[0])), CommandReceived(words[1], NodeId(int(words[2])), int(words[3])))
+        self._world.adjust(NodeId(int(words[0])), OperatorCommand(words[1], NodeId(int(words[2])), int(words[3])))
 
     def _run(self, words: list[str]) -> None:
         unit = words[0].lstrip("0123456789")

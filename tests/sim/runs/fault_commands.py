@@ -39,7 +39,7 @@ from collections.abc import Callable
 
 from standfast.agents.ip.ip_effects import AddressSeen
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
-from standfast.engine.engine_effects import CommandReceived
+from standfast.engine.engine_effects import OperatorCommand
 from standfast.sim.cluster.cluster_world import ClusterWorld
 from standfast.sim.cluster.faulty_neutron import ApiFault, CloudUsers
 from standfast.sim.cluster.network_segment import FIRST_CLIENT
@@ -346,7 +346,7 @@ class FaultCommands:
         node = _node(words[0])
         if self.world.hosts[node].is_up and not self.world.hosts[node].is_paused:
             self.world.is_overridden = True
-            self.world.adjust(node, CommandReceived("expected_votes", NodeId(0), int(words[1])))
+            self.world.adjust(node, OperatorCommand("expected_votes", NodeId(0), int(words[1])))
 
 
 def _node(word: str) -> NodeId:

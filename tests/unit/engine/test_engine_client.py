@@ -8,9 +8,8 @@ from standfast.base.ids import NodeId
 from standfast.base.report import Report
 from standfast.engine.engine_settings import Times
 from standfast.engine.manager_liveness import MOVES, GracefulLeave, ManagerEvent, ManagerLiveness, Presence
-from standfast.engine.membership_lease import Acknowledgements
-from standfast.engine.packet_records import NO_VIEW, Heartbeat
-from standfast.engine.stall_recovery import StallRecovery
+from standfast.engine.membership_lease import Acknowledgements, StallRecovery
+from standfast.engine.packet_format import NO_VIEW, Heartbeat
 
 MS = 1_000
 A, B, C = NodeId(1), NodeId(2), NodeId(3)

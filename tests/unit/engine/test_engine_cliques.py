@@ -8,9 +8,8 @@ from hypothesis import strategies as st
 
 from standfast.base.ids import NodeId
 from standfast.engine.engine_contract import ViewId
-from standfast.engine.packet_records import NO_VIEW, Gossip, Incarnation, ReachabilityRow
-from standfast.engine.reachability import ReachabilityTable
-from standfast.engine.view_proposals import clique_of
+from standfast.engine.packet_format import NO_VIEW, Gossip, Incarnation, ReachabilityRow
+from standfast.engine.reachability import ReachabilityTable, clique_of
 
 Hears = dict[NodeId, frozenset[NodeId]]
 

@@ -15,7 +15,7 @@ from standfast.base.byte_reader import Malformed
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import NodeId
 from standfast.base.report import Refused, Tell
-from standfast.engine import corosync_agreement
+from standfast.engine import corosync_effects
 from standfast.engine.corosync_effects import (
     REJOIN_MS,
     CorosyncInput,
@@ -695,23 +695,23 @@ def test_the_contract_holds_whatever_happens_between_any_two_steps(seed: int) ->
 def test_any_bytes_decode_or_are_malformed(data: bytes) -> None:
     for head in (b"", b"\x00", b"\x01"):
         try:
-            frame = corosync_agreement.decode(head + data)
+            frame = corosync_effects.decode(head + data)
         except Malformed:
             continue
-        assert corosync_agreement.decode(corosync_agreement.encode(frame)) == frame
+        assert corosync_effects.decode(corosync_effects.encode(frame)) == frame
 
 
 def test_frames_come_back_as_they_went() -> None:
-    state = corosync_agreement.State(b"g" * 16, 7, (5, 1), (1, 2), 3, b"t", (2,), (), ((2, 77),))
+    state = corosync_effects.State(b"g" * 16, 7, (5, 1), (1, 2), 3, b"t", (2,), (), ((2, 77),))
     for frame in (
         state,
-        corosync_agreement.Heartbeat((5, 1), 9, 3, ((2, 8),)),
-        corosync_agreement.ManagerMissing((5, 1), 2),
-        corosync_agreement.Exclude(b"g", ((2, 77),)),
+        corosync_effects.Heartbeat((5, 1), 9, 3, ((2, 8),)),
+        corosync_effects.ManagerMissing((5, 1), 2),
+        corosync_effects.Exclude(b"g", ((2, 77),)),
     ):
-        assert corosync_agreement.decode(corosync_agreement.encode(frame)) == frame
+        assert corosync_effects.decode(corosync_effects.encode(frame)) == frame
     with pytest.raises(Malformed):
-        corosync_agreement.decode(corosync_agreement.encode(state)[:-1])
+        corosync_effects.decode(corosync_effects.encode(state)[:-1])
 
 
 def test_the_lease_follows_corosyncs_consensus_unless_the_file_says_it() -> None:

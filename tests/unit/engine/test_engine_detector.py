@@ -9,9 +9,8 @@ from hypothesis import strategies as st
 from standfast.base.ids import NodeId
 from standfast.base.report import Report
 from standfast.engine.engine_settings import Times
-from standfast.engine.failure_detector import Detector
-from standfast.engine.packet_records import NO_VIEW, Heartbeat
-from standfast.engine.peer_state import CALM_US, MOVES, Peer, PeerEvent, PeerState
+from standfast.engine.failure_detector import CALM_US, Detector, Peer, PeerEvent, PeerState
+from standfast.engine.packet_format import NO_VIEW, Heartbeat
 
 MS = 1_000
 P = NodeId(2)
@@ -207,7 +206,8 @@ def test_every_state_takes_every_sign(state: PeerState, sign: PeerEvent) -> None
         p.probation.needed_us, p.probation.returned_us = CALM_US, 0
     p.take(1_000, sign)
     p.check()
-    if (state, sign) not in MOVES:
+    moves = {PeerEvent.LATE: {PeerState.ALIVE}, PeerEvent.SILENT: {PeerState.HELD, PeerState.SUSPECT}}
+    if sign in moves and state not in moves[sign]:
         assert p.state is state
 
 

@@ -24,10 +24,10 @@ from standfast.engine.engine_contract import (
     ViewInstalled,
 )
 from standfast.engine.engine_effects import (
-    CommandReceived,
     DatagramReceived,
     EngineEffect,
     Halt,
+    OperatorCommand,
     Persist,
     Requested,
     SendDatagram,
@@ -289,10 +289,10 @@ def test_random_datagrams_change_nothing_and_are_not_answered() -> None:
 def test_orders_that_cannot_be_followed_are_refused() -> None:
     world, _ = settled()
     for order in (
-        CommandReceived("dance", A, 0),
-        CommandReceived("expected_votes", A, 1),
-        CommandReceived("votes", NodeId(9), 1),
-        CommandReceived("kill", C, 0),
+        OperatorCommand("dance", A, 0),
+        OperatorCommand("expected_votes", A, 1),
+        OperatorCommand("votes", NodeId(9), 1),
+        OperatorCommand("kill", C, 0),
     ):
         with pytest.raises(Refused):
             world.give(A, order)

@@ -19,10 +19,11 @@ from standfast.engine.engine_contract import Delivered, MembershipConfirmed, Vie
 from standfast.engine.engine_effects import DatagramReceived, EngineEffect, SendDatagram, ToClient
 from standfast.engine.impossible_claims import CONTROL_MAX, RECORDS_MAX, SEQ_FLOOR, SEQ_STEP
 from standfast.engine.links.fragments import MESSAGE_BYTES_MAX
-from standfast.engine.links.peer_links import DATA_PER_S
-from standfast.engine.packet_format import ROWS_MAX, SEQ_MAX, write_packet, write_record
-from standfast.engine.packet_records import (
+from standfast.engine.links.sessions import DATA_PER_S
+from standfast.engine.packet_format import (
     NO_VIEW,
+    ROWS_MAX,
+    SEQ_MAX,
     Accept,
     Entry,
     EntryKind,
@@ -39,6 +40,8 @@ from standfast.engine.packet_records import (
     Recover,
     Refuse,
     Submit,
+    write_packet,
+    write_record,
 )
 from standfast.engine.quorum_settings import PeerVotes
 from standfast.engine.total_order import AHEAD_MAX

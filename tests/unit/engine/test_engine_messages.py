@@ -11,8 +11,7 @@ from hypothesis import strategies as st
 from standfast.base.byte_reader import Malformed
 from standfast.base.ids import NodeId
 from standfast.engine.engine_contract import ViewId
-from standfast.engine.packet_format import read_packet, write_packet, write_record
-from standfast.engine.packet_records import (
+from standfast.engine.packet_format import (
     Accept,
     Ack,
     Entry,
@@ -32,6 +31,9 @@ from standfast.engine.packet_records import (
     Recover,
     Refuse,
     Submit,
+    read_packet,
+    write_packet,
+    write_record,
 )
 from standfast.engine.quorum_settings import PeerVotes
 

@@ -12,8 +12,7 @@ from standfast.base.byte_reader import Malformed
 from standfast.base.ids import NodeId
 from standfast.base.report import Refused
 from standfast.engine.cluster_reload import FIRST_BYTE, MARKS_MAX, Reload
-from standfast.engine.engine_effects import FileRead, ReadFile, ReloadedSettings, ReloadEnded
-from standfast.engine.step_output import StepOutput
+from standfast.engine.engine_effects import FileRead, ReadFile, ReloadedSettings, ReloadEnded, StepOutput
 
 ONE, TWO = NodeId(1), NodeId(2)
 DRAFT = ReloadedSettings(2000, 375, 0, (("totem.token", 7),))

@@ -11,8 +11,7 @@ from tests.repeats import examples
 
 from standfast.base.ids import NodeId
 from standfast.engine.engine_contract import ViewId
-from standfast.engine.packet_format import ROWS_MAX, read_packet, write_packet, write_record
-from standfast.engine.packet_records import Gossip, Incarnation, ReachabilityRow
+from standfast.engine.packet_format import ROWS_MAX, Gossip, Incarnation, ReachabilityRow, read_packet, write_packet, write_record
 from standfast.engine.reachability import ReachabilityTable
 
 NODES = 5

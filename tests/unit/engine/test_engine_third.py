@@ -12,7 +12,7 @@ from standfast.engine.engine_contract import MembershipConfirmed, Quorum, Quorum
 from standfast.engine.engine_effects import AskThirdVote, EngineEffect, ReleaseThirdVote, ThirdVoteAnswer, ToClient
 from standfast.engine.quorum_settings import QuorumSettings
 from standfast.openstack.openstack_effects import Call, Fault, Replied, Reply
-from standfast.openstack.third_vote_lock import OWNER, Arbiter, ArbiterInput, Asked, Lock, Opinion, Together
+from standfast.openstack.third_vote_lock import OWNER, Arbiter, ArbiterInput, Asked, Lock, Together
 from standfast.sim.engine_invariants import EngineInvariants
 from standfast.sim.engine_world import EngineWorld
 from standfast.sim.simulated_neutron import FakeCloud
@@ -90,8 +90,8 @@ class Pair:
                     self.timers[node] += 1
                     mine, delay_us = self.timers[node], max(0, host.world_us(at_us) - self.world.now_us)
                     self.soon(delay_us, lambda n=mine: self.fired(node, n))  # type: ignore[misc]
-                case Opinion(until_us, from_us, reason, is_first, is_lost):
-                    self.world.give(node, ThirdVoteAnswer(until_us, from_us, reason, is_first=is_first, is_lost=is_lost))
+                case ThirdVoteAnswer():
+                    self.world.give(node, effect)
                 case _:
                     pass
 

@@ -14,7 +14,7 @@ from standfast.engine.cluster_level import ClusterLevel
 from standfast.engine.embedded_engine import Engine
 from standfast.engine.engine_contract import NetworkFault
 from standfast.engine.engine_effects import EngineEffect
-from standfast.engine.links.handshake import FIRST_RELEASE
+from standfast.engine.links.sessions import FIRST_RELEASE
 from standfast.engine.view_numbers import SEQ_FILE
 from standfast.sim.engine_world import EngineWorld
 

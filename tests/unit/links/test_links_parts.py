@@ -36,7 +36,7 @@ from standfast.engine.links.fragments import (
     Assembly,
     split,
 )
-from standfast.engine.links.handshake import WINDOW, Challenger, ReplayWindow, read_proof
+from standfast.engine.links.sessions import WINDOW, Challenger, ReplayWindow, read_proof
 
 if TYPE_CHECKING:
     from tests.unit.links.links_lab import KEY_1, KEY_2, A, B, pair

@@ -12,8 +12,9 @@ from tests.repeats import repeats
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.base.report import Report, Tell
+from standfast.engine.engine_effects import ThirdVoteAnswer
 from standfast.openstack.openstack_effects import Call, Fault, Replied, Reply, Request
-from standfast.openstack.third_vote_lock import OWNER, Arbiter, ArbiterInput, Asked, Lock, Opinion, State, Together
+from standfast.openstack.third_vote_lock import OWNER, Arbiter, ArbiterInput, Asked, Lock, State, Together
 from standfast.sim.simulated_neutron import FakeCloud
 
 NET, ADDRESS = "net-1", "172.16.0.200"
@@ -41,7 +42,7 @@ class Talk:
         self.machine = Arbiter(LOCK, self.node, self.life)
         self.timer_us: int | None = None
         self.coming: list[tuple[int, int, Reply]] = []
-        self.opinions: list[Opinion] = []
+        self.opinions: list[ThirdVoteAnswer] = []
         self.reports: list[Report] = []
         self.made: list[tuple[int, str]] = []
         self.is_cut = False
@@ -59,7 +60,7 @@ class Talk:
                     self.timer_us = at_us
                 case Tell(report):
                     self.reports.append(report)
-                case Opinion() as opinion:
+                case ThirdVoteAnswer() as opinion:
                     self.opinions.append(opinion)
         self.machine.check()
 
@@ -99,7 +100,7 @@ def test_who_asks_first_gets_one_201_and_may_begin_when_the_common_view_has_run_
     talk.lose_peer()
     talk.run(0.1)
     assert talk.made[-1] == (lost_us, "POST")
-    assert talk.opinions[-1] == Opinion(
+    assert talk.opinions[-1] == ThirdVoteAnswer(
         lost_us + HOLD_S * US_PER_S, lost_us + LEASE_US, "this node has the lock in Neutron", is_first=True
     )
 
@@ -112,7 +113,7 @@ def test_the_other_one_gets_409_and_lets_go_at_once() -> None:
     two.lose_peer()
     two.run(0.1)
     assert [method for _, method in two.made] == ["POST", "GET"]
-    assert two.opinions == [Opinion(0, 0, "a has the lock in Neutron", is_lost=True)]
+    assert two.opinions == [ThirdVoteAnswer(0, 0, "a has the lock in Neutron", is_lost=True)]
     assert two.codes == ["openstack.lock-lost"]
 
 
@@ -280,7 +281,7 @@ class Side:
         self.lives += 1
         self.arbiter = Arbiter(LOCK, self.name, str(self.lives))
         self.is_pair, self.is_dead, self.was_pair = False, False, False
-        self.opinion = Opinion(0, 0, "")
+        self.opinion = ThirdVoteAnswer(0, 0, "")
         self.timer_us: int | None = None
         self.lone_shown_us = 0
 
@@ -294,7 +295,7 @@ class Side:
                     self.model.send(self, number, request, timeout_ms)
                 case SetTimer(due_us):
                     self.timer_us = due_us
-                case Opinion() as opinion:
+                case ThirdVoteAnswer() as opinion:
                     self.opinion = opinion
                 case Tell(_):
                     pass
@@ -378,7 +379,7 @@ class Model:
         now_us = side.clock(self.now_us)
         was_pair, side.is_pair = side.is_pair, False
         side.was_pair = True
-        side.opinion = side.opinion if not was_pair else Opinion(0, 0, "")
+        side.opinion = side.opinion if not was_pair else ThirdVoteAnswer(0, 0, "")
         side.say(self.now_us, Asked(now_us + LEASE_US + LEASE_US // 100 if was_pair else None))
 
     def happens(self) -> None:
@@ -392,7 +393,7 @@ class Model:
         elif chance < 0.7 and not side.is_dead:
             side.is_dead = True  # the engine's process; the address lives on by the last pulse
             side.pair_until_us = max(side.pair_until_us, min(side.clock(self.now_us) + LEASE_US, side.opinion.until_us))
-            side.opinion = Opinion(0, 0, "")
+            side.opinion = ThirdVoteAnswer(0, 0, "")
             self.cut()
         elif chance < 0.85 and side.is_dead:
             left_us, lived = side.pair_until_us, side.lives
@@ -444,7 +445,7 @@ class Model:
             self.alone(side, what[1])
         elif not self.is_cut and not side.is_dead:
             side.is_pair = side.was_pair = True
-            side.opinion = Opinion(0, 0, "")
+            side.opinion = ThirdVoteAnswer(0, 0, "")
             side.say(self.now_us, Together())
 
     def look(self) -> None:

@@ -1,7 +1,8 @@
 """Datagrams between peers: encrypted, fragmented, numbered, and authenticated before use.
 
 Owns: AEAD encryption (keys from the authkey by HKDF), sessions and their challenge, the replay window, fragments, which link of a
-peer works and how large a datagram may be there. Does not own: silence (peer_state.py), views, order. No IO: bytes in, bytes out.
+peer works and how large a datagram may be there. Does not own: silence (failure_detector.py), views, order. No IO: bytes in,
+bytes out.
 
 The interface of this package (class `Links` in links.py), without IO:
 

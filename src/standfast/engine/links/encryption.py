@@ -3,7 +3,7 @@
 Keys: the cluster's authkey, the ring of one or two live keys, and what is derived from them.
 
 Owns: HKDF-SHA256 (RFC 5869) from the authkey to handshake and traffic keys, and the fingerprint that names a key in the
-clear. Does not own: who uses which key when (handshake.py, links.py), reading key files.
+clear. Does not own: who uses which key when (sessions.py, links.py), reading key files.
 
 An authkey is never used as a cipher key itself: `extract` is salted with the cluster's name, so that one file copied to two
 clusters still gives two unrelated sets of keys. One shared key cannot tell its holders apart: whoever has it, and the use of a
@@ -165,7 +165,7 @@ NONCE_BYTES = 12
 
 
 class Kind(IntEnum):
-    """What a datagram is. Only DATA belongs to a session; the others make one (handshake.py)."""
+    """What a datagram is. Only DATA belongs to a session; the others make one (sessions.py)."""
 
     DATA = 1
     HELLO = 2

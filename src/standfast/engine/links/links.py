@@ -1,7 +1,7 @@
 """Links: the interface of this package. Datagrams in, authenticated messages out; messages in, encrypted datagrams out.
 
 Owns: the order of a datagram's checks, the handshake's steps, and how a message becomes datagrams.
-Does not own: what is known of a peer (peer_links.py), silence (peer_state.py), loss and order (total_order.py), sockets.
+Does not own: what is known of a peer (sessions.py), silence (failure_detector.py), loss and order (total_order.py), sockets.
 
 A datagram is accepted when, in this order: its header parses; it names our cluster; the sender it claims is in the nodelist
 and has exactly this source address on exactly this link; its session or key is known; its counter is fresh; it decrypts.
@@ -38,10 +38,15 @@ from standfast.engine.links.encryption import (
     unseal,
 )
 from standfast.engine.links.fragments import MESSAGE_BYTES_MAX, SMALLEST_BYTES, split
-from standfast.engine.links.handshake import (
+from standfast.engine.links.rejected_datagrams import RejectedDatagrams, RejectReason
+from standfast.engine.links.sessions import (
+    DATA_PER_S,
     FIRST_RELEASE,
+    HANDSHAKES_PER_S,
+    SESSION_SILENT_US,
     Challenger,
     Levels,
+    PeerLinks,
     Proof,
     Session,
     read_levels,
@@ -49,8 +54,6 @@ from standfast.engine.links.handshake import (
     write_levels,
     write_proof,
 )
-from standfast.engine.links.peer_links import DATA_PER_S, HANDSHAKES_PER_S, SESSION_SILENT_US, PeerLinks
-from standfast.engine.links.rejected_datagrams import RejectedDatagrams, RejectReason
 
 MTU_BYTES_MIN = SMALLEST_BYTES
 MTU_BYTES_MAX = 65_507

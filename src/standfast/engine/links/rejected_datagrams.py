@@ -26,7 +26,7 @@ RECENT_US = 2 * QUIET_US
 
 class RejectReason(StrEnum):
     """Why a datagram was rejected. STALE is normal: its session has just ended, or is not there yet; OUTLIVED is not: its
-    session ended long ago. TWIN is told by whoever knows the node's name (network_faults.py). FLOOD was not looked at."""
+    session ended long ago. TWIN is told by whoever knows the node's name (engine_status.py). FLOOD was not looked at."""
 
     MALFORMED = "malformed"
     FOREIGN_CLUSTER = "foreign-cluster"

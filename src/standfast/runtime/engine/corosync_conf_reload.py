@@ -30,6 +30,7 @@ from standfast.base.report import Refused, Report, error, notice, warning
 from standfast.config.cluster_config import ClusterConfig, LoggingConfig
 from standfast.config.corosync_conf_edit import CONFIRM_S_MAX, changes, followed, marks
 from standfast.config.known_keys import changed_keys, cmap_keys
+from standfast.engine.cluster_reload import VERSION_FILE, write_version
 from standfast.engine.engine_effects import (
     Address,
     ChangeSettled,
@@ -46,8 +47,7 @@ from standfast.engine.engine_effects import (
     ReloadEnded,
     ShowFile,
 )
-from standfast.engine.file_versions import VERSION_FILE, write_version
-from standfast.engine.packet_records import FileSent
+from standfast.engine.packet_format import FileSent
 from standfast.engine.quorum_settings import QuorumSettings
 from standfast.runtime.api_server import Caller, Json, failure, success
 from standfast.runtime.journal_file import PRIVATE_FILE, write_file

@@ -34,7 +34,6 @@ from standfast.engine.engine_effects import (
     AskThirdVote,
     ChangeSettled,
     ClientGone,
-    CommandReceived,
     DatagramReceived,
     DatagramTooLarge,
     EngineEffect,
@@ -44,6 +43,7 @@ from standfast.engine.engine_effects import (
     KeysReloaded,
     LookAtLinks,
     NodesFound,
+    OperatorCommand,
     OwnLinks,
     Persist,
     PingAnswered,
@@ -238,7 +238,7 @@ class EngineHost:
 
     def leave(self) -> None:
         """Orderly leave (a signal, a tool): the others learn it at once, then the engine halts."""
-        self._step(CommandReceived("leave", NodeId(0), 0))
+        self._step(OperatorCommand("leave", NodeId(0), 0))
 
     def found(self, nodes: NodesFound) -> None:
         """Names of other nodes lead to addresses now."""
@@ -481,7 +481,7 @@ class EngineHost:
             what = "this node does not leave: its manager runs, and services would go on here while others start them"
             remedy = "systemctl stop standfast-engine stops both in order; --force leaves all the same"
             return failure(request, error("engine.in-use", what, "", remedy))
-        self._step(CommandReceived(verb, NodeId(node), value))
+        self._step(OperatorCommand(verb, NodeId(node), value))
         return success(request)
 
     def _rekey(self, caller: Caller, request: Json) -> Json:

@@ -5,7 +5,7 @@ its address to whoever asks whether that is taken, and again whenever another ho
 host that only has the address, and no engine, sends no announcement: it keeps nobody out of the cluster.
 
 Owns: the question, the answer to a claim. Does not own: who waits (node_start.py), what people are told
-(network_faults.py). IPv4 only: for IPv6 the kernel does it (RFC 4862), see config/nodelist.py.
+(engine_status.py). IPv4 only: for IPv6 the kernel does it (RFC 4862), see config/nodelist.py.
 """
 
 from __future__ import annotations
