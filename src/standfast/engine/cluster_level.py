@@ -70,7 +70,6 @@ class ClusterLevel:
             raise Refused(error("engine.level", f"{what} needs level {level}", why, remedy))
 
     def check(self) -> None:
-        """The invariant."""
         assert LOWEST <= self.spoken <= self.newest
 
 

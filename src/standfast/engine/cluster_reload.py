@@ -264,7 +264,6 @@ class Reload:
         return self.names.get(node) or f"node {node}"
 
     def check(self) -> None:
-        """The invariant."""
         assert (self._asked is None) == (self.next_us is None)
         assert self._open is None or self._open.waiting
 
@@ -520,7 +519,6 @@ class FileVersions:
         self._output.halt(notice("config.caught-up", what, "the one before is kept as corosync.conf.replaced"), newer)
 
     def check(self) -> None:
-        """The invariant."""
         assert self.mine >= NEVER_CHANGED
 
 

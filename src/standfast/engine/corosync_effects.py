@@ -1,28 +1,9 @@
-"""What the real Corosync tells this node's manager, and what is asked of it: events and effects of the engine in
-corosync_engine.py.
+"""What the engine on Corosync (corosync_engine.py) takes and gives: events, effects, times, and the frames between managers.
 
-The order of events is that of CPG's dispatch, which is the same for all members; QuorumReported comes separately.
+Events come in the order of CPG's dispatch, which is the same for all members. QuorumReported comes separately.
 
-The times of the engine on Corosync, by those of Corosync itself. Pure functions and a record.
-
-The agreement of managers on the real Corosync, and its messages.
-
-One round of agreement in a Corosync process group: every process sends its State, and all reach the same result.
-
-Owns: the States of this round, when it is over, and what follows from it. Does not own: views, messages, time.
-
-All members see the same configuration changes and the same messages in the same order (CPG), so all see the round end at the same
-message. The result is a function of the States:
-
-* If all who are in a view are in the same one, came from it to here by the same way (`history_digest`: so they have delivered the
-  same messages in it, by Corosync's virtual synchrony), and every other process belongs to a member of it that was away, and
-  no process of it is lost: that view goes on, and those that come back are told of it.
-* Else there is a new view of all nodes that sent a State. Those who came the same way from the same view came along.
-
-What the managers in one Corosync process group send each other, in CPG's total order: frames of one type byte and a body.
-
-Owns: the format and its limits. Does not own: what a frame means (corosync_engine.py). The members run one release or
-adjacent ones: a frame that does not decode is counted and ignored. Corosync has authenticated its sender (totem's crypto).
+A frame is one type byte and a body, sent in CPG's total order. Corosync has authenticated its sender (totem's crypto). The
+members run one release or adjacent ones, so a frame that does not decode is counted and ignored.
 """
 
 from __future__ import annotations
@@ -35,11 +16,8 @@ import msgspec
 
 from standfast.base.byte_reader import Malformed
 from standfast.base.dataclass import dataclass
-from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import NODES_MAX, US_PER_MS, NodeId
-from standfast.base.report import Tell
 from standfast.engine.engine_contract import ViewId
-from standfast.engine.engine_effects import Persist, Requested, ToClient
 from standfast.engine.packet_format import EntryKind
 
 
@@ -117,7 +95,7 @@ class RingSeen:
     counts: tuple[int, int] | None
 
 
-CorosyncInput = MembersChanged | RingChanged | MessageReceived | QuorumReported | RingSeen | TimerFired | Requested | Disconnected
+CorosyncInput = MembersChanged | RingChanged | MessageReceived | QuorumReported | RingSeen | Disconnected
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,10 +124,7 @@ REJOIN_MS = 500
 """By then every message about this process's earlier membership is delivered: the group itself cannot tell the two apart (same
 node, same process id)."""
 
-CorosyncEffect = Multicast | LookAtRing | ToClient | Tell | SetTimer | Persist | LeaveGroup | RejoinGroup
-
-
-# ---- corosync times --------------------------------------------------------------------------------------------------
+CorosyncEffect = Multicast | LookAtRing | LeaveGroup | RejoinGroup
 
 
 LEASE_MS_MAX = 10_000
@@ -250,15 +225,14 @@ class Exclude(msgspec.Struct, frozen=True, array_like=True, tag=5):
     processes: tuple[tuple[int, int], ...]
 
 
-Frame = Data | State | Heartbeat | Ack | ManagerMissing | Exclude
 _SMALL = State | Heartbeat | Ack | ManagerMissing | Exclude
+Frame = Data | _SMALL
 _SMALL_TYPE = 1
 _DECODER: msgspec.msgpack.Decoder[Any] = msgspec.msgpack.Decoder(_SMALL)
 _ENCODER = msgspec.msgpack.Encoder()
 
 
 def encode(frame: Frame) -> bytes:
-    """A whole frame."""
     if isinstance(frame, Data):
         view = frame.view
         return _DATA.pack(_DATA_TYPE, view.seq, view.coordinator, frame.number, frame.kind, frame.is_last) + frame.data
@@ -288,7 +262,7 @@ def _data(data: bytes) -> Data:
     if len(data) < _DATA.size:
         raise Malformed("frame.data", f"{len(data)} bytes, {_DATA.size} are the least")
     _, seq, coordinator, number, kind, is_last = _DATA.unpack_from(data)
-    if kind not in (EntryKind.DATA,) or is_last > 1 or len(data) - _DATA.size > SEGMENT_BYTES:
+    if kind != EntryKind.DATA or is_last > 1 or len(data) - _DATA.size > SEGMENT_BYTES:
         raise Malformed("frame.data", "no such kind, or too long")
     return Data(ViewId(seq, NodeId(coordinator)), number, EntryKind.DATA, bool(is_last), data[_DATA.size :])
 

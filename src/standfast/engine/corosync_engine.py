@@ -1,7 +1,7 @@
 """The cluster layer on the real Corosync: one manager's side of a CPG process group, under engine_contract.py. No IO.
 
-Owns: views of managers, the place of each message in them, stability, the pulse, who is absent. Does not own: membership of
-nodes, order, quorum: Corosync decides those. Nor the libraries (runtime/other_engines/corosync_connection.py).
+Corosync decides the membership of nodes, the order and quorum. This engine adds views of managers, the place of each message in
+them, stability, confirmations, and who is absent. The libraries are called in runtime/other_engines/corosync_connection.py.
 
 *Views.* CPG tells of processes that come and go; it has no number for that, and none that outlives a restart. So after each
 change every process sends its State in order, and when all are delivered, all reach the same result at the same message
@@ -26,11 +26,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from hashlib import blake2b
 
-from standfast.base.bounded_queue import Full
 from standfast.base.byte_reader import Malformed
-from standfast.base.effects import SetTimer, TimerFired
+from standfast.base.effects import TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
-from standfast.base.report import Tell, error, warning
+from standfast.base.report import Tell, warning
 from standfast.engine.corosync_effects import (
     NO_VIEW,
     SEGMENT_BYTES,
@@ -73,15 +72,8 @@ from standfast.engine.corosync_members import (
 from standfast.engine.engine_contract import (
     CONFIRMATION_STEP_US,
     PAYLOAD_BYTES_MAX,
-    Alive,
-    Attach,
-    Broadcast,
     ClientAbsent,
-    ClientEvent,
-    ClientRequest,
-    Congested,
     Delivered,
-    Leave,
     MembershipConfirmed,
     MembershipWithdrawn,
     Quorum,
@@ -91,13 +83,10 @@ from standfast.engine.engine_contract import (
     ViewId,
     ViewInstalled,
 )
-from standfast.engine.engine_effects import Persist, Requested, ToClient
-from standfast.engine.layer_outage import LastSigns
+from standfast.engine.engine_effects import Requested
+from standfast.engine.layer_outage import OtherEngine, SharedEffect
 from standfast.engine.outbox import Outbox
-from standfast.engine.packet_format import EntryKind
-from standfast.engine.view_numbers import ViewNumbers
 
-CONGESTED_AT, RELIEVED_AT = 0.5, 0.25
 STALLED_US = 250 * US_PER_MS
 PARTED_US = 400 * US_PER_MS
 """Corosync ends its search on both sides of a cut at once. The side with quorum leaves the other so long to stop what it runs."""
@@ -105,12 +94,11 @@ SHUT_DOWN_US = US_PER_S
 """A daemon that is shut down leaves the others before its own clients notice: in so long the manager there stops its services."""
 
 
-class CorosyncEngine:
-    """See the module.
+class CorosyncEngine(OtherEngine[CorosyncInput, CorosyncEffect]):
+    """Invariants: the view's members are recorded; while a round is under way nothing is delivered or confirmed; at most one Ack
+    and one Heartbeat of ours are on their way; view numbers only grow."""
 
-    Invariants (`check`): the view's members are recorded; while a round is under way nothing is delivered and no pulse sent;
-    at most one Ack and one Heartbeat of ours are on their way; view numbers only grow.
-    """
+    _outbox: Outbox
 
     def __init__(
         self,
@@ -120,17 +108,8 @@ class CorosyncEngine:
         remembered: bytes | None = None,
         names: Mapping[NodeId, str] | None = None,
     ) -> None:
-        """`votes` and `names` as configured, by node; `remembered` is what SEQ_FILE held. Raises Refused."""
-        self._me, self._node = me, me[0]
-        self._votes, self._names = dict(votes), names or {}
-        self._times = times
-        self._out: list[CorosyncEffect] = []
-        self._reserved = ViewNumbers(remembered, lambda name, data: self._out.append(Persist(name, data)))
-        self._is_congested = False
-        self._is_leaving = False
-        self._malformed = 0
-        self.signs = LastSigns()
-        self._timer_us: int | None = None
+        super().__init__(me[0], votes, names, remembered, LeaveGroup())
+        self._me, self._times = me, times
         self._forget()
 
     def _forget(self) -> None:
@@ -143,10 +122,10 @@ class CorosyncEngine:
         self._round_until_us = 0
         self._state_said = b""
         self._parted_until_us = self._stopping_until_us = 0
-        self._view: View | None = None
+        self.view = None
         self._history_digest = b""
-        self._members = ViewMembers(self._node, (), self._votes)
-        self._quorum: Quorum | None = None
+        self._members = ViewMembers(self._local, (), self._votes)
+        self.quorum: Quorum | None = None
         self.lack = QuorumLack(self._votes, self._names)
         self._count = 0
         self._stable = 0
@@ -155,20 +134,19 @@ class CorosyncEngine:
         self._is_ack_out = self._is_beat_out = self._is_look_out = False
         self._gathering = Gathering(self._times.lease_ms * US_PER_MS, self._times.gather_ms * US_PER_MS)
         self._beat_at_us = 0
-        self._shown_us = 0
+        self.confirmed_until_us = 0
         self._is_late_told = False
         self._outbox = Outbox(SEGMENT_BYTES)
 
-    # ---- events and effects -----------------------------------------------------------------------------------------
-
-    def step(self, now_us: int, event: CorosyncInput) -> tuple[CorosyncEffect, ...]:
-        """Take one event. `now_us` never goes back."""
+    def step(self, now_us: int, event: CorosyncInput | Requested | TimerFired) -> tuple[CorosyncEffect | SharedEffect, ...]:
         if self._timer_us is not None and now_us - self._timer_us > STALLED_US:
             late_us = now_us - self._timer_us  # this process was not running: no other process counts as silent for that time
             self._round_until_us += late_us
             self._members.woke(now_us, late_us)
             self._timer_us = None
+        return super().step(now_us, event)
 
+    def _take(self, now_us: int, event: CorosyncInput) -> None:
         match event:
             case MessageReceived(process, data):
                 self._heard(now_us, process, data)
@@ -186,63 +164,32 @@ class CorosyncEngine:
                 self._quorum_said(now_us, event)
             case RingSeen():
                 self._ring_seen(now_us, event)
-            case TimerFired():
-                self._timer_us = None
-            case Requested(request):
-                self._requested(request)
             case Disconnected():
                 self._forget()
-        self._due(now_us)
-        return self._take()
-
-    def _take(self) -> tuple[CorosyncEffect, ...]:
-        next_us = self._next_us()
-        if next_us is not None and next_us != self._timer_us:
-            self._timer_us = next_us
-            self._out.append(SetTimer(next_us))
-        out, self._out = tuple(self._out), []
-        return out
-
-    @property
-    def view(self) -> View | None:
-        """The view in force."""
-        return self._view
-
-    @property
-    def confirmed_until_us(self) -> int:
-        """How far the last confirmation reaches."""
-        return self._shown_us
-
-    @property
-    def quorum(self) -> Quorum | None:
-        """What is known of the votes."""
-        return self._quorum
 
     def check(self) -> None:
-        """The invariants, for tests."""
-        self._reserved.check()
-        self._outbox.check()
+        super().check()
         self._members.check()
         self._reports.check()
         if self._round is not None:
             self._round.check()
-        if self._view is not None:
-            assert self._node in self._view.members
-            assert self._view.members == self._members.members
+        if self.view is not None:
+            assert self._local in self.view.members
+            assert self.view.members == self._members.members
             assert self._stable <= self._count
-            assert self._view.id.seq <= self._reserved.seq
+            assert self.view.id.seq <= self._reserved.seq
 
     # ---- time -----------------------------------------------------------------------------------------------------
 
-    def _next_us(self) -> int | None:
+    def _deadlines(self) -> list[int]:
         waits = [self._round_until_us] if self._round is not None else []
         if self._round is not None and self._parted_until_us:
             waits.append(self._parted_until_us)
-        if self._view is not None and self._round is None:
+        if self.view is not None and self._round is None:
             waits.append(self._beat_at_us)
             waits.extend(self._members.deadlines())
             waits.extend([] if self.lack.tell_at_us is None else [self.lack.tell_at_us])
-        return min(waits, default=None)
+        return waits
 
     def _due(self, now_us: int) -> None:
         if self._round is not None:
@@ -253,7 +200,7 @@ class CorosyncEngine:
                 self._round_until_us = now_us + self._times.state_ms * US_PER_MS
                 self._round_late()
             return
-        if self._view is None or self._is_leaving:
+        if self.view is None or self._is_leaving:
             return
         if now_us >= self._beat_at_us:
             self._beat_at_us = now_us + self._times.beat_us
@@ -273,16 +220,13 @@ class CorosyncEngine:
         assert self._round is not None
         silent = [process for process in self._round.silent if process != self._me]
         if not self._reports.is_complete:
-            self._tell_late(
-                "votequorum has not spoken about this ring", "look at: corosync-quorumtool -s, journalctl -u corosync"
-            )
+            if not self._is_late_told:
+                self._is_late_told = True
+                what, why = "there is no view yet after a change of the group", "votequorum has not spoken about this ring"
+                remedy = "look at: corosync-quorumtool -s, journalctl -u corosync"
+                self._out.append(Tell(warning("corosync.no-view", what, why, remedy)))
         elif silent and self._state_said == self._round.group:
             self._multicast(Exclude(self._round.group, tuple((int(node), pid) for node, pid in silent)))
-
-    def _tell_late(self, why: str, remedy: str) -> None:
-        if not self._is_late_told:
-            self._is_late_told = True
-            self._out.append(Tell(warning("corosync.no-view", "there is no view yet after a change of the group", why, remedy)))
 
     # ---- the group changes ------------------------------------------------------------------------------------------
 
@@ -294,7 +238,7 @@ class CorosyncEngine:
             return
         here = {process[0] for process in self._processes}
         for (node, _), reason in event.left:
-            if node not in here and self._view is not None and node in self._view.members:
+            if node not in here and self.view is not None and node in self.view.members:
                 if reason == Reason.PROCESS_DOWN and node in self._ring_nodes:
                     self._members.went_away(node, now_us + self._times.grace_ms * US_PER_MS, len(here))
                 else:
@@ -308,7 +252,7 @@ class CorosyncEngine:
             return
         text = repr((self._ring, self._ring_nodes, self._processes)).encode()
         group = blake2b(text, digest_size=16).digest()
-        if self._view is not None:
+        if self.view is not None:
             self._history_digest = blake2b(self._history_digest + group, digest_size=16).digest()
         self._round = AgreementRound(group, self._processes)
         self._round_until_us = now_us + self._times.state_ms * US_PER_MS
@@ -329,7 +273,7 @@ class CorosyncEngine:
                 group=self._round.group,
                 highest=self._reserved.seq,
                 view=self._key,
-                members=tuple(map(int, self._view.members)) if self._view else (),
+                members=tuple(map(int, self.view.members)) if self.view else (),
                 count=self._count,
                 history_digest=self._history_digest,
                 away=tuple(map(int, self._members.away)),
@@ -338,26 +282,11 @@ class CorosyncEngine:
             )
         )
 
-    def _state_came(self, now_us: int, process: Process, state: State) -> None:
-        if self._round is None or state.group != self._round.group:
-            return
-        self._round.said(process, state)
-        self._end_round(now_us)
-
-    def _excluded(self, now_us: int, exclude: Exclude) -> None:
-        if self._round is None or exclude.group != self._round.group:
-            return
-        silent = self._round.silent
-        processes = [(NodeId(node), pid) for node, pid in exclude.processes]
-        self._round.exclude(process for process in processes if process in silent)
-        self._end_round(now_us)
-
     def _end_round(self, now_us: int) -> None:
         assert self._round is not None
         if self._me in self._round.excluded:
-            self._out.append(
-                Tell(warning("corosync.barred", "the others went on without this manager", "it did not answer in time"))
-            )
+            barred = warning("corosync.barred", "the others went on without this manager", "it did not answer in time")
+            self._out.append(Tell(barred))
             self._forget()
             self._out.append(RejoinGroup())
             return
@@ -378,8 +307,8 @@ class CorosyncEngine:
     def _install(self, now_us: int, result: AgreementResult) -> None:
         """A new view of all that sent a State."""
         members = result.members
-        along = result.along(self._node)
-        before = self._view.members if self._view is not None else ()
+        along = result.along(self._local)
+        before = self.view.members if self.view is not None else ()
         joined = tuple(node for node in members if node not in along) if before else members
         left = tuple(node for node in before if node not in along)
         seq = result.highest + 1
@@ -392,11 +321,11 @@ class CorosyncEngine:
         assert result.continues is not None
         seq, coordinator = result.continues
         self._history_digest = b""
-        if self._view is None:
+        if self.view is None:
             members = result.members
-            self._begin_view(now_us, View(ViewId(seq, NodeId(coordinator)), members, members, (), (self._node,)), result)
+            self._begin_view(now_us, View(ViewId(seq, NodeId(coordinator)), members, members, (), (self._local,)), result)
             for node in result.absent:
-                if node != self._node:
+                if node != self._local:
                     self._client(ClientAbsent(self._view_id, 0, node))
         else:
             self._quorum_known(now_us, self._reports.in_force)
@@ -410,8 +339,8 @@ class CorosyncEngine:
 
     def _begin_view(self, now_us: int, view: View, result: AgreementResult) -> None:
         self._reserved.use(view.id.seq)
-        self._view, self._history_digest = view, b""
-        self._members = ViewMembers(self._node, view.members, self._votes)
+        self.view, self._history_digest = view, b""
+        self._members = ViewMembers(self._local, view.members, self._votes)
         for node in result.away:
             self._members.went_away(node, now_us + self._times.grace_ms * US_PER_MS, len(result.processes))
         for node in result.absent:
@@ -420,21 +349,21 @@ class CorosyncEngine:
         self._members.begin(now_us)
         self._stable = self._acked_count = 0
         self._is_ack_out = False
-        self._shown_us = 0
+        self.confirmed_until_us = 0
         self._parts.clear()
         self._outbox.restart()
-        self._quorum = quorum_of(self._reports.in_force)
-        self.lack.seen(now_us, self._quorum, view.members)
-        self._client(ViewInstalled(view, self._quorum, tuple(self._names.items()), self._stopping_until_us))
+        self.quorum = quorum_of(self._reports.in_force)
+        self.lack.seen(now_us, self.quorum, view.members)
+        self._client(ViewInstalled(view, self.quorum, tuple(self._names.items()), self._stopping_until_us))
 
     @property
     def _key(self) -> ViewKey:
-        return NO_VIEW if self._view is None else (self._view.id.seq, int(self._view.id.coordinator))
+        return NO_VIEW if self.view is None else (self.view.id.seq, int(self.view.id.coordinator))
 
     @property
     def _view_id(self) -> ViewId:
-        assert self._view is not None
-        return self._view.id
+        assert self.view is not None
+        return self.view.id
 
     # ---- quorum -----------------------------------------------------------------------------------------------------
 
@@ -447,12 +376,12 @@ class CorosyncEngine:
 
     def _quorum_known(self, now_us: int, said: QuorumReported) -> None:
         quorum = quorum_of(said)
-        if self._view is not None and quorum != self._quorum:
-            self.lack.seen(now_us, quorum, self._view.members)
-            if self._quorum is not None and self._quorum.quorate and not quorum.quorate:
-                self._shown_us = 0
+        if self.view is not None and quorum != self.quorum:
+            self.lack.seen(now_us, quorum, self.view.members)
+            if self.quorum is not None and self.quorum.quorate and not quorum.quorate:
+                self.confirmed_until_us = 0
                 self._client(MembershipWithdrawn())
-            self._quorum = quorum
+            self.quorum = quorum
             self._client(QuorumChanged(quorum))
 
     # ---- messages ---------------------------------------------------------------------------------------------------
@@ -463,10 +392,7 @@ class CorosyncEngine:
         try:
             frame = decode(data)
         except Malformed as bad:
-            self._malformed += 1
-            if self._malformed.bit_count() == 1:  # the 1st, 2nd, 4th, 8th, ...: a flood must not fill the log
-                what = f"{self._malformed} messages that do not parse, now from node {process[0]}"
-                self._out.append(Tell(warning("corosync.malformed", what, str(bad), "is another release running there?")))
+            self._count_malformed("corosync.malformed", f"messages that do not parse, now from node {process[0]}", bad)
             return
         self.signs.heard(process[0], now_us)
         if process == self._me:
@@ -476,11 +402,13 @@ class CorosyncEngine:
         if process in self._members.excluded:
             return
         match frame:
-            case State():
-                self._state_came(now_us, process, frame)
-            case Exclude():
-                self._excluded(now_us, frame)
-            case _ if self._round is not None or self._view is None:
+            case State() if self._round is not None and frame.group == self._round.group:
+                self._round.said(process, frame)
+                self._end_round(now_us)
+            case Exclude() if self._round is not None and frame.group == self._round.group:
+                self._round.exclude([process for process in self._round.silent if process in frame.processes])
+                self._end_round(now_us)
+            case _ if self._round is not None or self.view is None:
                 return  # nothing of a view counts while the next is being agreed
             case Data(view) if view == self._view_id:
                 self._data_came(process[0], frame)
@@ -493,7 +421,7 @@ class CorosyncEngine:
                 self._missing(NodeId(node))
 
     def _data_came(self, sender: NodeId, data: Data) -> None:
-        if sender == self._node:
+        if sender == self._local:
             is_next = self._outbox.delivered(data.number)
             assert is_next, "CPG keeps the order of one sender"
         parts = self._parts.setdefault(sender, [])
@@ -506,7 +434,7 @@ class CorosyncEngine:
             self._count += 1
             self._client(Delivered(self._view_id, self._count, sender, payload))
             self._hold()
-        if sender == self._node:
+        if sender == self._local:
             self._pump()
 
     def _hold(self) -> None:
@@ -533,61 +461,35 @@ class CorosyncEngine:
     # ---- the pulse --------------------------------------------------------------------------------------------------
 
     def _beat_came(self, now_us: int, sender: NodeId, beat: Heartbeat) -> None:
-        echo_us = next((sent_us for node, sent_us in beat.echoes if node == self._node), 0)
-        if sender == self._node:
+        echo_us = next((sent_us for node, sent_us in beat.echoes if node == self._local), 0)
+        if sender == self._local:
             echo_us = beat.sent_us
         self._members.beat(now_us, sender, beat.sent_us, min(echo_us, now_us), min(beat.count, self._count))
         self._settle()
-        needed = self._quorum.votes_needed if self._quorum is not None else 0
+        needed = self.quorum.votes_needed if self.quorum is not None else 0
         self._confirm(now_us, self._members.since_us(needed) + self._times.lease_ms * US_PER_MS)
 
     def _ring_seen(self, now_us: int, seen: RingSeen) -> None:
         self._is_look_out = False
-        if self._view is not None and self._round is None and not self._is_leaving:
-            self._confirm(now_us, self._gathering.until_us(now_us, seen.asked_us, seen.counts, self._shown_us))
+        if self.view is not None and self._round is None and not self._is_leaving:
+            self._confirm(now_us, self._gathering.until_us(now_us, seen.asked_us, seen.counts, self.confirmed_until_us))
 
     def _confirm(self, now_us: int, until_us: int) -> None:
-        if until_us > now_us and until_us - self._shown_us >= CONFIRMATION_STEP_US:
-            self._shown_us = until_us
+        if until_us > now_us and until_us - self.confirmed_until_us >= CONFIRMATION_STEP_US:
+            self.confirmed_until_us = until_us
             self._client(MembershipConfirmed(until_us))
 
     # ---- the client -------------------------------------------------------------------------------------------------
 
-    def _requested(self, request: ClientRequest) -> None:
-        match request:
-            case Broadcast(payload):
-                self._broadcast(payload)
-            case Leave():
-                self._is_leaving = True
-                self._out.append(LeaveGroup())
-            case Attach() | Alive():
-                pass  # this engine runs in its client's process, and ends with it
-
     def _broadcast(self, payload: bytes) -> None:
-        if len(payload) > PAYLOAD_BYTES_MAX:
-            what = f"a message of {len(payload)} bytes was refused"
-            self._out.append(Tell(error("engine.too-large", what, f"{PAYLOAD_BYTES_MAX} fit")))
-            return
-        try:
-            self._outbox.add(EntryKind.DATA, payload)
-        except Full as full:
-            remedy = "it can be sent again in a moment"
-            self._out.append(Tell(error("engine.congested", "a message was refused", str(full), remedy)))
-            return
+        super()._broadcast(payload)
         self._pump()
 
     def _pump(self) -> None:
-        if self._view is not None and self._round is None:
+        if self.view is not None and self._round is None:
             for segment in self._outbox.next_segments():
                 self._multicast(Data(self._view_id, segment.number, segment.kind, segment.is_last, segment.data))
-        fullness = self._outbox.fullness
-        congested = fullness >= CONGESTED_AT or (self._is_congested and fullness > RELIEVED_AT)
-        if congested != self._is_congested:
-            self._is_congested = congested
-            self._client(Congested(congested))
-
-    def _client(self, event: ClientEvent) -> None:
-        self._out.append(ToClient(event))
+        self._tell_congestion()
 
     def _multicast(self, frame: Frame) -> None:
         self._out.append(Multicast(encode(frame)))

@@ -1,26 +1,6 @@
-"""Members and quorum where the real Corosync is the cluster layer.
+"""Views of managers on Corosync: the round in which they are agreed, what their members have acknowledged, and their quorum.
 
-The members of a view of managers on Corosync: what each has acknowledged, who is away, who was announced absent.
-
-Owns: that bookkeeping, and the instant that the pulse is counted from. Does not own: views, messages, the lease.
-
-Votequorum's result for a ring: from when it counts, its form in the contract, and what people are told of a lack of quorum.
-
-Owns: these texts, when the last is told, and which report counts. Does not own: the votes (Corosync counts them), nor what
-follows from them (corosync_engine.py).
-
-What a host knows about itself while Corosync looks for members: that nobody else has found a membership before it has.
-
-When a host dies, its ring stands still for all: nothing is delivered to anybody until Corosync has noticed the loss (`token`) and
-agreed on the rest (`consensus`). That takes longer than a lease, so the members cannot confirm each other, and a healthy holder
-would let go of its address with each death of another host. But a ring stands still for all of its members at once, and all count
-the same times from the last token. So while the daemon of this host answers and has formed no other ring, no other host has one
-without this one, or has it only now; and then this daemon has one of its own, and tells at once whether that has quorum.
-
-A host that is frozen does not ask, and a daemon that is frozen does not answer. Whoever did neither for as long as what was
-confirmed last, has lost its place in this argument, and only members can confirm it again.
-
-Owns: that argument.
+corosync_engine.py drives these parts, and says at its head what a confirmation rests on.
 """
 
 from __future__ import annotations
@@ -62,9 +42,16 @@ class AgreementResult:
 
 
 class AgreementRound:
-    """Invariant: only processes of the group have a State here, each one (its last)."""
+    """One round of agreement in the process group: every process sends its State, and all reach the same result.
 
-    __slots__ = ("_excluded", "_processes", "_said", "group")
+    All members see the same configuration changes and messages in the same order (CPG), so all see the round end at the same
+    message. The view continues if no process of it is lost, every process outside it belongs to a member that was away, and all
+    inside came from it by the same way (`history_digest`: by Corosync's virtual synchrony they have delivered the same messages
+    in it). The members that come back are then told of it. Otherwise there is a new view of all nodes that sent a State, and
+    those that came the same way from the same view came along.
+
+    Invariant: only processes of the group have a State here, each its last one.
+    """
 
     def __init__(self, group: bytes, processes: tuple[Process, ...]) -> None:
         """`group` names this membership; `processes` are sorted."""
@@ -74,7 +61,6 @@ class AgreementRound:
         self._excluded: dict[Process, None] = {}
 
     def said(self, process: Process, state: State) -> None:
-        """A State of this membership came."""
         if process in self._processes:
             self._said[process] = state
             self.exclude((NodeId(node), pid) for node, pid in state.excluded)
@@ -134,28 +120,12 @@ class AgreementRound:
         return one
 
     def check(self) -> None:
-        """The invariant."""
         assert all(process in self._processes for process in (*self._said, *self._excluded))
 
 
 class ViewMembers:
-    """Invariant (`check`): all records are about members; whoever is away is not here."""
-
-    __slots__ = (
-        "_acked",
-        "_acknowledged_us",
-        "_asked_us",
-        "_away",
-        "_gone",
-        "_heard_us",
-        "_local",
-        "_rank",
-        "_sent_us",
-        "_votes",
-        "absent",
-        "excluded",
-        "members",
-    )  # fmt: skip
+    """What each member of a view has acknowledged, who is away, and who was announced absent. Invariant: all records are about
+    members, and a member that is away is not here."""
 
     def __init__(self, local: NodeId, members: Sequence[NodeId], votes: Mapping[NodeId, int]) -> None:
         """`members` are sorted."""
@@ -172,8 +142,6 @@ class ViewMembers:
         self._gone: dict[NodeId, None] = {}
         self.absent: dict[NodeId, int] = {}
         self.excluded: tuple[Process, ...] = ()
-
-    # ---- who is there -----------------------------------------------------------------------------------------------
 
     def begin(self, now_us: int) -> None:
         """The view begins: nobody has been silent yet."""
@@ -244,8 +212,6 @@ class ViewMembers:
                 found.append(node)
         return sorted(found)
 
-    # ---- what they hold ---------------------------------------------------------------------------------------------
-
     def holds(self, count: int) -> None:
         """This node holds the first `count` messages; no other member knows of it yet."""
         self._acked[self._local] = max(self._acked[self._local], count)
@@ -262,8 +228,6 @@ class ViewMembers:
     def stable(self) -> int | None:
         """How many messages every member holds that takes part; None where nobody does."""
         return min((count for node, count in self._acked.items() if node not in self.absent), default=None)
-
-    # ---- heartbeats -------------------------------------------------------------------------------------------------
 
     def beat(self, now_us: int, node: NodeId, sent_us: int, echo_us: int, count: int) -> None:
         """A heartbeat of `node`, sent at `sent_us` of its clock, which names ours of `echo_us` (0: none)."""
@@ -304,13 +268,9 @@ class ViewMembers:
         return since_us
 
     def check(self) -> None:
-        """The invariant."""
         for book in (self._heard_us, self._sent_us, self._acknowledged_us, self._away, self.absent):
             assert all(node in self._acked for node in book)
         assert not any(node in self._away for node in (*self.here, *self._gone))
-
-
-# ---- corosync quorum -------------------------------------------------------------------------------------------------
 
 
 LACKS = "Corosync lacks quorum"
@@ -319,7 +279,6 @@ LASTING_US = 3 * US_PER_S
 
 
 def quorum_of(said: QuorumReported) -> Quorum:
-    """Votequorum's result in the contract's form."""
     quorum = Quorum(said.quorate, said.votes, said.votes_needed, said.expected_votes, "", said.flags)
     if not said.has_provider:
         reason = "corosync.conf names no quorum provider, so nobody counts votes: add provider: corosync_votequorum to quorum { }"
@@ -337,15 +296,12 @@ class QuorumReports:
     Invariant (`check`): what counts was said for the ring in force, or tells a loss, which counts whichever ring it is for.
     """
 
-    __slots__ = ("_counting", "_latest", "_ring")
-
     def __init__(self) -> None:
         self._ring: RingId = (0, 0)
         self._latest: QuorumReported | None = None
         self._counting: QuorumReported | None = None
 
     def ring_changed(self, ring: RingId) -> None:
-        """This ring is in force now."""
         self._ring = ring
         self._counting = self._latest if self.is_complete else None
 
@@ -370,7 +326,6 @@ class QuorumReports:
         return self._counting
 
     def check(self) -> None:
-        """The invariant."""
         assert self._counting is None or not self._counting.quorate or self._counting.ring == self._ring
 
 
@@ -397,14 +352,10 @@ class QuorumLack:
         self.report = warning("quorum.none", "this node has no quorum", quorum.reason.removeprefix(f"{LACKS}: "), remedy)
 
     def due(self, now_us: int) -> Report | None:
-        """What is to be told now."""
         if self.tell_at_us is None or now_us < self.tell_at_us:
             return None
         self.tell_at_us = None
         return self.report
-
-
-# ---- corosync gathering ----------------------------------------------------------------------------------------------
 
 
 MOVING_US = 1_000 * US_PER_MS
@@ -412,11 +363,20 @@ MOVING_US = 1_000 * US_PER_MS
 
 
 class Gathering:
-    """See the module. `limit_us`: how long a ring may stand still until there is another, at the most.
+    """What a host knows while Corosync looks for members: that nobody else has found a membership before it has.
 
-    Invariant: what `until_us` returns follows without a gap on what was confirmed before."""
+    When a host dies, its ring stands still for all: nothing is delivered until Corosync has noticed the loss (`token`) and agreed
+    on the rest (`consensus`). That takes longer than a lease, so the members cannot confirm each other, and a healthy holder
+    would drop its address at each death of another host. But a ring stands still for all of its members at once, and all count
+    the same times from the last token. So while this host's daemon answers and has formed no other ring, no other host has a ring
+    without this one, or has it only now. Then this daemon has one of its own, and tells at once whether that has quorum.
 
-    __slots__ = ("_began_us", "_lease_us", "_limit_us", "_seen")
+    A frozen host does not ask, and a frozen daemon does not answer. If that lasts until the last confirmation has ended, the
+    argument no longer holds, and only members can confirm this node again.
+
+    `limit_us` is the longest that a ring stands still until there is another. Invariant: what `until_us` returns follows without
+    a gap on what was confirmed before.
+    """
 
     def __init__(self, lease_us: int, limit_us: int) -> None:
         self._lease_us, self._limit_us = lease_us, limit_us

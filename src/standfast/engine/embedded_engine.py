@@ -11,10 +11,11 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from standfast.base.bounded_queue import Full
 from standfast.base.byte_reader import Malformed
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import Entropy, NodeId, name_of
-from standfast.base.report import notice
+from standfast.base.report import error, notice
 from standfast.engine.cluster_level import LEVEL_FILE, ClusterLevel
 from standfast.engine.cluster_reload import VERSION_FILE, FileVersions
 from standfast.engine.engine_contract import (
@@ -52,7 +53,7 @@ from standfast.engine.failure_detector import Detector, PeerState
 from standfast.engine.impossible_claims import ImpossibleClaims
 from standfast.engine.links.links import Links, Message
 from standfast.engine.lost_nodes import LostNodeWatch
-from standfast.engine.manager_liveness import GracefulLeave, ManagerEvent, ManagerLiveness, broadcast, tell_absence
+from standfast.engine.manager_liveness import GracefulLeave, ManagerEvent, ManagerLiveness
 from standfast.engine.membership import Installed, Membership
 from standfast.engine.membership_lease import Acknowledgements, StallRecovery
 from standfast.engine.operator_requests import OperatorRequests
@@ -61,6 +62,7 @@ from standfast.engine.packet_format import (
     NO_VIEW,
     Ack,
     Entry,
+    EntryKind,
     Fetch,
     Gossip,
     Heartbeat,
@@ -259,7 +261,7 @@ class Engine:
         deadline_us = self._client.deadline_us
         if deadline_us is not None and now_us >= deadline_us and self._client.take(now_us, ManagerEvent.EXPIRED):
             self._output.manager_is(absent=True)
-            tell_absence(now_us, self._ordering, self._output)
+            self._tell_absence(now_us)
 
         self._leave_on(now_us)
         self._operator.due(now_us)
@@ -380,28 +382,25 @@ class Engine:
         self._ordering.timed(max((self._detector.peers[life.node].rtt_us for life in hears), default=0))
         self._membership.heard(now_us, self._output, hears)
 
-    # ---- what membership calls ------------------------------------------------------------------------------------
+    # ---- what membership calls (ViewChangeActions)------------------------------------------------------------------
 
     def freeze(self, now_us: int) -> int:
-        """See membership.ViewChangeActions. All that this view confirms is told: in the next one a peer that has just returned
-        may fall silent at once, and the holder's addresses are to outlast that."""
+        """All that this view confirms is told first: in the next one a peer that has just returned may fall silent at once,
+        and the holder's addresses are to outlast that."""
         self._confirm_membership(now_us, is_last=True)
         return self._ordering.freeze()
 
     def held(self) -> int:
-        """See membership.ViewChangeActions."""
         return self._ordering.held
 
     def recover(self, now_us: int, output: StepOutput, cut: int, holder: NodeId) -> bool:
-        """See membership.ViewChangeActions."""
         return self._ordering.recover(now_us, output, cut, holder)
 
     def votes(self) -> PeerVotes:
-        """See membership.ViewChangeActions."""
         return self._quorum.announce()
 
     def install(self, now_us: int, output: StepOutput, installed: Installed) -> None:
-        """See membership.ViewChangeActions: the view begins for all parts of this engine."""
+        """The view begins for all parts of this engine."""
         members = installed.members
         self._operator.installing(now_us, members)
         along = installed.along(self._me)
@@ -431,7 +430,7 @@ class Engine:
         self._files.installed(installed.id, members)
         self._ordering.install(now_us, output, installed.id, members)
         if self._client.is_absent:
-            tell_absence(now_us, self._ordering, self._output)  # each view begins with all managers counted in
+            self._tell_absence(now_us)  # each view begins with all managers counted in
         self._confirm_membership(now_us)
 
     def _tell_view(self, view: View) -> None:
@@ -481,7 +480,10 @@ class Engine:
                 self._acknowledgements.shown_us = 0
                 self._confirm_membership(now_us)
             case Broadcast(payload):
-                broadcast(now_us, self._ordering, self._output, payload)
+                if refusal := self._ordering.outbox.offer(payload):
+                    self._output.tell(refusal)
+                else:
+                    self._ordering.pump(now_us, self._output)
                 self._operator.run_commands(now_us)
             case Alive():
                 self._client.take(now_us, ManagerEvent.ANSWERED)
@@ -489,12 +491,16 @@ class Engine:
             case Leave():
                 self.leave(now_us)
 
+    def _tell_absence(self, now_us: int) -> None:
+        try:
+            self._ordering.broadcast(now_us, self._output, EntryKind.ABSENT, b"")
+        except Full as full:
+            self._output.tell(error("engine.congested", "the others do not learn that the manager is gone", str(full)))
+
     def members(self) -> tuple[NodeId, ...]:
-        """See operator_requests.OperatorActions."""
         return () if self._view is None else self._view.members
 
     def follow(self, now_us: int, config: EngineConfig) -> None:
-        """See operator_requests.OperatorActions."""
         before, self._config, self._times = self._config, config, config.times
         self._detector.retime(now_us, config.times)
         self._stall.retime(config.times)
@@ -512,7 +518,7 @@ class Engine:
         self._third_vote.relisted(now_us, self._view)
 
     def quorum_changed(self, quorum: Quorum | None) -> None:
-        """See operator_requests.OperatorActions: quorum may have changed within the view."""
+        """Quorum may have changed within the view."""
         if quorum is None:
             return
         self._keep_quorum()
@@ -528,7 +534,6 @@ class Engine:
     # ---- leaving --------------------------------------------------------------------------------------------------
 
     def leave(self, now_us: int) -> None:
-        """See operator_requests.OperatorActions: leave in an orderly way."""
         self._graceful_leave.begin(now_us)
         self._leave_on(now_us)
 

@@ -1,22 +1,8 @@
-"""Events, effects and records of the cluster layer on etcd.
+"""What the engine on etcd (etcd_engine.py) takes and gives: events, effects, and the keys that Standfast keeps in etcd.
 
-What etcd tells this node's manager, and what is asked of it: events and effects of the engine in etcd_engine.py.
-
-What Standfast keeps in etcd: a key for each living node, one for the view in force, and one per node for its latest messages.
-
-    PREFIX/nodes/ID   Node, bound to the node's lease: gone when the lease runs out or is given back
-    PREFIX/view       Record, replaced by compare-and-swap
-    PREFIX/said/ID    Batch, overwritten again and again: its history, in the order of revisions, is the order of messages
-
-Owns: these keys and values, and their limits. Does not own: what they mean (etcd_engine.py).
-
-How far a node has read etcd's history, and whether etcd still has the same one.
-
-A watch brings what changes, and may end in silence: a firewall forgets a connection on which this node says nothing. An etcd that
-was restored from a backup has another history, in which the watch waits for revisions that come later, or mean something else.
-Both show in the list of the cluster's keys, which is read with each renewal of the lease.
-
-Owns: that comparison. Does not own: what the keys mean (etcd_engine.py), requests (runtime/other_engines/etcd_connection.py).
+PREFIX/nodes/ID   NodeRecord, bound to the node's lease: gone when the lease runs out or is given back
+PREFIX/view       ViewRecord, replaced by compare-and-swap
+PREFIX/said/ID    MessageBatch, overwritten again and again: its history, in the order of revisions, is the order of messages
 """
 
 from __future__ import annotations
@@ -29,10 +15,7 @@ import msgspec
 
 from standfast.base.byte_reader import Malformed
 from standfast.base.dataclass import dataclass
-from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import NODES_MAX, NodeId
-from standfast.base.report import Tell
-from standfast.engine.engine_effects import Persist, Requested, ToClient
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +30,7 @@ class KeyChange:
 @dataclass(frozen=True, slots=True)
 class SessionOpened:
     """This node has a lease and its key exists; `entries` is everything under the prefix at `revision`. What changes after that
-    comes as Changed. `granted_us`: when the lease was asked for, and `ttl_s` how long it is."""
+    comes as KeysChanged. `granted_us`: when the lease was asked for, and `ttl_s` how long it is."""
 
     granted_us: int
     ttl_s: int
@@ -92,12 +75,12 @@ class SessionClosed:
     """The session is over: the lease is gone, history was compacted away, or etcd closed it."""
 
 
-EtcdInput = SessionOpened | KeysChanged | LeaseRenewed | PutDone | WriteRefused | SessionClosed | Requested | TimerFired
+EtcdInput = SessionOpened | KeysChanged | LeaseRenewed | PutDone | WriteRefused | SessionClosed
 
 
 @dataclass(frozen=True, slots=True)
 class KeepAlive:
-    """Renew the lease and read the view's revision; the answer is Kept. No answer is no event."""
+    """Renew the lease and read the view's revision; the answer is LeaseRenewed. No answer is no event."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,10 +113,7 @@ class ReopenSession:
     reason: str
 
 
-EtcdEffect = KeepAlive | ProposeView | Put | RevokeLease | ReopenSession | ToClient | Tell | SetTimer | Persist
-
-
-# ---- etcd records ----------------------------------------------------------------------------------------------------
+EtcdEffect = KeepAlive | ProposeView | Put | RevokeLease | ReopenSession
 
 
 VALUE_BYTES_MAX = (1 << 20) + 4096
@@ -180,12 +160,8 @@ def is_of_another_cluster(node: NodeId, mine: NodeRecord, other: NodeId, theirs:
     return dict(mine.listed).get(other) != theirs.address and dict(theirs.listed).get(node) != mine.address
 
 
-_ENCODE = msgspec.msgpack.Encoder().encode
-
-
 def encode(value: NodeRecord | ViewRecord | MessageBatch) -> bytes:
-    """A value's bytes."""
-    return _ENCODE(value)
+    return msgspec.msgpack.encode(value)
 
 
 def decode(kind: type[T], data: bytes) -> T:
@@ -202,17 +178,14 @@ def decode(kind: type[T], data: bytes) -> T:
 
 
 def node_key(prefix: str, node: NodeId) -> str:
-    """The key of a living node."""
     return f"{prefix}/nodes/{node}"
 
 
 def view_key(prefix: str) -> str:
-    """The key of the view in force."""
     return f"{prefix}/view"
 
 
 def said_key(prefix: str, node: NodeId) -> str:
-    """The key of a node's messages."""
     return f"{prefix}/said/{node}"
 
 
@@ -225,9 +198,6 @@ def meaning(prefix: str, key: str) -> tuple[str, NodeId]:
     if kind in {"nodes", "said"} and number.isascii() and number.isdecimal() and 0 < len(number) < 11:
         return kind, NodeId(int(number))
     return "", NodeId(0)
-
-
-# ---- etcd reading ----------------------------------------------------------------------------------------------------
 
 
 BEHIND_MAX = 3
@@ -251,7 +221,14 @@ class Mark:
 
 
 class EtcdReading:
-    """Invariant (`check`): no key was written after `revision`, the last one that was read; it only grows."""
+    """How far this node has read etcd's history, and whether etcd still has the same one.
+
+    A watch may end in silence, because a firewall forgets a connection on which this node says nothing. An etcd that was restored
+    from a backup has another history, in which the watch waits for revisions that come later, or mean something else. Both show
+    in the list of the cluster's keys, which is read with each renewal of the lease.
+
+    Invariant: no key was written after `revision`, the last one that was read; it only grows.
+    """
 
     def __init__(self, revision: int, entries: Iterable[KeyChange]) -> None:
         self.revision = revision
@@ -296,5 +273,4 @@ class EtcdReading:
         return True
 
     def check(self) -> None:
-        """The invariant."""
         assert all(at <= self.revision for at in self._keys.values())

@@ -1,51 +1,33 @@
-"""The cluster layer on etcd: membership by leases, order by revision, quorum by etcd itself; under the contract of
-engine_contract.py. No IO.
-
-Owns: when a view is proposed and of whom, what a change in etcd means to this node, the pulse, what waits to be sent. Does not
-own: the protocol (runtime/other_engines/etcd_client.py), nor etcd's own consensus.
+"""The cluster layer on etcd: membership by leases, order by revision, quorum by etcd itself, under engine_contract.py. No IO.
 
 *Views.* A node is alive while its key exists, and the key exists while its lease does. The view in force is one key, replaced by
-compare-and-swap: the writer names the members it sees, and the write fails unless the view and every one of those keys are
-still what it saw. So all nodes read the same views in the same order, each with its own number, and there is never more
-than one in force. Whoever was in a view is left out of a later one only after its key has gone.
+compare-and-swap: the writer names the members it sees, and the write fails unless the view and every one of those keys are still
+what it saw. So all nodes read the same views in the same order, each with its own number, and there is never more than one in
+force. Whoever was in a view is left out of a later one only after its key has gone.
 
 *Order.* A message is a write that fails unless the view is still the one it was meant for; revisions order all writes. etcd has
 it on a majority of its disks before anybody reads it, ahead of everything later: so it is stable when it is delivered (LOGGED,
 not held).
 
-*The pulse.* etcd counts a lease from when it hears of a renewal, which is after it was sent. So until `sent + ttl` the key
-exists and no view without this node can be written: that is the pulse, where the view in force was still this node's when it
-was read after the renewal; less a tenth for clocks that run at different rates. (A leader that was deposed may answer for at
-most one more election timeout, and its successor gives every lease that much more: etcd, lease/lessor.go, Promote.) When
-nothing was renewed for a whole ttl, this node ends the session, perhaps before etcd does.
+*The pulse.* etcd counts a lease from when it hears of a renewal, which is after it was sent. So until `sent + ttl` the key exists
+and no view without this node can be written: that is the pulse, where the view in force was still this node's when it was read
+after the renewal; less a tenth for clocks that run at different rates. (A leader that was deposed may answer for at most one more
+election timeout, and its successor gives every lease that much more: etcd, lease/lessor.go, Promote.) When nothing was renewed
+for a whole ttl, this node ends the session, perhaps before etcd does.
 
 What etcd cannot do is in `engine_contract.ETCD`: no transitional views; a manager that ends takes its node out of the view.
-
-What this node wants to send through etcd, until it has read it there: first in, first out, one write undecided at a time.
-
-Owns: the queue with its limits, the cut into batches. Does not own: the order, the view.
 """
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Mapping
 
 from standfast.base.byte_reader import Malformed
-from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
-from standfast.base.report import Tell, error, warning
 from standfast.engine.engine_contract import (
     CONFIRMATION_STEP_US,
-    PAYLOAD_BYTES_MAX,
-    Alive,
-    Attach,
-    Broadcast,
-    ClientEvent,
-    ClientRequest,
     Congested,
     Delivered,
-    Leave,
     MembershipConfirmed,
     Quorum,
     Stable,
@@ -53,7 +35,6 @@ from standfast.engine.engine_contract import (
     ViewId,
     ViewInstalled,
 )
-from standfast.engine.engine_effects import Persist, Requested, ToClient
 from standfast.engine.etcd_effects import (
     BATCH_BYTES_MAX,
     BATCH_MESSAGES_MAX,
@@ -78,32 +59,24 @@ from standfast.engine.etcd_effects import (
     encode,
     meaning,
 )
-from standfast.engine.layer_outage import LastSigns
-from standfast.engine.view_numbers import ViewNumbers
+from standfast.engine.layer_outage import OtherEngine
+from standfast.engine.outbox import MessageQueue
 
-MESSAGES_MAX = 4096
-BYTES_MAX = 16 << 20
+KEEP_US = 400 * US_PER_MS
+"""Pause between renewals: the kernel's lease of an address (2 s) is renewed with each."""
+REACH_US = 2_000 * US_PER_MS
+"""How far one confirmation reaches at the most: a manager that hangs for longer loses its addresses."""
+RANK_US = 300 * US_PER_MS
+"""Who writes the next view: the lowest living node at once, each other so much later than the one before it."""
 
 
-class EtcdOutbox:
-    """Invariants: at most MESSAGES_MAX messages and BYTES_MAX bytes; `_in_flight` of the first are in the batch under way."""
-
-    __slots__ = ("_bytes", "_in_flight", "_is_refused", "_is_undecided", "_messages", "_number")
+class _BatchOutbox(MessageQueue):
+    """Sends in batches, one write undecided at a time. Invariant: the first `_in_flight` messages are in the batch under way."""
 
     def __init__(self) -> None:
-        self._messages: deque[bytes] = deque()
-        self._bytes = 0
-        self._number = 0
-        self._in_flight = 0
+        super().__init__()
+        self._number = self._in_flight = 0
         self._is_undecided = self._is_refused = False
-
-    def add(self, payload: bytes) -> bool:
-        """Queue a message; False when there is no room."""
-        if len(self._messages) >= MESSAGES_MAX or self._bytes + len(payload) > BYTES_MAX:
-            return False
-        self._messages.append(payload)
-        self._bytes += len(payload)
-        return True
 
     def restart(self) -> None:
         """A new view: what was not read back is sent again, from number 1. (A write that is still undecided was meant for another
@@ -111,21 +84,20 @@ class EtcdOutbox:
         self._number = self._in_flight = 0
         self._is_refused = False
 
-    def next(self, messages_max: int, bytes_max: int) -> tuple[int, tuple[bytes, ...]] | None:
-        """(number, payloads) of the next batch, where none is under way."""
+    def next_batch(self, seq: int) -> MessageBatch | None:
+        """For view `seq`, unless one is under way."""
         if self._in_flight or self._is_undecided or self._is_refused or not self._messages:
             return None
         size = 0
         payloads: list[bytes] = []
-        for payload in self._messages:
-            if payloads and (len(payloads) >= messages_max or size + len(payload) > bytes_max):
+        for _, payload in self._messages:
+            if payloads and (len(payloads) >= BATCH_MESSAGES_MAX or size + len(payload) > BATCH_BYTES_MAX):
                 break
             payloads.append(payload)
             size += len(payload)
         self._number += 1
-        self._in_flight = len(payloads)
-        self._is_undecided = True
-        return self._number, tuple(payloads)
+        self._in_flight, self._is_undecided = len(payloads), True
+        return MessageBatch(seq, self._number, tuple(payloads))
 
     def decided(self, *, taken: bool) -> None:
         """The write succeeded, or was refused because the view is another: then nothing is sent until that one is in force."""
@@ -135,40 +107,21 @@ class EtcdOutbox:
     def delivered(self, count: int) -> None:
         """Our batch was read in its place."""
         for _ in range(min(count, len(self._messages))):
-            self._bytes -= len(self._messages.popleft())
+            self._remove_first()
         self._in_flight = 0
 
-    @property
-    def fullness(self) -> float:
-        """0 .. 1, of whichever limit is nearer."""
-        return max(len(self._messages) / MESSAGES_MAX, self._bytes / BYTES_MAX)
+    def _backlog(self) -> str:
+        return "too much waits"
 
     def check(self) -> None:
-        """The invariants."""
-        assert len(self._messages) <= MESSAGES_MAX
-        assert self._bytes == sum(map(len, self._messages)) <= BYTES_MAX
+        super().check()
         assert 0 <= self._in_flight <= len(self._messages)
 
 
-# ---- etcd engine -----------------------------------------------------------------------------------------------------
+class EtcdEngine(OtherEngine[EtcdInput, EtcdEffect]):
+    """Invariants: a view in force holds this incarnation of this node; one Put at most is undecided; view numbers grow."""
 
-
-KEEP_US = 400 * US_PER_MS
-"""Pause between renewals: the kernel's lease of an address (2 s) is renewed with each."""
-
-REACH_US = 2_000 * US_PER_MS
-"""How far one confirmation reaches at the most: a manager that hangs for longer loses its addresses."""
-RANK_US = 300 * US_PER_MS
-"""Who writes the next view: the lowest living node at once, each other so much later than the one before it."""
-
-CONGESTED_AT, RELIEVED_AT = 0.5, 0.25
-
-
-class EtcdEngine:
-    """See the module.
-
-    Invariants (`check`): a view in force holds this incarnation of this node; one Put at most is undecided; view numbers grow.
-    """
+    _outbox: _BatchOutbox
 
     def __init__(
         self,
@@ -179,16 +132,9 @@ class EtcdEngine:
         remembered: bytes | None = None,
         names: Mapping[NodeId, str] | None = None,
     ) -> None:
-        """`boot` is new in each incarnation; `remembered` is what SEQ_FILE held. Raises Refused when that is damaged."""
-        self._local, self._boot = local, boot
-        self._prefix = prefix
-        self._votes, self._names = dict(votes), names or {}
-        self._out: list[EtcdEffect] = []
-        self._reserved = ViewNumbers(remembered, lambda name, data: self._out.append(Persist(name, data)))
-        self._is_leaving = False
-        self._malformed = 0
-        self.signs = LastSigns()
-        self._timer_us: int | None = None
+        """`boot` is new in each incarnation."""
+        super().__init__(local, votes, names, remembered, RevokeLease())
+        self._boot, self._prefix = boot, prefix
         self._forget()
 
     def _forget(self) -> None:
@@ -198,20 +144,17 @@ class EtcdEngine:
         self._highest = 0
         self._record: ViewRecord | None = None
         self._view_revision = 0
-        self._view: View | None = None
+        self.view = None
         self._lives: dict[NodeId, int] = {}  # (node, boot) of its members
         self._count = 0
         self._numbers: dict[NodeId, int] = {}
         self._kept_us = self._ttl_us = self._keep_at_us = self._shown_us = self._entitled_us = 0
         self._propose_at_us: int | None = None
-        self._outbox = EtcdOutbox()
+        self._outbox = _BatchOutbox()
         self._congestion = Congested(congested=False)
         self._refusal = ("", "")
 
-    # ---- the way in and the way out -------------------------------------------------------------------------------
-
-    def step(self, now_us: int, event: EtcdInput) -> tuple[EtcdEffect, ...]:
-        """Take one event. `now_us` never goes back."""
+    def _take(self, now_us: int, event: EtcdInput) -> None:
         match event:
             case SessionOpened():
                 self._opened(now_us, event)
@@ -229,33 +172,13 @@ class EtcdEngine:
                 self._outbox.decided(taken=taken)
             case WriteRefused(why, remedy):
                 self._refusal = (why, remedy)
-            case Requested(request):
-                self._requested(request)
-            case TimerFired():
-                self._timer_us = None
             case SessionClosed():
                 self._forget()
 
-        if self._is_open:
-            self._due(now_us)
-            self._pump()
-
-        return self._take()
-
-    def _take(self) -> tuple[EtcdEffect, ...]:
-        if self._is_open:
-            waits = [self._keep_at_us, self._kept_us + self._ttl_us]
-            next_us = min(waits if self._propose_at_us is None else [*waits, self._propose_at_us])
-            if next_us != self._timer_us:
-                self._timer_us = next_us
-                self._out.append(SetTimer(next_us))
-        out, self._out = tuple(self._out), []
-        return out
-
-    @property
-    def view(self) -> View | None:
-        """The view in force."""
-        return self._view
+    def _deadlines(self) -> list[int]:
+        if not self._is_open:
+            return []
+        return [at_us for at_us in (self._keep_at_us, self.kept_until_us, self._propose_at_us) if at_us is not None]
 
     @property
     def kept_until_us(self) -> int:
@@ -270,16 +193,14 @@ class EtcdEngine:
     @property
     def quorum(self) -> Quorum | None:
         """etcd's, as long as there is a view."""
-        return None if self._view is None else self._quorum(self._view)
+        return None if self.view is None else self._quorum(self.view)
 
     def check(self) -> None:
-        """The invariants, for tests."""
-        self._reserved.check()
-        self._outbox.check()
-        if self._view is not None:
+        super().check()
+        if self.view is not None:
             assert self._record is not None
             assert (int(self._local), self._boot) in self._record.members
-            assert self._view.id.seq == self._record.seq <= self._reserved.seq
+            assert self.view.id.seq == self._record.seq <= self._reserved.seq
 
     # ---- the session ------------------------------------------------------------------------------------------------
 
@@ -301,7 +222,9 @@ class EtcdEngine:
         self._out.append(ReopenSession(reason))
 
     def _due(self, now_us: int) -> None:
-        if now_us >= self._kept_us + self._ttl_us:
+        if not self._is_open:
+            return
+        if now_us >= self.kept_until_us:
             self._reopen("etcd has not renewed the lease in time")
             return
         if now_us >= self._keep_at_us:
@@ -312,16 +235,15 @@ class EtcdEngine:
         if self._propose_at_us is not None and now_us >= self._propose_at_us:
             self._propose_at_us = now_us + RANK_US * (len(self._nodes) + 1)  # in case that fails without an answer
             self._propose()
+        if self.view is not None and not self._is_leaving and (batch := self._outbox.next_batch(self.view.id.seq)):
+            self._out.append(Put(encode(batch), self._view_revision))
+        self._tell_congestion(*self._refusal)
 
     def _confirm_membership(self, now_us: int) -> None:
         """In steps: the kernel's lease of an address is renewed for as long as etcd's lasts, whether etcd answers or not."""
         until_us = min(now_us + REACH_US, self._entitled_us)
-        if (
-            self._view is not None
-            and until_us > now_us
-            and until_us - self._shown_us >= CONFIRMATION_STEP_US
-            and not self._is_leaving
-        ):
+        is_member = self.view is not None and not self._is_leaving
+        if is_member and until_us > now_us and until_us - self._shown_us >= CONFIRMATION_STEP_US:
             self._shown_us = until_us
             self._client(MembershipConfirmed(until_us))
 
@@ -339,10 +261,7 @@ class EtcdEngine:
             elif kind == "said" and entry.value is not None and is_news:
                 self._said(node, decode(MessageBatch, entry.value))
         except Malformed as bad:
-            self._malformed += 1
-            if self._malformed.bit_count() == 1:  # the 1st, 2nd, 4th, 8th, ...
-                what = f"{self._malformed} values in etcd cannot be read, now {entry.key}"
-                self._out.append(Tell(warning("etcd.malformed", what, str(bad), "is another release running there?")))
+            self._count_malformed("etcd.malformed", f"values in etcd cannot be read, now {entry.key}", bad)
             if kind == "view":
                 self._record, self._view_revision = None, entry.revision
                 self._recorded(now_us)
@@ -358,7 +277,7 @@ class EtcdEngine:
             self._highest = max(self._highest, record.seq)
             self.signs.heard(node, now_us)
         if node == self._local and self._nodes.get(node, (0, 0))[0] != self._boot:
-            if self._view is not None or entry.value is None:
+            if self.view is not None or entry.value is None:
                 self._reopen("etcd has let this node's lease go" if entry.value is None else "another life of this node came in")
             return
         self._consider(now_us)
@@ -367,24 +286,24 @@ class EtcdEngine:
         """There is another view in force, or none."""
         record = self._record
         if record is None or (int(self._local), self._boot) not in record.members:
-            if self._view is not None:
+            if self.view is not None:
                 self._reopen("the others went on without this node")
             else:
                 self._consider(now_us)
             return
 
-        before = {} if self._view is None else dict(self._lives)
+        before = {} if self.view is None else dict(self._lives)
         self._lives = {NodeId(node): boot for node, boot in record.members}
         members = tuple(self._lives)
         joined = tuple(n for n in members if before.get(n) != self._lives[n])
         left = tuple(n for n in before if self._lives.get(n) != before[n])
         self._reserved.use(record.seq)
-        self._view = View(ViewId(record.seq, NodeId(record.writer)), members, joined, left, None)
+        self.view = View(ViewId(record.seq, NodeId(record.writer)), members, joined, left, None)
         self._count = 0
         self._numbers.clear()
         self._outbox.restart()
-        quorum = self._quorum(self._view)
-        self._client(ViewInstalled(self._view, quorum, tuple(self._names.items())))
+        quorum = self._quorum(self.view)
+        self._client(ViewInstalled(self.view, quorum, tuple(self._names.items())))
         self._consider(now_us)
 
     def _consider(self, now_us: int) -> None:
@@ -409,46 +328,13 @@ class EtcdEngine:
             quorate=True, votes=votes, votes_needed=1, expected_votes=expected, reason=reason, flags=("Quorate",), is_sole=True
         )
 
-    # ---- messages ---------------------------------------------------------------------------------------------------
-
     def _said(self, sender: NodeId, batch: MessageBatch) -> None:
-        if self._view is None or batch.seq != self._view.id.seq or batch.number != self._numbers.get(sender, 0) + 1:
+        if self.view is None or batch.seq != self.view.id.seq or batch.number != self._numbers.get(sender, 0) + 1:
             return  # of another view, or for the second time
         self._numbers[sender] = batch.number
         if sender == self._local:
             self._outbox.delivered(len(batch.payloads))
         for payload in batch.payloads:
             self._count += 1
-            self._client(Delivered(self._view.id, self._count, sender, payload))
-        self._client(Stable(self._view.id, self._count))
-
-    def _requested(self, request: ClientRequest) -> None:
-        match request:
-            case Broadcast(payload):
-                if len(payload) > PAYLOAD_BYTES_MAX:
-                    what = f"a message of {len(payload)} bytes was refused"
-                    self._out.append(Tell(error("engine.too-large", what, f"{PAYLOAD_BYTES_MAX} fit")))
-                elif not self._outbox.add(payload):
-                    remedy = "it can be sent again in a moment"
-                    self._out.append(Tell(error("engine.congested", "a message was refused", "too much waits", remedy)))
-            case Leave():
-                self._is_leaving = True
-                self._out.append(RevokeLease())
-            case Attach() | Alive():
-                pass  # this engine runs in its client's process, and ends with it
-
-    def _pump(self) -> None:
-        if self._view is not None and not self._is_leaving:
-            batch = self._outbox.next(BATCH_MESSAGES_MAX, BATCH_BYTES_MAX)
-            if batch is not None:
-                number, payloads = batch
-                self._out.append(Put(encode(MessageBatch(self._view.id.seq, number, payloads)), self._view_revision))
-        fullness = self._outbox.fullness
-        is_full = fullness >= CONGESTED_AT or (self._congestion.congested and fullness > RELIEVED_AT)
-        congestion = Congested(is_full or self._refusal != ("", ""), *self._refusal)
-        if congestion != self._congestion:
-            self._congestion = congestion
-            self._client(congestion)
-
-    def _client(self, event: ClientEvent) -> None:
-        self._out.append(ToClient(event))
+            self._client(Delivered(self.view.id, self._count, sender, payload))
+        self._client(Stable(self.view.id, self._count))

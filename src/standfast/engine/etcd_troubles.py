@@ -1,21 +1,15 @@
-"""What is wrong with an etcd, and what is done when it runs full.
+"""What is wrong with an etcd and what to type, and what is done when it runs full.
 
-What is wrong with an etcd, in a person's words, and what to type: by the errors that it, TLS and the kernel give.
+A trouble is recognised by the error of etcd (api/v3rpc/rpctypes/error.go), of TLS or of the kernel.
 
-Owns: that table. Does not own: when something is told (runtime/other_engines/etcd_connection.py). The texts are etcd's own
-(api/v3rpc/rpctypes/error.go).
-
-Room in etcd. A full one takes no writes: no change is made, and nobody takes over.
+A full etcd takes no writes: no change is made, and nobody takes over. What the lowest living node does depends on who uses it:
 
     it has keys of others   from NEARLY_FULL on people are told, with what to type
     it has only ours        its history is compacted, and from NEARLY_FULL on its files are made smaller; where it was full
                             already, its alarm is ended
 
-etcd keeps every change until it is compacted, which concerns all who use it: so this is done only where nobody else does. The
-quota counts the file, and that gets smaller by defragmentation alone (etcd's documentation, "Maintenance": tried with 3.4).
-
-Owns: what is done at a look, and what is told. Does not own: when somebody looks, and who (the lowest living node), nor the
-requests (runtime/other_engines/etcd_client.py).
+etcd keeps every change until it is compacted. Compaction concerns all its users, so it is done only if there are no others. The
+quota counts the file, and only defragmentation makes that smaller (etcd's documentation, "Maintenance": tried with 3.4).
 """
 
 from __future__ import annotations
@@ -71,9 +65,6 @@ def named(fault: Exception | str, *, code: str = "etcd.trouble", what: str = "")
     return Report(code, Severity.WARNING, what or "etcd does not do what it is asked", text, remedy)
 
 
-# ---- etcd room -------------------------------------------------------------------------------------------------------
-
-
 NEARLY_FULL = 0.8
 KEPT_REVISIONS = 1000
 """A node that was away for a moment reads on where it stood."""
@@ -115,10 +106,8 @@ class RoomWork:
 
 
 class EtcdRoom:
-    """See the module. `faults` are what `crm status` shows.
-
-    Invariant: no revision is compacted twice, and of the last KEPT_REVISIONS none, unless room is short.
-    """
+    """`faults` are what `crm status` shows. Invariant: no revision is compacted twice, and none of the last KEPT_REVISIONS
+    unless room is short."""
 
     def __init__(self) -> None:
         self._compacted = 0

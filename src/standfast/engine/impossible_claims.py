@@ -119,7 +119,6 @@ class ImpossibleClaims:
         self._tell(report._replace(why=f"{report.why}; {unsaid} more since the last report") if unsaid else report)
 
     def check(self) -> None:
-        """The invariant, for tests and the simulator."""
         assert len(self._reported_us) <= KINDS_MAX
         assert len(self._unreported) <= len(self._reported_us)
 

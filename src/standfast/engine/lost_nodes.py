@@ -137,6 +137,5 @@ class LostNodeWatch:
             output.client(news)
 
     def check(self) -> None:
-        """The invariants, for tests and the simulator."""
         assert not self.cut_off or self._missing_us
         assert all(node in self._missing_us for node in self._lost)

@@ -1,17 +1,7 @@
-"""The manager as the engine's client: its silence, its messages, its orderly leave.
+"""The engine's only client, the manager: whether it is attached and answers, and its orderly leave.
 
-The engine's only client, the manager: whether it is attached and answers, and since when not.
-
-One that has crashed has to be back soon, or other nodes start what it ran. One that is restarted (an upgrade, `systemctl
-restart`) comes back as soon as its host has loaded it, which takes long on a slow host. It gets the time of one that is busy.
-
-Owns: its grace and its silence. Does not own: the connection (runtime/), what is delivered to it (total_order.py).
-
-What the manager says on its way into the total order: too large, or too much at a time, it is refused with the reason.
-
-The orderly leave: deliver our messages, say goodbye until all have acknowledged it, end.
-
-Owns: the two deadlines of leaving. Does not own: sending, and what the others do (they drop this incarnation at once).
+A manager that has crashed has to be back soon, or other nodes start what it ran. One that is restarted (an upgrade, `systemctl
+restart`) comes back as soon as its host has loaded it, which takes long on a slow host. It gets the time of a busy one.
 """
 
 from __future__ import annotations
@@ -19,14 +9,9 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from enum import Enum, auto
 
-from standfast.base.bounded_queue import Full
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
-from standfast.base.report import Report, error, notice
-from standfast.engine.engine_contract import PAYLOAD_BYTES_MAX
-from standfast.engine.engine_effects import StepOutput
+from standfast.base.report import Report, notice
 from standfast.engine.engine_settings import Times
-from standfast.engine.packet_format import EntryKind
-from standfast.engine.total_order import Ordering
 
 
 class Presence(Enum):
@@ -55,8 +40,6 @@ class ManagerLiveness:
     """Invariant: a deadline is set exactly while the client is AWAY, or HERE with a pulse unanswered, or NEVER seen yet after
     `begin`."""
 
-    __slots__ = ("deadline_us", "presence", "times")
-
     def __init__(self, times: Times) -> None:
         self.times = times
         self.presence = Presence.NEVER
@@ -74,11 +57,24 @@ class ManagerLiveness:
 
     def take(self, now_us: int, sign: ManagerEvent) -> bool:
         """One move; True when the others have to be told now that the client is absent."""
-        was = self.is_absent
-        move = MOVES.get((self.presence, sign))
-        if move is not None:
-            move(self, now_us)
-        return self.is_absent and not was
+        was_absent, times = self.is_absent, self.times
+        match self.presence, sign:
+            case (_, ManagerEvent.ATTACHED) | (Presence.HERE | Presence.HUNG, ManagerEvent.ANSWERED):
+                self._become(Presence.HERE)
+            case Presence.HERE, ManagerEvent.CONFIRMATION_SENT if self.deadline_us is None:
+                self._become(Presence.HERE, now_us + times.manager_silence_ms * US_PER_MS)
+            case Presence.HERE, ManagerEvent.LOST:
+                self._become(Presence.AWAY, now_us + times.manager_restart_ms * US_PER_MS)
+            case Presence.HERE, ManagerEvent.RESTARTED:
+                self._become(Presence.AWAY, now_us + times.manager_silence_ms * US_PER_MS)
+            case Presence.HERE, ManagerEvent.EXPIRED:
+                self._become(Presence.HUNG)
+            case (Presence.NEVER | Presence.AWAY, ManagerEvent.EXPIRED) | (
+                Presence.HUNG,
+                ManagerEvent.LOST | ManagerEvent.RESTARTED,
+            ):
+                self._become(Presence.ABSENT)
+        return self.is_absent and not was_absent
 
     def gone(self, now_us: int, tell: Callable[[Report], None], *, is_restart: bool) -> None:
         """The connection has closed."""
@@ -90,100 +86,20 @@ class ManagerLiveness:
 
     def begin(self, now_us: int) -> None:
         """The engine starts: a manager that never comes is told to the others too, or they would wait for it for ever."""
-        self.wait(now_us, self.times.manager_start_ms)
+        self.deadline_us = now_us + self.times.manager_start_ms * US_PER_MS
 
     def suspend(self, late_us: int) -> None:
         """The whole host did not run: that time does not count as silence."""
         if self.deadline_us is not None:
             self.deadline_us += late_us
 
-    def wait(self, now_us: int, wait_ms: int) -> None:
-        """Set the deadline."""
-        self.deadline_us = now_us + wait_ms * US_PER_MS
+    def _become(self, presence: Presence, deadline_us: int | None = None) -> None:
+        self.presence, self.deadline_us = presence, deadline_us
 
     def check(self) -> None:
-        """The invariant, for tests and the simulator."""
         if self.presence in (Presence.HUNG, Presence.ABSENT):
             assert self.deadline_us is None
         assert self.presence is not Presence.AWAY or self.deadline_us is not None
-
-
-def _attached(c: ManagerLiveness, _: int) -> None:
-    c.presence = Presence.HERE
-    c.deadline_us = None
-
-
-def _pulsed(c: ManagerLiveness, now_us: int) -> None:
-    if c.deadline_us is None:
-        c.wait(now_us, c.times.manager_silence_ms)
-
-
-def _answered(c: ManagerLiveness, _: int) -> None:
-    c.deadline_us = None
-
-
-def _lost(c: ManagerLiveness, now_us: int) -> None:
-    c.presence = Presence.AWAY
-    c.wait(now_us, c.times.manager_restart_ms)
-
-
-def _restarted(c: ManagerLiveness, now_us: int) -> None:
-    c.presence = Presence.AWAY
-    c.wait(now_us, c.times.manager_silence_ms)
-
-
-def _absent(c: ManagerLiveness, _: int) -> None:
-    c.presence = Presence.ABSENT
-    c.deadline_us = None
-
-
-def _hung(c: ManagerLiveness, _: int) -> None:
-    c.presence = Presence.HUNG
-    c.deadline_us = None
-
-
-MOVES: dict[tuple[Presence, ManagerEvent], Callable[[ManagerLiveness, int], None]] = {
-    (Presence.NEVER, ManagerEvent.ATTACHED): _attached,
-    (Presence.NEVER, ManagerEvent.EXPIRED): _absent,
-    (Presence.HERE, ManagerEvent.ATTACHED): _attached,
-    (Presence.HERE, ManagerEvent.ANSWERED): _answered,
-    (Presence.HERE, ManagerEvent.CONFIRMATION_SENT): _pulsed,
-    (Presence.HERE, ManagerEvent.LOST): _lost,
-    (Presence.HERE, ManagerEvent.RESTARTED): _restarted,
-    (Presence.HERE, ManagerEvent.EXPIRED): _hung,
-    (Presence.AWAY, ManagerEvent.ATTACHED): _attached,
-    (Presence.AWAY, ManagerEvent.EXPIRED): _absent,
-    (Presence.HUNG, ManagerEvent.ATTACHED): _attached,
-    (Presence.HUNG, ManagerEvent.ANSWERED): _attached,
-    (Presence.HUNG, ManagerEvent.LOST): _absent,
-    (Presence.HUNG, ManagerEvent.RESTARTED): _absent,
-    (Presence.ABSENT, ManagerEvent.ATTACHED): _attached,
-}
-
-
-# ---- client messages -------------------------------------------------------------------------------------------------
-
-
-def broadcast(now_us: int, ordering: Ordering, output: StepOutput, payload: bytes) -> None:
-    """Send a message of the manager to all members."""
-    if len(payload) > PAYLOAD_BYTES_MAX:
-        output.tell(error("engine.too-large", f"a message of {len(payload)} bytes was refused", f"{PAYLOAD_BYTES_MAX} fit"))
-        return
-    try:
-        ordering.broadcast(now_us, output, EntryKind.DATA, payload)
-    except Full as full:
-        output.tell(error("engine.congested", "a message was refused", str(full), "it can be sent again in a moment"))
-
-
-def tell_absence(now_us: int, ordering: Ordering, output: StepOutput) -> None:
-    """Tell all members that this node's manager is gone."""
-    try:
-        ordering.broadcast(now_us, output, EntryKind.ABSENT, b"")
-    except Full as full:
-        output.tell(error("engine.congested", "the others do not learn that the manager is gone", str(full)))
-
-
-# ---- graceful leave --------------------------------------------------------------------------------------------------
 
 
 FLUSH_US = 300 * US_PER_MS
@@ -192,9 +108,8 @@ REPEAT_US = 20 * US_PER_MS
 
 
 class GracefulLeave:
-    """Invariant: a deadline is set exactly while leaving has begun and is not done."""
-
-    __slots__ = ("_answered", "_flush_us", "_goodbye_us", "_repeat_us", "is_done")
+    """The orderly leave: deliver our messages, say goodbye until all have acknowledged it, end. The others drop this
+    incarnation at once. Invariant: a deadline is set exactly while leaving has begun and is not done."""
 
     def __init__(self) -> None:
         self.is_done = False

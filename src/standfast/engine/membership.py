@@ -520,7 +520,6 @@ class Membership:
             output.persist(SEQ_FILE, write_seq(self._reserved, self._level.spoken))
 
     def check(self) -> None:
-        """The invariants, for tests and the simulator."""
         assert self.promised >= self.view
         assert self.view.seq <= self._reserved
         assert self.promised == self.view or self.promised.seq > self.view.seq
@@ -577,7 +576,6 @@ class Proposal:
         return Install(self.id, tuple(origins), level)
 
     def check(self) -> None:
-        """The invariant, for tests and the simulator."""
         nodes = [life.node for life in self.members]
         assert nodes == sorted(nodes)
         assert all(node in nodes for node in (*self.accepts, *self.ready))

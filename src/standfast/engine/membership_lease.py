@@ -177,7 +177,6 @@ class StallRecovery:
         return warning("engine.stalled", what, "frozen, paused, migrated, or starved of CPU")
 
     def check(self) -> None:
-        """The invariants, for tests and the simulator."""
         assert self.until_us is not None or not self._waiting, self._waiting
         assert list(self._pauses) == sorted(self._pauses, key=lambda pause: pause[0])
 

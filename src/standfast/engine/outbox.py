@@ -1,14 +1,7 @@
-"""The coordinator's half of ordering: gives numbers, records who holds what, decides what to send again.
+"""The outbox: what this node wants ordered, until it is delivered here. All three engines queue in one.
 
-Owns: each sender's place, the window of unstable entries. Does not own: the entries (total_order.py), time beyond what it is
-handed.
-
-The outbox: what this node wants ordered, until it is delivered here.
-
-Owns: the queue with its limits, the cut into segments, what is on its way in this view. Does not own: the order.
-
-A message leaves the outbox only when its last segment was delivered here. At a new view everything in it is sent again: what
-was delivered before the view ended is removed already, so nothing is ordered twice for those who came along.
+A message leaves the outbox only when it was delivered here. At a new view everything in it is sent again. What was delivered
+before the view ended is removed already, so nothing is ordered twice for the members that came along.
 """
 
 from __future__ import annotations
@@ -17,11 +10,14 @@ from collections import deque
 
 from standfast.base.bounded_queue import Full
 from standfast.base.dataclass import dataclass
+from standfast.base.report import Report, error
+from standfast.engine.engine_contract import PAYLOAD_BYTES_MAX
 from standfast.engine.packet_format import EntryKind
 
 MESSAGES_MAX = 4096
 BYTES_MAX = 16 << 20
-"""Limits of the queue. At half of either, the client is asked to stop."""
+CONGESTED_AT, RELIEVED_AT = 0.5, 0.25
+"""At half of either limit the client is asked to stop, and at a quarter to continue."""
 
 IN_FLIGHT_MAX = 64
 """Segments submitted and not yet delivered."""
@@ -37,29 +33,59 @@ class Segment:
     data: bytes
 
 
-class Outbox:
-    """First in, first out.
+class MessageQueue:
+    """First in, first out. Invariant: at most MESSAGES_MAX messages and BYTES_MAX bytes."""
 
-    Invariants: at most MESSAGES_MAX messages and BYTES_MAX bytes; segments on their way are numbered without gaps.
-    """
-
-    __slots__ = ("_bytes", "_cursor", "_messages", "_number", "_offset", "_segment_bytes", "in_flight")
-
-    def __init__(self, segment_bytes: int) -> None:
-        self._segment_bytes = segment_bytes
+    def __init__(self) -> None:
         self._messages: deque[tuple[EntryKind, bytes]] = deque()
         self._bytes = 0
+
+    def add(self, kind: EntryKind, payload: bytes) -> None:
+        """Raises Full, and then nothing has changed."""
+        if len(self._messages) >= MESSAGES_MAX or self._bytes + len(payload) > BYTES_MAX:
+            raise Full(self._backlog())
+        self._messages.append((kind, payload))
+        self._bytes += len(payload)
+
+    def offer(self, payload: bytes) -> Report | None:
+        """Queue a message of the manager, or say why it is refused."""
+        if len(payload) > PAYLOAD_BYTES_MAX:
+            return error("engine.too-large", f"a message of {len(payload)} bytes was refused", f"{PAYLOAD_BYTES_MAX} fit")
+        try:
+            self.add(EntryKind.DATA, payload)
+        except Full as full:
+            return error("engine.congested", "a message was refused", str(full), "it can be sent again in a moment")
+        return None
+
+    @property
+    def is_empty(self) -> bool:
+        return not self._messages
+
+    def is_congested(self, *, was_congested: bool) -> bool:
+        fullness = max(len(self._messages) / MESSAGES_MAX, self._bytes / BYTES_MAX)
+        return fullness >= CONGESTED_AT or (was_congested and fullness > RELIEVED_AT)
+
+    def _backlog(self) -> str:
+        return f"{len(self._messages)} messages of {self._bytes} bytes are waiting to be ordered"
+
+    def _remove_first(self) -> None:
+        self._bytes -= len(self._messages.popleft()[1])
+
+    def check(self) -> None:
+        assert len(self._messages) <= MESSAGES_MAX
+        assert self._bytes == sum(len(payload) for _, payload in self._messages) <= BYTES_MAX
+
+
+class Outbox(MessageQueue):
+    """Cuts messages into segments. Invariant: the segments on their way are numbered without gaps."""
+
+    def __init__(self, segment_bytes: int) -> None:
+        super().__init__()
+        self._segment_bytes = segment_bytes
         self._cursor = 0  # index of the message that is being cut
         self._offset = 0
         self._number = 0
         self.in_flight: deque[Segment] = deque()
-
-    def add(self, kind: EntryKind, payload: bytes) -> None:
-        """Queue a message; raises Full, and then nothing has changed."""
-        if len(self._messages) >= MESSAGES_MAX or self._bytes + len(payload) > BYTES_MAX:
-            raise Full(f"{len(self._messages)} messages of {self._bytes} bytes are waiting to be ordered")
-        self._messages.append((kind, payload))
-        self._bytes += len(payload)
 
     def restart(self) -> None:
         """A new view: nothing is on its way any more."""
@@ -86,25 +112,12 @@ class Outbox:
         if not self.in_flight or self.in_flight[0].number != number:
             return False
         if self.in_flight.popleft().is_last:
-            _, payload = self._messages.popleft()
-            self._bytes -= len(payload)
+            self._remove_first()
             self._cursor -= 1
         return True
 
-    @property
-    def is_empty(self) -> bool:
-        """Whether everything was delivered."""
-        return not self._messages
-
-    @property
-    def fullness(self) -> float:
-        """0 .. 1, of whichever limit is nearer."""
-        return max(len(self._messages) / MESSAGES_MAX, self._bytes / BYTES_MAX)
-
     def check(self) -> None:
-        """The invariants, for tests and the simulator."""
-        assert len(self._messages) <= MESSAGES_MAX
-        assert self._bytes == sum(len(payload) for _, payload in self._messages) <= BYTES_MAX
+        super().check()
         assert len(self.in_flight) <= IN_FLIGHT_MAX
         numbers = [segment.number for segment in self.in_flight]
         assert numbers == list(range(self._number - len(numbers) + 1, self._number + 1))

@@ -219,7 +219,6 @@ class QnetdClient:
             self._out.append(Encrypt())
 
     def check(self) -> None:
-        """Assert the invariants."""
         assert self._until_us <= self._now_us + self._hold_us
         assert self._is_alone or not self._until_us
         assert self._view is None or self._is_opening or self._session is not None or self._again_at_us >= self._now_us

@@ -231,7 +231,6 @@ class Session:
         return min(self._silent_us, self._echo_us) if self.stage is Stage.UP else self._silent_us
 
     def check(self) -> None:
-        """Assert the invariants."""
         assert len(self._awaited) <= AWAITED_MAX
         assert self.stage is Stage.UP or self._number <= 3
 

@@ -197,7 +197,6 @@ class ReachabilityTable:
         self.digest = zlib.crc32(self.written)
 
     def check(self) -> None:
-        """The invariants, for tests and the simulator."""
         assert all(life == row.life for life, row in self._table.items())
         assert self.written == write_record(self.gossip())
         assert self.digest == zlib.crc32(self.written)

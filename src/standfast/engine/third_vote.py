@@ -173,7 +173,6 @@ class ThirdVote:
         return min(times) if times else None
 
     def check(self) -> None:
-        """Assert the invariants."""
         assert self._is_asked or (self._answer == NONE and not self._counts and self._held_back_until_us is None)
         assert not self._counts or self._answer.until_us > self._answer.from_us
         assert not (self._was_here and self._is_asked)

@@ -1,6 +1,4 @@
-"""Ordering: one view's messages, from the client's Broadcast to Delivered and Stable at every member.
-
-Owns: the path of a message, repair of losses, the freeze when the view ends. Does not own: views, who is heard.
+"""Total order: one view's messages, from the client's Broadcast to Delivered and Stable at every member.
 
     member                    coordinator                  member
       Submit  ------------------>  gives the number
@@ -12,15 +10,6 @@ With two members the entry itself tells the member that both hold it. A message 
 armed only while something is on its way, and repair what was lost. Virtual synchrony: `freeze` stops delivery at `held`, the
 proposer takes the highest `held` of those who come from this view as the cut, `recover` brings a member up to it, and nobody
 delivers beyond. So what was delivered anywhere among those who move together is delivered by all of them.
-
-Total order inside a view by the coordinator's sequence; acknowledgement, stability, retransmission, flow control.
-
-Owns: send and receive windows of the current view. Does not own: when a view ends (membership.py).
-
-The log of one view at one member: ordered entries as they come, gaps, delivery, what all members have.
-
-Owns: which entries are held, putting messages together from segments, the numbers that the client sees.
-Does not own: asking for what is missing, and who is a member.
 """
 
 from __future__ import annotations
@@ -28,7 +17,6 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Sequence
 
-from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, NodeId
 from standfast.base.report import warning
 from standfast.engine.engine_contract import PAYLOAD_BYTES_MAX, ClientAbsent, Congested, Delivered, Stable, ViewId
@@ -47,7 +35,10 @@ RETRY_US_MAX = 500 * US_PER_MS
 RESEND_PAUSE_US = 5 * US_PER_MS
 REMIND_US = 2_000 * US_PER_MS
 
-CONGESTED_AT, RELIEVED_AT = 0.5, 0.25
+AHEAD_MAX = 1024
+"""Entries further than this beyond what is held are not kept: the coordinator's window is smaller."""
+UNSTABLE_MAX = 512
+"""Entries ordered and not yet held by all: beyond that, submissions wait."""
 
 
 class Ordering:
@@ -61,9 +52,9 @@ class Ordering:
         self._local = local
         self.absent: dict[NodeId, None] = {}  # members of this view whose manager is gone, in the order of their absence
         self.outbox = Outbox(segment_bytes)
-        self._log = Log(NO_VIEW)
+        self._log = _Log(NO_VIEW)
         self._members: tuple[NodeId, ...] = ()
-        self._sequencer: Sequencer | None = None
+        self._sequencer: _Sequencer | None = None
         self._frozen = True
         self._cut: int | None = None
         self._holder = local
@@ -76,27 +67,15 @@ class Ordering:
         self._is_congested = False
         self._commands: list[tuple[NodeId, bytes]] = []
 
-    # ---- what is known --------------------------------------------------------------------------------------------
-
     @property
     def held(self) -> int:
         """Everything up to here was delivered in the current view."""
         return self._log.held
 
     @property
-    def seq_stable(self) -> int:
-        """The client's number up to which everything is stable."""
-        return self._log.seq_stable
-
-    @property
     def is_ready(self) -> bool:
         """Frozen, and at the cut."""
         return self._cut is not None and self._log.held >= self._cut
-
-    @property
-    def is_congested(self) -> bool:
-        """Whether the client was asked to stop sending."""
-        return self._is_congested
 
     def take_commands(self) -> list[tuple[NodeId, bytes]]:
         """Orders of operators that were delivered since the last call, in order, and at which node they were given."""
@@ -129,12 +108,11 @@ class Ordering:
         self.next_us = now_us + self._base_us
 
     def install(self, now_us: int, output: StepOutput, view: ViewId, members: Sequence[NodeId]) -> None:
-        """Begin a view."""
-        self._log = Log(view)
+        self._log = _Log(view)
         self.absent = {}
         self._members = tuple(members)
         is_coordinator = view.coordinator == self._local
-        self._sequencer = Sequencer(view, members, self._local) if is_coordinator else None
+        self._sequencer = _Sequencer(view, members, self._local) if is_coordinator else None
         self._frozen = False
         self._cut = self.next_us = None
         self._wait_us = self._base_us
@@ -153,7 +131,6 @@ class Ordering:
         self.pump(now_us, output)
 
     def pump(self, now_us: int, output: StepOutput) -> None:
-        """Send what the window allows."""
         while not self._frozen and (segments := self.outbox.next_segments()):
             for segment in segments:
                 if self._sequencer is None:
@@ -163,17 +140,12 @@ class Ordering:
             if self._sequencer is not None:
                 self._order(now_us, output)
         self._arm(now_us)
-        self._consider(output)
+        if self.outbox.is_congested(was_congested=self._is_congested) != self._is_congested:
+            self._is_congested = not self._is_congested
+            output.client(Congested(self._is_congested))
 
     def _submit(self, segment: Segment) -> Submit:
         return Submit(self._log.view, segment.number, segment.kind, segment.is_last, segment.data)
-
-    def _consider(self, output: StepOutput) -> None:
-        fullness = self.outbox.fullness
-        congested = fullness >= CONGESTED_AT or (self._is_congested and fullness > RELIEVED_AT)
-        if congested != self._is_congested:
-            self._is_congested = congested
-            output.client(Congested(congested))
 
     def _order(self, now_us: int, output: StepOutput) -> None:
         """The coordinator gives numbers, sends and delivers."""
@@ -233,27 +205,25 @@ class Ordering:
         for each in self._log.add(entry) or ():
             if each.sender == self._local:
                 if not self.outbox.delivered(each.number):
-                    output.tell(
-                        warning("engine.not-sent", f"node {self._log.view.coordinator} has ordered what this node did not send")
-                    )
+                    what = f"node {self._log.view.coordinator} has ordered what this node did not send"
+                    output.tell(warning("engine.not-sent", what))
                 if not self._frozen:
                     self._progressed()
-            ordered = self._log.assemble(each)
-            if ordered is not None:
+            if (payload := self._log.assemble(each)) is not None:
                 completed = True
-                self._deliver(output, ordered)
+                self._deliver(output, each, payload)
         return completed
 
-    def _deliver(self, output: StepOutput, ordered: Ordered) -> None:
-        view = self._log.view
-        if ordered.kind is EntryKind.DATA:
-            self.absent.pop(ordered.sender, None)
-            output.client(Delivered(view, ordered.seq, ordered.sender, ordered.payload))
-        elif ordered.kind is EntryKind.ABSENT:
-            self.absent[ordered.sender] = None
-            output.client(ClientAbsent(view, ordered.seq, ordered.sender))
+    def _deliver(self, output: StepOutput, last: Entry, payload: bytes) -> None:
+        view, seq = self._log.view, self._log.seq
+        if last.kind is EntryKind.DATA:
+            self.absent.pop(last.sender, None)
+            output.client(Delivered(view, seq, last.sender, payload))
+        elif last.kind is EntryKind.ABSENT:
+            self.absent[last.sender] = None
+            output.client(ClientAbsent(view, seq, last.sender))
         else:
-            self._commands.append((ordered.sender, ordered.payload))
+            self._commands.append((last.sender, payload))
 
     def _ack(self, output: StepOutput) -> None:
         self._since_ack = 0
@@ -356,7 +326,6 @@ class Ordering:
             self.next_us = now_us + self._wait_us
 
     def check(self) -> None:
-        """The invariants, for tests and the simulator."""
         self.outbox.check()
         self._log.check()
         if self._sequencer is not None:
@@ -369,30 +338,11 @@ class Ordering:
             assert (self.next_us is None) == (not self.outbox.in_flight)
 
 
-# ---- message log -----------------------------------------------------------------------------------------------------
-
-
-AHEAD_MAX = 1024
-"""Entries further than this beyond what is held are not kept: the coordinator's window is smaller."""
-
-
-@dataclass(frozen=True, slots=True)
-class Ordered:
-    """A complete message in its place. `seq` is the client's number; 0 where the client does not see it (orders of operators)."""
-
-    sender: NodeId
-    kind: EntryKind
-    payload: bytes
-    seq: int
-
-
-class Log:
-    """One view's entries.
+class _Log:
+    """One view's entries at one member: those that came, the gaps, and the messages put together from them.
 
     Invariants: everything up to `held` was delivered, once; `entries` has all in `stable+1 .. held`, and no `held+1`.
     """
-
-    __slots__ = ("_marks", "_parts", "_seq", "entries", "held", "highest", "seq_stable", "stable", "view")
 
     def __init__(self, view: ViewId) -> None:
         self.view = view
@@ -402,7 +352,7 @@ class Log:
         self.seq_stable = 0
         self.entries: dict[int, Entry] = {}
         self._parts: dict[NodeId, bytearray] = {}
-        self._seq = 0
+        self.seq = 0  # the client's number of the last message; it does not see the commands of operators
         self._marks: deque[tuple[int, int]] = deque()
 
     def add(self, entry: Entry) -> list[Entry] | None:
@@ -417,7 +367,7 @@ class Log:
             placed.append(following)
         return placed
 
-    def assemble(self, entry: Entry) -> Ordered | None:
+    def assemble(self, entry: Entry) -> bytes | None:
         """Add a placed entry to its message; gives the message when that was its last segment."""
         parts = self._parts.setdefault(entry.sender, bytearray())
         if len(parts) <= PAYLOAD_BYTES_MAX:
@@ -428,11 +378,10 @@ class Log:
         parts.clear()
         if len(payload) > PAYLOAD_BYTES_MAX:
             return None  # only a faulty member sends this, and all members see the same and do the same
-        seq = 0
         if entry.kind is not EntryKind.COMMAND:
-            self._seq = seq = self._seq + 1
-            self._marks.append((entry.seq, seq))
-        return Ordered(entry.sender, entry.kind, payload, seq)
+            self.seq += 1
+            self._marks.append((entry.seq, self.seq))
+        return payload
 
     def settle(self, stable: int) -> bool:
         """All members hold all up to `stable`: drop the entries. True when the client's number of that grew."""
@@ -467,25 +416,18 @@ class Log:
         return tuple(out)
 
     def check(self) -> None:
-        """The invariants, for tests and the simulator."""
         assert self.stable <= self.held
         assert self.held + 1 not in self.entries
         assert len(self.entries) <= 2 * AHEAD_MAX
         assert all(seq in self.entries for seq in (self.stable + 1, self.held) if self.stable < seq <= self.held)
 
 
-UNSTABLE_MAX = 512
-"""Entries ordered and not yet held by all: beyond that, submissions wait."""
-
-
-class Sequencer:
-    """One view's order.
+class _Sequencer:
+    """The coordinator's half: gives numbers, records who holds what, and decides what to send again.
 
     Invariants: `last - stable <= UNSTABLE_MAX`; each sender's segments are ordered by number, none twice; a sender has at
     most IN_FLIGHT_MAX segments parked.
     """
-
-    __slots__ = ("_parked", "_placed", "_view", "acked", "last", "resent_us")
 
     def __init__(self, view: ViewId, members: Sequence[NodeId], local: NodeId) -> None:
         self._view = view
@@ -544,7 +486,6 @@ class Sequencer:
         return min(self.acked.values(), default=self.last)
 
     def check(self) -> None:
-        """The invariants, for tests and the simulator."""
         assert all(0 <= held <= self.last for held in self.acked.values())
         assert self.last - self.stable <= UNSTABLE_MAX
         assert all(len(parked) <= IN_FLIGHT_MAX for parked in self._parked.values())

@@ -47,7 +47,6 @@ class ViewNumbers:
         self._persist(SEQ_FILE, write_seq(self.limit))
 
     def check(self) -> None:
-        """The invariant."""
         assert self.seq <= self.limit
 
 

@@ -459,7 +459,6 @@ class VoteQuorum:
         return False
 
     def check(self) -> None:
-        """The invariants, for tests and the simulator."""
         assert self._is_member(self.local)
         assert not (self._quorate and self._waiting)
         total, count = self._total()

@@ -7,7 +7,7 @@ import pytest
 from standfast.base.ids import NodeId
 from standfast.base.report import Report
 from standfast.engine.engine_settings import Times
-from standfast.engine.manager_liveness import MOVES, GracefulLeave, ManagerEvent, ManagerLiveness, Presence
+from standfast.engine.manager_liveness import GracefulLeave, ManagerEvent, ManagerLiveness, Presence
 from standfast.engine.membership_lease import Acknowledgements, StallRecovery
 from standfast.engine.packet_format import NO_VIEW, Heartbeat
 
@@ -66,7 +66,9 @@ def test_every_presence_takes_every_sign(presence: Presence, sign: ManagerEvent)
     c.deadline_us = 1 if presence is Presence.AWAY else None
     c.take(10, sign)
     c.check()
-    if (presence, sign) not in MOVES:
+    is_for_attached = sign not in (ManagerEvent.ATTACHED, ManagerEvent.EXPIRED)
+    is_told = sign is ManagerEvent.EXPIRED and presence in (Presence.HUNG, Presence.ABSENT)
+    if is_told or sign is ManagerEvent.CONFIRMATION_SENT or (is_for_attached and presence not in (Presence.HERE, Presence.HUNG)):
         assert c.presence is presence
 
 

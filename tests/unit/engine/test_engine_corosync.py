@@ -115,7 +115,7 @@ class Host:
         self.life = None
         self.world.group_changed(self.ring, ((process, reason),))
 
-    def step(self, event: CorosyncInput) -> None:
+    def step(self, event: CorosyncInput | Requested | TimerFired) -> None:
         assert self.group is not None
         assert self.life is not None
         effects = self.group.step(self.world.now_us, event)

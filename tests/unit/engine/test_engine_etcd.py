@@ -87,7 +87,7 @@ class Host:
         for queue in (self.watch, self.asks, self.answers):
             queue.clear()
 
-    def step(self, event: EtcdInput) -> None:
+    def step(self, event: EtcdInput | Requested | TimerFired) -> None:
         assert self.store is not None
         effects = self.store.step(self.world.now_us, event)
         self.store.check()

@@ -130,7 +130,6 @@ class Assembly:
             self.dropped += 1
 
     def check(self) -> None:
-        """The invariant, for tests and the simulator."""
         assert len(self.partials) <= PARTIALS_MAX
         assert 0 <= self.held_bytes <= PARTIAL_BYTES_MAX
         assert self.held_bytes == sum(p.held_bytes for p in self.partials.values())
@@ -311,7 +310,6 @@ class PathSize:
         self._unanswered = self._tiny = 0
 
     def check(self) -> None:
-        """The invariants, for tests and the simulator."""
         assert self.smallest <= self.usable <= self.allowed
         assert self._passed < self._lost <= self.allowed + 1
         assert self.asked <= self.allowed

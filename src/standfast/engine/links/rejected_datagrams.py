@@ -162,7 +162,6 @@ class RejectedDatagrams:
         return Report(f"links.{kind}", severity, what.format(source=source), why, remedy)
 
     def check(self) -> None:
-        """The invariant, for tests and the simulator."""
         assert len(self._reported_us) <= SOURCES_MAX
         assert len(self._since) <= SOURCES_MAX
         assert self._details.keys() == self._reported_us.keys()

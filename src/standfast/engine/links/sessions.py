@@ -79,7 +79,6 @@ class ReplayWindow:
         self.highest, self.seen = counter, _MASK
 
     def check(self) -> None:
-        """The invariant, for tests and the simulator."""
         assert self.highest >= -1
         assert 0 <= self.seen <= _MASK
         assert (self.highest == -1) == (self.seen == 0)
@@ -209,7 +208,6 @@ class Session:
         self.seals = self.outward[-1]
 
     def check(self) -> None:
-        """The invariant, for tests and the simulator."""
         assert 1 <= len(self.opens) <= 2
         self.window.check()
         self.greetings.check()
@@ -353,7 +351,6 @@ class PeerLinks:
         self.session = session
 
     def check(self) -> None:
-        """The invariants, for tests and the simulator."""
         self.assembly.check()
         assert (self.session is None) == (self.epoch == 0)
         assert len(self.former) <= FORMER_MAX

@@ -1,8 +1,7 @@
-"""The manager's connection to Corosync itself: performs a Group's effects (engine/corosync_engine.py) by the daemon's libraries.
+"""The manager's connection to Corosync: performs the effects of engine/corosync_engine.py by the daemon's libraries.
 
-Owns: the connection and its ends, the deadlines of calls that may block, the order of multicasts, the tools' socket. Decides
-nothing about views. A daemon that is gone is noticed by its descriptor, by an error, and by descriptors that are ready and bring
-nothing; then everything is void, and it is connected to again.
+Calls that may block have deadlines, and multicasts keep their order. A daemon that is gone is noticed by its descriptor, by an
+error, or by descriptors that are ready and bring nothing. Then everything is void, and it is connected to again.
 """
 
 from __future__ import annotations
@@ -16,9 +15,9 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
 
-from standfast.base.effects import SetTimer, TimerFired
+from standfast.base.effects import TimerFired
 from standfast.base.ids import NodeId
-from standfast.base.report import Report, Tell, error, notice, warning
+from standfast.base.report import Report, error, notice, warning
 from standfast.engine.corosync_effects import (
     REJOIN_MS,
     CorosyncEffect,
@@ -34,14 +33,12 @@ from standfast.engine.corosync_effects import (
 )
 from standfast.engine.corosync_engine import CorosyncEngine
 from standfast.engine.engine_contract import ClientRequest, EngineStatus, NetworkFault
-from standfast.engine.engine_effects import Persist, Requested, ToClient
+from standfast.engine.engine_effects import Requested
 from standfast.engine.engine_settings import Times
-from standfast.engine.view_numbers import SEQ_BYTES_MAX, SEQ_FILE
 from standfast.runtime.call_with_deadline import Apart, Stuck, Unreachable
-from standfast.runtime.journal_file import read_file, write_or_tell
 from standfast.runtime.manager.cluster_layer_connection import Lost, NodeNames, Said
 from standfast.runtime.other_engines.corosync_lib import Connection, Libraries
-from standfast.runtime.other_engines.provider_connection import ProviderTools
+from standfast.runtime.other_engines.provider_connection import OtherEngineConnection, ProviderTools, now_us
 
 OPEN_S = 10.0
 CALL_S = 2.0
@@ -55,49 +52,31 @@ NEW_RING_MS = 2000
 EMPTY_WAKES_MAX = 200
 
 
-class CorosyncConnection:
-    """See OtherEngineConnection."""
+class CorosyncConnection(OtherEngineConnection[CorosyncInput, CorosyncEffect]):
+    """An engine runs for as long as one connection to the daemon lasts."""
 
     tells_along = True
+    _engine: CorosyncEngine | None
 
     def __init__(
-        self,
-        node_names: NodeNames,
-        lease_ms: int | None,
-        state_dir: Path,
-        tools: ProviderTools,
-        tell: Callable[[Report], None],
+        self, nodes: NodeNames, lease_ms: int | None, state_dir: Path, tools: ProviderTools, tell: Callable[[Report], None]
     ) -> None:
         """`lease_ms` as the file says, else None. Raises Refused without the libraries, or with a damaged state folder."""
         self._libraries = Libraries()
-        self._node_names = node_names
+        super().__init__(nodes, state_dir, tools, tell)
         self._lease_ms = lease_ms
-        self._state_dir = state_dir
-        self._tools = tools
-        self._tell = tell
         self._apart = Apart("corosync")
         self._connection: Connection | None = None
-        self._group: CorosyncEngine | None = None
         self._casts: deque[bytes] = deque()
-        self._waiting: deque[CorosyncInput] = deque()
-        self._is_stepping = False
         self._cast_timer: asyncio.TimerHandle | None = None
-        self._timer: asyncio.TimerHandle | None = None
         self._quorum_wanted: tuple[tuple[int, int], bool] | None = None
         self._asking: asyncio.Task[None] | None = None
         self._looking: asyncio.Task[None] | None = None
-        self._ended: asyncio.Future[str] | None = None
-        self._said: Said = lambda _: None
         self._empty_wakes = 0
-        self._leaving: asyncio.Task[None] | None = None
-        self._keeps_place_until_s = (0.0, 0.0)
         self._lease_s = self._search_s = 0.0
         self._shutdown_asked_s = -SHUTDOWN_S
         self._is_rejoining = False
         self._outage: Report | None = None
-        CorosyncEngine(
-            (node_names.local, os.getpid()), {}, CorosyncTimes(), self._remembered()
-        )  # a damaged folder is refused at the start
 
     async def serve(self, said: Said, lost: Lost) -> None:
         self._said = said
@@ -118,9 +97,7 @@ class CorosyncConnection:
                 continue
             self._outage = None
             self._ended = loop.create_future()
-            reason = self._begin(connection)
-            if not reason:
-                reason = await self._ended
+            reason = self._begin(connection) or await self._ended
             self._end()
             lost(reason)
             if self._leaving is not None:
@@ -129,15 +106,11 @@ class CorosyncConnection:
 
     def say(self, request: ClientRequest) -> None:
         if self._connection is not None:
-            self._step(Requested(request))
+            super().say(request)
 
     @property
     def is_connected(self) -> bool:
         return self._connection is not None or self._is_rejoining
-
-    @property
-    def keeps_place_until_s(self) -> tuple[float, float]:
-        return self._keeps_place_until_s
 
     async def close(self) -> None:
         if self._leaving is not None:
@@ -151,15 +124,10 @@ class CorosyncConnection:
 
     def _begin(self, connection: Connection) -> str:
         """Use it; returns why that cannot be, "" when it can."""
-        if connection.node != self._node_names.local:
-            self._tell(
-                error(
-                    "corosync.another-node",
-                    f"Corosync says that this is node {connection.node}, corosync.conf says {self._node_names.local}",
-                    "the daemon runs with another file, or with an older one",
-                    "make the nodelist the same on all nodes and restart corosync",
-                )
-            )
+        if connection.node != self._nodes.local:
+            what = f"Corosync says that this is node {connection.node}, corosync.conf says {self._nodes.local}"
+            why = "the daemon runs with another file, or with an older one"
+            self._tell(error("corosync.another-node", what, why, "make the nodelist the same on all nodes and restart corosync"))
             connection.close()
             return "another node id"
 
@@ -168,8 +136,8 @@ class CorosyncConnection:
         times = CorosyncTimes(lease_ms=lease_ms, gather_ms=gather_ms)
         self._lease_s = lease_ms / 1000
         self._search_s = (connection.token_ms + connection.consensus_ms) * 0.9 / 1000
-        self._group = CorosyncEngine(
-            (connection.node, os.getpid()), self._node_names.votes, times, self._remembered(), self._node_names.names
+        self._engine = CorosyncEngine(
+            (connection.node, os.getpid()), self._nodes.votes, times, self.remembered(), self._nodes.names
         )
         self._connection, self._is_rejoining = connection, False
         self._empty_wakes = 0
@@ -181,16 +149,16 @@ class CorosyncConnection:
             self._tell(warning("corosync.no-quorum", "Corosync counts no votes: no view is quorate", "", remedy))
 
         loop = asyncio.get_running_loop()
-        for fd, ready in zip(connection.fds(), (self._readable, self._quorum_readable, self._cfg_readable), strict=True):
-            loop.add_reader(fd, ready)
+        for fd, ready in zip(connection.fds(), (self._read_group, self._read_quorum, self._read_shutdown), strict=True):
+            loop.add_reader(fd, self._readable, ready)
         return ""
 
     def _end(self) -> None:
-        connection, self._connection, self._group = self._connection, None, None
-        for timer in (self._timer, self._cast_timer):
-            if timer is not None:
-                timer.cancel()
-        self._timer = self._cast_timer = None
+        connection, self._connection, self._engine = self._connection, None, None
+        self._timer.disarm()
+        if self._cast_timer is not None:
+            self._cast_timer.cancel()
+            self._cast_timer = None
         self._casts.clear()
         self._quorum_wanted = None
         if connection is not None:
@@ -211,26 +179,24 @@ class CorosyncConnection:
             return
         now_s = asyncio.get_running_loop().time()
         if not keeps_place or now_s - self._shutdown_asked_s < SHUTDOWN_S:
-            self._keeps_place_until_s = (now_s, 0)
+            self.keeps_place_until_s = (now_s, 0)
         elif isinstance(reason, Unreachable):
-            self._keeps_place_until_s = (now_s + self._lease_s, now_s + self._search_s)
+            self.keeps_place_until_s = (now_s + self._lease_s, now_s + self._search_s)
         else:
-            self._keeps_place_until_s = (self._group.confirmed_until_us / 1e6 if self._group is not None else now_s, 0)
+            self.keeps_place_until_s = (self._engine.confirmed_until_us / 1e6 if self._engine is not None else now_s, 0)
         self._ended.set_result(str(reason))
-
-    def _remembered(self) -> bytes | None:
-        return read_file(self._state_dir / SEQ_FILE, SEQ_BYTES_MAX)
 
     # ---- events -----------------------------------------------------------------------------------------------------
 
-    def _readable(self) -> None:
-        if self._connection is None:
-            return
+    def _readable(self, read: Callable[[Connection], None]) -> None:
         try:
-            events = self._connection.dispatch()
+            if self._connection is not None:
+                read(self._connection)
         except Unreachable as fault:
             self._lose(fault)
-            return
+
+    def _read_group(self, connection: Connection) -> None:
+        events = connection.dispatch()
         # The library turns the error of a connection that is gone into success: a descriptor that is always ready and never
         # brings anything is how that shows.
         self._empty_wakes = 0 if events else self._empty_wakes + 1
@@ -240,19 +206,13 @@ class CorosyncConnection:
         for event in events:
             self._step(event)
 
-    def _quorum_readable(self) -> None:
-        if self._connection is None:
-            return
-        try:
-            said = self._connection.quorum_dispatch()
-        except Unreachable as fault:
-            self._lose(fault)
-            return
+    def _read_quorum(self, connection: Connection) -> None:
+        said = connection.quorum_dispatch()
         if said:
             self._quorum_wanted = said[-1]
             ring, quorate = said[-1]
             if not quorate:  # a loss counts at once; the numbers follow
-                self._step(QuorumReported(ring, quorate, 0, 0, 0, has_provider=self._connection.has_provider))
+                self._step(QuorumReported(ring, quorate, 0, 0, 0, has_provider=connection.has_provider))
             if self._asking is None or self._asking.done():
                 self._asking = asyncio.create_task(self._ask_votes())
 
@@ -272,7 +232,7 @@ class CorosyncConnection:
                 self._step(said)
 
     async def _look_at_ring(self) -> None:
-        connection, asked_us = self._connection, time.monotonic_ns() // 1000
+        connection, asked_us = self._connection, now_us()
         if connection is None:
             return
         counts = None
@@ -281,68 +241,35 @@ class CorosyncConnection:
         if self._connection is connection:
             self._step(RingSeen(asked_us, counts))
 
-    def _cfg_readable(self) -> None:
-        if self._connection is None:
-            return
-        try:
-            asked = self._connection.shutdown_dispatch()
-        except Unreachable as fault:
-            self._lose(fault)
-            return
+    def _read_shutdown(self, connection: Connection) -> None:
+        asked = connection.shutdown_dispatch()
         if asked:
             self._shutdown_asked_s = asyncio.get_running_loop().time()
             what = "Corosync was asked to shut down and may not: this node's manager runs on it"
             self._tell(warning("corosync.shutdown-refused", what, "", "stop standfast first"))
-            self._tools.background(self._refuse_shutdown(self._connection))
+            self._tools.background(self._refuse_shutdown(connection))
 
     async def _refuse_shutdown(self, connection: Connection) -> None:
         with contextlib.suppress(Unreachable, Stuck):
             await self._apart.call(lambda: connection.answer_shutdown(may=False), CALL_S)
 
-    def _fired(self) -> None:
-        self._timer = None
-        self._step(TimerFired())
+    def _step(self, event: CorosyncInput | Requested | TimerFired) -> None:
+        super()._step(event)
+        if not self._is_stepping:
+            self._flush()
 
-    def _step(self, event: CorosyncInput) -> None:
-        """One event after the other: what the client requests during an event waits until that is handled."""
-        self._waiting.append(event)
-        if self._is_stepping:
-            return
-        self._is_stepping = True
-        try:
-            while self._waiting and self._group is not None:
-                self._perform(self._group.step(time.monotonic_ns() // 1000, self._waiting.popleft()))
-        finally:
-            self._waiting.clear()
-            self._is_stepping = False
-        self._flush()
-
-    def _perform(self, effects: tuple[CorosyncEffect, ...]) -> None:
-        for effect in effects:
-            match effect:
-                case ToClient(said):
-                    self._said(said)
-                case Multicast(data):
-                    self._casts.append(data)
-                case LookAtRing():
-                    self._looking = asyncio.create_task(self._look_at_ring())
-                case SetTimer(at_us):
-                    if self._timer is not None:
-                        self._timer.cancel()
-                    self._timer = asyncio.get_running_loop().call_at(at_us / 1e6, self._fired)
-                case Persist(name, data):
-                    if not write_or_tell(self._state_dir / name, data, self._tell):
-                        self._lose("its number could not be stored", keeps_place=False)
-                        return
-                case Tell(report):
-                    self._tell(report)
-                case LeaveGroup():
-                    self._depart()
-                case RejoinGroup():
-                    self._group = None
-                    self._is_rejoining = True  # the daemon is there, and the view that goes on has a place for this manager
-                    self._lose("the others went on without this manager", keeps_place=False)
-                    return
+    def _perform(self, effect: CorosyncEffect) -> None:
+        match effect:
+            case Multicast(data):
+                self._casts.append(data)
+            case LookAtRing():
+                self._looking = asyncio.create_task(self._look_at_ring())
+            case LeaveGroup():
+                self._depart()
+            case RejoinGroup():
+                self._engine = None
+                self._is_rejoining = True  # the daemon is there, and the view that goes on has a place for this manager
+                self._lose("the others went on without this manager", keeps_place=False)
 
     def _flush(self) -> None:
         """Multicast what waits, in its order, as far as the daemon takes it."""
@@ -374,39 +301,38 @@ class CorosyncConnection:
     # ---- the tools' side (provider_connection.py) ------------------------------------------------------------------------
 
     async def status(self) -> EngineStatus:
-        """What the corosync tools print. Raises Unreachable or Stuck."""
-        group, connection = self._group, self._connection
-        fault = self._outage if group is None else group.lack.report
+        engine, connection = self._engine, self._connection
+        fault = self._outage if engine is None else engine.lack.report
         faults = () if fault is None else (NetworkFault.of_layer(fault),)
         if connection is None:
-            return self._node_names.status(None, None, {}, (), {}, faults=faults)
+            return self._nodes.status(None, None, {}, (), {}, faults=faults)
 
         def ask() -> tuple[Mapping[NodeId, int], tuple[tuple[str, str, str], ...]]:
-            return {node: connection.votes_of(node) for node in self._node_names.votes}, tuple(connection.values())
+            return {node: connection.votes_of(node) for node in self._nodes.votes}, tuple(connection.values())
 
         try:
             votes, cmap = await self._apart.call(ask, CALL_S)
         except Unreachable:
             votes, cmap = {}, ()
         joined = {key.split(".")[2] for key, _, value in cmap if key.startswith("runtime.members.") and value == "joined"}
-        reachable = {node: str(node) in joined for node in self._node_names.votes}
-        view, quorum = (None, None) if group is None else (group.view, group.quorum)
-        signs = {} if group is None else group.signs.ages_ms(time.monotonic_ns() // 1000)
-        return self._node_names.status(view, quorum, reachable, cmap, votes, signs, faults)
+        reachable = {node: str(node) in joined for node in self._nodes.votes}
+        view, quorum = (None, None) if engine is None else (engine.view, engine.quorum)
+        signs = {} if engine is None else engine.signs.ages_ms(now_us())
+        return self._nodes.status(view, quorum, reachable, cmap, votes, signs, faults)
 
     async def adjust(self, verb: str, node: NodeId, value: int) -> None:
-        """An operator's order. Raises Unreachable or Stuck."""
-        connection = self._connection
-        if connection is None:
-            raise Unreachable("there is no connection to Corosync")
+        connection = self._connected()
         if verb == "leave" and not value:  # Corosync doesn't ask who requests it, and this connection is the manager's
             raise Unreachable("this node's manager runs on it: stop standfast first, or --force")
         await self._apart.call(lambda: connection.adjust(verb, node, value), CALL_S)
 
     async def reload(self) -> list[Report]:
-        """Corosync's own reload, on all nodes. Raises Unreachable or Stuck."""
-        connection = self._connection
-        if connection is None:
-            raise Unreachable("there is no connection to Corosync")
+        """Corosync's own reload, on all nodes."""
+        connection = self._connected()
         await self._apart.call(connection.reload, CALL_S)
         return [notice("corosync.reloaded", "the daemons of all nodes have read their corosync.conf again")]
+
+    def _connected(self) -> Connection:
+        if self._connection is None:
+            raise Unreachable("there is no connection to Corosync")
+        return self._connection

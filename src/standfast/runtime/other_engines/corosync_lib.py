@@ -1,9 +1,8 @@
 """Corosync's client libraries, called as they are (cffi, ABI mode): one connection to the daemon of this host.
 
-Owns: prototypes, handles, callbacks turned into events, errors turned into text. Does not own: what events mean
-(engine/corosync_engine.py), threads and deadlines (corosync_connection.py): `open`, `leave`, `votes` and everything of the tools
-may block for ever; `dispatch`, `quorum_dispatch`, `shutdown_dispatch` and `cast` do not. Prototypes: the headers of corosync 3.1
-(cpg.h, quorum.h, votequorum.h, cmap.h, cfg.h).
+Callbacks become events, and errors text. `open`, `leave`, `votes` and everything of the tools may block for ever, so
+corosync_connection.py calls them in a thread with a deadline. The three dispatches and `cast` never block. The prototypes are
+those of corosync 3.1 (cpg.h, quorum.h, votequorum.h, cmap.h, cfg.h).
 """
 
 from __future__ import annotations
@@ -265,37 +264,25 @@ class Connection:
 
     def fds(self) -> tuple[int, int, int]:
         """To be watched: of the group, of quorum, of shutdown requests."""
-        return tuple(  # type: ignore[return-value]  # three
-            self._fd(name, call)
-            for name, call in (
-                ("cpg", self._lib.cpg.cpg_fd_get),
-                ("quorum", self._lib.quorum.quorum_fd_get),
-                ("cfg", self._lib.cfg.corosync_cfg_fd_get),
-            )
-        )
+        cpg, quorum, cfg = self._lib.cpg.cpg_fd_get, self._lib.quorum.quorum_fd_get, self._lib.cfg.corosync_cfg_fd_get
+        return self._fd("cpg", cpg), self._fd("quorum", quorum), self._fd("cfg", cfg)
 
     def dispatch(self) -> list[CorosyncInput]:
         """What has happened in the group, in order. Raises Unreachable when the daemon is gone."""
-        code = self._lib.cpg.cpg_dispatch(self._handles["cpg"], DISPATCH_ALL)
+        _check("cpg_dispatch", self._lib.cpg.cpg_dispatch(self._handles["cpg"], DISPATCH_ALL), TRY_AGAIN)
         taken, self._events = self._events, []
-        if code not in (OK, TRY_AGAIN):
-            raise Unreachable(_said("cpg_dispatch", code))
         return taken
 
     def quorum_dispatch(self) -> list[tuple[tuple[int, int], bool]]:
         """(ring, quorate), as it changes. Raises Unreachable when the daemon is gone."""
-        code = self._lib.quorum.quorum_dispatch(self._handles["quorum"], DISPATCH_ALL)
+        _check("quorum_dispatch", self._lib.quorum.quorum_dispatch(self._handles["quorum"], DISPATCH_ALL), TRY_AGAIN)
         taken, self._quorate = self._quorate, []
-        if code not in (OK, TRY_AGAIN):
-            raise Unreachable(_said("quorum_dispatch", code))
         return taken
 
     def shutdown_dispatch(self) -> bool:
         """Whether corosync asks if it may shut down. Raises Unreachable when the daemon is gone."""
-        code = self._lib.cfg.corosync_cfg_dispatch(self._handles["cfg"], DISPATCH_ALL)
+        _check("cfg_dispatch", self._lib.cfg.corosync_cfg_dispatch(self._handles["cfg"], DISPATCH_ALL), TRY_AGAIN)
         asked, self._shutdowns = self._shutdowns > 0, 0
-        if code not in (OK, TRY_AGAIN):
-            raise Unreachable(_said("cfg_dispatch", code))
         return asked
 
     def cast(self, data: bytes) -> bool:
@@ -304,8 +291,7 @@ class Connection:
         buffer = ffi.from_buffer(data)
         vector = ffi.new("struct iovec *", {"iov_base": ffi.cast("void *", buffer), "iov_len": len(data)})
         code = self._lib.cpg.cpg_mcast_joined(self._handles["cpg"], _AGREED, vector, 1)
-        if code not in (OK, TRY_AGAIN):
-            raise Unreachable(_said("cpg_mcast_joined", code))
+        _check("cpg_mcast_joined", code, TRY_AGAIN)
         return bool(code == OK)
 
     def close(self) -> None:
@@ -398,13 +384,9 @@ def _reason(number: int) -> Reason:
     return Reason(number) if number in tuple(Reason) else Reason.UNKNOWN
 
 
-def _said(call: str, code: int) -> str:
-    return f"{call}: {_WORDS.get(code, f'error {code}')}"
-
-
-def _check(call: str, code: int) -> None:
-    if code != OK:
-        raise Unreachable(_said(call, code))
+def _check(call: str, code: int, *also_fine: int) -> None:
+    if code != OK and code not in also_fine:
+        raise Unreachable(f"{call}: {_WORDS.get(code, f'error {code}')}")
 
 
 def _until(until_s: float, name: str, call: Callable[[], int]) -> None:

@@ -1,13 +1,7 @@
 """etcd's v3 API over its own JSON gateway: HTTP/1.1 by h11 on asyncio's streams, TLS by the standard library.
 
-Owns: connections, deadlines, authentication, the change from one endpoint to the next, the texts of etcd's errors. Does not own:
-what keys mean. Why the gateway and no client library: docs/adr/0014. Verified against etcd 3.4; 3.5 and 3.6 have the same
-paths.
-
-etcd's Maintenance API: how large its file is, compaction, defragmentation, its alarm.
-
-Owns: these requests, one look at a time. Does not own: what is done and told (engine/etcd_troubles.py), who looks and when
-(etcd_connection.py).
+Here are connections, deadlines, authentication, and the requests of the Maintenance API. docs/adr/0014 says why this is the
+gateway and no client library. Verified against etcd 3.4; 3.5 and 3.6 have the same paths.
 """
 
 from __future__ import annotations
@@ -108,7 +102,7 @@ class Endpoint:
         self._stamp = access.stamp()
         self._own_tls = access.context() if scheme == "https" else None
         self._token = ""
-        self._open: dict[str, Channel] = {}
+        self._open: dict[str, _Channel] = {}
         self._locks: dict[str, asyncio.Lock] = {}
 
     async def call(self, path: str, body: Json, deadline_s: float, channel: str = "") -> Json:
@@ -138,7 +132,7 @@ class Endpoint:
         try:
             async with asyncio.timeout(CONNECT_S):
                 await self._authenticate()
-                channel = await Channel.connect(self._host, self._port, self._tls)
+                channel = await _Channel.connect(self._host, self._port, self._tls)
                 await channel.send(path, body, self._token)
             async for document in channel.documents():
                 answer = _result(document, 200)
@@ -161,7 +155,7 @@ class Endpoint:
         line = None
         try:
             async with asyncio.timeout(deadline_s):
-                line = await Channel.connect(self._host, self._port, self._tls)
+                line = await _Channel.connect(self._host, self._port, self._tls)
                 await line.get("/metrics")
                 _, data = await line.answer()
         except (OSError, h11.ProtocolError, ValueError):
@@ -177,12 +171,11 @@ class Endpoint:
             self._drop(name)
 
     async def _call(self, path: str, body: Json, channel: str) -> Json:
-        if path != "/v3/auth/authenticate":
-            await self._authenticate()
+        await self._authenticate()
         line = self._open.get(channel)
         if line is None or line.is_spent:
             self._drop(channel)
-            line = self._open[channel] = await Channel.connect(self._host, self._port, self._tls)
+            line = self._open[channel] = await _Channel.connect(self._host, self._port, self._tls)
         await line.send(path, body, self._token)
         status, data = await line.answer()
         return _result(_document(data, status), status)
@@ -190,7 +183,7 @@ class Endpoint:
     async def _authenticate(self) -> None:
         if self._access.user and not self._token:
             asked = {"name": self._access.user, "password": self._access.password()}
-            line = await Channel.connect(self._host, self._port, self._tls)
+            line = await _Channel.connect(self._host, self._port, self._tls)
             try:
                 await line.send("/v3/auth/authenticate", asked, "")
                 status, data = await line.answer()
@@ -218,7 +211,7 @@ class Endpoint:
             line.close()
 
 
-class Channel:
+class _Channel:
     """One connection: requests one after the other."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, host: str) -> None:
@@ -226,7 +219,7 @@ class Channel:
         self._state = h11.Connection(h11.CLIENT)
 
     @classmethod
-    async def connect(cls, host: str, port: int, tls: ssl.SSLContext | None) -> Channel:
+    async def connect(cls, host: str, port: int, tls: ssl.SSLContext | None) -> _Channel:
         reader, writer = await asyncio.open_connection(host, port, ssl=tls, server_hostname=host if tls else None)
         return cls(reader, writer, f"{host}:{port}")
 
@@ -331,9 +324,6 @@ def after(prefix: str) -> str:
     return prefix[:-1] + chr(ord(prefix[-1]) + 1)
 
 
-# ---- etcd maintenance ------------------------------------------------------------------------------------------------
-
-
 QUOTA_BYTES = 2 << 30
 """etcd's default, where it does not say."""
 
@@ -344,8 +334,10 @@ CHANNEL = "room"
 _COMPACTED = 11
 
 
-class MaintainedServer(Protocol):
-    """One of etcd's endpoints (etcd_client.Endpoint)."""
+class EtcdServer(Protocol):
+    """One of etcd's endpoints (Endpoint)."""
+
+    url: str
 
     async def call(self, path: str, body: Json, deadline_s: float, channel: str = "") -> Json:
         """One request and its answer. Raises Unreachable, EtcdError, or Stuck beyond the deadline."""
@@ -353,17 +345,23 @@ class MaintainedServer(Protocol):
     async def quota_bytes(self, deadline_s: float) -> int:
         """Its quota, 0 where it does not say. Raises as `call`."""
 
+    def stream(self, path: str, body: Json) -> AsyncIterator[Json]:
+        """A request with many answers, until its connection ends. Raises Unreachable and EtcdError."""
+
+    def close(self) -> None:
+        """Close all connections."""
+
 
 class EtcdMaintenance:
-    """See the module."""
+    """Looks how large etcd's file is, one look at a time, and does what engine/etcd_troubles.py asks for."""
 
-    def __init__(self, endpoints: Sequence[MaintainedServer], prefix: str, tell: Callable[[Report], None]) -> None:
+    def __init__(self, endpoints: Sequence[EtcdServer], prefix: str, tell: Callable[[Report], None]) -> None:
         self._endpoints, self._tell = endpoints, tell
         self._own = ROOT if prefix.startswith(ROOT) else f"{prefix}/"
         self._is_looking = False
         self.room = EtcdRoom()
 
-    async def look(self, endpoint: MaintainedServer, *, is_ours_to_do: bool) -> None:
+    async def look(self, endpoint: EtcdServer, *, is_ours_to_do: bool) -> None:
         """How much room is there? Make some, where that is wanted and allowed."""
         if self._is_looking:
             return
@@ -377,13 +375,13 @@ class EtcdMaintenance:
         if report is not None:
             self._tell(report)
 
-    async def _look(self, endpoint: MaintainedServer, *, is_ours_to_do: bool) -> Report | None:
+    async def _look(self, endpoint: EtcdServer, *, is_ours_to_do: bool) -> Report | None:
         status = await self._status(endpoint)
         if is_ours_to_do and await self._is_alone(endpoint) and await self._makes_room(endpoint, status):
             return self.room.made(status)
         return self.room.judge(status)
 
-    async def _makes_room(self, endpoint: MaintainedServer, status: RoomStatus) -> bool:
+    async def _makes_room(self, endpoint: EtcdServer, status: RoomStatus) -> bool:
         work = self.room.work(status)
         try:
             if work.compact_at:
@@ -396,7 +394,7 @@ class EtcdMaintenance:
             return False  # with etcd's authentication it takes the role root
         return True
 
-    async def _status(self, endpoint: MaintainedServer) -> RoomStatus:
+    async def _status(self, endpoint: EtcdServer) -> RoomStatus:
         """Raises KeyError and ValueError for what etcd does not send."""
         said = await endpoint.call("/v3/maintenance/status", {}, ASK_S, CHANNEL)
         return RoomStatus(
@@ -407,7 +405,7 @@ class EtcdMaintenance:
             is_full=any("NOSPACE" in text for text in said.get("errors", ())),
         )
 
-    async def _is_alone(self, endpoint: MaintainedServer) -> bool:
+    async def _is_alone(self, endpoint: EtcdServer) -> bool:
         """Whether there are no keys but Standfast's. A user who may not see the others can't say so."""
         try:
             everything = {"key": b64("\0"), "range_end": b64("\0"), "count_only": True}
@@ -417,7 +415,7 @@ class EtcdMaintenance:
         except EtcdError:
             return False
 
-    async def _compact(self, endpoint: MaintainedServer, revision: int) -> None:
+    async def _compact(self, endpoint: EtcdServer, revision: int) -> None:
         try:
             await endpoint.call("/v3/kv/compaction", {"revision": str(revision), "physical": True}, WORK_S, CHANNEL)
         except EtcdError as refused:
@@ -438,7 +436,7 @@ class EtcdMaintenance:
         return True
 
     @staticmethod
-    async def _end_alarm(endpoint: MaintainedServer) -> None:
+    async def _end_alarm(endpoint: EtcdServer) -> None:
         alarms = await endpoint.call("/v3/maintenance/alarm", {"action": "GET", "alarm": "NOSPACE"}, ASK_S, CHANNEL)
         for alarm in alarms.get("alarms", ()):
             end = {"action": "DEACTIVATE", "memberID": alarm["memberID"], "alarm": "NOSPACE"}

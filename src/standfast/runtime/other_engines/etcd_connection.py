@@ -1,24 +1,21 @@
-"""The manager's connection to etcd: performs the effects of a Store (engine/etcd_engine.py) on etcd's API.
+"""The manager's connection to etcd: performs the effects of engine/etcd_engine.py on etcd's API.
 
-Owns: sessions (a lease, this node's key, all there was then, and a watch from there on), the change to another endpoint within a
-session, repeating a write whose answer was lost, the tools' socket. Decides nothing about views.
+A session is a lease, this node's key, all keys at that moment, and a watch from there on. It outlasts the change to another
+endpoint. A write whose answer was lost is repeated.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections import deque
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Any, Protocol
+from typing import Any
 
 from standfast.base.byte_reader import Malformed
-from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import Entropy, NodeId
-from standfast.base.report import Report, Severity, Tell, error, notice, warning
-from standfast.engine.engine_contract import ClientRequest, EngineStatus, NetworkFault
-from standfast.engine.engine_effects import Persist, Requested, ToClient
+from standfast.base.report import Report, Severity, error, notice, warning
+from standfast.engine.engine_contract import EngineStatus, NetworkFault
 from standfast.engine.etcd_effects import (
     EtcdEffect,
     EtcdInput,
@@ -46,12 +43,11 @@ from standfast.engine.etcd_effects import (
 )
 from standfast.engine.etcd_engine import EtcdEngine
 from standfast.engine.etcd_troubles import FULL, named
-from standfast.engine.view_numbers import SEQ_BYTES_MAX, SEQ_FILE, read_seq
+from standfast.engine.view_numbers import read_seq
 from standfast.runtime.call_with_deadline import Stuck, Unreachable
-from standfast.runtime.journal_file import read_file, write_or_tell
 from standfast.runtime.manager.cluster_layer_connection import Lost, NodeNames, Said
-from standfast.runtime.other_engines.etcd_client import EtcdError, EtcdMaintenance, Json, MaintainedServer, after, b64, unb64
-from standfast.runtime.other_engines.provider_connection import ProviderTools
+from standfast.runtime.other_engines.etcd_client import EtcdError, EtcdMaintenance, EtcdServer, Json, after, b64, unb64
+from standfast.runtime.other_engines.provider_connection import OtherEngineConnection, ProviderTools, now_us
 
 OPEN_S = 3.0
 KEEP_S = 1.5
@@ -67,30 +63,19 @@ PROBE_S = 30.0
 _NOT_FOUND = 5
 
 
-class EtcdServer(MaintainedServer, Protocol):
-    """One of etcd's endpoints (etcd_client.Endpoint)."""
-
-    url: str
-
-    def stream(self, path: str, body: Json) -> AsyncIterator[Json]:
-        """A request with many answers, until its connection ends. Raises Unreachable and EtcdError."""
-
-    def close(self) -> None:
-        """Close all connections."""
-
-
 class AnotherCluster(Unreachable):
     """Its keys are where this one's belong."""
 
 
-class EtcdConnection:
-    """See OtherEngineConnection."""
+class EtcdConnection(OtherEngineConnection[EtcdInput, EtcdEffect]):
+    """An engine runs for as long as one session lasts."""
 
     tells_along = False
+    _engine: EtcdEngine | None
 
     def __init__(
         self,
-        node_names: NodeNames,
+        nodes: NodeNames,
         endpoints: Sequence[EtcdServer],
         prefix: str,
         ttl_s: int,
@@ -99,17 +84,9 @@ class EtcdConnection:
         tools: ProviderTools,
         tell: Callable[[Report], None],
     ) -> None:
-        """Raises Refused for a state folder that cannot be used."""
-        self._node_names, self._prefix, self._ttl_s = node_names, prefix, ttl_s
-        self._endpoints = endpoints
+        super().__init__(nodes, state_dir, tools, tell)
+        self._endpoints, self._prefix, self._ttl_s, self._entropy = endpoints, prefix, ttl_s, entropy
         self._at = 0
-        self._state_dir, self._entropy = state_dir, entropy
-        self._tools, self._tell = tools, tell
-        self._store: EtcdEngine | None = None
-        self._said: Said = lambda _: None
-        self._waiting: deque[EtcdInput] = deque()
-        self._is_stepping = False
-        self._timer: asyncio.TimerHandle | None = None
         self._tasks: set[asyncio.Task[None]] = set()
         self._keeping: asyncio.Task[None] | None = None
         self._watching: asyncio.Task[None] | None = None
@@ -119,10 +96,6 @@ class EtcdConnection:
         self._outages: dict[str, Report] = {}  # by endpoint, while there is no session
         self._probe_at_s = self._look_at_s = 0.0
         self._maintenance = EtcdMaintenance(endpoints, prefix, tell)
-        self._ended: asyncio.Future[str] | None = None
-        self._leaving: asyncio.Task[None] | None = None
-        self._keeps_place_until_s = 0.0
-        self._new_store(1)  # a damaged folder is refused at the start
 
     async def serve(self, said: Said, lost: Lost) -> None:
         self._said = said
@@ -141,8 +114,10 @@ class EtcdConnection:
             self._told.clear()
             self._outages.clear()
             self._ended = asyncio.get_running_loop().create_future()
-            self._store = self._new_store(boot)
-            what = f"connected to etcd at {self._endpoint.url} as node {self._node_names.local}"
+            self._engine = EtcdEngine(
+                self._nodes.local, boot, self._prefix, self._nodes.votes, self.remembered(), self._nodes.names
+            )
+            what = f"connected to etcd at {self._endpoint.url} as node {self._nodes.local}"
             self._tell(notice("etcd.connected", what, f"a node that is not heard of leaves after {opened.ttl_s} s"))
             self._reading = EtcdReading(opened.revision, opened.entries)
             self._probe_at_s = asyncio.get_running_loop().time()
@@ -151,18 +126,6 @@ class EtcdConnection:
             reason = await self._ended
             self._end()
             lost(reason)
-
-    def say(self, request: ClientRequest) -> None:
-        if self._store is not None:
-            self._step(Requested(request))
-
-    @property
-    def is_connected(self) -> bool:
-        return self._store is not None
-
-    @property
-    def keeps_place_until_s(self) -> tuple[float, float]:
-        return self._keeps_place_until_s, 0
 
     async def close(self) -> None:
         if self._leaving is not None:
@@ -182,15 +145,11 @@ class EtcdConnection:
     def _turn(self) -> None:
         self._at = (self._at + 1) % len(self._endpoints)
 
-    def _new_store(self, boot: int) -> EtcdEngine:
-        remembered = read_file(self._state_dir / SEQ_FILE, SEQ_BYTES_MAX)
-        return EtcdEngine(self._node_names.local, boot, self._prefix, self._node_names.votes, remembered, self._node_names.names)
-
     async def _open(self, boot: int) -> SessionOpened:
         """A lease, our key on it, and everything there was at that moment. What the others write from then on comes by the watch:
         they may write a view with this node before it has read anything, and speak in it."""
-        endpoint, granted_us, mine = self._endpoint, _now_us(), self._own_record(boot)
-        key = node_key(self._prefix, self._node_names.local)
+        endpoint, granted_us, mine = self._endpoint, now_us(), self._own_record(boot)
+        key = node_key(self._prefix, self._nodes.local)
         before = await endpoint.call("/v3/kv/range", {"key": b64(key)}, OPEN_S)
         seen = max((int(kv["mod_revision"]) for kv in before.get("kvs", ())), default=0)
         self._refuse_strangers(mine, before)
@@ -215,9 +174,8 @@ class EtcdConnection:
 
     def _own_record(self, boot: int) -> NodeRecord:
         """This node's key, with what shows another cluster that it is not one of its nodes."""
-        listed = {int(node): places[0] for node, places in sorted(self._node_names.addresses.items()) if places}
-        seq = read_seq(read_file(self._state_dir / SEQ_FILE, SEQ_BYTES_MAX))
-        return NodeRecord(boot, listed.get(self._node_names.local, ""), tuple(listed.items()), seq)
+        listed = {int(node): places[0] for node, places in sorted(self._nodes.addresses.items()) if places}
+        return NodeRecord(boot, listed.get(self._nodes.local, ""), tuple(listed.items()), read_seq(self.remembered()))
 
     def _refuse_strangers(self, mine: NodeRecord, found: Json) -> None:
         """Raises AnotherCluster where a living node is not of this one."""
@@ -227,7 +185,7 @@ class EtcdConnection:
                 continue
             with contextlib.suppress(Malformed):  # the engine tells
                 theirs = decode(NodeRecord, entry.value)
-                if is_of_another_cluster(self._node_names.local, mine, node, theirs):
+                if is_of_another_cluster(self._nodes.local, mine, node, theirs):
                     raise AnotherCluster(
                         f"another cluster keeps its keys under {self._prefix}: its node {node} is {theirs.address}"
                     )
@@ -236,19 +194,17 @@ class EtcdConnection:
         return {"key": b64(f"{self._prefix}/"), "range_end": b64(after(f"{self._prefix}/"))}
 
     def _end(self) -> None:
-        self._store = None
+        self._engine = None
         self._waiting.clear()
-        if self._timer is not None:
-            self._timer.cancel()
-            self._timer = None
+        self._timer.disarm()
         for task in list(self._tasks):
             task.cancel()
 
     def _lose(self, reason: str, *, keeps_place: bool = False) -> None:
         """The session is over. `keeps_place`: this node's key is still there, for as long as its lease."""
         if self._ended is not None and not self._ended.done():
-            kept_until_us = self._store.kept_until_us if keeps_place and self._store is not None else 0
-            self._keeps_place_until_s = kept_until_us / 1e6
+            kept_until_us = self._engine.kept_until_us if keeps_place and self._engine is not None else 0
+            self.keeps_place_until_s = (kept_until_us / 1e6, 0)
             self._ended.set_result(reason)
 
     def _spawn(self, work: Any) -> asyncio.Task[None]:
@@ -284,7 +240,9 @@ class EtcdConnection:
                 return ""
             if answer.get("canceled"):
                 return str(answer.get("cancel_reason", "it cancelled the watch"))
-            self._changed(answer)
+            if entries := tuple(_entry(event["kv"], is_put=event.get("type") != "DELETE") for event in answer.get("events", ())):
+                self._reading.changed(entries)
+                self._step(KeysChanged(entries))
         return "it closed the watch"
 
     async def _list_keys(self, deadline_s: float, channel: str = "", revision: int = 0) -> tuple[int, dict[str, int]]:
@@ -293,14 +251,6 @@ class EtcdConnection:
         found = await self._endpoint.call("/v3/kv/range", request, deadline_s, channel)
         keys = {unb64(kv["key"]).decode("utf-8", "replace"): int(kv["mod_revision"]) for kv in found.get("kvs", ())}
         return int(found["header"]["revision"]), keys
-
-    def _changed(self, answer: Json) -> None:
-        """What a watch has brought. Raises KeyError and ValueError for what etcd does not send."""
-        events = answer.get("events", ())
-        entries = tuple(_entry(event["kv"], is_put=event.get("type") != "DELETE") for event in events)
-        if entries:
-            self._reading.changed(entries)
-            self._step(KeysChanged(entries))
 
     def _turn_over(self, why: str) -> None:
         """Another endpoint, in the same session: the lease and the place in history are etcd's, not a server's."""
@@ -312,7 +262,7 @@ class EtcdConnection:
 
     async def _keep(self) -> None:
         """Renew the lease, then see which view is in force, and whether the watch has brought all that there is."""
-        sent_us = _now_us()
+        sent_us = now_us()
         try:
             kept = await self._endpoint.call("/v3/lease/keepalive", {"ID": self._lease}, KEEP_S, "keep")
             if int(kept.get("TTL", 0)) <= 0:
@@ -368,9 +318,9 @@ class EtcdConnection:
     def _look_at_room(self) -> None:
         """The lowest living node makes some, where that may be done."""
         now_s = asyncio.get_running_loop().time()
-        if self._store is not None and now_s >= self._look_at_s:
+        if self._engine is not None and now_s >= self._look_at_s:
             self._look_at_s = now_s + LOOK_S
-            is_first = self._store.living[:1] == (self._node_names.local,)
+            is_first = self._engine.living[:1] == (self._nodes.local,)
             self._spawn(self._maintenance.look(self._endpoint, is_ours_to_do=is_first))
 
     def _trouble(self, fault: Exception, what: str = "") -> Report:
@@ -402,21 +352,20 @@ class EtcdConnection:
             return  # the machine proposes again while it has to
 
     async def _put(self, put: Put) -> None:
-        key = said_key(self._prefix, self._node_names.local)
+        key = said_key(self._prefix, self._nodes.local)
         while True:
             try:
                 taken = await self._write(key, put.value, [self._same_view(put.view_revision)], "put")
             except EtcdError as refused:
                 report = self._trouble(refused)
                 self._step(WriteRefused(report.what, report.remedy))
-                await asyncio.sleep(RETRY_S)
-                continue
             except (Unreachable, Stuck):
-                await asyncio.sleep(RETRY_S)  # it may have been written or not: repeated, it counts once
-                continue
-            self._told.clear()  # etcd takes writes: whatever comes now is a new trouble
-            self._step(PutDone(taken))
-            return
+                pass  # it may have been written or not: repeated, it counts once
+            else:
+                self._told.clear()  # etcd takes writes: whatever comes now is a new trouble
+                self._step(PutDone(taken))
+                return
+            await asyncio.sleep(RETRY_S)
 
     async def _write(self, key: str, value: bytes, compare: list[Json], channel: str) -> bool:
         success = [{"request_put": {"key": b64(key), "value": b64(value)}}]
@@ -431,69 +380,36 @@ class EtcdConnection:
             await self._endpoint.call("/v3/lease/revoke", {"ID": self._lease}, LEAVE_S, "leave")
         self._lose("this node has left")
 
-    # ---- steps ------------------------------------------------------------------------------------------------------
-
-    def _fired(self) -> None:
-        self._timer = None
-        self._step(TimerFired())
-
-    def _step(self, event: EtcdInput) -> None:
-        """One event after the other: what the client requests during an event waits until that is handled."""
-        self._waiting.append(event)
-        if self._is_stepping:
-            return
-        self._is_stepping = True
-        try:
-            while self._waiting and self._store is not None:
-                self._perform(self._store.step(_now_us(), self._waiting.popleft()))
-        finally:
-            self._waiting.clear()
-            self._is_stepping = False
-
-    def _perform(self, effects: tuple[EtcdEffect, ...]) -> None:
-        for effect in effects:
-            match effect:
-                case ToClient(said):
-                    self._said(said)
-                case SetTimer(at_us):
-                    if self._timer is not None:
-                        self._timer.cancel()
-                    self._timer = asyncio.get_running_loop().call_at(at_us / 1e6, self._fired)
-                case KeepAlive():
-                    if self._keeping is None or self._keeping.done():
-                        self._keeping = self._spawn(self._keep())
-                case ProposeView():
-                    self._spawn(self._propose(effect))
-                case Put():
-                    self._spawn(self._put(effect))
-                case Persist(name, data):
-                    if not write_or_tell(self._state_dir / name, data, self._tell):
-                        self._lose("its number could not be stored")
-                        return
-                case Tell(report):
-                    self._tell(report)
-                case RevokeLease():
-                    self._leaving = asyncio.get_running_loop().create_task(self._release())
-                case ReopenSession(reason):
-                    self._lose(reason)
+    def _perform(self, effect: EtcdEffect) -> None:
+        match effect:
+            case KeepAlive() if self._keeping is None or self._keeping.done():
+                self._keeping = self._spawn(self._keep())
+            case ProposeView():
+                self._spawn(self._propose(effect))
+            case Put():
+                self._spawn(self._put(effect))
+            case RevokeLease():
+                self._leaving = asyncio.get_running_loop().create_task(self._release())
+            case ReopenSession(reason):
+                self._lose(reason)
 
     # ---- the tools' side (provider_connection.py) ------------------------------------------------------------------------
 
     async def status(self) -> EngineStatus:
         """What the corosync tools print; cmap holds etcd's own status."""
-        store = self._store
-        living = () if store is None else store.living
+        engine = self._engine
+        living = () if engine is None else engine.living
         cmap = [("standfast.etcd.endpoint", "str", self._endpoint.url), ("standfast.etcd.prefix", "str", self._prefix)]
         with contextlib.suppress(Unreachable, Stuck, KeyError):
             etcd = await self._endpoint.call("/v3/maintenance/status", {}, KEEP_S)
             cmap.append(("standfast.etcd.version", "str", str(etcd["version"])))
             cmap.append(("standfast.etcd.db_size", "u64", str(etcd["dbSize"])))
-        reachable = {node: node in living for node in self._node_names.votes}
-        view, quorum = (None, None) if store is None else (store.view, store.quorum)
-        signs = {} if store is None else store.signs.ages_ms(_now_us())
+        reachable = {node: node in living for node in self._nodes.votes}
+        view, quorum = (None, None) if engine is None else (engine.view, engine.quorum)
+        signs = {} if engine is None else engine.signs.ages_ms(now_us())
         waiting = tuple(NetworkFault.of_layer(report) for _, report in sorted(self._outages.items()))
         faults = waiting or self._maintenance.room.faults
-        return self._node_names.status(view, quorum, reachable, sorted(cmap), {}, signs, faults)
+        return self._nodes.status(view, quorum, reachable, sorted(cmap), {}, signs, faults)
 
     async def adjust(self, verb: str, _node: NodeId, _value: int) -> None:
         """etcd counts no votes of ours, and nobody is killed through it. Raises Unreachable."""
@@ -511,7 +427,3 @@ def _entry(kv: Json, *, is_put: bool) -> KeyChange:
 
 def _unchanged(key: str, revision: int) -> Json:
     return {"key": b64(key), "target": "MOD", "result": "EQUAL", "mod_revision": str(revision)}
-
-
-def _now_us() -> int:
-    return int(asyncio.get_running_loop().time() * 1e6)

@@ -1,64 +1,168 @@
-"""What connections to a Corosync and to an etcd have in common.
+"""What the connections to a Corosync and to an etcd have in common: stepping their engine, outages, and the tools' socket.
 
-The manager's connection to a Corosync or an etcd, which may go away: performs the effects of a LayerOutage.
-
-Owns: the timer, the number on the disk, and that nothing is told inside of the step that has asked for it. Does not own: the
-connection itself (corosync_connection.py, etcd_connection.py), any decision (engine/layer_outage.py).
-
-The tools' socket (engine.sock) where a provider outside of Standfast is the cluster layer: the same verbs, answered for it.
-
-Owns: the socket and its rights. Does not own: any provider, nor what its state looks like (cluster_layer_connection.py).
+Nothing is decided here: engine/layer_outage.py does that.
 """
 
 from __future__ import annotations
 
 import asyncio
+from abc import ABC, abstractmethod
+from collections import deque
 from collections.abc import Callable, Coroutine
 from pathlib import Path
-from typing import Any, Protocol
+from typing import Any, Generic
 
 import msgspec
 
 from standfast.api.permissions import may_watch
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import NodeId
-from standfast.base.report import Report, error
+from standfast.base.report import Report, Tell, error
 from standfast.engine.engine_contract import ClientEvent, ClientRequest, EngineStatus
 from standfast.engine.engine_effects import Persist, Requested, ToClient
-from standfast.engine.layer_outage import LayerLost, LayerOutage, LayerSaid, LonePartition, OutageInput, ToLayer, ViewLost
-from standfast.engine.view_numbers import SEQ_BYTES_MAX, SEQ_FILE
+from standfast.engine.layer_outage import (
+    Effect,
+    Input,
+    LayerLost,
+    LayerOutage,
+    LayerSaid,
+    LonePartition,
+    OtherEngine,
+    OutageInput,
+    SharedEffect,
+    ToLayer,
+    ViewLost,
+)
+from standfast.engine.view_numbers import SEQ_BYTES_MAX, SEQ_FILE, read_seq
 from standfast.runtime.api_server import Caller, Json, LineServer, failure, success
 from standfast.runtime.call_with_deadline import Stuck, Unreachable
 from standfast.runtime.journal_file import read_file, write_or_tell
-from standfast.runtime.manager.cluster_layer_connection import ClusterLayerConnection, Lost, NodeNames, Said
+from standfast.runtime.manager.cluster_layer_connection import Lost, NodeNames, Said
 
 
-class OtherEngineConnection(ClusterLayerConnection, Protocol):
-    """The connection to a cluster layer that lives without this node's manager."""
+def now_us() -> int:
+    return int(asyncio.get_running_loop().time() * 1e6)
+
+
+class _Timer:
+    """The one timer of a part without IO."""
+
+    def __init__(self, step: Callable[[TimerFired], None]) -> None:
+        self._step = step
+        self._handle: asyncio.TimerHandle | None = None
+
+    def arm(self, at_us: int) -> None:
+        self.disarm()
+        self._handle = asyncio.get_running_loop().call_at(at_us / 1e6, self._step, TimerFired())
+
+    def disarm(self) -> None:
+        if self._handle is not None:
+            self._handle.cancel()
+
+
+class OtherEngineConnection(ABC, Generic[Input, Effect]):
+    """The connection to a cluster layer that lives without this node's manager: performs the effects of an OtherEngine."""
 
     tells_along: bool
     """Whether its views name the members that came along."""
 
+    _engine: OtherEngine[Input, Effect] | None
+
+    def __init__(self, nodes: NodeNames, state_dir: Path, tools: ProviderTools, tell: Callable[[Report], None]) -> None:
+        """Raises Refused for a damaged state folder."""
+        self._nodes, self._state_dir, self._tools, self._tell = nodes, state_dir, tools, tell
+        self._engine = None
+        self._said: Said = lambda _: None
+        self._waiting: deque[Input | Requested | TimerFired] = deque()
+        self._is_stepping = False
+        self._timer = _Timer(self._step)
+        self._ended: asyncio.Future[str] | None = None
+        self._leaving: asyncio.Task[None] | None = None
+        self.keeps_place_until_s = (0.0, 0.0)
+        """Until when the others wait for this node after a loss, by the loop's clock: if the cluster layer stays away, and if it
+        is back in time."""
+        read_seq(self.remembered())
+
+    @abstractmethod
+    async def serve(self, said: Said, lost: Lost) -> None: ...
+
+    @abstractmethod
+    async def close(self) -> None: ...
+
+    @abstractmethod
+    async def status(self) -> EngineStatus:
+        """What the corosync tools print. This and the next two raise Unreachable or Stuck."""
+
+    @abstractmethod
+    async def adjust(self, verb: str, node: NodeId, value: int, /) -> None:
+        """An operator's command, one of VERBS."""
+
+    @abstractmethod
+    async def reload(self) -> list[Report]: ...
+
+    @abstractmethod
+    def _perform(self, effect: Effect) -> None: ...
+
+    @abstractmethod
+    def _lose(self, reason: str, *, keeps_place: bool) -> None:
+        """The connection is over."""
+
     @property
     def is_connected(self) -> bool:
         """Whether the cluster layer answers, with a view or not yet."""
+        return self._engine is not None
 
-    @property
-    def keeps_place_until_s(self) -> tuple[float, float]:
-        """Until when the others wait for this node, after a loss (of the loop's clock): where the cluster layer stays away, and
-        where it is back in time."""
+    def say(self, request: ClientRequest) -> None:
+        self._step(Requested(request))
+
+    def remembered(self) -> bytes | None:
+        return read_file(self._state_dir / SEQ_FILE, SEQ_BYTES_MAX)
+
+    def _step(self, event: Input | Requested | TimerFired) -> None:
+        """One event after the other: what the client requests during an event waits until that is handled."""
+        self._waiting.append(event)
+        if self._is_stepping:
+            return
+        self._is_stepping = True
+        try:
+            while self._waiting and self._engine is not None:
+                self._perform_all(self._engine.step(now_us(), self._waiting.popleft()))
+        finally:
+            self._waiting.clear()
+            self._is_stepping = False
+
+    def _perform_all(self, effects: tuple[Effect | SharedEffect, ...]) -> None:
+        for effect in effects:
+            if self._engine is None:
+                return  # an earlier effect has given the engine up
+            if isinstance(effect, ToClient):
+                self._said(effect.event)
+            elif isinstance(effect, SetTimer):
+                self._timer.arm(effect.at_us)
+            elif isinstance(effect, Tell):
+                self._tell(effect.report)
+            elif not isinstance(effect, Persist):
+                self._perform(effect)
+            elif not write_or_tell(self._state_dir / effect.name, effect.data, self._tell):
+                self._lose("its number could not be stored", keeps_place=False)
+                return
 
 
 class InterruptibleConnection:
-    """See the module, and ClusterLayerConnection."""
+    """The manager's ClusterLayerConnection to a layer that may go away: performs the effects of a LayerOutage."""
 
     def __init__(
-        self, connection: OtherEngineConnection, name: str, nodes: NodeNames, state_dir: Path, tell: Callable[[Report], None]
+        self,
+        connection: OtherEngineConnection[Any, Any],
+        name: str,
+        nodes: NodeNames,
+        state_dir: Path,
+        tell: Callable[[Report], None],
     ) -> None:
         """`name` is what people call the cluster layer."""
         self._connection, self._nodes, self._state_dir, self._tell = connection, nodes, state_dir, tell
         self._outage = LayerOutage(name, self._partition)
-        self._timer: asyncio.TimerHandle | None = None
+        self._timer = _Timer(self._step)
         self._said: Said = lambda _: None
         self._lost: Lost = lambda _: None
 
@@ -67,86 +171,58 @@ class InterruptibleConnection:
         try:
             await self._connection.serve(lambda event: self._step(LayerSaid(event)), self._was_lost)
         finally:
-            self._disarm()
+            self._timer.disarm()
 
     def say(self, request: ClientRequest) -> None:
         self._step(Requested(request), at_once=False)
 
     async def close(self) -> None:
-        self._disarm()
+        self._timer.disarm()
         await self._connection.close()
 
     def _was_lost(self, reason: str) -> None:
         self._step(LayerLost(reason, *(int(until_s * 1e6) for until_s in self._connection.keeps_place_until_s)))
 
     def _partition(self) -> LonePartition:
-        nodes, remembered = self._nodes, read_file(self._state_dir / SEQ_FILE, SEQ_BYTES_MAX)
+        nodes, remembered = self._nodes, self._connection.remembered()
         return LonePartition(nodes.local, nodes.votes, nodes.names, remembered, tells_along=self._connection.tells_along)
 
     def _step(self, event: OutageInput, *, at_once: bool = True) -> None:
         """`at_once` False: the manager asks in the middle of a step of its own, and is answered after it."""
-        loop = asyncio.get_running_loop()
-        for effect in self._outage.step(int(loop.time() * 1e6), event, is_connected=self._connection.is_connected):
+        for effect in self._outage.step(now_us(), event, is_connected=self._connection.is_connected):
             match effect:
+                case ToClient(said) if at_once:
+                    self._said(said)
                 case ToClient(said):
-                    if at_once:
-                        self._said(said)
-                    else:
-                        loop.call_soon(self._answer, said)
+                    asyncio.get_running_loop().call_soon(self._answer, said)
                 case ToLayer(request):
                     self._connection.say(request)
                 case ViewLost(reason):
                     self._lost(reason)
                 case SetTimer(at_us):
-                    self._disarm()
-                    self._timer = loop.call_at(at_us / 1e6, self._fired)
+                    self._timer.arm(at_us)
                 case Persist(name, data):
                     if not write_or_tell(self._state_dir / name, data, self._tell):
                         return
-
-    def _fired(self) -> None:
-        self._timer = None
-        self._step(TimerFired())
 
     def _answer(self, event: ClientEvent) -> None:
         if self._outage.is_alone:  # else the view that it belongs to is over
             self._said(event)
 
-    def _disarm(self) -> None:
-        if self._timer is not None:
-            self._timer.cancel()
-            self._timer = None
-
-
-# ---- corosync tools server -------------------------------------------------------------------------------------------
-
 
 VERBS = ("expected_votes", "votes", "cancel_wait_for_all", "kill", "leave")
 
 
-class Provided(Protocol):
-    """A provider, as the tools see it. All raise Unreachable or Stuck."""
-
-    async def status(self) -> EngineStatus:
-        """Its state."""
-
-    async def adjust(self, verb: str, node: NodeId, value: int) -> None:
-        """An operator's order, one of VERBS."""
-
-    async def reload(self) -> list[Report]:
-        """Read the configuration again."""
-
-
 class ProviderTools:
-    """Serves engine.sock for one provider."""
+    """Serves engine.sock with the verbs of the embedded engine, answered for the other cluster layer."""
 
     def __init__(self, run_dir: Path, reopen_logs: Callable[[], None], admin_gid: int | None) -> None:
         self._server = LineServer(run_dir / "engine.sock", 0o660, self._asked, group=admin_gid, may_watch=may_watch)
         self._reopen_logs = reopen_logs
-        self._provided: Provided | None = None
+        self._provided: OtherEngineConnection[Any, Any] | None = None
         self._tasks: set[asyncio.Task[None]] = set()
 
-    async def start(self, provided: Provided) -> None:
+    async def start(self, provided: OtherEngineConnection[Any, Any]) -> None:
         self._provided = provided
         await self._server.start()
 
