@@ -84,10 +84,22 @@ def merge(base: Element, first: Element, second: Element, turned: frozenset[str]
     return Merged(_nested(result), tuple(merging.conflicts.values()))
 
 
+def merge_object(base: Element | None, first: Element, second: Element) -> Element:
+    """The merge of one node or property set, attribute by attribute. The first side wins every conflict, even by a deletion,
+    and only its comments are kept."""
+    base, second = copy.deepcopy(base), copy.deepcopy(second)
+    for side in (second,) if base is None else (base, second):
+        etree.strip_tags(side, etree.Comment)
+    result = _Merge(frozenset(), is_first_final=True).both(base, first, second, "")
+    assert result is not None
+    return result
+
+
 class _Merge:
-    def __init__(self, turned: frozenset[str]) -> None:
+    def __init__(self, turned: frozenset[str], *, is_first_final: bool = False) -> None:
         self.conflicts: dict[str, Conflict] = {}
         self._turned = turned
+        self._is_first_final = is_first_final
 
     def _is_turned(self, thing: str, kept: str = "", lost: str = "", *, is_of_first: bool = False) -> bool:
         """Note a conflict. Whether it is decided the other way."""
@@ -152,6 +164,12 @@ class _Merge:
         if first is None or second is None:
             there, gone = (second, first) if first is None else (first, second)
             assert there is not None
+            if self._is_first_final:
+                if not len(there):
+                    return copy.deepcopy(first)
+                empty = etree.Element(name_of(there), dict(there.items()))  # so that what the other side added to a set survives
+                rest = self.both(base, empty, there, owner) if first is None else self.both(base, there, empty, owner)
+                return rest if rest is not None and len(rest) else None
             is_deleted = self._is_turned(_called(there, owner), _value(there), DELETED, is_of_first=first is None)
             return copy.deepcopy(gone if is_deleted else there)
         if first.tag != second.tag or _is_whole(first):
@@ -299,7 +317,7 @@ def _children(element: Element | None) -> dict[Key, Element]:
     """The children by what makes one the same on both sides: the id, an nvpair's name, else kind and place."""
     found: dict[Key, Element] = {}
     for child in () if element is None else element:
-        kind = name_of(child)
+        kind = str(child.tag)  # the shell's objects may hold comments
         own = child.get("name" if kind == "nvpair" else "id") or child.get("id-ref") or ""
         is_thing = element is not None and element.tag in ("resources", "constraints")
         key = ("" if is_thing else kind, own)

@@ -413,6 +413,18 @@ def test_what_the_cluster_itself_writes_is_nobodys_change() -> None:
             "property o: cluster-name=mine",
         ),
         ("property o: have-watchdog=false", "", "property o: have-watchdog=true", ""),
+        (  # the last attribute of a person goes with its set, into which the cluster has just written
+            "node 3: a attributes standby=on",
+            "node 3: a",
+            "node 3: a attributes standby=on watchdog-reset-s=10",
+            "node 3: a attributes watchdog-reset-s=10",
+        ),
+        (
+            "# old\nproperty o: have-watchdog=false",
+            "# new\nproperty o: have-watchdog=false",
+            "# old\nproperty o: have-watchdog=true",
+            "# new\nproperty o: have-watchdog=true",
+        ),
     ],
 )
 def test_a_commit_and_what_the_cluster_writes_meanwhile_both_count(before: str, mine: str, theirs: str, after: str) -> None:

@@ -1,18 +1,19 @@
-"""What changed between two configurations, as operations for `cib.apply`; and two people's changes merged.
+"""The changes between two configurations as operations for `cib.apply`, and their commit while others change the CIB too.
 
-Operations are per object (delete, replace, create by id), in one list that the CIB applies completely or not at all. That is why
-they are not a patch: a v2 patch is bound to the exact version it was made from, which every status update changes, while
-operations by id leave alone whatever the session did not change.
+Operations are per object (delete, replace, create by id), in one list that the CIB applies completely or not at all. A v2 patch
+would not do: it is bound to the exact version it was made from, which every status update changes. Operations by id also leave
+alone what the session did not change, or cannot see because of ACLs.
 
-The cluster itself writes into the configuration while people change it: options such as have-watchdog, its members. None of that
-is anybody's change: it refuses nothing that a person commits at the same time, undoes nothing, and outlives it.
+Two people who change the same object differently are in conflict, and the second commit is refused. The cluster also writes
+into the configuration: options such as have-watchdog, and its members. That conflicts with nothing, undoes nothing and survives
+a commit. An object that both a person and the cluster changed is merged by cib/merge_configurations.py.
 """
 
 from __future__ import annotations
 
 import copy
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from itertools import zip_longest
 
 from lxml import etree
@@ -34,6 +35,10 @@ SINGLE_CHANGES_MAX = 200
 """From so many changes on, their section is replaced as a whole."""
 
 _WHOLE_SECTIONS = frozenset(("fencing-topology",))
+_WRITTEN_BY_CLUSTER = frozenset(
+    ("have-watchdog", "dc-version", "cluster-infrastructure", "cluster-name", "last-lrm-refresh", "openstack-id", ATTRIBUTE)
+)
+_OF_A_MEMBER = frozenset(("id", "uname", "type"))
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,13 +64,9 @@ def differences(before: Configuration, after: Configuration) -> tuple[Difference
 
 def changed_ids(before: Configuration, after: Configuration) -> frozenset[str]:
     """Ids of the objects in `after` that are new or differ, members of containers by themselves."""
-    found = set()
-    old = {(item.keyword, item.ident): item for item in before.objects()}
-    for item in after.objects():
-        earlier = old.get((item.keyword, item.ident))
-        if earlier is None or not is_same(earlier.element, item.element):
-            found.add(item.ident)
-    return frozenset(found)
+    old = {(item.keyword, item.ident): item.element for item in before.objects()}
+    pairs = ((item, old.get((item.keyword, item.ident))) for item in after.objects())
+    return frozenset(item.ident for item, earlier in pairs if earlier is None or not is_same(earlier, item.element))
 
 
 def operations(before: Configuration, after: Configuration) -> list[Json]:
@@ -159,17 +160,14 @@ def merge(base: Configuration, mine: Configuration, theirs: Configuration) -> Co
     """
     my_changes = differences(base, mine)
     all_changes = {item.key: item for item in differences(base, theirs)}
-    by_people = {key: item.after for key, item in all_changes.items() if not _is_by_cluster(item.before, item.after)}
-    clashes = [item.key[2] or item.key[0] for item in my_changes if item.key in by_people and not _is_same_end(item, by_people)]
+    by_people = {key: item.after for key, item in all_changes.items() if not _is_by_cluster(item)}
+    clashes = [
+        item.key for item in my_changes if item.key in by_people and not _is_same_for_people(item.after, by_people[item.key])
+    ]
     if clashes:
-        raise Refused(
-            error(
-                "crm.conflict",
-                f"changed by somebody else meanwhile: {', '.join(clashes)}",
-                "your change starts from an older state of the same objects",
-                "crm configure refresh shows the new state (and drops your changes); crm configure save FILE keeps them",
-            )
-        )
+        what = f"changed by somebody else meanwhile: {', '.join(ident or section for section, _, ident in clashes)}"
+        remedy = "crm configure refresh shows the new state (and drops your changes); crm configure save FILE keeps them"
+        raise Refused(error("crm.conflict", what, "your change starts from an older state of the same objects", remedy))
 
     merged = theirs.copy()
     present = _top_objects(merged)
@@ -179,7 +177,9 @@ def merge(base: Configuration, mine: Configuration, theirs: Configuration) -> Co
         found, element = present.get(item.key), copy.deepcopy(item.after)
         if element is not None:
             if found is not None and item.key in all_changes:
-                _follow_cluster(element, item.before, found)
+                from standfast.cib.merge_configurations import merge_object  # rarely needed, and slow to import
+
+                element = merge_object(item.before, element, found)
             element.tail = None
             if found is not None:
                 found.addprevious(element)
@@ -190,11 +190,6 @@ def merge(base: Configuration, mine: Configuration, theirs: Configuration) -> Co
             detach(found)
 
     return merged
-
-
-def _is_same_end(mine: Difference, theirs: Mapping[Key, etree._Element | None]) -> bool:
-    other = theirs[mine.key]
-    return other is None if mine.after is None else _is_by_cluster(mine.after, other)
 
 
 def _top_objects(configuration: Configuration) -> dict[Key, etree._Element]:
@@ -219,59 +214,24 @@ def _text(element: etree._Element) -> str:
     return etree.tostring(clean, encoding="unicode")
 
 
-# ---- written by the cluster -------------------------------------------------------------------------------------------
-
-
-_NAMES = frozenset(
-    ("have-watchdog", "dc-version", "cluster-infrastructure", "cluster-name", "last-lrm-refresh", "openstack-id", ATTRIBUTE)
-)
-_OF_A_MEMBER = frozenset(("id", "uname", "type"))
-
-
-def _is_by_cluster(before: etree._Element | None, after: etree._Element | None) -> bool:
-    """Whether two states of one object, None for absent, differ in nothing else. A deletion is always somebody's."""
-    if after is None:
-        return before is None
-    if before is not None:
-        return is_same(_by_people(before), _by_people(after))
-    rest = _by_people(after)
+def _is_by_cluster(change: Difference) -> bool:
+    """Whether a change holds nothing but what the cluster writes. The cluster never deletes an object."""
+    if change.before is not None or change.after is None:
+        return _is_same_for_people(change.before, change.after)
+    rest = _by_people(change.after)
     return not len(rest) and (rest.tag == "cluster_property_set" or (rest.tag == "node" and set(rest.keys()) <= _OF_A_MEMBER))
 
 
+def _is_same_for_people(one: etree._Element | None, other: etree._Element | None) -> bool:
+    return one is other if one is None or other is None else is_same(_by_people(one), _by_people(other))
+
+
 def _by_people(element: etree._Element) -> etree._Element:
-    """What people have written of an object."""
+    """A copy of an object without what the cluster writes."""
     out = copy.deepcopy(element)
-    for pair in _pairs(out).values():
-        detach(pair)
+    if out.tag in ("cluster_property_set", "node"):
+        for pair in [pair for pair in out.iter("nvpair") if pair.get("name") in _WRITTEN_BY_CLUSTER]:
+            detach(pair)
     for empty in [each for each in out.findall("instance_attributes") if not len(each)]:
         out.remove(empty)
     return out
-
-
-def _follow_cluster(mine: etree._Element, before: etree._Element | None, present: etree._Element) -> None:
-    """Write into what a person made of `before` what the cluster has written meanwhile, but for what he has changed himself."""
-    was = {name: pair.get("value") for name, pair in _pairs(before).items()}
-    own, now = _pairs(mine), _pairs(present)
-    for name in dict.fromkeys((*now, *own)):
-        pair = own.get(name)
-        if was.get(name) != (None if pair is None else pair.get("value")):
-            continue
-        if pair is not None and name in now:
-            pair.set("value", now[name].get("value") or "")
-        elif pair is not None:
-            detach(pair)
-        else:
-            holder = now[name].getparent()
-            assert holder is not None
-            # In the object itself, or in a set of the same id.
-            place = mine if holder is present else next((each for each in mine if each.get("id") == holder.get("id")), None)
-            if place is None:
-                place = etree.SubElement(mine, str(holder.tag), dict(holder.items()))
-            place.append(copy.deepcopy(now[name]))
-
-
-def _pairs(element: etree._Element | None) -> dict[str, etree._Element]:
-    """The cluster's attributes of an object, by name."""
-    if element is None or element.tag not in ("cluster_property_set", "node"):
-        return {}
-    return {pair.get("name") or "": pair for pair in element.iter("nvpair") if pair.get("name") in _NAMES}
