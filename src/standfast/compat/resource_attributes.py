@@ -1,8 +1,8 @@
-"""Which attribute of which resource is meant, and how it is set and deleted, as crm_resource 2.1.5 has it. Pure.
+"""Attributes in the sets of a resource: how they are found, written and deleted, and which ones crm_resource 2.1.5 means. Pure.
 
-A parameter is the resource's that was named. Anything else goes where the original puts it: for what is cloned that is the
-resource if it is set there already, else the clone; for a group it is the group, and those members that have it too. By force it
-is only the resource that was named.
+`matches`, `write` and `delete` serve both the shell and crm_resource. `put` and `remove` add the rules of crm_resource.
+A parameter belongs to the named resource. Any other attribute of a cloned resource belongs to the clone, unless the resource has
+it already. That of a group belongs to the group and to members that have it too. With --force only the named resource changes.
 """
 
 from __future__ import annotations
@@ -49,56 +49,7 @@ class Pair(NamedTuple):
         )
 
 
-def put(resource: Element, wanted: Attribute, value: str, tell: Tell) -> list[Pair]:
-    """Set it in the document that the resource stands in. Raises Refused (109) when several could be meant."""
-    _tell_several(resource, wanted, tell)
-    if wanted.kind == "instance_attributes" and not wanted.is_forced:
-        _refuse_meta(top_of(resource), wanted.name)
-    owners = _owners(resource, wanted, "update", tell)
-    if wanted.set_id or wanted.pair_id:
-        owners = owners[-1:]
-    return [_put(owner, wanted, value, tell) for owner in owners]
-
-
-def remove(resource: Element, wanted: Attribute, tell: Tell) -> list[Pair]:
-    """Delete it, and a set that is empty then. Raises Refused (109) when several could be meant."""
-    _tell_several(resource, wanted, tell)
-    owners = _owners(resource, wanted, "delete", tell) if wanted.kind == "meta_attributes" else [resource]
-    found = [Pair(owner, pair, wanted.set_id) for owner in owners if (pair := _only(owner, wanted, tell)) is not None]
-    for owner, pair, _ in found:
-        holder = pair.getparent()
-        assert holder is not None
-        holder.remove(pair)
-        if not len(holder):
-            owner.remove(holder)
-    return found
-
-
-def _put(owner: Element, wanted: Attribute, value: str, tell: Tell) -> Pair:
-    pair = _only(owner, wanted, tell)
-    if pair is not None:
-        pair.set("value", value)
-        return Pair(owner, pair)
-    set_id = wanted.set_id or f"{owner.get('id')}-{wanted.kind}"
-    holder = next((found for found in owner.iterchildren(wanted.kind) if found.get("id") == set_id), None)
-    if holder is None:
-        holder = new_set(owner, wanted.kind, set_id)
-    ident = wanted.pair_id or new_id(set_id, wanted.name)
-    return Pair(owner, etree.SubElement(holder, "nvpair", {"id": ident, "name": wanted.name, "value": value}), set_id)
-
-
-def new_set(owner: Element, kind: str, set_id: str) -> Element:
-    """An empty set of attributes in a resource, before its members."""
-    holder = etree.Element(kind, {"id": set_id})
-    members = children_of(owner)
-    members[0].addprevious(holder) if members else owner.append(holder)
-    return holder
-
-
-# ---- which one is meant -------------------------------------------------------------------------------------------------
-
-
-def _matches(owner: Element, wanted: Attribute) -> list[Element]:
+def matches(owner: Element, wanted: Attribute) -> list[Element]:
     return [
         pair
         for holder in owner.iterchildren(wanted.kind)
@@ -108,13 +59,59 @@ def _matches(owner: Element, wanted: Attribute) -> list[Element]:
     ]
 
 
-def _only(owner: Element, wanted: Attribute, tell: Tell) -> Element | None:
-    found = _matches(owner, wanted)
+def write(owner: Element, found: list[Element], wanted: Attribute, value: str, free_id: Callable[[str], str] = str) -> Pair:
+    """Give `found` the value. If there are none, add the attribute to the set that `wanted` names, creating that if needed.
+    `free_id` may replace the id of a new attribute."""
+    for pair in found:
+        pair.set("value", value)
+    if found:
+        return Pair(owner, found[0])
+    set_id = wanted.set_id or f"{owner.get('id')}-{wanted.kind}"
+    holder = next((each for each in owner.iterchildren(wanted.kind) if each.get("id") == set_id), None)
+    if holder is None:
+        holder, members = etree.Element(wanted.kind, {"id": set_id}), children_of(owner)
+        owner.insert(owner.index(members[0]) if members else len(owner), holder)
+    ident = free_id(wanted.pair_id or new_id(set_id, wanted.name))
+    return Pair(owner, etree.SubElement(holder, "nvpair", {"id": ident, "name": wanted.name, "value": value}), set_id)
+
+
+def delete(owner: Element, pair: Element) -> None:
+    """Delete an attribute, and its set if that is empty then."""
+    holder = pair.getparent()
+    assert holder is not None
+    holder.remove(pair)
+    if not len(holder):
+        owner.remove(holder)
+
+
+def put(resource: Element, wanted: Attribute, value: str, tell: Tell) -> list[Pair]:
+    """Set it as crm_resource does. Raises Refused (109) if several could be meant."""
+    _tell_several(resource, wanted, tell)
+    if wanted.kind == "instance_attributes" and not wanted.is_forced:
+        _refuse_meta(top_of(resource), wanted.name)
+    owners = _owners(resource, wanted, "update", tell)
+    if wanted.set_id or wanted.pair_id:
+        owners = owners[-1:]
+    return [write(owner, _at_most_one(owner, wanted, tell), wanted, value) for owner in owners]
+
+
+def remove(resource: Element, wanted: Attribute, tell: Tell) -> list[Pair]:
+    """Delete it as crm_resource does. Raises Refused (109) if several could be meant."""
+    _tell_several(resource, wanted, tell)
+    owners = _owners(resource, wanted, "delete", tell) if wanted.kind == "meta_attributes" else [resource]
+    found = [Pair(owner, pair, wanted.set_id) for owner in owners for pair in _at_most_one(owner, wanted, tell)]
+    for owner, pair, _ in found:
+        delete(owner, pair)
+    return found
+
+
+def _at_most_one(owner: Element, wanted: Attribute, tell: Tell) -> list[Element]:
+    found = matches(owner, wanted)
     if len(found) > 1:
         _name_all(found, wanted.name, tell)
         what, remedy = "Multiple items match request", "crm_resource chooses one by its id: -i ID, or -s SET"
         raise Refused(error("resource.several", what, "", remedy), exit_code=EXIT_MULTIPLE)
-    return found[0] if found else None
+    return found
 
 
 def _owners(resource: Element, wanted: Attribute, verb: str, tell: Tell) -> list[Element]:
@@ -123,11 +120,11 @@ def _owners(resource: Element, wanted: Attribute, verb: str, tell: Tell) -> list
         return [resource]
     name, parent = wanted.name, resource.getparent()
     if parent is not None and parent.tag in _CLONES:
-        if len(_matches(resource, wanted)) == 1:
+        if len(matches(resource, wanted)) == 1:
             return [resource]
         tell(f"Performing {verb} of '{name}' on '{parent.get('id')}', the parent of '{resource.get('id')}'")
         return [parent]
-    members = [item for item in children_of(resource) if len(_matches(item, wanted)) == 1]
+    members = [item for item in children_of(resource) if len(matches(item, wanted)) == 1]
     if resource.tag not in _CLONES:
         return [*members, resource]
     if not members or members[0].tag == "group":
@@ -153,7 +150,7 @@ def _name_all(found: list[Element], name: str, tell: Tell) -> None:
 
 def _refuse_meta(top: Element, name: str) -> None:
     """A parameter that has the name of a meta-attribute which is set is most likely meant to be that one."""
-    found = _matches(top, Attribute("meta_attributes", name))
+    found = matches(top, Attribute("meta_attributes", name))
     if found:
         what = f"There is already a meta attribute for '{top.get('id')}' called '{name}' (id={found[0].get('id')})"
         remedy = "-m changes that one; --force sets a parameter all the same"

@@ -1,12 +1,13 @@
-"""Attributes of resources and nodes in a Configuration: set, delete, show, and where `start`, `stop`, `manage` put theirs.
+"""Which attributes the shell sets, deletes and shows in a Configuration, and where `start`, `stop` and `manage` put theirs.
 
-Pure. Functions that change take a Configuration that they may change (a copy of the caller's). Ids are those that Pacemaker's own
-tools make: `vip-meta_attributes-target-role`, `nodes-1-standby`.
+Pure. Callers pass a copy that may be changed. Unlike crm_resource, the shell changes every attribute of a name, adds a new one to
+the first set without a rule, and never uses an id that is taken. The editing itself is in compat/resource_attributes.py.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import partial
 
 from lxml import etree
 
@@ -15,8 +16,8 @@ from standfast.base.primitive_settings import values_of, whatever_holds, without
 from standfast.base.report import Refused, error
 from standfast.base.unknown_names import no_such_node, no_such_resource
 from standfast.compat.crm.configuration import Configuration, parent_of, top_of, used_ids
-from standfast.compat.resource_attributes import new_set
-from standfast.compat.xml_text import option_place, pair_id
+from standfast.compat.resource_attributes import Attribute, delete, matches, write
+from standfast.compat.xml_text import option_place
 
 META = "meta_attributes"
 PARAM = "instance_attributes"
@@ -25,7 +26,6 @@ UTILIZATION = "utilization"
 
 LEFT_ALONE = {"maintenance": "true", "is-managed": "false", "target-role": "Stopped"}
 """The attributes by which a person keeps the cluster from running a resource, each with the value that does."""
-
 
 _IS_USED = etree.XPath("boolean(//*[@id=$ident])")
 
@@ -55,32 +55,26 @@ def get(element: etree._Element, kind: str, name: str) -> str | None:
 
 
 def put(configuration: Configuration, element: etree._Element, kind: str, name: str, value: str) -> etree._Element:
-    """Set an attribute where it is set already (everywhere), else in the first set without a rule, made if need be."""
-    pairs = [pair for pair in element.iterfind(f"{kind}/nvpair") if pair.get("name") == name]
-    for pair in pairs:
-        pair.set("value", value)
-    if pairs:
-        return pairs[0]
-    plain = [found for found in element.iterchildren(kind) if found.find("rule") is None and found.get("id-ref") is None]
-    holder = plain[0] if plain else new_set(element, kind, free_id(configuration, f"{element.get('id')}-{kind}"))
-    pair = etree.SubElement(holder, "nvpair")
-    pair.set("id", free_id(configuration, pair_id(holder.get("id") or "", name)))
-    pair.set("name", name)
-    pair.set("value", value)
-    return pair
+    """Set an attribute wherever the element has it, otherwise in its first set without a rule."""
+    plain = (found for found in element.iterchildren(kind) if found.find("rule") is None and found.get("id-ref") is None)
+    set_id = next((found.get("id") for found in plain), None) or free_id(configuration, f"{element.get('id')}-{kind}")
+    found = matches(element, Attribute(kind, name))
+    return write(element, found, Attribute(kind, name, set_id), value, partial(free_id, configuration)).element
+
+
+def put_property(configuration: Configuration, name: str, value: str) -> None:
+    """Set a cluster option wherever it is set, otherwise in the set that counts first."""
+    section, place = configuration.section("crm_config"), option_place("crm_config")
+    found = matches(section, Attribute(place.set_tag, name))
+    write(section, found, Attribute(place.set_tag, name, place.set_id), value, partial(free_id, configuration))
 
 
 def remove(element: etree._Element, kind: str, name: str) -> etree._Element | None:
-    """Delete an attribute, and the sets that are empty then; gives what was deleted."""
-    gone: etree._Element | None = None
-    for holder in list(element.iterchildren(kind)):
-        for pair in list(holder.iterchildren("nvpair")):
-            if pair.get("name") == name:
-                holder.remove(pair)
-                gone = pair
-        if gone is not None and not len(holder) and holder.get("id-ref") is None:
-            element.remove(holder)
-    return gone
+    """Delete an attribute wherever the element has it, and return the last one deleted."""
+    found = matches(element, Attribute(kind, name))
+    for pair in found:
+        delete(element, pair)
+    return found[-1] if found else None
 
 
 def put_meta_deep(configuration: Configuration, name: str, attribute: str, value: str, *, is_forced: bool = False) -> list[str]:
@@ -198,18 +192,3 @@ def free_id(configuration: Configuration, wanted: str) -> str:
 def missing(kind: str, name: str, owner: str) -> Refused:
     """The refusal of an attribute that is not there, in crm_resource's words."""
     return Refused(error("shell.no-attribute", f"Attribute '{name}' not found for '{owner}'", "", f"crm {kind}"), exit_code=105)
-
-
-def put_property(configuration: Configuration, name: str, value: str) -> None:
-    """Set an option of the cluster wherever it is set, else in the set that counts first."""
-    sets = [item.element for item in configuration.objects() if item.keyword == "property"]
-    pairs = [pair for found in sets for pair in found.iterchildren("nvpair") if pair.get("name") == name]
-    for pair in pairs:
-        pair.set("value", value)
-    if pairs:
-        return
-    main = option_place("crm_config").set_id
-    holder = next((found for found in sets if found.get("id") == main), None)
-    if holder is None:
-        holder = etree.SubElement(configuration.section("crm_config"), "cluster_property_set", {"id": main})
-    etree.SubElement(holder, "nvpair", {"id": free_id(configuration, pair_id(main, name)), "name": name, "value": value})

@@ -1,6 +1,6 @@
-"""Attributes in the CIB (cluster options, defaults, attributes of nodes): which are meant, and how they are set and removed.
+"""Cluster options, defaults and node attributes, edited through the manager: which are meant, and how they are set and removed.
 
-Does not own: where they stand, and what setting one looks like (compat/xml_text.py).
+Agents call these tools in every monitor, so this works on text and loads no XML library. Places and ids: compat/xml_text.py.
 """
 
 from __future__ import annotations
@@ -118,13 +118,11 @@ def update(
         lines = "; ".join(f"value {match.value} (id={match.id}, set={match.set_id})" for match in matches)
         what = f"several attributes match name={name}"
         raise refusal("attribute.several", what, lines, "choose one by its id: -i ID", exit_code=EXIT_MULTIPLE)
-    refuse_cut_off(manager, place)
-    if matches:
-        manager.apply(_written(place, matches[0], value))
-        return
-    sets = [attributes["id"] for _, attributes in manager.found(place.path) if "id" in attributes]
-    where = set_id or (place.set_id if place.set_id in sets or not sets else sets[0])
-    manager.apply(_written(place, Found(nvpair_id, name or nvpair_id, "", where), counted("", value)))
+    if not matches:
+        sets = [attributes["id"] for _, attributes in manager.found(place.path) if "id" in attributes]
+        where = set_id or (place.set_id if place.set_id in sets or not sets else sets[0])
+        matches, value = [Found(nvpair_id, name or nvpair_id, "", where)], counted("", value)
+    update_all(manager, place, matches, value)
 
 
 def refuse_cut_off(manager: Manager, place: Place) -> None:
@@ -143,14 +141,14 @@ def refuse_cut_off(manager: Manager, place: Place) -> None:
 def written(place: Place, name: str, value: str, matches: list[Found]) -> dict[str, object]:
     """The change that sets an attribute: the first that is there, else a new one in the usual set."""
     found = matches[0] if matches else Found("", name, "", place.set_id)
-    return _written(place, found, value)
+    return modify(place.scope, setting(place, found.name, value, set_id=found.set_id, own_id=found.id))
 
 
 def update_all(manager: Manager, place: Place, matches: list[Found], value: str) -> None:
     """Give several attributes the same value, one after the other."""
     refuse_cut_off(manager, place)
     for match in matches:
-        manager.apply(_written(place, match, value))
+        manager.apply(written(place, match.name, value, [match]))
 
 
 def remove(manager: Manager, place: Place, matches: list[Found]) -> None:
@@ -165,7 +163,3 @@ def deleted_text(place: Place, match: Found) -> str:
     """The line about an attribute that was removed, as Pacemaker has it."""
     noun = "attribute" if place.levels else "option"
     return f"Deleted {place.scope} {noun}: id={match.id} name={match.name}"
-
-
-def _written(place: Place, match: Found, value: str) -> dict[str, object]:
-    return modify(place.scope, setting(place, match.name, value, set_id=match.set_id, own_id=match.id))
