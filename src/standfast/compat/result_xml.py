@@ -1,23 +1,31 @@
-"""The XML that every tool prints for `--output-as=xml`: `<pacemaker-result>`, ended by `<status>` (api-version 2.25).
-
-Owns: the document's frame and how elements are written. Does not own: what is in it.
-"""
+"""The XML that every tool prints for `--output-as=xml`: `<pacemaker-result>`, ended by `<status>` (api-version 2.25)."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
+from standfast.compat.exit_codes import exit_text
 from standfast.compat.xml_text import tag
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from standfast.base.report import Refused
 
 API_VERSION = "2.25"
 
 
 class Tree:
-    """Lines with indents: `leaf` and `open`/`close`."""
+    """An XML document as indented lines. `with tree.open(...)` closes the element at the end of the block."""
 
     def __init__(self) -> None:
         self.lines: list[str] = []
         self._names: list[str] = []
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
 
     def leaf(self, name: str, /, **attributes: str | None) -> None:
         """An element without children. Two underscores at the end of a name turn its others into dashes."""
@@ -27,10 +35,10 @@ class Tree:
         """An element without children, whose attributes have any names."""
         self.lines.append("  " * len(self._names) + tag(name, attributes))
 
-    def open(self, name: str, /, **attributes: str | None) -> None:
-        """The start of an element."""
+    def open(self, name: str, /, **attributes: str | None) -> Tree:
         self.lines.append("  " * len(self._names) + tag(name, _named(attributes), is_open=True))
         self._names.append(name)
+        return self
 
     def text(self, name: str, /, content: str, **attributes: str | None) -> None:
         """An element with text."""
@@ -42,10 +50,17 @@ class Tree:
         safe = content.replace("]]>", "]]]]><![CDATA[>")
         self.lines.append("  " * len(self._names) + f"<{name}><![CDATA[{safe}]]></{name}>")
 
-    def xml(self, text: str) -> None:
-        """Add finished elements."""
-        indent = "  " * len(self._names)
-        self.lines += [f"{indent}{line}" for line in text.rstrip("\n").splitlines()]
+    def listing(self, title: str, items: Sequence[str], item_name: str | None = None) -> None:
+        with self.open("list", name=title, count=str(len(items))):
+            for item in items:
+                self.text("item", item, name=item_name)
+
+    def command(self, code: int, stdout: str, stderr: str) -> None:
+        """How an agent ended, and what it printed."""
+        with self.open("command", code=str(code)):
+            for source, text in (("stdout", stdout), ("stderr", stderr)):
+                if text:
+                    self.text("output", text, source=source)
 
     def close(self) -> None:
         """The end of the innermost element; one that got no children is written empty."""
@@ -69,26 +84,17 @@ def begin_result(request: str) -> Tree:
     return tree
 
 
-def end_result(tree: Tree, code: int, message: str, sentences: Sequence[str]) -> str:
-    """The whole document, with the exit status."""
-    status_end(tree, code, message, sentences)
+def end_result(tree: Tree, code: int = 0, errors: Sequence[str] = ()) -> str:
+    """The whole document, with the exit status as its last element."""
+    with tree.open("status", code=str(code), message=exit_text(code)):
+        if errors:
+            with tree.open("errors"):
+                for sentence in errors:
+                    tree.text("error", sentence)
     tree.close()
     return "\n".join(tree.lines) + "\n"
 
 
-def error_xml(request: str, code: int, message: str, sentences: Sequence[str]) -> str:
-    """The document of a failed request."""
-    return end_result(begin_result(request), code, message, sentences)
-
-
-def status_end(tree: Tree, code: int, message: str, sentences: Sequence[str]) -> None:
-    """The exit status: the last element of every document."""
-    if not sentences:
-        tree.leaf("status", code=str(code), message=message)
-        return
-    tree.open("status", code=str(code), message=message)
-    tree.open("errors")
-    for sentence in sentences:
-        tree.text("error", sentence)
-    tree.close()
-    tree.close()
+def refusal_xml(request: str, refused: Refused) -> str:
+    errors = [f"{request.partition(' ')[0]}: {report.sentence()}" for report in refused.reports]
+    return end_result(begin_result(request), refused.exit_code, errors)

@@ -132,25 +132,20 @@ LISTS = {
 
 def settings_xml(tree: Tree, name: str, title: str, settings: tuple[Setting, ...], *, attributes: bool = True) -> None:
     """A list as the metadata of an agent. `attributes`: with `advanced` and `generated`, which 2.1's schema does not have."""
-    tree.open("resource-agent", name=name, version=PACEMAKER_VERSION)
-    tree.text("version", "1.1")
-    tree.text("longdesc", title, lang="en")
-    tree.text("shortdesc", title, lang="en")
-    tree.open("parameters")
-    for item in settings:
-        flags = {"advanced": str(int(item.level == "advanced")), "generated": str(int(item.level == "generated"))}
-        tree.open("parameter", name=item.name, **(flags if attributes else {}))
-        tree.text("longdesc", item.text, lang="en")
-        tree.text("shortdesc", item.text, lang="en")
-        kind = "integer" if item.kind == "score" else item.kind
-        if item.choices:
-            tree.open("content", type=kind, default=item.default or None)
-            for choice in item.choices:
-                tree.leaf("option", value=choice)
-            tree.close()
-        else:
-            tree.leaf("content", type=kind, default=item.default or None)
-        tree.close()
-
-    tree.close()
-    tree.close()
+    with tree.open("resource-agent", name=name, version=PACEMAKER_VERSION):
+        tree.text("version", "1.1")
+        tree.text("longdesc", title, lang="en")
+        tree.text("shortdesc", title, lang="en")
+        with tree.open("parameters"):
+            for item in settings:
+                flags = {"advanced": str(int(item.level == "advanced")), "generated": str(int(item.level == "generated"))}
+                with tree.open("parameter", name=item.name, **(flags if attributes else {})):
+                    tree.text("longdesc", item.text, lang="en")
+                    tree.text("shortdesc", item.text, lang="en")
+                    kind = "integer" if item.kind == "score" else item.kind
+                    if item.choices:
+                        with tree.open("content", type=kind, default=item.default or None):
+                            for choice in item.choices:
+                                tree.leaf("option", value=choice)
+                    else:
+                        tree.leaf("content", type=kind, default=item.default or None)

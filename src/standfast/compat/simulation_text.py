@@ -269,11 +269,6 @@ def summary(found: Simulation) -> list[str]:
     return [] if found.plan is None else summary_lines(found.plan)
 
 
-def first_words(cib: etree._Element) -> list[str]:
-    """The reports about the CIB before the simulation, for stderr."""
-    return preamble(cib)
-
-
 def _sections(situation: Situation, asked: Asked) -> list[list[str]]:
     """Attributes, fail counts and failures."""
     if not asked.attributes and not asked.failures:

@@ -7,8 +7,7 @@ from __future__ import annotations
 
 from standfast.base.cluster_status import Situation
 from standfast.compat.date_text import Date, ctime_text
-from standfast.compat.exit_codes import exit_text
-from standfast.compat.result_xml import API_VERSION, Tree, status_end
+from standfast.compat.result_xml import Tree, begin_result, end_result
 from standfast.compat.simulation_text import Asked, Simulation, allocations, complaints
 from standfast.compat.status_text_parts import View
 from standfast.compat.status_xml import status_body
@@ -19,8 +18,7 @@ from standfast.scheduler.placement.score_changes import score_text
 
 def render_simulation(found: Simulation, asked: Asked, request: str, code: int = 0, date: Date = ctime_text) -> str:
     """The whole document. `request` is the command line, `code` the exit code."""
-    tree = Tree()
-    tree.open("pacemaker-result", api_version__=API_VERSION, request=request)
+    tree = begin_result(request)
     view = View(headers=False, attributes=asked.attributes, fail_counts=asked.failures, failures=asked.failures)
     is_quiet = asked.wanted.quiet
     if not is_quiet:
@@ -31,34 +29,28 @@ def render_simulation(found: Simulation, asked: Asked, request: str, code: int =
     if found.plan is not None:
         _allocations(tree, found, asked)
         if not is_quiet:
-            tree.open("actions")
-            for change in found.plan.changes:
-                _change(tree, change)
-            tree.close()
+            with tree.open("actions"):
+                for change in found.plan.changes:
+                    _change(tree, change)
 
     if found.outcome is not None and found.after is not None and not is_quiet:
-        tree.open("transition")
-        _notes(tree, found.outcome.notes)
-        tree.close()
+        with tree.open("transition"):
+            _notes(tree, found.outcome.notes)
         _status(tree, "revised_cluster_status", found.after, view, date)
 
-    status_end(tree, code, exit_text(code), complaints(found))
-    tree.close()
-    return "\n".join(tree.lines) + "\n"
+    return end_result(tree, code, complaints(found))
 
 
 def _status(tree: Tree, name: str, situation: Situation, view: View, date: Date) -> None:
-    tree.open(name)
-    status_body(tree, situation, view, date)
-    tree.close()
+    with tree.open(name):
+        status_body(tree, situation, view, date)
 
 
 def _modifications(tree: Tree, notes: tuple[Note, ...]) -> None:
     """Quorum and watchdog are attributes, all else is a child."""
     own = {note.element: dict(note.attributes)["value"] for note in notes if note.element in ("quorum", "watchdog")}
-    tree.open("modifications", **own)
-    _notes(tree, tuple(note for note in notes if note.element not in own))
-    tree.close()
+    with tree.open("modifications", **own):
+        _notes(tree, tuple(note for note in notes if note.element not in own))
 
 
 def _notes(tree: Tree, notes: tuple[Note, ...]) -> None:
@@ -73,16 +65,15 @@ def _allocations(tree: Tree, found: Simulation, asked: Asked) -> None:
     if not wanted.scores and not wanted.utilization:
         return
     both = wanted.scores and wanted.utilization
-    tree.open("allocations_utilizations" if both else "allocations" if wanted.scores else "utilizations")
-    for item in allocations(found.plan, wanted):
-        if isinstance(item, Load):
-            _load(tree, item)
-        elif item.function == "promotion":
-            tree.leaf("promotion_score", id=item.resource, score=score_text(item.points), node=item.node or None)
-        else:
-            points = score_text(item.points)
-            tree.leaf("node_weight", function=item.function, node=item.node, score=points, id=item.resource)
-    tree.close()
+    with tree.open("allocations_utilizations" if both else "allocations" if wanted.scores else "utilizations"):
+        for item in allocations(found.plan, wanted):
+            if isinstance(item, Load):
+                _load(tree, item)
+            elif item.function == "promotion":
+                tree.leaf("promotion_score", id=item.resource, score=score_text(item.points), node=item.node or None)
+            else:
+                points = score_text(item.points)
+                tree.leaf("node_weight", function=item.function, node=item.node, score=points, id=item.resource)
 
 
 def _load(tree: Tree, load: Load) -> None:

@@ -91,7 +91,7 @@ def render_xml(
     if view.bans is not None:
         _bans(tree, situation, view)
     if not legacy:
-        return end_result(tree, 0, "OK", [])
+        return end_result(tree)
 
     tree.close()
     return "\n".join(tree.lines) + "\n"
@@ -137,7 +137,7 @@ def timings_xml(request: str, timings: Sequence[tuple[str, float]]) -> str:
         for path, seconds in timings:
             tree.leaf("timing", file=path, duration=f"{seconds:.6f}")
         tree.close()
-    return end_result(tree, 0, "OK", [])
+    return end_result(tree)
 
 
 def _summary(tree: Tree, status: Mapping[str, Any], situation: Situation, view: View, date: Date) -> None:

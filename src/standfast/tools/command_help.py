@@ -14,8 +14,8 @@ WIDTH = 100
 def help_text(command: Command) -> str:
     """The whole text."""
     lines = [f"Usage: {command.name} {command.usage}", "", *wrap(command.summary, WIDTH)]
-    own = [item for _, group in command.groups for item in group]
-    for title, group in (*command.groups, ("Options of every tool", common_options(command, own))):
+    own = [item for group in command.groups.values() for item in group]
+    for title, group in (*command.groups.items(), ("Options of every tool", common_options(command, own))):
         shown = [line for item in group if item.text for line in _option(item)]
         lines += ["", f"{title}:", *shown] if shown else []
     if command.notes:

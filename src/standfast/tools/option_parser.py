@@ -43,7 +43,7 @@ class Command:
         self,
         name: str,
         summary: str,
-        groups: tuple[tuple[str, tuple[Option, ...]], ...],
+        groups: Mapping[str, tuple[Option, ...]],
         notes: str = "",
         usage: str = "[OPTIONS]",
         forms: tuple[str, ...] = ("text", "xml"),
@@ -59,7 +59,7 @@ class Command:
 
     def options(self) -> tuple[Option, ...]:
         """All of them, with those that every tool has."""
-        own = [item for _, group in self.groups for item in group]
+        own = [item for group in self.groups.values() for item in group]
         return (*own, *common_options(self, own))
 
 

@@ -13,7 +13,7 @@ import sys
 from standfast.base.exit_codes import EXIT_ERROR, EXIT_INTERRUPTED, EXIT_IO, EXIT_PIPE, EXIT_USAGE, refusal, refusal_type
 from standfast.base.releases import PACEMAKER_VERSION
 from standfast.client.own_links import explained
-from standfast.tools.option_parser import Command, Options, parse_options, refuse_empty
+from standfast.tools.option_parser import Command, Option, Options, option, parse_options, refuse_empty
 
 TYPE_CHECKING = False
 
@@ -74,8 +74,17 @@ def _need_writable(path: str) -> None:
     _write(path, "", "a")
 
 
+ANSWER_OPTIONS = (
+    option("form", "output-as", takes="value"),
+    option("to", "output-to", takes="value"),
+    option("verbose", "V", "verbose"),
+    option("version", "$", "version"),
+    option("help", "h", "?", "help", "help-all"),
+)
+
+
 def check_answer(name: str, options: Options) -> None:
-    """For a tool with --output-as as `form` and --output-to as `to`: raises Refused where its answer cannot be given so."""
+    """For a tool with ANSWER_OPTIONS: raises Refused where its answer cannot be given so."""
     _need_form(name, options.value("form", "text"), ("text", "xml", "none"))
     _need_writable(options.value("to", "-"))
 
@@ -132,6 +141,19 @@ class Output:
         else:
             self.tree.leaf(name, **attributes)
 
+    def element(self, name: str, /, **attributes: str | None) -> Output:
+        """For `with`: in XML, the items of the block are children of this element."""
+        if self.tree is not None:
+            self.tree.open(name, **attributes)
+        return self
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, *_: object) -> None:
+        if self.tree is not None:
+            self.tree.close()
+
     def refuse(self, reports: Sequence[Report]) -> None:
         """Why the tool did not do what it was asked."""
         if self.tree is None:
@@ -150,15 +172,34 @@ class Output:
     def finish(self, code: int) -> None:
         """The end: in XML the whole document."""
         if self.tree is not None:
-            from standfast.compat.exit_codes import exit_text
             from standfast.compat.result_xml import end_result
 
-            self._text = [end_result(self.tree, code, exit_text(code), self._problems)]
+            self._text = [end_result(self.tree, code, self._problems)]
         path = self.options.value("output-to")
         if path in {"", "-"}:
             self.flush()
         else:
             _write(path, "".join(self._text))
+
+
+def tool(command: Command) -> Callable[[CommandWork], Callable[..., int]]:
+    """Turns the work of a tool into its `main(argv=None)`."""
+    return lambda work: lambda argv=None: run_command(command, work, argv)
+
+
+def tool_with_help(
+    name: str, help_text: str, options: Sequence[Option], *, version: str = "", exit_code: int = EXIT_USAGE
+) -> Callable[[PlainWork], Callable[..., int]]:
+    """The same for a tool whose --help and --version are fixed texts. `exit_code` is that for a wrong option."""
+
+    def whole(work: PlainWork, words: Sequence[str]) -> int:
+        given = parse_options(words, options, exit_code)
+        if "help" in given or "version" in given:
+            say(help_text if "help" in given else version)
+            return 0
+        return work(given, words)
+
+    return lambda work: lambda argv=None: run_tool(name, lambda words: whole(work, words), argv)
 
 
 def run_command(command: Command, work: CommandWork, argv: Sequence[str] | None) -> int:

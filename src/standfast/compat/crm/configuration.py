@@ -1,18 +1,7 @@
-"""A configuration as objects, a working copy of it for edits, and the ids of new elements.
+"""A CIB as the objects that `crm configure` presents, a working copy for edits, and the ids of new elements.
 
-The configuration as objects: a CIB document as `crm configure` presents it.
-
-Owns: which elements are objects, finding them, sections, references. Does not own: changing them (configuration_edit.py),
-text (configuration_text.py). Invariant: the document is its own copy; the caller's tree is never changed.
-
-A configuration while it is edited, with what has to be looked up for each object of a large text.
-
-Invariant: `used` holds every id of the document, and `document` finds objects by table (Configuration.keep_index).
-
-Ids for elements without one in the text: taken from the element that was there before, else made from the parent's id.
-
-The names are crmsh's: `vip-instance_attributes-ip`, `vip-monitor-10s`, `vip-meta_attributes`, `l1-rule-expression`; a name
-that is taken gets `-0`, `-1`, ... Invariant after `assign`: every element that needs an id has one, unique in the document.
+An element without an id in the text takes that of the element it replaces, otherwise one made from its parent's. The names are
+crmsh's: `vip-instance_attributes-ip`, `vip-monitor-10s`, `l1-rule-expression`. A name that is taken gets `-0`, `-1`, ...
 """
 
 from __future__ import annotations
@@ -43,7 +32,7 @@ class Object:
 
 
 class Configuration:
-    """A private copy of a CIB. `version` is the CIB's version when it was read."""
+    """A private copy of a CIB: the caller's tree is never changed. `version` is the CIB's version when it was read."""
 
     def __init__(self, root: etree._Element, version: str = "") -> None:
         """Takes `<cib>` or `<configuration>`; a missing configuration is made."""
@@ -54,7 +43,6 @@ class Configuration:
         self._index: dict[str, Object] | None = None
 
     def copy(self) -> Configuration:
-        """An independent copy."""
         return Configuration(self.root, self.version)
 
     def section(self, name: str) -> etree._Element:
@@ -62,12 +50,8 @@ class Configuration:
         found = self.configuration.find(name)
         if found is not None:
             return found
-        element = etree.Element(name)
-        later = (
-            grammar_tables.SECTION_ORDER[grammar_tables.SECTION_ORDER.index(name) + 1 :]
-            if name in grammar_tables.SECTION_ORDER
-            else ()
-        )
+        element, order = etree.Element(name), grammar_tables.SECTION_ORDER
+        later = order[order.index(name) + 1 :] if name in order else ()
         for position, child in enumerate(self.configuration):
             if child.tag in later:
                 self.configuration.insert(position, element)
@@ -106,7 +90,6 @@ class Configuration:
 
     @property
     def has_index(self) -> bool:
-        """Whether objects are looked up in a table."""
         return self._index is not None
 
     def keep_index(self) -> None:
@@ -138,10 +121,8 @@ class Configuration:
     def find_node(self, name: str) -> Object | None:
         """The node of that id or uname."""
         nodes = self.nodes()
-        for item in nodes:
-            if item.ident == name:
-                return item
-        return next((item for item in nodes if item.element.get("uname") == name), None)
+        by_name = next((item for item in nodes if item.element.get("uname") == name), None)
+        return next((item for item in nodes if item.ident == name), by_name)
 
     def nodes(self) -> list[Object]:
         """All configured nodes, in the order of the CIB."""
@@ -222,7 +203,9 @@ def references_of(constraint: etree._Element) -> list[str]:
 
 
 class WorkingCopy:
-    """`document` is changed in place. `running` are resources that may not be deleted; `notices` are side effects."""
+    """A configuration that is edited in place. `running` are resources that may not be deleted; `notices` are side effects.
+
+    Invariant: `used` holds every id of the document, and `document` finds objects by its index."""
 
     def __init__(self, document: Configuration, running: Collection[str] = ()) -> None:
         """Takes the document over: a caller that still needs it unchanged passes a copy."""
@@ -308,7 +291,7 @@ def used_ids(root: etree._Element) -> set[str]:
 
 
 def assign(element: etree._Element, used: set[str], previous: etree._Element | None = None) -> None:
-    """Give ids to all of `element`; `previous` is the same object before the change, whose ids are kept where children match.
+    """Give every element that needs one an id that is unique in the document. Children that match keep their ids in `previous`.
 
     `used` holds the ids of the rest of the document and grows by those given here.
     """
@@ -326,7 +309,7 @@ def name_operation(operation: etree._Element, resource: str, used: set[str]) -> 
 
 
 def _keep(element: etree._Element, previous: etree._Element | None) -> None:
-    """Copy ids from the old object's elements to the new one's, pairing children by words.SIBLING_KEYS, each once."""
+    """Copy ids from the old object's elements to the new one's, pairing children by SIBLING_KEYS, each once."""
     if previous is None:
         return
     if element.get("id") is None and previous.get("id") is not None and element.get("id-ref") is None:

@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
 
 from standfast import __version__
 from standfast.base.exit_codes import EXIT_USAGE, refusal
 from standfast.compat.corosync_text import COROSYNC_VERSION
-from standfast.tools.option_parser import option, parse_options
-from standfast.tools.tool_runner import run_tool, say
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
+from standfast.tools.option_parser import Options, option
+from standfast.tools.tool_runner import tool_with_help
 
 HELP = """\
 usage: corosync -v | -t [-c FILE]
@@ -30,24 +27,14 @@ _OPTIONS = (
     option("foreground", "f"),
     option("help", "h", "help"),
 )
+_VERSION = f"Corosync Cluster Engine, version '{COROSYNC_VERSION}'\nStandfast {__version__} takes its place.\n"
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    """Run the tool."""
-    return run_tool("corosync", _work, argv)
-
-
-def _work(argv: Sequence[str]) -> int:
-    options = parse_options(argv, _OPTIONS)
-    if "help" in options:
-        say(HELP)
-    elif "version" in options:
-        say(f"Corosync Cluster Engine, version '{COROSYNC_VERSION}'\nStandfast {__version__} takes its place.\n")
-    elif "test" in options:
-        from standfast.tools import config_check
-
-        return config_check.main([options.value("file")] if "file" in options else [])
-    else:
+@tool_with_help("corosync", HELP, _OPTIONS, version=_VERSION)
+def main(options: Options, _: Sequence[str]) -> int:
+    if "test" not in options:
         what = "this command starts no engine"
         raise refusal("corosync.usage", what, "", "systemctl start standfast-engine", exit_code=EXIT_USAGE)
-    return 0
+    from standfast.tools import config_check
+
+    return config_check.main([options.value("file")] if "file" in options else [])

@@ -13,9 +13,9 @@ from standfast.base.exit_codes import EXIT_ERROR
 from standfast.base.report import Refused
 from standfast.compat import corosync_text
 from standfast.tools.corosync.engine_client import connect, engine_status
-from standfast.tools.option_parser import option, parse_options
+from standfast.tools.option_parser import Options, option
 from standfast.tools.pacemaker.crm_report import log_text
-from standfast.tools.tool_runner import complain, run_tool, say
+from standfast.tools.tool_runner import complain, say, tool_with_help
 
 HELP = """\
 usage: corosync-blackbox [-h]
@@ -26,15 +26,8 @@ SINCE_S = 86_400
 NAME = "corosync-blackbox"
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    """Run the tool."""
-    return run_tool(NAME, _work, argv)
-
-
-def _work(argv: Sequence[str]) -> int:
-    if "help" in parse_options(argv, (option("help", "h", "help"),), exit_code=EXIT_ERROR):
-        say(HELP)
-        return 0
+@tool_with_help(NAME, HELP, (option("help", "h", "help"),), exit_code=EXIT_ERROR)
+def main(_options: Options, _argv: Sequence[str]) -> int:
     code = 0
     try:
         with connect("Failed to initialize the cmap API. Error CS_ERR_LIBRARY") as engine:

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from standfast.base.exit_codes import EXIT_ERROR
 from standfast.compat import corosync_text
 from standfast.tools.corosync.engine_client import connect, engine_status, positive
-from standfast.tools.option_parser import Options, option, parse_options
+from standfast.tools.option_parser import option, parse_options
 from standfast.tools.tool_runner import run_tool, say
 
 HELP = """\
@@ -47,20 +47,15 @@ _BAD_ID = "The nodeid was not valid, try a positive number"
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Run the tool."""
     return run_tool("corosync-cfgtool", _work, argv)
 
 
 def _work(argv: Sequence[str]) -> int:
     options = parse_options(argv, _OPTIONS, exit_code=EXIT_ERROR)
     action = options.last(_ACTIONS)
-    if action in {"", "help"}:
+    if not action:
         say(HELP)
         return 0
-    return _act(action, options)
-
-
-def _act(action: str, options: Options) -> int:
     node = positive(options.value(action), _BAD_ID) if action in {"kill", "address"} else 0
     if action == "reload":
         say("Reloading corosync.conf...\n")

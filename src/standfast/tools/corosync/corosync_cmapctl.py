@@ -12,8 +12,8 @@ from collections.abc import Sequence
 from standfast.base.exit_codes import EXIT_ERROR
 from standfast.compat import corosync_text
 from standfast.tools.corosync.engine_client import connect, engine_status
-from standfast.tools.option_parser import option, parse_options
-from standfast.tools.tool_runner import run_tool, say
+from standfast.tools.option_parser import Options, option
+from standfast.tools.tool_runner import say, tool_with_help
 
 HELP = """\
 
@@ -28,35 +28,20 @@ usage:  corosync-cmapctl [-b] [-q] [-m map] [-g] [key...]
 """
 _OPTIONS = (
     *(option(letter, letter) for letter in "qgsdDtTb"),
-    option("h", "h", "help"),
+    option("help", "h", "help"),
     *(option(letter, letter, takes="value") for letter in "mpC"),
 )
 _SETTABLE = {"quorum.cancel_wait_for_all": "cancel_wait_for_all", "quorum.expected_votes": "expected_votes"}
+_NOT_OFFERED = {"d": "deleting", "D": "deleting", "p": "loading", "C": "clearing", "t": "tracking", "T": "tracking"}
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    """Run the tool."""
-    return run_tool("corosync-cmapctl", _work, argv)
-
-
-def _work(argv: Sequence[str]) -> int:
-    options = parse_options(argv, _OPTIONS, exit_code=EXIT_ERROR)
-    if "h" in options:
-        say(HELP)
-        return 0
-
+@tool_with_help("corosync-cmapctl", HELP, _OPTIONS, exit_code=EXIT_ERROR)
+def main(options: Options, _: Sequence[str]) -> int:
     which = options.value("m", "icmap")
     if which not in {"icmap", "default", "stats"}:
         return _failed("invalid map name, must be 'default', 'icmap' or 'stats'")
 
-    for letter, what in (
-        ("d", "deleting"),
-        ("D", "deleting"),
-        ("p", "loading"),
-        ("C", "clearing"),
-        ("t", "tracking"),
-        ("T", "tracking"),
-    ):
+    for letter, what in _NOT_OFFERED.items():
         if letter in options:
             return _failed(f"-{letter}: {what} keys is not offered: change corosync.conf, then corosync-cfgtool -R")
 

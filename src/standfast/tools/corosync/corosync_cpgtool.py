@@ -13,8 +13,8 @@ from standfast.base.exit_codes import EXIT_ERROR
 from standfast.client.daemon_connection import Connection
 from standfast.compat.corosync_text import addresses_of
 from standfast.tools.corosync.engine_client import connect, engine_status
-from standfast.tools.option_parser import option, parse_options
-from standfast.tools.tool_runner import run_tool, say
+from standfast.tools.option_parser import Options, option
+from standfast.tools.tool_runner import say, tool_with_help
 
 HELP = """\
 corosync-cpgtool [-d delimiter] [-e] [-n] [-h]
@@ -30,16 +30,8 @@ GROUP = "standfast"
 _OPTIONS = (option("delimiter", "d", takes="value"), option("raw", "e"), option("names", "n"), option("help", "h", "help"))
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    """Run the tool."""
-    return run_tool("corosync-cpgtool", _work, argv)
-
-
-def _work(argv: Sequence[str]) -> int:
-    options = parse_options(argv, _OPTIONS, exit_code=EXIT_ERROR)
-    if "help" in options:
-        say(HELP)
-        return 0
+@tool_with_help("corosync-cpgtool", HELP, _OPTIONS, exit_code=EXIT_ERROR)
+def main(options: Options, _: Sequence[str]) -> int:
     with connect("Could not initialize corosync cpg API error 2") as engine:
         status = engine_status(engine)
     members = _members(status["local"]) if status["client_attached"] else []

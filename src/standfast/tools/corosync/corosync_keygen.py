@@ -12,8 +12,8 @@ from collections.abc import Sequence
 
 from standfast.config.authkey_check import KEY_BYTES_DEFAULT, KEY_BYTES_MAX, KEY_BYTES_MIN
 from standfast.config.cluster_config import KEYFILE
-from standfast.tools.option_parser import option, parse_options
-from standfast.tools.tool_runner import run_tool, say
+from standfast.tools.option_parser import Options, option
+from standfast.tools.tool_runner import say, tool_with_help
 
 HELP = f"""\
 Usage: corosync-keygen [-k <keyfile>] [-s size] [-r <randomfile>] [-l] [-h]
@@ -38,16 +38,8 @@ _OPTIONS = (
 EXIT_ARGUMENT, EXIT_CREATE, EXIT_MODE, EXIT_WRITE = 1, 2, 3, 4
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    """Run the tool."""
-    return run_tool("corosync-keygen", _work, argv)
-
-
-def _work(argv: Sequence[str]) -> int:
-    options = parse_options(argv, _OPTIONS, exit_code=EXIT_ARGUMENT)
-    if "help" in options:
-        say(HELP)
-        return 0
+@tool_with_help("corosync-keygen", HELP, _OPTIONS, exit_code=EXIT_ARGUMENT)
+def main(options: Options, _: Sequence[str]) -> int:
     size = options.value("size", str(KEY_BYTES_DEFAULT))
     if not (size.isdecimal() and size.isascii() and KEY_BYTES_MIN <= int(size) <= KEY_BYTES_MAX):
         return _failed(EXIT_ARGUMENT, f"Unsupported key size (supported <{KEY_BYTES_MIN},{KEY_BYTES_MAX}>)")
@@ -68,10 +60,7 @@ def _gather(source: str, size: int) -> bytes:
     """Up to `size` bytes of the source, fewer when it ends before."""
     key = b""
     with open(source, "rb", buffering=0) as stream:
-        while len(key) < size:
-            part = stream.read(size - len(key))
-            if not part:
-                break
+        while len(key) < size and (part := stream.read(size - len(key))):
             key += part
     return key
 

@@ -20,7 +20,6 @@ _OPTIONS = (*(option(letter, letter) for letter in "Hsv"), option("h", "h", "hel
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Run the tool."""
     return run_tool("corosync-qdevice-tool", _work, argv)
 
 

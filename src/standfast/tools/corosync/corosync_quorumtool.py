@@ -9,8 +9,8 @@ from collections.abc import Sequence
 from standfast.base.exit_codes import EXIT_ERROR
 from standfast.compat import corosync_text
 from standfast.tools.corosync.engine_client import connect, engine_status, positive
-from standfast.tools.option_parser import Options, option, parse_options
-from standfast.tools.tool_runner import run_tool, say
+from standfast.tools.option_parser import Options, option
+from standfast.tools.tool_runner import say, tool_with_help
 
 EXIT_NOT_QUORATE = 2
 MONITOR_POLL_S = 0.5
@@ -39,21 +39,13 @@ corosync-quorumtool <options>
 """
 _OPTIONS = (
     *(option(letter, letter) for letter in "VHaslpmfiW"),
-    option("h", "h", "help"),
+    option("help", "h", "help"),
     *(option(letter, letter, takes="value") for letter in "evno"),
 )
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    """Run the tool."""
-    return run_tool("corosync-quorumtool", _work, argv)
-
-
-def _work(argv: Sequence[str]) -> int:
-    options = parse_options(argv, _OPTIONS, exit_code=EXIT_ERROR)
-    if "h" in options:
-        say(HELP)
-        return 0
+@tool_with_help("corosync-quorumtool", HELP, _OPTIONS, exit_code=EXIT_ERROR)
+def main(options: Options, _: Sequence[str]) -> int:
     if "V" in options:
         say(f"corosync-quorumtool version: {corosync_text.COROSYNC_VERSION}\n")
         return 0

@@ -16,12 +16,10 @@ from standfast.compat.xml_text import Place, elements, status_place, xpath_text
 from standfast.tools.manager_client import Manager, delete
 from standfast.tools.option_parser import Command, Options, option
 from standfast.tools.pacemaker import attribute_sets as sets
-from standfast.tools.tool_runner import Output, run_command
+from standfast.tools.tool_runner import Output, tool
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-
     from standfast.tools.manager_client import Operation
 
 DELAY_S_MAX = 3600.0
@@ -35,51 +33,38 @@ _CHANGES = ("update", "update-both", "delete", "delay-only")
 COMMAND = Command(
     "attrd_updater",
     "Show and change attributes of nodes that last until the node leaves the cluster; agents call it.",
-    (
-        (
-            "Which attribute",
-            (
-                option("name", "n", "name", value="NAME", text="the attribute of this name"),
-                option("pattern", "P", "pattern", value="REGEX", text="all whose names match (with -U, -B, -D)"),
-            ),
+    {
+        "Which attribute": (
+            option("name", "n", "name", value="NAME", text="the attribute of this name"),
+            option("pattern", "P", "pattern", value="REGEX", text="all whose names match (with -U, -B, -D)"),
         ),
-        (
-            "Commands",
-            (
-                option("update", "U", "update", value="VALUE", text="set it; value++ and value+=N count up"),
-                option("update", "v", takes="value"),
-                option("update-both", "B", "update-both", value="VALUE", text="the same, with the delay of -d"),
-                option("delay-only", "Y", "update-delay", text="accepted: the delay is that of each call"),
-                option("query", "Q", "query", text="print the value on this node"),
-                option("delete", "D", "delete", text="remove it"),
-                option("refresh", "R", "refresh", text="accepted: values are in the CIB already"),
-            ),
+        "Commands": (
+            option("update", "U", "update", value="VALUE", text="set it; value++ and value+=N count up"),
+            option("update", "v", takes="value"),
+            option("update-both", "B", "update-both", value="VALUE", text="the same, with the delay of -d"),
+            option("delay-only", "Y", "update-delay", text="accepted: the delay is that of each call"),
+            option("query", "Q", "query", text="print the value on this node"),
+            option("delete", "D", "delete", text="remove it"),
+            option("refresh", "R", "refresh", text="accepted: values are in the CIB already"),
         ),
-        (
-            "Further options",
-            (
-                option("delay", "d", "delay", value="TIME", text="wait for further changes, then put all in force at once"),
-                option("node", "N", "node", value="NODE", text="on this node instead of the local one", if_empty=EXIT_NO_SUCH),
-                option("all", "A", "all", text="with -Q: the values on all nodes"),
-                option("set", "s", "set", value="ID", text="the set of attributes for a new one"),
-                option("utilization", "z", "utilization", text="a new one is a utilization attribute"),
-                option("private", "p", "private", text="accepted: private attributes are in the CIB, too"),
-                option("wait", "W", "wait", value="WORD", text="accepted: a change is always waited for"),
-                option("lifetime", "l", "lifetime", value="WORD", text="accepted: the original ignores it, too"),
-                option("lifetime", "S", "section", takes="value"),
-                option("quiet", "q", "quiet"),
-            ),
+        "Further options": (
+            option("delay", "d", "delay", value="TIME", text="wait for further changes, then put all in force at once"),
+            option("node", "N", "node", value="NODE", text="on this node instead of the local one", if_empty=EXIT_NO_SUCH),
+            option("all", "A", "all", text="with -Q: the values on all nodes"),
+            option("set", "s", "set", value="ID", text="the set of attributes for a new one"),
+            option("utilization", "z", "utilization", text="a new one is a utilization attribute"),
+            option("private", "p", "private", text="accepted: private attributes are in the CIB, too"),
+            option("wait", "W", "wait", value="WORD", text="accepted: a change is always waited for"),
+            option("lifetime", "l", "lifetime", value="WORD", text="accepted: the original ignores it, too"),
+            option("lifetime", "S", "section", takes="value"),
+            option("quiet", "q", "quiet"),
         ),
-    ),
+    },
 )  # fmt: skip
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    """Run the tool."""
-    return run_command(COMMAND, _work, argv)
-
-
-def _work(options: Options, output: Output) -> int:
+@tool(COMMAND)
+def main(options: Options, output: Output) -> int:
     command = options.last((*_CHANGES, "query", "refresh"))
     name, pattern = options.value("name"), options.value("pattern")
     wrong = ""

@@ -1,21 +1,17 @@
-"""cibadmin: the CIB as XML, read and changed by scope, id and XPath. The manager judges the XML; this sends and prints.
-
-Where the matches of an XPath stand in a CIB: `cibadmin -Q --xpath X --node-path`.
-"""
+"""cibadmin: the CIB as XML, read and changed by scope, id and XPath. The manager validates the XML; this sends and prints."""
 
 from __future__ import annotations
 
 import re
 import sys
-from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
-from standfast.base.exit_codes import EXIT_CONFIG, EXIT_DATA, EXIT_EXISTS, EXIT_NO_SUCH, EXIT_UNSAFE, EXIT_USAGE
+from standfast.base.exit_codes import EXIT_CONFIG, EXIT_DATA, EXIT_EXISTS, EXIT_NO_SUCH, EXIT_UNSAFE, EXIT_USAGE, refusal
 from standfast.base.report import Refused, error
 from standfast.compat.xml_text import elements, tag, xpath_text
 from standfast.tools.manager_client import Manager
 from standfast.tools.option_parser import Command, Options, option
-from standfast.tools.tool_runner import Output, run_command
+from standfast.tools.tool_runner import Output, tool
 
 if TYPE_CHECKING:
     from lxml.etree import _Element as Element
@@ -41,54 +37,45 @@ _FAILURES = {
 COMMAND = Command(
     "cibadmin",
     "Read and change the cluster's configuration (the CIB) as XML.",
-    (
-        (
-            "Commands",
-            (
-                option("query", "Q", "query", text="print it, or the part that --scope or --xpath chooses"),
-                option("create", "C", "create", text="add an object; fails when it exists"),
-                option("modify", "M", "modify", text="merge into the object of the same name and id"),
-                option("replace", "R", "replace", text="put the XML in the place of the object, or of the whole"),
-                option("delete", "D", "delete", text="remove the first object that matches"),
-                option("delete-all", "d", "delete-all", text="with --xpath: remove all that match (needs --force)"),
-                option("patch", "P", "patch", text="apply a difference that crm_diff made"),
-                option("bump", "B", "bump", text="count the version up, so that older copies lose"),
-                option("erase", "E", "erase", text="remove the whole configuration (needs --force)"),
-                option("upgrade", "u", "upgrade", text="bring it to the present schema (needs --force)"),
-                option("empty", "a", "empty", takes="maybe", value="SCHEMA", text="print an empty CIB"),
-                option("md5", "5", "md5-sum", text="the digest that Pacemaker keeps beside its file on disk"),
-                option("md5-versioned", "6", "md5-sum-versioned", text="the digest of a difference's result"),
-            ),
+    {
+        "Commands": (
+            option("query", "Q", "query", text="print it, or the part that --scope or --xpath chooses"),
+            option("create", "C", "create", text="add an object; fails when it exists"),
+            option("modify", "M", "modify", text="merge into the object of the same name and id"),
+            option("replace", "R", "replace", text="put the XML in the place of the object, or of the whole"),
+            option("delete", "D", "delete", text="remove the first object that matches"),
+            option("delete-all", "d", "delete-all", text="with --xpath: remove all that match (needs --force)"),
+            option("patch", "P", "patch", text="apply a difference that crm_diff made"),
+            option("bump", "B", "bump", text="count the version up, so that older copies lose"),
+            option("erase", "E", "erase", text="remove the whole configuration (needs --force)"),
+            option("upgrade", "u", "upgrade", text="bring it to the present schema (needs --force)"),
+            option("empty", "a", "empty", takes="maybe", value="SCHEMA", text="print an empty CIB"),
+            option("md5", "5", "md5-sum", text="the digest that Pacemaker keeps beside its file on disk"),
+            option("md5-versioned", "6", "md5-sum-versioned", text="the digest of a difference's result"),
         ),
-        (
-            "Input",
-            (
-                option("text", "X", "xml-text", value="XML", text="this XML"),
-                option("file", "x", "xml-file", value="FILE", text="the XML in a file, packed or plain"),
-                option("pipe", "p", "xml-pipe", text="the XML in standard input"),
-            ),
+        "Input": (
+            option("text", "X", "xml-text", value="XML", text="this XML"),
+            option("file", "x", "xml-file", value="FILE", text="the XML in a file, packed or plain"),
+            option("pipe", "p", "xml-pipe", text="the XML in standard input"),
         ),
-        (
-            "Further options",
-            (
-                option("scope", "o", "scope", "obj_type", value="SECTION", text=f"one of: {', '.join(SCOPES)}"),
-                option("xpath", "A", "xpath", value="XPATH", text="the elements that an XPath selects, instead of --scope",
-                       if_empty=EXIT_NO_SUCH),
-                option("allow-create", "c", "allow-create", text="with --modify: add what is not there"),
-                option("alone", "n", "no-children", text="with --query: without what is inside"),
-                option("path", "e", "node-path", text="with --xpath: print where the matches stand"),
-                option("score", "score", text="value++ and value+=N count up from the present value"),
-                option("force", "f", "force", text="do it although it is dangerous, or older"),
-                option("user", "U", "user", value="USER", text="with the rights of this user (root only)"),
-                option("access", "S", "show-access", takes="maybe", value="FORM",
-                       text="with -Q and -U: show what the user may read and write, as color, text or namespace"),
-                option("timeout", "t", "timeout", value="TIME", text="how long to wait for an answer (default 60 s)"),
-                option("local", "l", "local"),
-                option("sync", "s", "sync-call"),
-                option("node", "N", "node", "host", takes="value"),
-            ),
+        "Further options": (
+            option("scope", "o", "scope", "obj_type", value="SECTION", text=f"one of: {', '.join(SCOPES)}"),
+            option("xpath", "A", "xpath", value="XPATH", text="the elements that an XPath selects, instead of --scope",
+                   if_empty=EXIT_NO_SUCH),
+            option("allow-create", "c", "allow-create", text="with --modify: add what is not there"),
+            option("alone", "n", "no-children", text="with --query: without what is inside"),
+            option("path", "e", "node-path", text="with --xpath: print where the matches stand"),
+            option("score", "score", text="value++ and value+=N count up from the present value"),
+            option("force", "f", "force", text="do it although it is dangerous, or older"),
+            option("user", "U", "user", value="USER", text="with the rights of this user (root only)"),
+            option("access", "S", "show-access", takes="maybe", value="FORM",
+                   text="with -Q and -U: show what the user may read and write, as color, text or namespace"),
+            option("timeout", "t", "timeout", value="TIME", text="how long to wait for an answer (default 60 s)"),
+            option("local", "l", "local"),
+            option("sync", "s", "sync-call"),
+            option("node", "N", "node", "host", takes="value"),
         ),
-    ),
+    },
     notes="""\
 Examples:
   cibadmin -Q -o resources                                 print the resources
@@ -99,7 +86,7 @@ Examples:
         "patch query replace scope sync-call timeout upgrade user verbose version xml-file xml-pipe xml-text xpath"
     ),
 )  # fmt: skip
-_COMMANDS = tuple(item.key for item in COMMAND.groups[0][1])
+_COMMANDS = tuple(item.key for item in COMMAND.groups["Commands"])
 _UPDATES = re.compile(r"""(<cib\b[^<>]*?)\snum_updates=(?:"\d*"|'\d*')""")
 """What is merged into the CIB may be older by changes of the status, which happen all the time; its epoch counts."""
 _DANGEROUS = (
@@ -108,29 +95,27 @@ _DANGEROUS = (
 )
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    """Run the tool."""
-    return run_command(COMMAND, _work, argv)
-
-
-def _work(options: Options, output: Output) -> int:
+@tool(COMMAND)
+def main(options: Options, output: Output) -> int:
     if options.rest:
         what = f"non-option ARGV-elements: {' '.join(options.rest)}"
         remedy = next((f"a section is chosen by -o {word}" for word in options.rest if word in SCOPES), "")
-        raise Refused(error("cibadmin.usage", what, "", remedy), exit_code=EXIT_USAGE)
+        raise refusal("cibadmin.usage", what, "", remedy, exit_code=EXIT_USAGE)
     command = options.last(_COMMANDS)
     if not command:
-        raise Refused(error("cibadmin.usage", "a command is needed", "", "for example cibadmin -Q"), exit_code=EXIT_USAGE)
+        raise refusal("cibadmin.usage", "a command is needed", "", "for example cibadmin -Q", exit_code=EXIT_USAGE)
     if command == "empty":
-        _print(output, _empty(options.value("empty")))
+        from standfast.client.shadow_cibs import empty
+
+        _print(output, empty(options.value("empty")).replace(' epoch="0"', ' epoch="1"', 1))  # a draft's epoch begins at 0
         return 0
     if command in {"md5", "md5-versioned"}:
         return _digest(options, output, is_versioned=command == "md5-versioned")
     if command != "query" and options.value("scope") not in KNOWN_SCOPES:
         what, remedy = f"the scope {options.value('scope')!r} is not known", "one of: " + " ".join(SCOPES)
-        raise Refused(error("cibadmin.scope", what, "", remedy), exit_code=EXIT_USAGE)
+        raise refusal("cibadmin.scope", what, "", remedy, exit_code=EXIT_USAGE)
     if command in {"erase", "upgrade", "delete-all"} and "force" not in options:
-        raise Refused(error("cibadmin.force", _DANGEROUS), exit_code=EXIT_UNSAFE)
+        raise refusal("cibadmin.force", _DANGEROUS, exit_code=EXIT_UNSAFE)
     from standfast.tools.time_text import seconds
 
     manager = Manager("cibadmin", timeout_s=seconds(options.value("timeout"), DEFAULT_TIMEOUT_S))
@@ -190,12 +175,6 @@ def _query(manager: Manager, options: Options, output: Output) -> int:
     else:
         _print(output, xml)
     return 0
-
-
-def _empty(schema: str) -> str:
-    from standfast.client.shadow_cibs import empty
-
-    return empty(schema).replace(' epoch="0"', ' epoch="1"', 1)  # as the original's; a draft's begins at 0
 
 
 def _digest(options: Options, output: Output, *, is_versioned: bool) -> int:
@@ -295,13 +274,13 @@ def _input(options: Options) -> str:
             data = read_xml_file(options.value("file"))
         else:
             what, remedy = "this command needs XML", "-X XML, -x FILE or -p (standard input)"
-            raise Refused(error("cibadmin.usage", what, "", remedy), exit_code=EXIT_USAGE)
+            raise refusal("cibadmin.usage", what, "", remedy, exit_code=EXIT_USAGE)
         return _not_empty(data.decode())
     except OSError as fault:
         report = error("cibadmin.input", f"Couldn't parse input from {options.value('file')}", fault.strerror or "")
         raise Refused(report, exit_code=EXIT_CONFIG) from None
     except UnicodeDecodeError:
-        raise Refused(error("cibadmin.input", "the input is not UTF-8"), exit_code=EXIT_CONFIG) from None
+        raise refusal("cibadmin.input", "the input is not UTF-8", exit_code=EXIT_CONFIG) from None
 
 
 def _closed(xml: str) -> str:
@@ -322,7 +301,7 @@ def _closed(xml: str) -> str:
 
 def _not_empty(xml: str) -> str:
     if not xml.strip():
-        raise Refused(error("cib.not-xml", "the input is empty", "", "it has to be XML"), exit_code=EXIT_DATA)
+        raise refusal("cib.not-xml", "the input is empty", "", "it has to be XML", exit_code=EXIT_DATA)
     return xml
 
 
@@ -337,11 +316,8 @@ def node_paths(xml: str, xpath: str) -> list[str]:
     found = root.xpath(xpath)
     matches = [item for item in found if isinstance(item, etree._Element)] if isinstance(found, list) else []  # noqa: SLF001
     if not matches:
-        raise Refused(error("cib.no-such-object", f"nothing matches {xpath}"), exit_code=105)
-    paths = []
-    for match in matches:
-        steps = [match, *match.iterancestors()]
-        paths.append(
-            "".join(f"/{step.tag!s}" + (f"[@id='{step.get('id')}']" if step.get("id") else "") for step in reversed(steps))
-        )
-    return paths
+        raise refusal("cib.no-such-object", f"nothing matches {xpath}", exit_code=105)
+    steps = ([*reversed(list(match.iterancestors())), match] for match in matches)
+    return [
+        "".join(f"/{step.tag!s}" + (f"[@id='{step.get('id')}']" if step.get("id") else "") for step in path) for path in steps
+    ]

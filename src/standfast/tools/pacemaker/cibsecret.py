@@ -12,7 +12,7 @@ COMMAND = Command(
     "cibsecret",
     "Keep the value of a sensitive parameter in files that only root can read, and not in the configuration, where every member "
     "of haclient can. The files are copied to the other nodes by ssh.",
-    (("Options", (option("files-only", "C", text="use the files alone, not the configuration"),)),),
+    {"Options": (option("files-only", "C", text="use the files alone, not the configuration"),)},
     forms=(),
     usage="[-C] COMMAND [RESOURCE PARAMETER [VALUE]]",
     notes="""Commands:
@@ -28,7 +28,6 @@ COMMAND = Command(
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Run the tool."""
     return run_plain(COMMAND, _work, argv)
 
 

@@ -9,60 +9,49 @@ from standfast.compat.xml_text import Place
 from standfast.tools.manager_client import Manager
 from standfast.tools.option_parser import Command, Options, option
 from standfast.tools.pacemaker import attribute_sets as sets
-from standfast.tools.tool_runner import RESOURCE, Output, run_command
+from standfast.tools.tool_runner import RESOURCE, Output, tool
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-
     from standfast.base.report import Refused
 
 COMMAND = Command(
     "crm_attribute",
     "Show and change cluster options and attributes of nodes.",
-    (
-        (
-            "Which attribute",
-            (
-                option("name", "n", "name", "attr-name", value="NAME", text="the attribute or option of this name",
-                       if_empty=EXIT_NO_SUCH),
-                option("pattern", "P", "pattern", value="REGEX", text="all whose names match (with -t nodes or -t status)"),
-                option("promotion", "p", "promotion", takes="maybe", value="RSC",
-                       text="the promotion score of a resource (default: that of the agent that calls)"),
-                option("set", "s", "set-name", value="ID", text="the one in this set, when several match", if_empty=EXIT_CONFIG),
-                option("id", "i", "id", "attr-id", value="ID", text="the one with this XML id, when several match",
-                       if_empty=EXIT_CONFIG),
-            ),
+    {
+        "Which attribute": (
+            option("name", "n", "name", "attr-name", value="NAME", text="the attribute or option of this name",
+                   if_empty=EXIT_NO_SUCH),
+            option("pattern", "P", "pattern", value="REGEX", text="all whose names match (with -t nodes or -t status)"),
+            option("promotion", "p", "promotion", takes="maybe", value="RSC",
+                   text="the promotion score of a resource (default: that of the agent that calls)"),
+            option("set", "s", "set-name", value="ID", text="the one in this set, when several match", if_empty=EXIT_CONFIG),
+            option("id", "i", "id", "attr-id", value="ID", text="the one with this XML id, when several match",
+                   if_empty=EXIT_CONFIG),
         ),
-        (
-            "Commands",
-            (
-                option("query", "G", "query", "get-value", text="print the value (the default)"),
-                option("update", "v", "update", "attr-value", value="VALUE", text="set it; value++ and value+=N count up"),
-                option("delete", "D", "delete", "delete-attr", text="remove it"),
-                option("list-options", "L", "list-options", value="cluster", text="list the cluster options, with defaults"),
-                option("all", "a", "all", text="with --list-options: advanced options too"),
-            ),
+        "Commands": (
+            option("query", "G", "query", "get-value", text="print the value (the default)"),
+            option("update", "v", "update", "attr-value", value="VALUE", text="set it; value++ and value+=N count up"),
+            option("delete", "D", "delete", "delete-attr", text="remove it"),
+            option("list-options", "L", "list-options", value="cluster", text="list the cluster options, with defaults"),
+            option("all", "a", "all", text="with --list-options: advanced options too"),
         ),
-        (
-            "Where",
-            (
-                option("type", "t", "type", value="SECTION",
-                       text="crm_config (default), nodes, status, rsc_defaults or op_defaults", if_empty=EXIT_USAGE),
-                option("node", "N", "node", "node-uname", value="NODE", text="an attribute of this node", if_empty=EXIT_NO_SUCH),
-                option("node", "U", "uname", takes="value"),
-                option("lifetime", "l", "lifetime", value="WORD",
-                       text="forever: in the configuration; reboot: until the node leaves the cluster", if_empty=EXIT_USAGE),
-                option("utilization", "z", "utilization", text="a utilization attribute of the node"),
-                option("default", "d", "default", value="VALUE", text="with -G: print this when nothing is set"),
-                option("score", "score", text="the value is a score"),
-                option("quiet", "q", "quiet", text="print only the value"),
-                option("quiet", "Q"),
-                option("wait", "W", "wait", value="WORD", text="accepted: a change is always waited for"),
-                option("idle", "!", "inhibit-policy-engine"),
-            ),
+        "Where": (
+            option("type", "t", "type", value="SECTION",
+                   text="crm_config (default), nodes, status, rsc_defaults or op_defaults", if_empty=EXIT_USAGE),
+            option("node", "N", "node", "node-uname", value="NODE", text="an attribute of this node", if_empty=EXIT_NO_SUCH),
+            option("node", "U", "uname", takes="value"),
+            option("lifetime", "l", "lifetime", value="WORD",
+                   text="forever: in the configuration; reboot: until the node leaves the cluster", if_empty=EXIT_USAGE),
+            option("utilization", "z", "utilization", text="a utilization attribute of the node"),
+            option("default", "d", "default", value="VALUE", text="with -G: print this when nothing is set"),
+            option("score", "score", text="the value is a score"),
+            option("quiet", "q", "quiet", text="print only the value"),
+            option("quiet", "Q"),
+            option("wait", "W", "wait", value="WORD", text="accepted: a change is always waited for"),
+            option("idle", "!", "inhibit-policy-engine"),
         ),
-    ),
+    },
     notes="""\
 Examples:
   crm_attribute -N node1 -n location -v office        set an attribute of a node
@@ -74,12 +63,8 @@ Examples:
 )  # fmt: skip
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    """Run the tool."""
-    return run_command(COMMAND, _work, argv)
-
-
-def _work(options: Options, output: Output) -> int:
+@tool(COMMAND)
+def main(options: Options, output: Output) -> int:
     if "list-options" in options:
         from standfast.tools.pacemaker.daemon_metadata import list_options
 

@@ -1,8 +1,7 @@
-"""crm_diff: what changed between two XML documents, as a patch of Pacemaker's format 2, and the patch applied.
+"""crm_diff: the difference between two XML documents as a patch in Pacemaker's format 2, and such a patch applied.
 
-Exit codes are the original's: 0 no difference or patched, 1 there is a difference, 65 for what is no XML.
-
-Patches that name comments. Positions count comments, and what applies a patch knows elements alone: one stands in for each.
+Positions in a patch count comments, but cib/cib_diff.py knows only elements. While a patch that names comments is applied, an
+element stands in for each comment.
 """
 
 from __future__ import annotations
@@ -10,22 +9,22 @@ from __future__ import annotations
 import copy
 import sys
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 from lxml import etree
+from lxml.etree import _Element as Element
 
-from standfast.base.exit_codes import EXIT_DATA, EXIT_ERROR, EXIT_USAGE
-from standfast.base.report import Refused, error
-from standfast.cib.cib_document import COUNTERS
-from standfast.tools.option_parser import Options, option, parse_options
-from standfast.tools.tool_runner import VERSION, check_answer, put_answer, run_tool, say
+from standfast.base.exit_codes import EXIT_DATA, EXIT_ERROR, EXIT_USAGE, refusal
+from standfast.base.report import Refused
+from standfast.cib.cib_diff import element_patchset, patch_element
+from standfast.cib.cib_document import COUNTERS, pacemaker_digest
+from standfast.tools.option_parser import Options, option
+from standfast.tools.tool_runner import ANSWER_OPTIONS, VERSION, check_answer, put_answer, tool_with_help
 from standfast.tools.xml_input import parsed, read_xml_file, stdin_bytes
 
-if TYPE_CHECKING:
-    from lxml.etree import _Element as Element
-
-
 EXIT_DIFFERENT = 1
+_STAND_IN = "_comment"
+_STEP = "/comment"
+"""The last step of a path that leads to a comment; `position` says which one."""
 HELP = """\
 usage: crm_diff ORIGINAL (NEW | PATCH) [OPTIONS]
 
@@ -47,24 +46,12 @@ _OPTIONS = (
     option("cib", "c", "cib"),
     option("stdin", "s", "stdin"),
     option("no-version", "u", "no-version"),
-    option("form", "output-as", takes="value"),
-    option("to", "output-to", takes="value"),
-    option("verbose", "V", "verbose"),
-    option("version", "$", "version"),
-    option("help", "h", "?", "help", "help-all"),
+    *ANSWER_OPTIONS,
 )
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    """Run the tool."""
-    return run_tool("crm_diff", _work, argv)
-
-
-def _work(argv: Sequence[str]) -> int:
-    options = parse_options(argv, _OPTIONS)
-    if "help" in options or "version" in options:
-        say(HELP if "help" in options else f"{VERSION}\n")
-        return 0
+@tool_with_help("crm_diff", HELP, _OPTIONS, version=f"{VERSION}\n")
+def main(options: Options, argv: Sequence[str]) -> int:
     check_answer("crm_diff", options)
 
     is_xml = options.value("form", "text") == "xml"
@@ -75,12 +62,16 @@ def _work(argv: Sequence[str]) -> int:
     except Refused as refused:
         code, problems = refused.exit_code, [report.sentence() for report in refused.reports]
 
-    text = "" if changed is None else _text(changed, is_xml=is_xml)
+    text = "" if changed is None else etree.tostring(changed, encoding="unicode", pretty_print=True)
     if is_xml:
-        request = " ".join(["crm_diff", *argv])
-        put_answer(options, _xml(request, code, "updated" if "patch" in options else "patchset", text, problems))
+        from standfast.compat.result_xml import begin_result, end_result
+
+        tree = begin_result(" ".join(["crm_diff", *argv]))
+        if text:  # as Pacemaker 3 wraps it; 2.1.5 has no XML form
+            tree.quoted("updated" if "patch" in options else "patchset", text)
+        put_answer(options, end_result(tree, code, [f"crm_diff: {problem}" for problem in problems]))
     else:
-        put_answer(options, text)
+        put_answer(options, text.replace("'", "&apos;"))  # as the original
         sys.stderr.write("".join(f"{problem}\n" for problem in problems))
 
     return code
@@ -112,7 +103,7 @@ def _work_on(options: Options, is_xml: bool) -> tuple[int, Element | None]:
 
 
 def _refused(what: str, exit_code: int) -> Refused:
-    return Refused(error("diff.input", what), exit_code=exit_code)
+    return refusal("diff.input", what, exit_code=exit_code)
 
 
 def _input(options: Options, keys: tuple[str, ...], name: str, *, comments: bool) -> Element | None:
@@ -129,8 +120,6 @@ def _input(options: Options, keys: tuple[str, ...], name: str, *, comments: bool
 
 
 def _difference(first: Element, second: Element, *, is_cib: bool, no_version: bool) -> Element | None:
-    from standfast.cib.cib_diff import element_patchset
-
     if no_version:
         for counter in COUNTERS:
             value = first.get(counter)
@@ -138,20 +127,14 @@ def _difference(first: Element, second: Element, *, is_cib: bool, no_version: bo
                 second.set(counter, value)
     patchset = element_patchset(first, second, with_digest=is_cib)
     if patchset is not None and no_version:
-        version = patchset.find("version")
-        if version is not None:
+        for version in patchset.findall("version"):
             patchset.remove(version)
     return patchset
 
 
 def _applied(first: Element, patch: Element, *, is_cib: bool) -> Element:
-    from lxml import etree
-
-    from standfast.cib.cib_diff import patch_element
-    from standfast.cib.cib_document import pacemaker_digest
-
     digest = ""
-    if names_comments(patch):
+    if next(patch.iter(etree.Comment), None) is not None or any(map(_deletes_comment, patch)):  # our own patches name none
         digest = patch.attrib.pop("digest", "") if is_cib else ""
         to_elements(first, "old")
         to_elements(patch, "new")
@@ -163,58 +146,17 @@ def _applied(first: Element, patch: Element, *, is_cib: bool) -> Element:
     except Refused as refused:
         code = EXIT_ERROR if refused.exit_code == EXIT_DATA else refused.exit_code
         raise _refused(f"Could not apply patch: {refused.reports[0].sentence()}", code) from None
-    to_comments(first)
+    for stand_in in list(first.iter(_STAND_IN)):
+        _replace(stand_in, etree.Comment(stand_in.get("text")))
     if digest and digest != pacemaker_digest(first):
         raise _refused("Could not apply patch: the result is not what the patch was made for", EXIT_ERROR)
     return first
-
-
-def _text(element: Element, *, is_xml: bool) -> str:
-    """The document. Each form has the original's way with apostrophes."""
-    from lxml import etree
-
-    text = etree.tostring(element, encoding="unicode", pretty_print=True)
-    return text if is_xml else text.replace("'", "&apos;")
-
-
-def _xml(request: str, code: int, name: str, text: str, problems: list[str]) -> str:
-    """As Pacemaker 3.x wraps it: the document as a text inside the answer. (2.1.5 has no such form.)"""
-    from standfast.compat.exit_codes import exit_text
-    from standfast.compat.result_xml import API_VERSION, Tree, status_end
-
-    tree = Tree()
-    tree.open("pacemaker-result", api_version__=API_VERSION, request=request)
-    if text:
-        safe = text.replace("]]>", "]]]]><![CDATA[>")
-        tree.lines.append(f"  <{name}><![CDATA[{safe}]]></{name}>")
-    status_end(tree, code, exit_text(code), [f"crm_diff: {problem}" for problem in problems])
-    tree.close()
-    return "\n".join(tree.lines) + "\n"
-
-
-# ---- xml comments ----------------------------------------------------------------------------------------------------
-
-
-_STAND_IN = "_comment"
-_STEP = "/comment"
-"""The last step of a path that leads to a comment; which one, `position` says."""
-
-
-def names_comments(patch: Element) -> bool:
-    """Whether a patch creates or deletes comments. One that crm_diff makes here does neither."""
-    return next(patch.iter(etree.Comment), None) is not None or any(_deletes_comment(change) for change in patch)
 
 
 def to_elements(root: Element, name: str) -> None:
     """Put an element in the place of each comment; `name` keeps the ids of two documents apart."""
     for number, comment in enumerate(list(root.iter(etree.Comment))):
         _replace(comment, etree.Element(_STAND_IN, {"id": f"{name}-{number}", "text": comment.text or ""}))
-
-
-def to_comments(root: Element) -> None:
-    """The way back."""
-    for element in list(root.iter(_STAND_IN)):
-        _replace(element, etree.Comment(element.get("text")))
 
 
 def _replace(old: Element, new: Element) -> None:

@@ -1,48 +1,34 @@
-"""crm_error: what a number means that a Pacemaker tool ended with, or that stands in a log.
-
-The return codes inside Pacemaker, for `crm_error`: numbers that its log files and old scripts show, with their names.
-
-Its exit codes are exit_codes.py's; positive numbers up to 200 are the system's errno.
-"""
+"""crm_error: the meaning of an exit code of a Pacemaker tool, or of a return code in a log. Codes from 1 to 200 are errno."""
 
 from __future__ import annotations
 
 import errno
 import os
-from collections.abc import Sequence
 
-from standfast.base.exit_codes import EXIT_USAGE
-from standfast.base.report import Refused, error
+from standfast.base.exit_codes import EXIT_USAGE, refusal
 from standfast.compat.exit_codes import EXIT_NAMES, exit_text
 from standfast.tools.option_parser import Command, Options, option
-from standfast.tools.tool_runner import Output, run_command
+from standfast.tools.tool_runner import Output, tool
 
 COMMAND = Command(
     "crm_error",
     "Say what an exit code or a return code of Pacemaker means.",
-    (
-        (
-            "Options",
-            (
-                option("exit", "X", "exit", text="the numbers are exit codes of tools"),
-                option("rc", "r", "rc", text="the numbers are return codes of functions"),
-                option("name", "n", "name", text="print the names too"),
-                option("list", "l", "list", text="print all (the default without a number)"),
-            ),
+    {
+        "Options": (
+            option("exit", "X", "exit", text="the numbers are exit codes of tools"),
+            option("rc", "r", "rc", text="the numbers are return codes of functions"),
+            option("name", "n", "name", text="print the names too"),
+            option("list", "l", "list", text="print all (the default without a number)"),
         ),
-    ),
+    },
     usage="[OPTIONS] [--] [NUMBER...]",
     notes="Example:\n  crm_error -X 105",
 )
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    """Run the tool."""
-    return run_command(COMMAND, _work, argv)
-
-
-def _work(options: Options, output: Output) -> int:
-    table = exit_codes() if "exit" in options else function_codes() if "rc" in options else old_codes()
+@tool(COMMAND)
+def main(options: Options, output: Output) -> int:
+    table = _table(options)
     with_names = "name" in options
     if "list" in options or not options.rest:
         for code, name, text in table:
@@ -54,18 +40,12 @@ def _work(options: Options, output: Output) -> int:
         try:
             code = int(word)
         except ValueError:
-            raise Refused(error("crm_error.number", f"{word!r} is no number"), exit_code=EXIT_USAGE) from None
+            raise refusal("crm_error.number", f"{word!r} is no number", exit_code=EXIT_USAGE) from None
         name, text = known.get(code, ("CRM_EX_UNKNOWN", "Unknown exit status") if "exit" in options else ("Unknown", "Error"))
         line = f"{name} - {text}" if with_names else text
         output.item(line, "result-code", code=str(code), name=name if with_names else None, description=text)
     return 0
 
-
-# ---- return codes ----------------------------------------------------------------------------------------------------
-
-
-Code = tuple[int, str, str]
-"""(number, name, meaning)."""
 
 _FUNCTION_CODES = (
     ("error", "Error"),
@@ -114,44 +94,20 @@ _FUNCTION_CODES = (
 )
 """pcmk_rc_* from -1001 downwards (include/crm/common/results.h)."""
 
-_OLD_CODES = {
-    201: ("generic", "Error"),
-    202: ("no_quorum", "Operation requires quorum"),
-    203: ("schema_validation", "Update does not conform to the configured schema"),
-    204: ("transform_failed", "Schema transform failed"),
-    205: ("old_data", "Update was older than existing configuration"),
-    206: ("diff_failed", "Application of update diff failed"),
-    207: ("diff_resync", "Application of update diff failed, requesting full refresh"),
-    208: ("cib_modified", "On-disk configuration was manually modified"),
-    209: ("cib_backup", "Could not archive previous configuration"),
-    210: ("cib_save", "Could not save new configuration to disk"),
-    211: ("schema_unchanged", "Schema is already the latest available"),
-    212: ("cib_corrupt", "Could not parse on-disk configuration"),
-    213: ("multiple", "Resource active on multiple nodes"),
-    214: ("node_unknown", "Node not found"),
-    215: ("already", "Already in requested state"),
-    216: ("bad_nvpair", "Bad name/value pair given"),
-    217: ("unknown_format", "Unknown output format"),
-}
-"""pcmk_err_*: what functions returned before 2.0."""
+_OLD_CODES = (
+    "generic", "no_quorum", "schema_validation", "transform_failed", "old_data", "diff_failed", "diff_resync", "cib_modified",
+    "cib_backup", "cib_save", "schema_unchanged", "cib_corrupt", "multiple", "node_unknown", "already", "bad_nvpair",
+    "unknown_format",
+)  # fmt: skip
+"""pcmk_err_* from 201 upwards, which functions returned before 2.0. Each means what the pcmk_rc_* of its name does."""
 
 
-def exit_codes() -> list[Code]:
-    """What the tools end with."""
-    return [(code, f"CRM_EX_{name}", exit_text(code)) for code, name in EXIT_NAMES.items()]
-
-
-def function_codes() -> list[Code]:
-    """What functions return since 2.0, and the system's errors."""
-    own = [(-1001 - at, f"pcmk_rc_{name}", text) for at, (name, text) in enumerate(_FUNCTION_CODES)]
-    return [*reversed(own), (0, "pcmk_rc_ok", "OK"), *_system_codes()]
-
-
-def old_codes() -> list[Code]:
-    """What functions returned before 2.0, and the system's errors."""
-    old = [(code, f"pcmk_err_{name}", text) for code, (name, text) in _OLD_CODES.items()]
-    return [(0, "pcmk_rc_ok", "OK"), *_system_codes(), *old]
-
-
-def _system_codes() -> list[Code]:
-    return [(code, errno.errorcode[code], os.strerror(code)) for code in sorted(errno.errorcode)]
+def _table(options: Options) -> list[tuple[int, str, str]]:
+    """(number, name, meaning) of the kind of codes that the options ask for."""
+    if "exit" in options:
+        return [(code, f"CRM_EX_{name}", exit_text(code)) for code, name in EXIT_NAMES.items()]
+    system = [(0, "pcmk_rc_ok", "OK"), *((code, name, os.strerror(code)) for code, name in sorted(errno.errorcode.items()))]
+    if "rc" in options:
+        return [*reversed([(-1001 - at, f"pcmk_rc_{name}", text) for at, (name, text) in enumerate(_FUNCTION_CODES)]), *system]
+    texts = dict(_FUNCTION_CODES, generic="Error")
+    return [*system, *((code, f"pcmk_err_{name}", texts[name]) for code, name in enumerate(_OLD_CODES, 201))]

@@ -2,71 +2,55 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-
 from standfast.base.cib_values import INFINITY
-from standfast.base.exit_codes import EXIT_NO_SUCH, EXIT_USAGE
-from standfast.base.report import Refused, error
+from standfast.base.exit_codes import EXIT_NO_SUCH, EXIT_USAGE, refusal
 from standfast.compat.xml_text import xpath_text
 from standfast.tools.manager_client import Manager
 from standfast.tools.option_parser import Command, Options, option
 from standfast.tools.pacemaker import attribute_sets as sets
-from standfast.tools.tool_runner import Output, run_command
+from standfast.tools.tool_runner import Output, tool
 
 COMMAND = Command(
     "crm_failcount",
     "Show how often a resource failed on a node, and forget it.",
-    (
-        (
-            "Commands",
-            (
-                option("query", "G", "query", "get-value", text="print the fail count"),
-                option("delete", "D", "delete", "delete-attr", text="forget the failures"),
-            ),
+    {
+        "Commands": (
+            option("query", "G", "query", "get-value", text="print the fail count"),
+            option("delete", "D", "delete", "delete-attr", text="forget the failures"),
         ),
-        (
-            "Further options",
-            (
-                option("resource", "r", "resource", "resource-id", value="ID", text="the resource (needed)"),
-                option("node", "N", "node", value="NODE", text="on this node instead of the local one", if_empty=EXIT_USAGE),
-                option("node", "U", "uname", takes="value"),
-                option("operation", "n", "operation", value="NAME", text="only failures of this operation"),
-                option("interval", "I", "interval", value="TIME", text="with -n: of this interval"),
-                option("quiet", "q", "quiet", text="print only the number"),
-                option("quiet", "Q"),
-                option("value", "v", "attr-value", takes="value"),
-                option("idle", "i", "attr-id", takes="value"),
-                option("idle", "l", "lifetime", takes="value"),
-            ),
+        "Further options": (
+            option("resource", "r", "resource", "resource-id", value="ID", text="the resource (needed)"),
+            option("node", "N", "node", value="NODE", text="on this node instead of the local one", if_empty=EXIT_USAGE),
+            option("node", "U", "uname", takes="value"),
+            option("operation", "n", "operation", value="NAME", text="only failures of this operation"),
+            option("interval", "I", "interval", value="TIME", text="with -n: of this interval"),
+            option("quiet", "q", "quiet", text="print only the number"),
+            option("quiet", "Q"),
+            option("value", "v", "attr-value", takes="value"),
+            option("idle", "i", "attr-id", takes="value"),
+            option("idle", "l", "lifetime", takes="value"),
         ),
-    ),
+    },
     forms=(),
     first="delete help interval node operation query quiet resource uname verbose",
 )
 _ZERO = ("", "0", "0s", "0ms")
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    """Run the tool."""
-    return run_command(COMMAND, _work, argv)
-
-
-def _work(options: Options, output: Output) -> int:
+@tool(COMMAND)
+def main(options: Options, output: Output) -> int:
     action = "delete" if options.value("value") == "0" else options.last(("query", "delete"))  # -v 0 as until Pacemaker 1.1
     resource = options.value("resource")
     if not action or not resource:
         what = "a resource is needed" if action else "a command is needed"
-        raise Refused(error("crm_failcount.usage", what, "", "crm_failcount -G -r ID"), exit_code=EXIT_USAGE)
+        raise refusal("crm_failcount.usage", what, "", "crm_failcount -G -r ID", exit_code=EXIT_USAGE)
     if options.value("interval") not in _ZERO and not _interval_ms(options):
         output.complain("warning: Unrecognized interval, using 0")
     manager = Manager("crm_failcount")
     node = options.value("node") or sets.local_node(manager)
     if action == "delete" and not manager.file:
-        chosen = (
-            {"operation": options.value("operation"), "interval_ms": str(_interval_ms(options))}
-            if options.value("operation")
-            else {}
-        )
+        operation = options.value("operation")
+        chosen = {"operation": operation, "interval_ms": str(_interval_ms(options))} if operation else {}
         reply = manager.call("resource.cleanup", resource=resource, node=node, client="crm_failcount", **chosen)
         output.say("".join(f"Cleaned up {name} on {where}\n" for name, where in reply["cleaned"]))
         return 0
@@ -75,10 +59,11 @@ def _work(options: Options, output: Output) -> int:
     if action == "delete":
         if not manager.found(f"/cib/configuration/resources//*[@id={xpath_text(resource)}]"):
             what = f"Resource '{resource}' not found"
-            raise Refused(error("crm_failcount.no-such-resource", what, "", "crm_resource --list"), exit_code=EXIT_NO_SUCH)
+            raise refusal("crm_failcount.no-such-resource", what, "", "crm_resource --list", exit_code=EXIT_NO_SUCH)
         sets.remove(manager, place, found)
         return 0
-    total = min(sum(INFINITY if match.value == "INFINITY" else _number(match.value) for match in found), INFINITY)
+    values = [match.value for match in found]
+    total = INFINITY if "INFINITY" in values else min(sum(map(int, filter(str.isdecimal, values))), INFINITY)
     value = "INFINITY" if total == INFINITY else str(total)
     name = f"fail-count-{resource}{_suffix(options)}"
     output.say(f"{value}\n" if output.is_quiet else f"scope=status  name={name} value={value}\n")
@@ -89,18 +74,12 @@ def _counts(name: str, options: Options) -> bool:
     """Whether an attribute counts failures of the resource: `fail-count-RSC#OPERATION_INTERVALMS`, or `fail-count-RSC` as people
     and old versions write it."""
     resource, _, operation = name.removeprefix("fail-count-").partition("#")
-    if resource != options.value("resource"):
-        return False
-    if not options.value("operation"):
-        return True
-    return f"#{operation}" == _suffix(options)
+    return resource == options.value("resource") and _suffix(options) in {"", f"#{operation}"}
 
 
 def _suffix(options: Options) -> str:
     """`#OPERATION_INTERVALMS` for -n and -I, "" without."""
-    if not options.value("operation"):
-        return ""
-    return f"#{options.value('operation')}_{_interval_ms(options)}"
+    return f"#{options.value('operation')}_{_interval_ms(options)}" if options.value("operation") else ""
 
 
 def _interval_ms(options: Options) -> int:
@@ -110,7 +89,3 @@ def _interval_ms(options: Options) -> int:
     from standfast.scheduler.cluster_options import interval_ms
 
     return interval_ms(options.value("interval"))
-
-
-def _number(text: str) -> int:
-    return int(text) if text.isdecimal() else 0

@@ -5,49 +5,35 @@ from __future__ import annotations
 from standfast.base.exit_codes import EXIT_USAGE
 from standfast.tools.option_parser import Command, Options, option
 from standfast.tools.pacemaker import crm_attribute
-from standfast.tools.tool_runner import Output, run_command
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Sequence
+from standfast.tools.tool_runner import Output, tool
 
 COMMAND = Command(
     "crm_master",
     "Show and change the promotion score of a resource on this node; the agent of a promotable resource calls it.",
-    (
-        (
-            "Commands",
-            (
-                option("query", "G", "query", "get-value", text="print the score"),
-                option("update", "v", "update", "attr-value", value="SCORE", text="set it", if_empty=EXIT_USAGE),
-                option("delete", "D", "delete", "delete-attr", text="remove it"),
-            ),
+    {
+        "Commands": (
+            option("query", "G", "query", "get-value", text="print the score"),
+            option("update", "v", "update", "attr-value", value="SCORE", text="set it", if_empty=EXIT_USAGE),
+            option("delete", "D", "delete", "delete-attr", text="remove it"),
         ),
-        (
-            "Further options",
-            (
-                option("lifetime", "l", "lifetime", value="WORD", text="reboot (default): until the node leaves; or forever"),
-                option("resource", "r", "resource", value="ID", text="this resource (default: the agent's own)"),
-                option("node", "N", "node", value="NODE", text="on this node instead of the local one"),
-                option("node", "U", "uname", takes="value"),
-                option("id", "i", "id", "attr-id", value="ID", text="the attribute with this XML id"),
-                option("quiet", "q", "quiet", text="print only the score"),
-                option("quiet", "Q"),
-            ),
+        "Further options": (
+            option("lifetime", "l", "lifetime", value="WORD", text="reboot (default): until the node leaves; or forever"),
+            option("resource", "r", "resource", value="ID", text="this resource (default: the agent's own)"),
+            option("node", "N", "node", value="NODE", text="on this node instead of the local one"),
+            option("node", "U", "uname", takes="value"),
+            option("id", "i", "id", "attr-id", value="ID", text="the attribute with this XML id"),
+            option("quiet", "q", "quiet", text="print only the score"),
+            option("quiet", "Q"),
         ),
-    ),
+    },
     forms=(),
 )
 _PASSED_ON = {"query": "-G", "delete": "-D", "update": "-v", "lifetime": "-l", "node": "-N", "id": "-i", "quiet": "-q"}
 _WITHOUT_VALUE = ("query", "delete", "quiet")
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    """Run the tool."""
-    return run_command(COMMAND, _work, argv)
-
-
-def _work(options: Options, output: Output) -> int:  # noqa: ARG001
+@tool(COMMAND)
+def main(options: Options, output: Output) -> int:  # noqa: ARG001
     words = [f"--promotion={options.value('resource')}"]
     for key, value in options.given:
         if key in _PASSED_ON:

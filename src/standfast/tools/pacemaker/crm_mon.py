@@ -1,12 +1,8 @@
-"""crm_mon: the cluster's status as text, HTML or XML, once or again and again.
+"""crm_mon: the cluster's status as text, HTML or XML, once or repeatedly.
 
-With CIB_file or CIB_shadow set, the status is worked out from that file (also from a pipe) without a cluster.
-
-The options of crm_mon, and the view that they choose. Sections have the original's names; of options the last counts.
-
-crm_mon -d and -E: in the background, a file that is kept up to date, and a program that is told of each operation.
-
-The agent ocf:pacemaker:ClusterMon runs crm_mon so, and stops it by the process id in its file.
+With CIB_file or CIB_shadow set, the status is computed from that file or pipe, without a cluster. With -d and -E it runs in the
+background, keeps a file up to date and tells a program about each operation. The agent ocf:pacemaker:ClusterMon runs it that way,
+and stops it by the process id in its file.
 """
 
 from __future__ import annotations
@@ -21,7 +17,7 @@ from collections.abc import Callable, Mapping, Sequence
 from types import FrameType
 from typing import Any
 
-from standfast.base.exit_codes import EXIT_DISCONNECTED, EXIT_ERROR, EXIT_TIMEOUT, EXIT_USAGE
+from standfast.base.exit_codes import EXIT_DISCONNECTED, EXIT_ERROR, EXIT_TIMEOUT, EXIT_USAGE, refusal
 from standfast.base.report import Refused, Report, error
 from standfast.client.daemon_connection import Connection
 from standfast.client.local_files import CIB_FILE, chosen_file
@@ -45,72 +41,66 @@ SECTIONS: dict[str, tuple[str, ...]] = {
 """What can be included and excluded, and what it stands for."""
 DEFAULT = frozenset({*SUMMARY, "nodes", "resources", "failures"})
 ALL = frozenset(name for names in SECTIONS.values() for name in names)
-_ADDS = {
-    "attributes": "attributes",
-    "fail_counts": "failcounts",
-    "operations": "failcounts,operations",
-    "timing": "operations",
-    "tickets": "tickets",
-}
+_ADDS = {"attributes": "attributes", "fail_counts": "failcounts", "operations": "failcounts,operations", "timing": "operations",
+         "tickets": "tickets"}  # fmt: skip
+EXIT_WARN, EXIT_CRITICAL = 1, 2  # -s, as Nagios wants them
+INTERVAL_S = 5.0
+INTERVAL_S_MIN = 0.5
+PID_FILE = "/tmp/ClusterMon.pid"  # noqa: S108  (the original's, where its callers look)
+AGENT_S_MAX = 300.0
+"""How long the program of -E may take: events wait meanwhile."""
+RETRY_S = 2.0
+_XML = ("xml", "legacy")
 
 COMMAND = Command(
     "crm_mon",
     "Show the status of the cluster: nodes, resources, failures; once, or again and again.",
-    (
-        (
-            "How often",
-            (
-                option("once", "1", "one-shot", text="print the status once and exit"),
-                option("interval", "i", "interval", value="TIME", text="how long between two looks (default 5 s)"),
-                option("daemon", "d", "daemonize", text="go on in the background; needs --output-to or --external-agent"),
-                option("pid-file", "p", "pid-file", value="FILE", text="with -d: where the process id is kept"),
-                option("agent", "E", "external-agent", value="PROGRAM",
-                       text="run this after each operation of a resource; CRM_notify_* in its environment say what happened"),
-                option("recipient", "e", "external-recipient", value="TEXT", text="the program finds it in CRM_notify_recipient"),
-                option("fencing-events", "W", "watch-fencing", text="run that program after fencing too"),
-            ),
+    {
+        "How often": (
+            option("once", "1", "one-shot", text="print the status once and exit"),
+            option("interval", "i", "interval", value="TIME", text="how long between two looks (default 5 s)"),
+            option("daemon", "d", "daemonize", text="go on in the background; needs --output-to or --external-agent"),
+            option("pid-file", "p", "pid-file", value="FILE", text="with -d: where the process id is kept"),
+            option("agent", "E", "external-agent", value="PROGRAM",
+                   text="run this after each operation of a resource; CRM_notify_* in its environment say what happened"),
+            option("recipient", "e", "external-recipient", value="TEXT", text="the program finds it in CRM_notify_recipient"),
+            option("fencing-events", "W", "watch-fencing", text="run that program after fencing too"),
         ),
-        (
-            "What is shown",
-            (
-                option("include", "I", "include", value="LIST", text="add sections: " + ", ".join(
-                    ["all", "default", "none", *sorted(SECTIONS)]) + "; bans:PREFIX for some of the bans"),
-                option("exclude", "U", "exclude", value="LIST", text="leave sections out"),
-                option("node", "node", value="NODE", text="only what is about this node, or nodes with this tag"),
-                option("resource", "resource", value="ID", text="only what is about this resource, or resources with this tag"),
-                option("by_node", "n", "group-by-node", text="resources under their nodes"),
-                option("inactive", "r", "inactive", text="resources that do not run too"),
-                option("fail_counts", "f", "failcounts", text="how often resources failed"),
-                option("operations", "o", "operations", text="what was done with resources"),
-                option("timing", "t", "timing-details", text="the same, with times"),
-                option("tickets", "c", "tickets", text="tickets of a multi-site cluster"),
-                option("history", "m", "fence-history", takes="maybe", value="LEVEL",
-                       text="fencing: 0 none, 1 failed and pending (default), 2 successes too, 3 everything"),
-                option("bans", "L", "neg-locations", takes="maybe", value="PREFIX",
-                       text="constraints that keep resources off nodes; only those whose ids start so"),
-                option("attributes", "A", "show-node-attributes", text="attributes of nodes"),
-                option("hide", "D", "hide-headers", text="no summary"),
-                option("detail", "R", "show-detail", text="ids of nodes, single instances of clones, technical words"),
-                option("description", "show-description", text="descriptions of resources"),
-                option("brief", "b", "brief", text="counts instead of names"),
-                option("pending", "j", "pending"),
-                option("simple", "s", "simple-status", text="one line, with an exit code for Nagios"),
-            ),
+        "What is shown": (
+            option("include", "I", "include", value="LIST", text="add sections: " + ", ".join(
+                ["all", "default", "none", *sorted(SECTIONS)]) + "; bans:PREFIX for some of the bans"),
+            option("exclude", "U", "exclude", value="LIST", text="leave sections out"),
+            option("node", "node", value="NODE", text="only what is about this node, or nodes with this tag"),
+            option("resource", "resource", value="ID", text="only what is about this resource, or resources with this tag"),
+            option("by_node", "n", "group-by-node", text="resources under their nodes"),
+            option("inactive", "r", "inactive", text="resources that do not run too"),
+            option("fail_counts", "f", "failcounts", text="how often resources failed"),
+            option("operations", "o", "operations", text="what was done with resources"),
+            option("timing", "t", "timing-details", text="the same, with times"),
+            option("tickets", "c", "tickets", text="tickets of a multi-site cluster"),
+            option("history", "m", "fence-history", takes="maybe", value="LEVEL",
+                   text="fencing: 0 none, 1 failed and pending (default), 2 successes too, 3 everything"),
+            option("bans", "L", "neg-locations", takes="maybe", value="PREFIX",
+                   text="constraints that keep resources off nodes; only those whose ids start so"),
+            option("attributes", "A", "show-node-attributes", text="attributes of nodes"),
+            option("hide", "D", "hide-headers", text="no summary"),
+            option("detail", "R", "show-detail", text="ids of nodes, single instances of clones, technical words"),
+            option("description", "show-description", text="descriptions of resources"),
+            option("brief", "b", "brief", text="counts instead of names"),
+            option("pending", "j", "pending"),
+            option("simple", "s", "simple-status", text="one line, with an exit code for Nagios"),
         ),
-        (
-            "Old names",
-            (
-                option("html-file", "h", "as-html", value="FILE", text="the same as --output-as=html --output-to=FILE"),
-                option("legacy", "X", "as-xml", text="XML in the frame of Pacemaker 1"),
-                option("plain", "N", "disable-ncurses", text="the same as --output-as=text"),
-                option("cgi", "w", "web-cgi", text="an HTML page with the header of a CGI program"),
-                option("cgi", "html-cgi"),
-                option("title", "html-title", value="TITLE", text="the title of the HTML page"),
-                option("stylesheet", "html-stylesheet", value="URI", text="a stylesheet for it, after its own"),
-                option("file", "x", "xml-file", takes="value"),
-            ),
+        "Old names": (
+            option("html-file", "h", "as-html", value="FILE", text="the same as --output-as=html --output-to=FILE"),
+            option("legacy", "X", "as-xml", text="XML in the frame of Pacemaker 1"),
+            option("plain", "N", "disable-ncurses", text="the same as --output-as=text"),
+            option("cgi", "w", "web-cgi", text="an HTML page with the header of a CGI program"),
+            option("cgi", "html-cgi"),
+            option("title", "html-title", value="TITLE", text="the title of the HTML page"),
+            option("stylesheet", "html-stylesheet", value="URI", text="a stylesheet for it, after its own"),
+            option("file", "x", "xml-file", takes="value"),
         ),
-    ),
+    },
     notes="""\
 Examples:
   crm_mon -1 -r -f                            everything, with what failed
@@ -190,7 +180,7 @@ def _chosen(words: str, *, is_xml: bool) -> set[str]:
             found |= {*SECTIONS[word.lower()]}
         else:
             remedy = f"all, default, none, {', '.join(sorted(SECTIONS))}"
-            raise Refused(error("crm_mon.section", f"there is no section {word!r}", "", remedy), exit_code=EXIT_USAGE)
+            raise refusal("crm_mon.section", f"there is no section {word!r}", "", remedy, exit_code=EXIT_USAGE)
     return found
 
 
@@ -199,21 +189,11 @@ def _fencing_level(options: Options, default: int) -> int:
         return default
     text = options.value("history") or "2"
     if text not in {"0", "1", "2", "3"}:
-        raise Refused(error("crm_mon.level", "the level of the fencing history is 0, 1, 2 or 3"), exit_code=2)
+        raise refusal("crm_mon.level", "the level of the fencing history is 0, 1, 2 or 3", exit_code=2)
     return int(text)
 
 
-# ---- crm mon ---------------------------------------------------------------------------------------------------------
-
-
-EXIT_WARN, EXIT_CRITICAL = 1, 2  # -s, as Nagios wants them
-INTERVAL_S = 5.0
-INTERVAL_S_MIN = 0.5
-_XML = ("xml", "legacy")
-
-
 def main(argv: Sequence[str] | None = None) -> int:
-    """Run the tool."""
     return run_plain(COMMAND, _work, argv)
 
 
@@ -228,11 +208,9 @@ def _work(options: Options, words: Sequence[str]) -> int:
     except Refused as refused:
         if form != "xml":
             raise
-        from standfast.compat.exit_codes import exit_text
-        from standfast.compat.result_xml import error_xml
+        from standfast.compat.result_xml import refusal_xml
 
-        sentences = [f"crm_mon: {report.sentence()}" for report in refused.reports]
-        put(error_xml(request, refused.exit_code, exit_text(refused.exit_code), sentences), path)
+        put(refusal_xml(request, refused), path)
         return refused.exit_code
     interval_s = max(INTERVAL_S_MIN, seconds(options.value("interval"), INTERVAL_S))
     if "daemon" in options or "agent" in options:
@@ -277,10 +255,10 @@ class Picture:
             status = Manager("crm_mon").call("status")
         except Refused as refused:
             if self._form == "xml" and refused.exit_code == EXIT_DISCONNECTED:
-                from standfast.compat.result_xml import error_xml
+                from standfast.compat.result_xml import begin_result, end_result
 
                 sentences = ["crm_mon: Connection to cluster failed: Connection refused"]
-                return error_xml(self._request, EXIT_DISCONNECTED, "Not connected", sentences), EXIT_DISCONNECTED
+                return end_result(begin_result(self._request), EXIT_DISCONNECTED, sentences), EXIT_DISCONNECTED
             if is_simple and refused.exit_code == EXIT_DISCONNECTED:
                 sys.stderr.write("crm_mon: CLUSTER CRIT: Connection to cluster failed: Connection refused\n")
                 raise Refused(*refused.reports, exit_code=EXIT_CRITICAL) from None
@@ -332,15 +310,6 @@ def put(text: str, path: str, *, clear: bool = False) -> None:
     except OSError as fault:
         report = error("crm_mon.output", f"{path} cannot be written", fault.strerror or "")
         raise Refused(report, exit_code=EXIT_ERROR) from None
-
-
-# ---- crm mon watch ---------------------------------------------------------------------------------------------------
-
-
-PID_FILE = "/tmp/ClusterMon.pid"  # noqa: S108  (the original's, where its callers look)
-AGENT_S_MAX = 300.0
-"""How long the program may take: events wait meanwhile."""
-RETRY_S = 2.0
 
 
 def watch(options: Options, interval_s: float, path: str, draw: Callable[[], None]) -> int:

@@ -6,11 +6,11 @@ import os
 
 from standfast.base.exit_codes import EXIT_NO_SUCH, EXIT_USAGE, refusal
 from standfast.tools.option_parser import Command, Options, option
-from standfast.tools.tool_runner import ON_NODE, Output, run_command
+from standfast.tools.tool_runner import ON_NODE, Output, tool
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Mapping
     from typing import Any
 
     from standfast.tools.manager_client import Manager
@@ -18,38 +18,28 @@ if TYPE_CHECKING:
 COMMAND = Command(
     "crm_node",
     "Show the nodes of the cluster as it sees them.",
-    (
-        (
-            "Commands",
-            (
-                option("name", "n", "name", text="this node's name"),
-                option("id", "i", "cluster-id", text="this node's id"),
-                option("list", "l", "list", text="all known nodes: id, name, member or lost"),
-                option("partition", "p", "partition", text="the names of the nodes that are in the cluster now"),
-                option("quorum", "q", "quorum", text="1 with quorum, 0 without"),
-                option("for", "N", "name-for-id", value="ID", text="the name of the node with this id"),
-                option("remove", "R", "remove", value="NODE", text="forget a node that is gone, by its name or id"),
-            ),
+    {
+        "Commands": (
+            option("name", "n", "name", text="this node's name"),
+            option("id", "i", "cluster-id", text="this node's id"),
+            option("list", "l", "list", text="all known nodes: id, name, member or lost"),
+            option("partition", "p", "partition", text="the names of the nodes that are in the cluster now"),
+            option("quorum", "q", "quorum", text="1 with quorum, 0 without"),
+            option("for", "N", "name-for-id", value="ID", text="the name of the node with this id"),
+            option("remove", "R", "remove", value="NODE", text="forget a node that is gone, by its name or id"),
         ),
-        (
-            "Further options",
-            (
-                option("force", "f", "force", text="do not ask"),
-                option("idle", "C", "corosync", "A", "openais", "c", "cman", "H", "heartbeat"),
-            ),
+        "Further options": (
+            option("force", "f", "force", text="do not ask"),
+            option("idle", "C", "corosync", "A", "openais", "c", "cman", "H", "heartbeat"),
         ),
-    ),
+    },
     first="cluster-id force help list name name-for-id partition quiet quorum remove verbose version",
 )
 _QUESTIONS = ("name", "id", "list", "partition", "quorum", "for")
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    """Run the tool."""
-    return run_command(COMMAND, _work, argv)
-
-
-def _work(options: Options, output: Output) -> int:
+@tool(COMMAND)
+def main(options: Options, output: Output) -> int:
     action = options.last((*_QUESTIONS, "remove"))
     if not action:
         raise refusal("crm_node.usage", "a command is needed", "", "crm_node -n, -l, -q, ...", exit_code=EXIT_USAGE)
@@ -77,35 +67,22 @@ def _name_of(manager: Manager, wanted: str) -> str:
 
 
 def _answer(action: str, options: Options, status: Mapping[str, Any], output: Output) -> None:
-    nodes = sorted(
-        (node for node in status["situation"]["nodes"] if node["kind"] == "member"), key=lambda node: str(node["name"])
-    )
+    nodes = sorted((node for node in status["situation"]["nodes"] if node["kind"] == "member"), key=lambda node: node["name"])
     if action == "quorum":
         output.item(str(int(status["quorate"])), "cluster-info", quorum="true" if status["quorate"] else "false")
     elif action in {"partition", "list"}:
-        members = [node for node in nodes if node["online"]]
-        if action == "partition":
-            output.say("".join(f"{node['name']} " for node in members) + "\n")
-        else:
-            output.say("".join(f"{node['id']} {node['name']} {'member' if node['online'] else 'lost'}\n" for node in nodes))
-        _nodes_xml(members if action == "partition" else nodes, output)
+        with output.element("nodes"):
+            for node in nodes:
+                name, state = node["name"], "member" if node["online"] else "lost"
+                if action == "list" or node["online"]:
+                    output.say(f"{node['id']} {name} {state}\n" if action == "list" else f"{name} ")
+                    if output.tree is not None:
+                        output.tree.leaf("node", id=str(node["id"]), name=name, state=state)
+        output.say("\n" if action == "partition" else "")
     else:
-        found = _one(nodes, *(("id", options.value("for")) if action == "for" else ("name", status["local_node"])))
+        key, wanted = ("id", options.value("for")) if action == "for" else ("name", status["local_node"])
+        found = next((node for node in nodes if str(node[key]) == wanted), None)
+        if found is None:
+            what = f"there is no node with {key} {wanted}"
+            raise refusal("crm_node.no-such-node", what, "", "crm_node -l", exit_code=EXIT_NO_SUCH)
         output.item(str(found["id" if action == "id" else "name"]), "node-info", nodeid=str(found["id"]), uname=found["name"])
-
-
-def _nodes_xml(nodes: Sequence[Mapping[str, Any]], output: Output) -> None:
-    if output.tree is None:
-        return
-    output.tree.open("nodes")
-    for node in nodes:
-        output.tree.leaf("node", id=str(node["id"]), name=node["name"], state="member" if node["online"] else "lost")
-    output.tree.close()
-
-
-def _one(nodes: Sequence[Mapping[str, Any]], key: str, wanted: str) -> Mapping[str, Any]:
-    for node in nodes:
-        if str(node[key]) == wanted:
-            return node
-    what = f"there is no node with {key} {wanted}"
-    raise refusal("crm_node.no-such-node", what, "", "crm_node -l", exit_code=EXIT_NO_SUCH)

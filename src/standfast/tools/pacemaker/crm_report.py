@@ -26,13 +26,13 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from standfast import __version__
-from standfast.base.exit_codes import EXIT_USAGE
+from standfast.base.exit_codes import EXIT_USAGE, refusal
 from standfast.base.primitive_settings import SECRET
 from standfast.base.releases import PACEMAKER_VERSION
 from standfast.base.report import Refused, error
 from standfast.cib.merge_conflicts import PREFIX
 from standfast.client.local_files import CONFIG_FILE
-from standfast.shell.past_decisions import parse_time
+from standfast.shell.past_decisions import Decisions, parse_time
 from standfast.tools.option_parser import Options, option, parse_options
 from standfast.tools.pacemaker.pacemakerd import FEATURES
 from standfast.tools.tool_runner import complain, run_tool, say
@@ -145,7 +145,7 @@ def _pattern(patterns: Sequence[str], name: str) -> re.Pattern[str]:
         return re.compile("|".join(patterns), re.IGNORECASE)
     except re.error as fault:
         what = f"{patterns[-1]!r} is no regular expression"
-        raise Refused(error("report.pattern", what, str(fault), f"{name} 'passw.*'"), exit_code=EXIT_USAGE) from None
+        raise refusal("report.pattern", what, str(fault), f"{name} 'passw.*'", exit_code=EXIT_USAGE) from None
 
 
 def collect(folder: Path, span: tuple[int, int], now_s: int, secrets: re.Pattern[str]) -> None:
@@ -159,8 +159,6 @@ def collect(folder: Path, span: tuple[int, int], now_s: int, secrets: re.Pattern
     (folder / "ha-log.txt").write_text(masked(log_text(span, now_s), secrets))
     system = f"{platform.platform()}\nPython {platform.python_version()}\nStandfast {__version__}\n"
     (folder / "sysinfo.txt").write_text(system + _output(("uptime",)) + _output(("ip", "addr")))
-    from standfast.shell.past_decisions import Decisions
-
     kept = folder / "pengine"
     kept.mkdir()
     found = [file for file in Decisions().files if file.exists() and since_s <= file.stat().st_mtime <= until_s]
@@ -243,11 +241,8 @@ def _others(top: Path, own: str, options: Options, span: tuple[int, int]) -> lis
                 _unpack(archive, top)
         except (tarfile.TarError, OSError, EOFError):
             missing.append(done.node)
-            why = done.err or f"exit code {done.code}"
-            complain(
-                "crm_report",
-                (error("report.node", f"{done.node} is missing in the report", why, f"there: crm_report -S -f {span[0]}"),),
-            )
+            why, remedy = done.err or f"exit code {done.code}", f"there: crm_report -S -f {span[0]}"
+            complain("crm_report", (error("report.node", f"{done.node} is missing in the report", why, remedy),))
     return missing
 
 
@@ -299,13 +294,13 @@ def _clear(path: Path, options: Options) -> None:
     """Make room for a report of the same name. Raises Refused unless --replace says so, and for a folder that is none."""
     if "replace" not in options:
         remedy = "give another name, or --replace"
-        raise Refused(error("report.exists", f"{path} is there already", "", remedy), exit_code=EXIT_USAGE)
+        raise refusal("report.exists", f"{path} is there already", "", remedy, exit_code=EXIT_USAGE)
     if not path.is_dir():
         path.unlink()
         return
     if not (path / DESCRIPTION).is_file():
         why = f"it has no {DESCRIPTION}"
-        raise Refused(error("report.exists", f"{path} is no older report", why, "give another name"), exit_code=EXIT_USAGE)
+        raise refusal("report.exists", f"{path} is no older report", why, "give another name", exit_code=EXIT_USAGE)
     shutil.rmtree(path)
 
 

@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 from standfast.base.exit_codes import EXIT_CONFIG, EXIT_ERROR, EXIT_NO_SUCH, EXIT_USAGE, refusal
-from standfast.tools.manager_client import Manager
 from standfast.tools.option_parser import Command, Options, option
 from standfast.tools.pacemaker.crm_resource_request import Asked
-from standfast.tools.tool_runner import Output, run_command
+from standfast.tools.tool_runner import Output, tool
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Callable, Mapping
 
-WAIT_S = 3600.0
 _QUERIES = (
     option("list", "L", "list", text="all resources with their state (the default)"),
     option("raw", "l", "list-raw", text="the ids of all primitives"),
@@ -86,20 +84,13 @@ _FURTHER = (
     option("all", "all", text="with --list-options: advanced ones too"),
     option("file", "x", "xml-file", takes="value", if_empty=EXIT_ERROR),
     option("timeout", "T", "timeout", value="TIME", text="give up after this time (--wait, --restart, --force-*)"),
-    option(
-        "force", "f", "force", text="only the resource that is named, not what it belongs to; move also where it runs already"
-    ),
-)
+    option("force", "f", "force",
+           text="only the resource that is named, not what it belongs to; move also where it runs already"),
+)  # fmt: skip
 COMMAND = Command(
     "crm_resource",
     "Show resources, move them, change their parameters, clean up after failures.",
-    (
-        ("Queries", _QUERIES),
-        ("Commands", _COMMANDS),
-        ("Locations", _LOCATIONS),
-        ("Advanced", _ADVANCED),
-        ("Further options", _FURTHER),
-    ),
+    {"Queries": _QUERIES, "Commands": _COMMANDS, "Locations": _LOCATIONS, "Advanced": _ADVANCED, "Further options": _FURTHER},
     notes="""\
 Examples:
   crm_resource -r web --move -N node2      move web to node2, until --clear
@@ -153,34 +144,19 @@ _WITHOUT_NODES = ("delete", "standards", "providers", "agents", "alternatives", 
 _TAKES_WORDS = ("digests", "force-check", "force-start", "force-stop", "force-promote", "force-demote", "validate")
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    """Run the tool."""
-    return run_command(COMMAND, _work, argv)
-
-
-def _work(options: Options, output: Output) -> int:
+@tool(COMMAND)
+def main(options: Options, output: Output) -> int:
     command = options.last(tuple(_WORK)) or "list"
     _check(options, command)
-    wait_s = _wait_s(options)
-    file = options.value("file") or None
-    manager = Manager("crm_resource", timeout_s=wait_s + 10 if command in {"wait", "restart"} else 60.0, file=file)
+    asked = Asked(options, output, waits=command in {"wait", "restart"})
     module, _, name = _WORK[command].partition(".")
     # __import__, because importlib.import_module has to be imported first
     functions: Mapping[str, Callable[[Asked], int]] = vars(
         __import__(f"standfast.tools.pacemaker.crm_resource_{module}", fromlist=[name])
     )
-    asked = Asked(options, output, manager)
     if command not in _WITHOUT_NODES:
         asked.node()  # refuses one that is not there, whether or not the command is about nodes
     return functions[name](asked)
-
-
-def _wait_s(options: Options) -> float:
-    if "timeout" not in options:
-        return WAIT_S
-    from standfast.tools.time_text import seconds
-
-    return seconds(options.value("timeout"), WAIT_S)
 
 
 def _check(options: Options, command: str) -> None:

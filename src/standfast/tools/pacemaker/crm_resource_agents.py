@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from standfast.base.exit_codes import EXIT_NO_SUCH
+from standfast.base.exit_codes import EXIT_NO_SUCH, refusal
 from standfast.base.report import Refused, error
 from standfast.client import installed_agents
 from standfast.tools.pacemaker.crm_resource_request import Asked
@@ -14,21 +14,15 @@ _STANDARDS = ("ocf", "lsb", "service", "systemd", "stonith")
 
 
 def standards(asked: Asked) -> int:
-    """The standards."""
     known = installed_agents.classes()
     found = [name for name in _STANDARDS if name in known]
-    tree = asked.output.tree
-    if tree is not None:
-        tree.open("list", name="standards", count=str(len(found)))
-        for name in found:
-            tree.text("item", name)
-        tree.close()
+    if asked.output.tree is not None:
+        asked.output.tree.listing("standards", found)
     asked.output.say("".join(f"{name}\n" for name in found))
     return 0
 
 
 def all_providers(asked: Asked) -> int:
-    """The providers of OCF agents."""
     return _names(asked, installed_agents.providers(), "provider", standard="ocf")
 
 
@@ -37,7 +31,7 @@ def alternatives(asked: Asked) -> int:
     agent = asked.options.value("alternatives")
     found = installed_agents.providers(agent)
     if not found:
-        raise Refused(error("agents.unknown", f"No OCF providers found for {agent}"), exit_code=EXIT_NO_SUCH)
+        raise refusal("agents.unknown", f"No OCF providers found for {agent}", exit_code=EXIT_NO_SUCH)
     return _names(asked, found, "provider", **{"for": agent})
 
 
@@ -57,7 +51,7 @@ def show_metadata(asked: Asked) -> int:
     """An agent's meta-data as it prints it. Raises Refused (105) for an agent that is not here."""
     spec = asked.options.value("metadata")
     if ":" not in spec:
-        raise Refused(error("agents.unknown", f"'{spec}' is not a valid agent specification"), exit_code=EXIT_NO_SUCH)
+        raise refusal("agents.unknown", f"'{spec}' is not a valid agent specification", exit_code=EXIT_NO_SUCH)
     try:
         text = installed_agents.metadata(installed_agents.resolve(spec)).decode(errors="replace")
     except Refused as refused:
@@ -73,9 +67,8 @@ def show_metadata(asked: Asked) -> int:
 def _names(asked: Asked, found: Sequence[str], element: str, **about: str | None) -> int:
     tree = asked.output.tree
     if tree is not None:
-        tree.open(f"{element}s", **about)
-        for name in found:
-            tree.text(element, name)
-        tree.close()
+        with tree.open(f"{element}s", **about):
+            for name in found:
+                tree.text(element, name)
     asked.output.say("".join(f"{name}\n" for name in found))
     return 0

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import os
 
-from standfast.base.exit_codes import EXIT_UNIMPLEMENTED, EXIT_UNSAFE, EXIT_USAGE
-from standfast.base.report import Refused, error
+from standfast.base.exit_codes import EXIT_UNIMPLEMENTED, EXIT_UNSAFE, EXIT_USAGE, refusal
 from standfast.client.agent_action import Ended, collect_action
 from standfast.compat.exit_codes import exit_text, ocf_text
 from standfast.executor.exit_status import REASON_PREFIX
@@ -25,11 +24,8 @@ def run(asked: Asked) -> int:
     overrides = dict(word.partition("=")[::2] for word in asked.options.rest)
     timeout_s = seconds(asked.options.value("timeout"), 0)
     if "agent" in asked.options or "class" in asked.options:
-        name, agent, parameters = (
-            "",
-            _typed_agent(asked),
-            dict(item.partition("=")[::2] for item in asked.options.values("option")),
-        )
+        name, agent = "", _typed_agent(asked)
+        parameters = dict(item.partition("=")[::2] for item in asked.options.values("option"))
     else:
         resource = _primitive(asked, command)
         name, agent = base_id(resource.id), ":".join(part for part in resource.agent if part)
@@ -64,7 +60,7 @@ def _typed_agent(asked: Asked) -> str:
         if standard not in classes() or agent not in list_agents(standard, provider):
             wrong = f"{':'.join(part for part in (standard, provider, agent) if part)} is not a known resource agent"
     if wrong:
-        raise Refused(error("crm_resource.usage", wrong), exit_code=EXIT_USAGE)
+        raise refusal("crm_resource.usage", wrong, exit_code=EXIT_USAGE)
     return ":".join(part for part in (standard, provider, agent) if part)
 
 
@@ -76,12 +72,12 @@ def _primitive(asked: Asked, command: str) -> Resource:
         if is_change and not asked.is_forced and any(child.active_nodes for child in resource.children):
             what = f"It is not safe to {command} {resource.id} here: the cluster claims it is already active"
             remedy = "set target-role=Stopped first, or add --force"
-            raise Refused(error("crm_resource.unsafe", what, "", remedy), exit_code=EXIT_UNSAFE)
+            raise refusal("crm_resource.unsafe", what, "", remedy, exit_code=EXIT_UNSAFE)
         resource = resource.children[0]
     if resource.variant != Variant.PRIMITIVE or resource.bundle() is not None:
         kind = "group" if resource.variant == Variant.GROUP else "bundled"
         what = f"Sorry, the {command} option doesn't support {kind} resources"
-        raise Refused(error("crm_resource.by-hand", what, "", "name a primitive"), exit_code=EXIT_UNIMPLEMENTED)
+        raise refusal("crm_resource.by-hand", what, "", "name a primitive", exit_code=EXIT_UNIMPLEMENTED)
     return resource
 
 
@@ -100,24 +96,12 @@ def _show(asked: Asked, command: str, name: str, agent: str, overrides: dict[str
         return
 
     standard, *provider, kind = agent.split(":")
-    about = {
-        "action": command,
-        "class": standard,
-        "type": kind,
-        "rsc": name or None,
-        "provider": provider[0] if provider else None,
-    }
-    tree.open("resource-agent-action", **about)
-    tree.open("overrides")
-    for key, value in overrides.items():
-        tree.leaf("override", name=key, value=value, rsc=name or None)
-    tree.close()
+    about = {"action": command, "class": standard, "type": kind, "rsc": name or None, "provider": next(iter(provider), None)}
     status = {"code": str(ended.code), "message": ocf_text(ended.code), "execution_code": "0", "execution_message": "complete"}
-    tree.leaf("agent-status", **status, reason=reasons[-1] if reasons else None)
-    if ended.stdout or ended.stderr:
-        tree.open("command", code=str(ended.code))
-        for stream, text in (("stdout", ended.stdout), ("stderr", ended.stderr)):
-            if text:
-                tree.text("output", text, source=stream)
-        tree.close()
-    tree.close()
+    with tree.open("resource-agent-action", **about):
+        with tree.open("overrides"):
+            for key, value in overrides.items():
+                tree.leaf("override", name=key, value=value, rsc=name or None)
+        tree.leaf("agent-status", **status, reason=reasons[-1] if reasons else None)
+        if ended.stdout or ended.stderr:
+            tree.command(ended.code, ended.stdout, ended.stderr)

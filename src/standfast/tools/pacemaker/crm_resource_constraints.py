@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 
 from standfast.base.exit_codes import EXIT_UNIMPLEMENTED
 from standfast.base.parameter_digest import digest_of
@@ -33,13 +33,10 @@ def show(asked: Asked) -> int:
     resource = resource if asked.is_forced else resource.top()
     is_deep = "recursive" in asked.options or "stack" in asked.options
     tree, page = asked.output.tree, Page()
-    if tree is not None:
-        tree.open("constraints")
-    _locations(page, tree, resource)
-    for is_dependents in (True, False):
-        _colocations(page, tree, resource, set(), is_dependents=is_dependents, is_deep=is_deep)
-    if tree is not None:
-        tree.close()
+    with asked.output.element("constraints"):
+        _locations(page, tree, resource)
+        for is_dependents in (True, False):
+            _colocations(page, tree, resource, set(), is_dependents=is_dependents, is_deep=is_deep)
     asked.output.say("".join(f"{line}\n" for line in page.lines))
     return 0
 
@@ -56,26 +53,25 @@ def _locations(page: Page, tree: Tree | None, resource: Resource) -> None:
         for location in reversed(resource.locations)  # Pacemaker's order: the last of the configuration comes first
         for node, points in location.scores
     ]
-    if found:
-        page.begin("Locations")
+    if not found:
+        return
+    page.begin("Locations")
     for node, name, score in found:
         page.item(f"Node {node} (score={score}, id={name}, rsc={resource.id})")
         if tree is not None:
             tree.leaf("rsc_location", node=node, rsc=resource.id, id=name, score=score)
-    if found:
-        page.end()
+    page.end()
 
 
 def _colocations(
     page: Page, tree: Tree | None, resource: Resource, met: set[Resource], *, is_dependents: bool, is_deep: bool
 ) -> None:
     """Those that go where this one is, or those that it goes with; `met` are the resources on the way here."""
-    if resource in met:
-        return
+    found = () if resource in met else resource.with_this if is_dependents else resource.this_with
     met.add(resource)
-    found = resource.with_this if is_dependents else resource.this_with
-    if found:
-        page.begin(f"Resources colocated with {resource.id}" if is_dependents else f"Resources {resource.id} is colocated with")
+    if not found:
+        return
+    page.begin(f"Resources colocated with {resource.id}" if is_dependents else f"Resources {resource.id} is colocated with")
     for colocation in found:
         other = colocation.dependent if is_dependents else colocation.primary
         if tree is not None:
@@ -92,9 +88,7 @@ def _colocations(
         if is_deep:
             _colocations(page, tree, other, met, is_dependents=is_dependents, is_deep=True)
         page.end()
-
-    if found:
-        page.end()
+    page.end()
 
 
 def _colocation(colocation: Colocation) -> dict[str, str | None]:
@@ -139,18 +133,15 @@ def _why_xml(tree: Tree, cluster: Cluster, resource: Resource | None, node: Node
     if resource is not None:
         is_here = _runs(resource, node)
         running = None if node is not None else str(is_here).lower()
-        tree.open("reason", running_on=node.name if node is not None and is_here else None, running=running)
-        tree.element("check", _as_attributes(cluster, resource, node))
-        tree.close()
+        with tree.open("reason", running_on=node.name if node is not None and is_here else None, running=running):
+            tree.element("check", _as_attributes(cluster, resource, node))
         return
-    tree.open("reason")
-    tree.open("resources")
-    for item in cluster.resources if node is None else node.running:
-        tree.open("resource", id=item.id, running=str(_runs(item, node)).lower(), host=None if node is None else node.name)
-        tree.element("check", _as_attributes(cluster, item, node))
-        tree.close()
-    tree.close()
-    tree.close()
+    with tree.open("reason"), tree.open("resources"):
+        for item in cluster.resources if node is None else node.running:
+            with tree.open(
+                "resource", id=item.id, running=str(_runs(item, node)).lower(), host=None if node is None else node.name
+            ):
+                tree.element("check", _as_attributes(cluster, item, node))
 
 
 def _as_attributes(cluster: Cluster, resource: Resource, node: Node | None) -> dict[str, str | None]:
@@ -206,24 +197,15 @@ def digests(asked: Asked) -> int:
         ("nonprivate", "non-private"): found.nonprivate,
         ("nonreloadable", "non-reloadable"): found.nonreloadable,
     }
-    tree = asked.output.tree
-    if tree is not None:
-        tree.open("digests", resource=resource.id, node=node.name, task=task, interval=f"{interval}ms")
-    for (kind, word), parameters in kinds.items():
-        if parameters is not None:
-            asked.output.say(f"{digest_of(parameters)} ({word} parameters)\n")
-            if tree is not None:
-                _digest_xml(tree, kind, parameters)
-
-    if tree is not None:
-        tree.close()
+    output = asked.output
+    with output.element("digests", resource=resource.id, node=node.name, task=task, interval=f"{interval}ms"):
+        for (kind, word), parameters in kinds.items():
+            if parameters is not None:
+                output.say(f"{digest_of(parameters)} ({word} parameters)\n")
+                if output.tree is not None:
+                    with output.tree.open("digest", type=kind, hash=digest_of(parameters)):
+                        output.tree.element("parameters", dict(parameters))
     return 0
-
-
-def _digest_xml(tree: Tree, kind: str, parameters: Mapping[str, str]) -> None:
-    tree.open("digest", type=kind, hash=digest_of(parameters))
-    tree.element("parameters", dict(parameters))
-    tree.close()
 
 
 def _decisive(entries: Sequence[HistoryEntry]) -> HistoryEntry | None:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from lxml import etree
 
 from standfast.base.cluster_status import ResourceStatus
-from standfast.base.exit_codes import EXIT_EXISTS, EXIT_MULTIPLE, EXIT_USAGE
+from standfast.base.exit_codes import EXIT_EXISTS, EXIT_MULTIPLE, EXIT_USAGE, refusal
 from standfast.base.report import Refused, error
 from standfast.compat import move_constraints as constraints
 from standfast.compat.move_constraints import Placed, Placement, end_of_lifetime
@@ -49,7 +49,7 @@ def move(asked: Asked) -> int:
     left = constraints.nodes_left(_places(resource), role)
     if len(left) > 1 and resource.kind != "clone":
         what = f"{asked.name} is active on {len(left)} nodes"
-        raise Refused(error("crm_resource.several", what, "", "--ban says where it must not be"), exit_code=EXIT_MULTIPLE)
+        raise refusal("crm_resource.several", what, "", "--ban says where it must not be", exit_code=EXIT_MULTIPLE)
     if left == [node] and not asked.is_forced:
         what, why = "Error performing operation: Requested item already exists", f"{asked.name} is active on {node}"
         report = error("crm_resource.already", what, why, "--force makes it stay there")
@@ -66,7 +66,7 @@ def ban(asked: Asked) -> int:
     nodes = [node] if node else constraints.nodes_left(places)
     if len(nodes) != 1:
         what = f"Resource '{asked.name}' not moved: active in {len(places)} locations"
-        raise Refused(error("crm_resource.node", what, "", "specify a node: -N NODE"), exit_code=EXIT_USAGE)
+        raise refusal("crm_resource.node", what, "", "specify a node: -N NODE", exit_code=EXIT_USAGE)
 
     role = "Promoted" if "promoted" in asked.options else "Started"
     return _place(asked, Placement(asked.name, off=nodes[0], until=_until(asked), role=role))

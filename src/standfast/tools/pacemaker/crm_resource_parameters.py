@@ -5,22 +5,22 @@ Does not own: whose attribute it is (compat/resource_attributes.py).
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from lxml import etree
 from lxml.etree import _Element as Element
 
-from standfast.base.exit_codes import EXIT_USAGE
-from standfast.base.report import Refused, error
+from standfast.base.exit_codes import EXIT_USAGE, refusal
 from standfast.compat import resource_attributes as attributes
-from standfast.compat.resource_attributes import Attribute, Pair
+from standfast.compat.resource_attributes import Attribute, Pair, Tell
 from standfast.compat.xml_text import xpath_text
 from standfast.scheduler.memory import Resource, walk
 from standfast.tools.manager_client import delete, modify, nested
 from standfast.tools.pacemaker.crm_resource_request import Asked, base_id
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from standfast.compat.resource_attributes import Tell
     from standfast.tools.manager_client import Operation
+
 _PROPERTY = ("get-property", "set-property")
 """Until Pacemaker 2.1 these stood for --element with -g and -p."""
 _RESOURCES = "/cib/configuration/resources"
@@ -68,9 +68,7 @@ def get(asked: Asked) -> int:
     if name not in values:
         asked.output.complain(f"Attribute '{name}' not found for '{resource.id}'")
     elif tree is not None:
-        tree.open("list", name="attributes", count="1")
-        tree.text("item", values[name], name=name)
-        tree.close()
+        tree.listing("attributes", [values[name]], name)
     asked.output.say(f"{values[name]}\n" if name in values else "")
     return 0
 
@@ -82,7 +80,7 @@ def set_value(asked: Asked) -> int:
     """Set it, in one change. Raises Refused: 64 without a value, 109 when several attributes could be meant."""
     name, value = _name(asked, "set"), asked.options.value("value")
     if not value:
-        raise Refused(error("crm_resource.usage", "You need to supply a value with the -v option"), exit_code=EXIT_USAGE)
+        raise refusal("crm_resource.usage", "You need to supply a value with the -v option", exit_code=EXIT_USAGE)
     resource, kind = asked.entry(), kind_of(asked)
     if not kind:
         element = ((str(resource.xml.tag), {"id": resource.xml_id, name: value}),)
@@ -122,14 +120,10 @@ def _writing(pair: Pair) -> Operation:
 def _say_written(asked: Asked, kind: str, written: list[Pair]) -> None:
     tree = asked.output.tree
     if tree is not None and written:
-        tree.open("resource-settings")
-        for pair in written:
-            tree.open(str(pair.owner.tag), id=pair.owner.get("id"))
-            tree.open(kind, id=pair.set_id or None)
-            tree.leaf("nvpair", id=pair.element.get("id"), value=pair.element.get("value"), name=pair.element.get("name"))
-            tree.close()
-            tree.close()
-        tree.close()
+        with tree.open("resource-settings"):
+            for pair in written:
+                with tree.open(str(pair.owner.tag), id=pair.owner.get("id")), tree.open(kind, id=pair.set_id or None):
+                    tree.leaf("nvpair", id=pair.element.get("id"), value=pair.element.get("value"), name=pair.element.get("name"))
     for pair in written:
         asked.output.tell(pair.line("Set") + "\n")
 

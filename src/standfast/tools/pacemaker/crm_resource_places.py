@@ -24,7 +24,6 @@ class Placed:
 
 
 def show(asked: Asked) -> int:
-    """The nodes where a resource runs."""
     asked.need_resource()
     resources = [Placed(fields) for fields in asked.manager.call("status")["situation"]["resources"]]
     units = _units(asked.name, asked.one_of(resources), resources)
@@ -32,10 +31,9 @@ def show(asked: Asked) -> int:
     found = [(node, _is_promoted(unit)) for unit in reversed(units) for node in reversed(running_on(unit))]
     tree = asked.output.tree
     if tree is not None:
-        tree.open("nodes", resource=asked.name)
-        for node, is_promoted in found:
-            tree.text("node", node, state="promoted" if is_promoted else None)
-        tree.close()
+        with tree.open("nodes", resource=asked.name):
+            for node, is_promoted in found:
+                tree.text("node", node, state="promoted" if is_promoted else None)
     for node, is_promoted in found:
         where = f"resource {asked.name} is running on: {node}{' Promoted' if is_promoted else ''}"
         asked.output.say(f"{node if asked.output.is_quiet else where}\n")

@@ -10,22 +10,20 @@ from lxml import etree
 from lxml.etree import _Element as Element
 
 from standfast.base.cluster_status import ResourceStatus
-from standfast.base.exit_codes import EXIT_NO_SUCH, EXIT_TEMPORARY, EXIT_TIMEOUT, EXIT_USAGE
+from standfast.base.exit_codes import EXIT_NO_SUCH, EXIT_TEMPORARY, EXIT_TIMEOUT, EXIT_USAGE, refusal
 from standfast.base.report import Refused, error
 from standfast.cib.element_lookup import parts
 from standfast.compat.move_constraints import Placement, ban_id, reply_lines
 from standfast.compat.xml_text import Place, status_place, xpath_text
 from standfast.scheduler.cluster_options import interval_ms
-from standfast.tools.manager_client import delete, modify, nested
+from standfast.tools.manager_client import Manager, delete, modify, nested
 from standfast.tools.pacemaker import attribute_sets as sets
 from standfast.tools.pacemaker.crm_resource_constraints import checks
 from standfast.tools.pacemaker.crm_resource_request import Asked, base_id, every, running_on
-from standfast.tools.time_text import seconds
 
 if TYPE_CHECKING:
-    from standfast.tools.manager_client import Manager, Operation
+    from standfast.tools.manager_client import Operation
 
-WAIT_S = 3600.0
 _FAILED = {"crm_feature_set": "3.16.1", "rc-code": "1", "op-status": "0", "interval": "0", "exec-time": "0", "queue-time": "0"}
 
 
@@ -52,15 +50,8 @@ def _clean(asked: Asked, *, refresh: bool) -> int:
     chosen: dict[str, str] = {}
     if "operation" in asked.options:
         chosen = {"operation": asked.options.value("operation"), "interval_ms": str(interval_ms(asked.options.value("interval")))}
-    cleaned: Sequence[Sequence[str]] = asked.manager.call(
-        "resource.cleanup",
-        resource=asked.name,
-        node=node,
-        refresh=refresh,
-        whole=not asked.is_forced,
-        client=asked.manager.client,
-        **chosen,
-    )["cleaned"]
+    chosen |= {"resource": asked.name, "node": node, "client": asked.manager.client}
+    cleaned = asked.manager.call("resource.cleanup", refresh=refresh, whole=not asked.is_forced, **chosen)["cleaned"]
     for resource, where in cleaned:
         asked.output.tell(f"Cleaned up {resource} on {where}\n")
     if not cleaned:
@@ -117,13 +108,8 @@ def fail(asked: Asked) -> int:
         "last-rc-change": str(now_s),
         **_FAILED,
     }
-    lrm: tuple[tuple[str, dict[str, str]], ...] = (
-        ("lrm", {"id": node_id}),
-        ("lrm_resources", {}),
-        ("lrm_resource", {"id": name}),
-        ("lrm_rsc_op", entry),
-    )
-    found = modify("status", nested(("node_state", {"id": node_id, "uname": node}), *lrm))
+    levels = (("node_state", {"id": node_id, "uname": node}), ("lrm", {"id": node_id}))
+    found = modify("status", nested(*levels, ("lrm_resources", {}), ("lrm_resource", {"id": name}), ("lrm_rsc_op", entry)))
     asked.manager.apply(found, *_counted(asked.manager, status_place(node, node_id), f"{name}#asyncmon_0", now_s))
     return 0
 
@@ -159,12 +145,12 @@ def restart(asked: Asked) -> int:
     if not running_on(resource) or node not in {"", *running_on(resource)}:
         where = f"on {node}" if node else "anywhere"
         what = f"{asked.name} is not running {where} and so cannot be restarted"
-        raise Refused(error("crm_resource.not-running", what), exit_code=EXIT_NO_SUCH)
+        raise refusal("crm_resource.not-running", what, exit_code=EXIT_NO_SUCH)
     if not resource.managed or resource.maintenance:
         report = error("crm_resource.unmanaged", "Unmanaged resources cannot be restarted.", "", "crm resource manage ID")
         raise Refused(report, exit_code=EXIT_TEMPORARY)
 
-    until = time.monotonic() + seconds(asked.options.value("timeout"), WAIT_S)
+    until = time.monotonic() + asked.wait_s
     before = _active(asked.situation.resources)
     stop = _banned(resource, node) if node and resource is top and top.kind != "primitive" else _stopped(asked, resource)
     asked.manager.apply(*stop.begin)
@@ -172,19 +158,20 @@ def restart(asked: Asked) -> int:
         is_stable = _settle(asked, until)
         stopped = before - _active(_resources(asked))
         asked.output.tell("Stopped:\n" + "".join(f" * {name}\n" for name, _ in sorted(stopped)))
-        left = [where for where in running_on(_again(asked, resource)) if node in {"", where}]
+        now = next((item for item in every(asked.situation.resources) if item.id == resource.id), resource)
+        left = [where for where in running_on(now) if node in {"", where}]
     finally:
         asked.manager.apply(*stop.end)
 
     if left or not is_stable:
         what = f"Could not complete shutdown of {asked.name}"
-        raise Refused(error("crm_resource.slow", what, f"active on {', '.join(left)}", "crm status"), exit_code=EXIT_TIMEOUT)
+        raise refusal("crm_resource.slow", what, f"active on {', '.join(left)}", "crm status", exit_code=EXIT_TIMEOUT)
 
     _settle(asked, until)
     missing = sorted({name for name, _ in before} - {name for name, _ in _active(_resources(asked))})
     if missing:
         what = f"Could not complete restart of {asked.name}, {len(missing)} resources remaining"
-        raise Refused(error("crm_resource.slow", what, ", ".join(missing), "crm status"), exit_code=EXIT_TIMEOUT)
+        raise refusal("crm_resource.slow", what, ", ".join(missing), "crm status", exit_code=EXIT_TIMEOUT)
 
     asked.output.tell("All of them run again.\n")
     return 0
@@ -194,10 +181,6 @@ def _resources(asked: Asked) -> tuple[ResourceStatus, ...]:
     """As they are now."""
     asked.look_again()
     return asked.situation.resources
-
-
-def _again(asked: Asked, resource: ResourceStatus) -> ResourceStatus:
-    return next((item for item in every(asked.situation.resources) if item.id == resource.id), resource)
 
 
 def _active(resources: Sequence[ResourceStatus]) -> set[tuple[str, str]]:
@@ -247,9 +230,9 @@ def _pair(pair: Element, value: str) -> Operation:
 
 def wait(asked: Asked) -> int:
     """Until nothing is under way. Raises Refused (124) when that takes too long."""
-    if _settle(asked, time.monotonic() + seconds(asked.options.value("timeout"), WAIT_S)):
+    if _settle(asked, time.monotonic() + asked.wait_s):
         return 0
-    raise Refused(error("crm_resource.busy", "actions are still under way", "", "crm status"), exit_code=EXIT_TIMEOUT)
+    raise refusal("crm_resource.busy", "actions are still under way", "", "crm status", exit_code=EXIT_TIMEOUT)
 
 
 def delete_resource(asked: Asked) -> int:
@@ -258,7 +241,7 @@ def delete_resource(asked: Asked) -> int:
     element = asked.options.value("element")
     if not element:
         what = "You need to specify a resource type with -t"
-        raise Refused(error("crm_resource.usage", what, "", "primitive, group, clone, ..."), exit_code=EXIT_USAGE)
+        raise refusal("crm_resource.usage", what, "", "primitive, group, clone, ...", exit_code=EXIT_USAGE)
     place = f"[@id={xpath_text(asked.name)}]"
     kinds = [kind for kind, _ in asked.manager.found(f"/cib/configuration/resources//*{place}")]
     if element in kinds:

@@ -20,31 +20,31 @@ if TYPE_CHECKING:
         """What a resource has, in whatever form it came."""
 
         @property
-        def id(self) -> str:
-            """Its id."""
-
+        def id(self) -> str: ...
         @property
-        def active(self) -> bool:
-            """Whether it is active anywhere."""
-
+        def active(self) -> bool: ...
         @property
-        def nodes(self) -> Sequence[str]:
-            """Where."""
-
+        def nodes(self) -> Sequence[str]: ...
         @property
-        def children(self: T) -> Sequence[T]:
-            """What is in it."""
+        def children(self: T) -> Sequence[T]: ...
 
     T = TypeVar("T", bound=Part)
+
+WAIT_S = 3600.0
 
 
 class Asked:
     """One command. What it needs to know of the cluster is fetched when it is first asked for."""
 
-    def __init__(self, options: Options, output: Output, manager: Manager) -> None:
+    def __init__(self, options: Options, output: Output, *, waits: bool) -> None:
         self.options = options
         self.output = output
-        self.manager = manager
+        self.wait_s = WAIT_S
+        if "timeout" in options:
+            from standfast.tools.time_text import seconds
+
+            self.wait_s = seconds(options.value("timeout"), WAIT_S)
+        self.manager = Manager("crm_resource", timeout_s=self.wait_s + 10 if waits else 60.0, file=options.value("file") or None)
         self.name = options.value("resource")
         """The resource as it was typed."""
         self.is_forced = "force" in options
@@ -81,8 +81,10 @@ class Asked:
         """The resource of -r. Raises Refused: 64 when it is not given, 105 when nobody has that id, 2 for an instance of a clone
         where only the clone can be meant."""
         found = self.one_of(self.situation.resources)
-        if not may_be_instance:
-            self.refuse_instance()
+        instances = (child.id for top in self.situation.resources for child in top.children if ":" in child.id)
+        if not may_be_instance and self.name in instances:
+            what = f"Cannot operate on clone resource instance '{self.name}'"
+            raise refusal("crm_resource.instance", what, "", "name the clone", exit_code=EXIT_INVALID)
         return found
 
     def one_of(self, resources: Iterable[T]) -> T:
@@ -109,12 +111,6 @@ class Asked:
         if not self.name:
             what = "Must supply a resource id with -r"
             raise refusal("crm_resource.usage", what, "", "crm_resource --list shows all", exit_code=EXIT_USAGE)
-
-    def refuse_instance(self) -> None:
-        """Raises Refused (2) for the name of an instance (`web:0`) of a clone."""
-        if ":" in self.name and any(self.name == child.id for top in self.situation.resources for child in top.children):
-            what = f"Cannot operate on clone resource instance '{self.name}'"
-            raise refusal("crm_resource.instance", what, "", "name the clone", exit_code=EXIT_INVALID)
 
     def node(self, *, is_needed: bool = False) -> str:
         """The node of -N, "" without. Raises Refused: 105 when there is no such node, 64 when one is needed."""

@@ -5,20 +5,18 @@ from __future__ import annotations
 from dataclasses import replace
 
 from standfast.base.cluster_status import OperationStatus, ResourceStatus, Situation
-from standfast.base.exit_codes import EXIT_NO_SUCH
-from standfast.base.report import Refused, error
+from standfast.base.exit_codes import EXIT_NO_SUCH, refusal
+from standfast.compat.date_text import ctime_text
+from standfast.compat.exit_codes import execution_text
+from standfast.compat.status_text_parts import View
+from standfast.compat.status_text_resources import resource_text, resources_section
 from standfast.compat.xml_text import xpath_text
 from standfast.tools.pacemaker.crm_resource_request import Asked, base_id, every
 
 
 def resources(asked: Asked) -> int:
-    """All of them."""
-    from standfast.compat.status_text_parts import View
-    from standfast.compat.status_text_resources import resources_section
-
     tree = asked.output.tree
     if tree is not None:
-        from standfast.compat.date_text import ctime_text
         from standfast.compat.status_xml import status_body
 
         status_body(tree, asked.situation, View(nodes=False, failures=False), ctime_text)
@@ -30,13 +28,9 @@ def ids(asked: Asked) -> int:
     """The ids of all primitives. Raises Refused (105) when there are none."""
     leaves = [resource for resource in every(asked.situation.resources) if not resource.children]
     if not leaves:
-        raise Refused(error("crm_resource.none", "NO resources configured"), exit_code=EXIT_NO_SUCH)
-    tree = asked.output.tree
-    if tree is not None:
-        tree.open("list", name="resource names", count=str(len(leaves)))
-        for leaf in leaves:
-            tree.text("item", leaf.id, name="resource")
-        tree.close()
+        raise refusal("crm_resource.none", "NO resources configured", exit_code=EXIT_NO_SUCH)
+    if asked.output.tree is not None:
+        asked.output.tree.listing("resource names", [leaf.id for leaf in leaves], "resource")
     asked.output.say("".join(f"{leaf.id}\n" for leaf in leaves))
     return 0
 
@@ -62,17 +56,13 @@ def _written(asked: Asked) -> str:
 
 
 def _defined(asked: Asked, text: str) -> int:
-    from standfast.compat.status_text_parts import View
-    from standfast.compat.status_text_resources import resource_text, resources_section
-
     resource, tree = asked.resource(), asked.output.tree
     if tree is not None:
         from standfast.compat.status_xml import resource_xml
 
-        tree.open("resource_config")
-        resource_xml(tree, resource, asked.situation, View(inactive=not resource.children))
-        tree.quoted("xml", text)
-        tree.close()
+        with tree.open("resource_config"):
+            resource_xml(tree, resource, asked.situation, View(inactive=not resource.children))
+            tree.quoted("xml", text)
     elif resource.children:
         section = resources_section(replace(asked.situation, resources=(resource,)), View(inactive=False))
         lines = [line.strip().removeprefix("* ") for line in section]
@@ -96,7 +86,7 @@ def all_operations(asked: Asked) -> int:
 def _operations(asked: Asked, *, only_active: bool) -> int:
     from standfast.compat.status_text import call_order
 
-    node, tree = asked.node(), asked.output.tree
+    node = asked.node()
     by_id = {base_id(resource.id): resource for resource in reversed(every(asked.situation.resources))}
     in_force = _in_force(asked) if only_active else None
     found = [
@@ -108,18 +98,14 @@ def _operations(asked: Asked, *, only_active: bool) -> int:
     ]
     at = {(operation.node, operation.resource): place for place, operation in reversed(list(enumerate(found)))}
     found.sort(key=lambda operation: (at[operation.node, operation.resource], call_order(operation)))
-    if tree is not None and found:
-        tree.open("operations")
-    for operation in found:
-        resource = by_id.get(base_id(operation.resource))
-        key = operation.key or f"{operation.resource}_{operation.task}_{operation.interval_ms}"
-        if tree is None:
-            asked.output.say(_operation_text(key, operation, resource, asked.situation) + "\n")
-        else:
-            tree.leaf("operation", **_operation(key, operation, resource))
-
-    if tree is not None and found:
-        tree.close()
+    if not found:
+        return 0
+    with asked.output.element("operations"):
+        for operation in found:
+            resource = by_id.get(base_id(operation.resource))
+            key = operation.key or f"{operation.resource}_{operation.task}_{operation.interval_ms}"
+            text = _operation_text(key, operation, resource, asked.situation)
+            asked.output.item(text, "operation", **_operation(key, operation, resource))
     return 0
 
 
@@ -134,9 +120,6 @@ def _in_force(asked: Asked) -> set[tuple[str, str, int]]:
 
 
 def _operation(key: str, operation: OperationStatus, resource: ResourceStatus | None) -> dict[str, str | None]:
-    from standfast.compat.date_text import ctime_text
-    from standfast.compat.exit_codes import execution_text
-
     parts = [] if resource is None else resource.agent.split(":")
     return {
         "op": key,
@@ -152,13 +135,7 @@ def _operation(key: str, operation: OperationStatus, resource: ResourceStatus | 
 
 
 def _operation_text(key: str, operation: OperationStatus, resource: ResourceStatus | None, situation: Situation) -> str:
-    from standfast.compat.date_text import ctime_text
-    from standfast.compat.exit_codes import execution_text
-    from standfast.compat.status_text_resources import resource_text
-
-    what = f"Unknown resource {operation.resource}"
-    if resource is not None:
-        what = resource_text(resource, situation, with_node=False)
+    what = f"Unknown resource {operation.resource}" if resource is None else resource_text(resource, situation, with_node=False)
     changed = ""
     if operation.last_rc_change_s:
         changed = f", last-rc-change='{ctime_text(operation.last_rc_change_s)}', exec={operation.exec_ms or 0}ms"

@@ -7,10 +7,10 @@ import time
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from standfast.base.exit_codes import EXIT_DATA, EXIT_USAGE
-from standfast.base.report import Refused, error
-from standfast.tools.option_parser import Options, option, parse_options
-from standfast.tools.tool_runner import VERSION, check_answer, put_answer, run_tool, say
+from standfast.base.exit_codes import EXIT_DATA, EXIT_USAGE, refusal
+from standfast.base.report import Refused
+from standfast.tools.option_parser import Options, option
+from standfast.tools.tool_runner import ANSWER_OPTIONS, VERSION, check_answer, put_answer, tool_with_help
 from standfast.tools.xml_input import live_bytes, parsed, stdin_bytes
 
 if TYPE_CHECKING:
@@ -32,25 +32,13 @@ _OPTIONS = (
     option("rule", "r", "rule", takes="value"),
     option("date", "d", "date", takes="value"),
     option("text", "X", "xml-text", takes="value"),
-    option("form", "output-as", takes="value"),
-    option("to", "output-to", takes="value"),
     option("fancy", "text-fancy"),
-    option("verbose", "V", "verbose"),
-    option("version", "$", "version"),
-    option("help", "h", "?", "help", "help-all"),
+    *ANSWER_OPTIONS,
 )
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    """Run the tool."""
-    return run_tool("crm_rule", _work, argv)
-
-
-def _work(argv: Sequence[str]) -> int:
-    options = parse_options(argv, _OPTIONS)
-    if "help" in options or "version" in options:
-        say(HELP if "help" in options else f"{VERSION}\n")
-        return 0
+@tool_with_help("crm_rule", HELP, _OPTIONS, version=f"{VERSION}\n")
+def main(options: Options, argv: Sequence[str]) -> int:
     check_answer("crm_rule", options)
 
     answers: list[tuple[str, Answer]] = []
@@ -60,13 +48,17 @@ def _work(argv: Sequence[str]) -> int:
     except Refused as refused:
         code, problems = refused.exit_code, [f"crm_rule: {report.what}" for report in refused.reports]
 
+    problems += [_words(rule, answer) for rule, answer in answers if answer.why]
     if options.value("form", "text") == "xml":
-        put_answer(options, _xml(" ".join(["crm_rule", *argv]), code, answers, problems))
+        from standfast.compat.result_xml import begin_result, end_result
+
+        tree = begin_result(" ".join(["crm_rule", *argv]))
+        for rule, answer in answers:
+            tree.leaf("rule-check", rule_id__=rule, rc=str(int(answer.effect)))
+        put_answer(options, end_result(tree, code, problems))
         return code
 
-    told = [(_words(rule, answer), bool(answer.why)) for rule, answer in answers]
-    problems += [words for words, is_problem in told if is_problem]
-    put_answer(options, "".join(f"{words}\n" for words, is_problem in told if not is_problem))
+    put_answer(options, "".join(f"{_words(rule, answer)}\n" for rule, answer in answers if not answer.why))
 
     sys.stdout.flush()
     sys.stderr.write("".join(f"{problem}\n" for problem in problems))
@@ -115,20 +107,5 @@ def _words(rule: str, answer: Answer) -> str:
     return words.get(answer.effect, f"Could not determine whether rule {rule} is in effect: {answer.why}")
 
 
-def _xml(request: str, code: int, answers: list[tuple[str, Answer]], problems: list[str]) -> str:
-    from standfast.compat.exit_codes import exit_text
-    from standfast.compat.result_xml import API_VERSION, Tree, status_end
-
-    tree = Tree()
-    tree.open("pacemaker-result", api_version__=API_VERSION, request=request)
-    for rule, answer in answers:
-        tree.leaf("rule-check", rule_id__=rule, rc=str(int(answer.effect)))
-        if answer.why:
-            problems.append(_words(rule, answer))
-    status_end(tree, code, exit_text(code), problems)
-    tree.close()
-    return "\n".join(tree.lines) + "\n"
-
-
 def _refused(what: str, exit_code: int) -> Refused:
-    return Refused(error("rule.check", what), exit_code=exit_code)
+    return refusal("rule.check", what, exit_code=exit_code)

@@ -7,53 +7,43 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Sequence
 
-from standfast.base.exit_codes import EXIT_NO_SUCH, EXIT_NOT_CONFIGURED, EXIT_OSFILE, EXIT_USAGE
-from standfast.base.report import Refused, error
+from standfast.base.exit_codes import EXIT_NO_SUCH, EXIT_NOT_CONFIGURED, EXIT_OSFILE, EXIT_USAGE, refusal
+from standfast.base.report import Refused
 from standfast.client import shadow_cibs
 from standfast.client.local_files import CIB_FILE, CIB_SHADOW, shadow_path
 from standfast.tools.manager_client import Manager
 from standfast.tools.option_parser import Command, Options, option
-from standfast.tools.tool_runner import Output, run_command
+from standfast.tools.tool_runner import Output, tool
 
 EXIT_DIFFERENT = 1
 COMMAND = Command(
     "crm_shadow",
     "Work on a draft of the configuration (a shadow CIB). While CIB_shadow names it, every tool reads and changes the draft "
     "instead of the cluster.",
-    (
-        (
-            "Questions about the present draft",
-            (
-                option("which", "w", "which", text="print its name"),
-                option("display", "p", "display", text="print its XML"),
-                option("diff", "d", "diff", text="print what it changes; exit code 1 when there is a difference"),
-                option("file", "F", "file", text="print the path of its file"),
-            ),
+    {
+        "Questions about the present draft": (
+            option("which", "w", "which", text="print its name"),
+            option("display", "p", "display", text="print its XML"),
+            option("diff", "d", "diff", text="print what it changes; exit code 1 when there is a difference"),
+            option("file", "F", "file", text="print the path of its file"),
         ),
-        (
-            "Commands",
-            (
-                option("create", "c", "create", value="NAME", text="make a draft of the cluster's configuration"),
-                option("create-empty", "e", "create-empty", value="NAME", text="make an empty one"),
-                option("commit", "C", "commit", value="NAME", text="make it the cluster's configuration (needs --force)"),
-                option("delete", "D", "delete", value="NAME", text="remove it (needs --force)"),
-                option("edit", "E", "edit", text="open the present one in $EDITOR"),
-                option("reset", "r", "reset", value="NAME", text="make it anew from the cluster (needs --force)"),
-                option("switch", "s", "switch", value="NAME", text="work on another draft"),
-            ),
+        "Commands": (
+            option("create", "c", "create", value="NAME", text="make a draft of the cluster's configuration"),
+            option("create-empty", "e", "create-empty", value="NAME", text="make an empty one"),
+            option("commit", "C", "commit", value="NAME", text="make it the cluster's configuration (needs --force)"),
+            option("delete", "D", "delete", value="NAME", text="remove it (needs --force)"),
+            option("edit", "E", "edit", text="open the present one in $EDITOR"),
+            option("reset", "r", "reset", value="NAME", text="make it anew from the cluster (needs --force)"),
+            option("switch", "s", "switch", value="NAME", text="work on another draft"),
         ),
-        (
-            "Further options",
-            (
-                option("force", "f", "force", text="yes, I mean it"),
-                option("batch", "b", "batch", text="start no shell, only say what to type"),
-                option("all", "a", "all", text="with --commit: the status section too"),
-                option("schema", "v", "validate-with", value="SCHEMA", text="with --create-empty: of this schema"),
-            ),
+        "Further options": (
+            option("force", "f", "force", text="yes, I mean it"),
+            option("batch", "b", "batch", text="start no shell, only say what to type"),
+            option("all", "a", "all", text="with --commit: the status section too"),
+            option("schema", "v", "validate-with", value="SCHEMA", text="with --create-empty: of this schema"),
         ),
-    ),
+    },
     notes="""\
 Example:
   crm_shadow --create test; crm configure ...; crm_simulate -LR; crm_shadow --commit test --force""",
@@ -62,16 +52,12 @@ _QUESTIONS = ("which", "display", "diff", "file", "edit")
 _COMMANDS = ("create", "create-empty", "commit", "delete", "reset", "switch")
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    """Run the tool."""
-    return run_command(COMMAND, _work, argv)
-
-
-def _work(options: Options, output: Output) -> int:
+@tool(COMMAND)
+def main(options: Options, output: Output) -> int:
     action = options.last((*_QUESTIONS, *_COMMANDS))
     if not action or options.rest:
         what = f"{options.rest[0]!r} is not understood" if options.rest else "a question or command is needed"
-        raise Refused(error("crm_shadow.usage", what, "", "--help lists them"), exit_code=EXIT_USAGE)
+        raise refusal("crm_shadow.usage", what, "", "--help lists them", exit_code=EXIT_USAGE)
     cluster = Manager("crm_shadow", file=os.environ.get(CIB_FILE, ""))
     if action in _QUESTIONS:
         return _answer(action, cluster, output)
@@ -82,7 +68,7 @@ def _answer(action: str, cluster: Manager, output: Output) -> int:
     name = os.environ.get(CIB_SHADOW, "")
     if not name:
         what = "No active shadow configuration defined"
-        raise Refused(error("crm_shadow.none", what, "", "crm_shadow --create NAME"), exit_code=EXIT_NO_SUCH)
+        raise refusal("crm_shadow.none", what, "", "crm_shadow --create NAME", exit_code=EXIT_NO_SUCH)
     if action == "which":
         output.item(name, "shadow", instance=name)
     elif action == "file":
@@ -107,25 +93,20 @@ def _show(output: Output, name: str, text: str, *, is_patch: bool) -> None:
             text = patch_text(etree.fromstring(text.encode()))
         output.say(text)
         return
-    output.tree.open("shadow", instance=name)
-    if text:
-        output.tree.quoted("xml-patchset" if is_patch else "content", text)
-    output.tree.close()
+    with output.tree.open("shadow", instance=name):
+        if text:
+            output.tree.quoted("xml-patchset" if is_patch else "content", text)
 
 
 def _edit(name: str) -> int:
     shadow_cibs.read(name)
     editor = os.environ.get("EDITOR", "")
     if not editor:
-        raise Refused(
-            error("crm_shadow.editor", "No value for EDITOR defined", "", "export EDITOR=vi"), exit_code=EXIT_NOT_CONFIGURED
-        )
+        raise refusal("crm_shadow.editor", "No value for EDITOR defined", "", "export EDITOR=vi", exit_code=EXIT_NOT_CONFIGURED)
     try:
         os.execlp(editor, editor, shadow_path(name))  # noqa: S606  (the user's own editor)
     except OSError as fault:
-        raise Refused(
-            error("crm_shadow.editor", f"{editor} cannot be started", fault.strerror or ""), exit_code=EXIT_OSFILE
-        ) from None
+        raise refusal("crm_shadow.editor", f"{editor} cannot be started", fault.strerror or "", exit_code=EXIT_OSFILE) from None
 
 
 def _carry_out(action: str, name: str, cluster: Manager, output: Output) -> int:
@@ -139,10 +120,8 @@ def _carry_out(action: str, name: str, cluster: Manager, output: Output) -> int:
     if action == "delete":
         shadow_cibs.delete(name)
         if os.environ.get(CIB_SHADOW) == name:
-            _instruct(
-                output,
-                f"Remember to unset the {CIB_SHADOW} variable by entering the following into your shell:\n\tunset {CIB_SHADOW}",
-            )
+            remedy = f"Remember to unset the {CIB_SHADOW} variable by entering the following into your shell:"
+            _instruct(output, f"{remedy}\n\tunset {CIB_SHADOW}")
         return 0
     if action == "switch":
         shadow_cibs.read(name)
@@ -171,11 +150,9 @@ def _dangerous(action: str, name: str) -> Refused:
         "reset": ("The reset command overwrites the active shadow configuration", "shadow file"),
     }[action]
     active = os.environ.get(CIB_SHADOW, "")
-    other = (
-        "" if active == name else f"the supplied shadow instance ({name}) is not the same as the active one ({active or 'none'})"
-    )
+    other = f"the supplied shadow instance ({name}) is not the same as the active one ({active or 'none'})"
     remedy = f"To prevent accidental destruction of the {lost}, the --force flag is required in order to proceed."
-    return Refused(error("crm_shadow.force", what, other, remedy), exit_code=EXIT_USAGE)
+    return refusal("crm_shadow.force", what, "" if active == name else other, remedy, exit_code=EXIT_USAGE)
 
 
 def _instruct(output: Output, text: str) -> None:
@@ -201,6 +178,4 @@ def _set_up(name: str, output: Output, start: str) -> int:
     try:
         os.execv(shell, words)  # noqa: S606  (the user's own shell)
     except OSError as fault:
-        raise Refused(
-            error("crm_shadow.shell", f"{shell} cannot be started", fault.strerror or ""), exit_code=EXIT_OSFILE
-        ) from None
+        raise refusal("crm_shadow.shell", f"{shell} cannot be started", fault.strerror or "", exit_code=EXIT_OSFILE) from None

@@ -22,12 +22,13 @@ from standfast.base.exit_codes import (
     EXIT_NO_SUCH,
     EXIT_PRIVILEGES,
     EXIT_USAGE,
+    refusal,
 )
 from standfast.base.report import Refused, Report, Severity, error
 from standfast.client.cib_file import read_xml_file, read_xml_stream
 from standfast.client.local_files import chosen_file
-from standfast.tools.option_parser import Options, option, parse_options
-from standfast.tools.tool_runner import run_tool, say
+from standfast.tools.option_parser import Options, option
+from standfast.tools.tool_runner import say, tool_with_help
 
 if TYPE_CHECKING:
     from lxml import etree
@@ -80,37 +81,14 @@ _MANY = {
     "ticket-activate": ("e", "tickets_activated"),
 }
 _VALUES = {
-    "op-fail": "F",
-    "quorum": "q",
-    "watchdog": "w",
-    "set-datetime": "t",
-    "xml-file": "x",
-    "save-input": "I",
-    "save-output": "O",
-    "save-graph": "G",
-    "save-dotfile": "D",
-    "profile": "P",
-    "repeat": "N",
-    "output-as": "",
-    "output-to": "",
-}
+    "op-fail": "F", "quorum": "q", "watchdog": "w", "set-datetime": "t", "xml-file": "x", "save-input": "I", "save-output": "O",
+    "save-graph": "G", "save-dotfile": "D", "profile": "P", "repeat": "N", "output-as": "", "output-to": "",
+}  # fmt: skip
 _FLAGS = {
-    "run": "R",
-    "simulate": "S",
-    "in-place": "X",
-    "show-attrs": "A",
-    "show-failcounts": "c",
-    "show-scores": "s",
-    "show-utilization": "U",
-    "pending": "j",
-    "all-actions": "a",
-    "live-check": "L",
-    "xml-pipe": "p",
-    "quiet": "Q",
-    "verbose": "V",
-    "text-fancy": "",
-    "version": "$",
-}
+    "run": "R", "simulate": "S", "in-place": "X", "show-attrs": "A", "show-failcounts": "c", "show-scores": "s",
+    "show-utilization": "U", "pending": "j", "all-actions": "a", "live-check": "L", "xml-pipe": "p", "quiet": "Q",
+    "verbose": "V", "text-fancy": "", "version": "$",
+}  # fmt: skip
 _HELPS = ("help", *(f"help-{part}" for part in ("all", "operations", "synthetic", "artifact", "source", "output")))
 _OPTIONS = (
     *(option(name, letter, name, takes="value") for name, (letter, _) in _MANY.items()),
@@ -120,16 +98,8 @@ _OPTIONS = (
 )
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    """Run the tool."""
-    return run_tool("crm_simulate", _work, argv)
-
-
-def _work(argv: Sequence[str]) -> int:
-    options = parse_options(argv, _OPTIONS)
-    if "help" in options or "version" in options:
-        say(HELP if "help" in options else VERSION)
-        return 0
+@tool_with_help("crm_simulate", HELP, _OPTIONS, version=VERSION)
+def main(options: Options, argv: Sequence[str]) -> int:
     form = options.value("output-as", "text")
     if form not in {"text", "xml", "none"}:
         sys.stderr.write(f"Error creating output format {form}: Unknown output format\n")
@@ -138,15 +108,15 @@ def _work(argv: Sequence[str]) -> int:
     try:
         code, text = _profile(options, form, request) if "profile" in options else _simulation(options, form, request)
     except Refused as refused:
-        if form == "xml":
-            from standfast.compat.exit_codes import exit_text
-            from standfast.compat.result_xml import error_xml
+        if form != "xml":
+            raise
+        from standfast.compat.result_xml import refusal_xml
 
-            sentences = [f"crm_simulate: {report.sentence()}" for report in refused.reports]
-            _put(error_xml(request, refused.exit_code, exit_text(refused.exit_code), sentences), options.value("output-to"))
-            return refused.exit_code
-        raise
-    _put(text, options.value("output-to"))
+        code, text = refused.exit_code, refusal_xml(request, refused)
+    if options.value("output-to") in {"", "-"}:
+        say(text)
+    else:
+        _write(options.value("output-to"), text, 0)
     return code
 
 
@@ -156,15 +126,15 @@ def _simulation(options: Options, form: str, request: str) -> tuple[int, str]:
     home = source or chosen_file()
     home = "" if home == "-" else home
     if "in-place" in options and not home:
-        raise Refused(error("simulate.in-place", "-X needs a file to write to", "", "-x FILE"), exit_code=EXIT_USAGE)
+        raise refusal("simulate.in-place", "-X needs a file to write to", "", "-x FILE", exit_code=EXIT_USAGE)
     cib = _read(source)
-    from standfast.compat.simulation_text import complaints, first_words, run, text
+    from standfast.compat.simulation_text import complaints, preamble, run, text
 
     asked = _asked(options, source, form)
     found = run(cib, asked, int(time.time()), time.localtime().tm_gmtoff)
     _save(options, found, home)
     code = EXIT_ERROR if found.outcome is not None and not found.outcome.complete else 0
-    sys.stderr.write("".join(f"{line}\n" for line in first_words(cib)))
+    sys.stderr.write("".join(f"{line}\n" for line in preamble(cib)))
     _say_notices(options, found)
     if form == "xml":
         from standfast.compat.simulation_xml import render_simulation
@@ -206,8 +176,11 @@ def _source(options: Options) -> str:
 
 
 def _read(source: str) -> etree._Element:
-    """The CIB. Raises Refused: 65 for what can't be read or is no XML, 78 for what is no CIB, 102 without a cluster."""
+    """The CIB in today's schema. Raises Refused: 65 for unreadable XML, 78 for an invalid CIB, 102 without a cluster."""
     from lxml import etree
+
+    from standfast.cib.schema_upgrade import upgraded
+    from standfast.cib.schema_validation import check_shape
 
     # A comment or a processing instruction says nothing about the cluster: the schema names neither, so neither is read.
     parser = etree.XMLParser(resolve_entities=False, no_network=True, huge_tree=True, remove_comments=True, remove_pis=True)
@@ -219,16 +192,8 @@ def _read(source: str) -> etree._Element:
         raise _unreadable(str(bad)) from None
     if root.tag != "cib":
         what = f"the input is no CIB: its outermost element is <{root.tag!s}>"
-        raise Refused(error("simulate.input", what, "", "cibadmin -Q > FILE"), exit_code=EXIT_CONFIG)
-    return _conforming(root, "cib" if source in ("", "-") else source)
-
-
-def _conforming(root: etree._Element, where: str) -> etree._Element:
-    """The CIB as the schema of today has it. Raises Refused (78) when it does not conform to the one that it names."""
-    from standfast.cib.schema_upgrade import upgraded
-    from standfast.cib.schema_validation import check_shape
-
-    check_shape(root, where)
+        raise refusal("simulate.input", what, "", "cibadmin -Q > FILE", exit_code=EXIT_CONFIG)
+    check_shape(root, "cib" if source in ("", "-") else source)
     current = upgraded(root)
     if isinstance(current, Report):
         raise Refused(current, exit_code=EXIT_CONFIG)
@@ -248,7 +213,7 @@ def _bytes(source: str) -> bytes:
 
 
 def _unreadable(why: str) -> Refused:
-    return Refused(error("simulate.input", "Could not read input XML", why), exit_code=EXIT_DATA)
+    return refusal("simulate.input", "Could not read input XML", why, exit_code=EXIT_DATA)
 
 
 # ---- writing ------------------------------------------------------------------------------------------------------------
@@ -281,13 +246,6 @@ def _write(path: str, text: str, exit_code: int) -> None:
         raise Refused(report, exit_code=exit_code or fitting) from None
 
 
-def _put(text: str, path: str) -> None:
-    if path in {"", "-"}:
-        say(text)
-    else:
-        _write(path, text, 0)
-
-
 def _say_notices(options: Options, found: Simulation) -> None:
     """With -V the scheduler's errors, with -VV its warnings too, with -VVV all it noticed."""
     loudness = len(options.values("verbose"))
@@ -314,7 +272,7 @@ def _profile(options: Options, form: str, request: str) -> tuple[int, str]:
         names = sorted(name for name in os.listdir(directory) if name.endswith(".xml") and not name.startswith("."))
     except OSError as fault:
         code = EXIT_NO_SUCH if fault.errno == errno.ENOENT else EXIT_ERROR
-        raise Refused(error("simulate.profile", f"{directory} cannot be read", fault.strerror or ""), exit_code=code) from None
+        raise refusal("simulate.profile", f"{directory} cannot be read", fault.strerror or "", exit_code=code) from None
     paths = [path for path in (f"{directory}/{name}" for name in names) if os.path.isfile(path)]
     timings = [(path, _seconds(path, options, repeat)) for path in paths]
     if form == "xml":
@@ -328,7 +286,7 @@ def _profile(options: Options, form: str, request: str) -> tuple[int, str]:
 def _repeat(options: Options) -> int:
     text = options.value("repeat", "1")
     if not text.isascii() or not text.isdecimal() or int(text) > REPEAT_MAX:
-        raise Refused(error("simulate.repeat", f"{text!r} is no number of repetitions up to {REPEAT_MAX}"), exit_code=EXIT_USAGE)
+        raise refusal("simulate.repeat", f"{text!r} is no number of repetitions up to {REPEAT_MAX}", exit_code=EXIT_USAGE)
     return int(text)
 
 

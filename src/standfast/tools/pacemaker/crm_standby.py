@@ -2,58 +2,40 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-
 from standfast.base.exit_codes import EXIT_USAGE
 from standfast.base.report import Refused, error
 from standfast.tools.manager_client import Manager
 from standfast.tools.option_parser import Command, Options, option
 from standfast.tools.pacemaker import attribute_sets as sets
-from standfast.tools.tool_runner import Output, run_command
+from standfast.tools.tool_runner import Output, tool
 
 COMMAND = Command(
     "crm_standby",
     "Show and change whether a node is in standby: it stays in the cluster and runs no resources.",
-    (
-        (
-            "Commands",
-            (
-                option("query", "G", "query", "get-value", text="print the present value, on or off (the default)"),
-                option("update", "v", "update", "attr-value", value="on|off", text="set it", if_empty=EXIT_USAGE),
-                option("delete", "D", "delete", "delete-attr", text="back to the default, off"),
-            ),
+    {
+        "Commands": (
+            option("query", "G", "query", "get-value", text="print the present value, on or off (the default)"),
+            option("update", "v", "update", "attr-value", value="on|off", text="set it", if_empty=EXIT_USAGE),
+            option("delete", "D", "delete", "delete-attr", text="back to the default, off"),
         ),
-        (
-            "Further options",
-            (
-                option("node", "N", "node", value="NODE", text="this node instead of the local one"),
-                option("node", "U", "uname", takes="value"),
-                option(
-                    "lifetime",
-                    "l",
-                    "lifetime",
-                    value="WORD",
-                    text="forever, or reboot: until the node leaves the cluster",
-                    if_empty=EXIT_USAGE,
-                ),
-                option("id", "i", "id", "attr-id", value="ID", text="the attribute with this XML id"),
-                option("quiet", "q", "quiet", text="print only the value"),
-                option("quiet", "Q"),
-            ),
+        "Further options": (
+            option("node", "N", "node", value="NODE", text="this node instead of the local one"),
+            option("node", "U", "uname", takes="value"),
+            option("lifetime", "l", "lifetime", value="WORD", text="forever, or reboot: until the node leaves the cluster",
+                   if_empty=EXIT_USAGE),
+            option("id", "i", "id", "attr-id", value="ID", text="the attribute with this XML id"),
+            option("quiet", "q", "quiet", text="print only the value"),
+            option("quiet", "Q"),
         ),
-    ),
+    },
     forms=(),
     first="delete help id lifetime node query quiet uname update verbose",
-)
+)  # fmt: skip
 _SECTIONS = {"forever": ("nodes",), "reboot": ("status",)}
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    """Run the tool."""
-    return run_command(COMMAND, _work, argv)
-
-
-def _work(options: Options, output: Output) -> int:
+@tool(COMMAND)
+def main(options: Options, output: Output) -> int:
     action = options.last(("query", "update", "delete")) or "query"
     lifetime = options.value("lifetime")
     if lifetime not in {"", *_SECTIONS}:

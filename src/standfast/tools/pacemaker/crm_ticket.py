@@ -4,62 +4,52 @@ from __future__ import annotations
 
 import re
 import time
-from collections.abc import Sequence
 
 from standfast.base.cib_values import is_true
-from standfast.base.exit_codes import EXIT_NO_SUCH, EXIT_UNSAFE, EXIT_USAGE
-from standfast.base.report import Refused, error
+from standfast.base.exit_codes import EXIT_NO_SUCH, EXIT_UNSAFE, EXIT_USAGE, refusal
+from standfast.base.report import Refused
 from standfast.compat.status_sections import known_tickets, ticket_line, ticket_xml
 from standfast.compat.xml_text import tag, xpath_text
 from standfast.tools.manager_client import Manager, delete, modify
 from standfast.tools.option_parser import Command, Options, option
-from standfast.tools.tool_runner import Output, run_command
+from standfast.tools.tool_runner import Output, tool
 
 STATES = "/cib/status/tickets/ticket_state"
 CONSTRAINTS = "/cib/configuration/constraints/rsc_ticket"
 COMMAND = Command(
     "crm_ticket",
     "Show and change tickets: whether this site may run what depends on them.",
-    (
-        (
-            "Queries",
-            (
-                option("info", "l", "info", text="list the tickets"),
-                option("details", "L", "details", text="list them with all their attributes"),
-                option("raw", "w", "raw", text="list their names"),
-                option("xml", "q", "query-xml", text="print their state as XML"),
-                option("constraints", "c", "constraints", text="print the constraints that depend on them"),
-                option("get", "G", "get-attr", value="NAME", text="print an attribute of a ticket"),
-            ),
+    {
+        "Queries": (
+            option("info", "l", "info", text="list the tickets"),
+            option("details", "L", "details", text="list them with all their attributes"),
+            option("raw", "w", "raw", text="list their names"),
+            option("xml", "q", "query-xml", text="print their state as XML"),
+            option("constraints", "c", "constraints", text="print the constraints that depend on them"),
+            option("get", "G", "get-attr", value="NAME", text="print an attribute of a ticket"),
         ),
-        (
-            "Commands",
-            (
-                option("grant", "g", "grant", text="this site holds the ticket (needs --force)"),
-                option("revoke", "r", "revoke", text="this site gives it up (needs --force)"),
-                option("standby", "s", "standby", text="stop what depends on it in an orderly way, before it is given up"),
-                option("activate", "a", "activate", text="end standby"),
-                option("set", "S", "set-attr", value="NAME", text="set an attribute to the value of -v"),
-                option("delete", "D", "delete-attr", value="NAME", text="remove an attribute"),
-                option("cleanup", "C", "cleanup", text="forget all that this site knows of the ticket"),
-            ),
+        "Commands": (
+            option("grant", "g", "grant", text="this site holds the ticket (needs --force)"),
+            option("revoke", "r", "revoke", text="this site gives it up (needs --force)"),
+            option("standby", "s", "standby", text="stop what depends on it in an orderly way, before it is given up"),
+            option("activate", "a", "activate", text="end standby"),
+            option("set", "S", "set-attr", value="NAME", text="set an attribute to the value of -v"),
+            option("delete", "D", "delete-attr", value="NAME", text="remove an attribute"),
+            option("cleanup", "C", "cleanup", text="forget all that this site knows of the ticket"),
         ),
-        (
-            "Further options",
-            (
-                option("ticket", "t", "ticket", value="ID", text="the ticket", if_empty=EXIT_USAGE),
-                option("value", "v", "attr-value", value="VALUE", text="with -S"),
-                option("default", "d", "default", value="VALUE", text="with -G: print this when it is not set"),
-                option("force", "f", "force", text="do it: I know that no other site holds the ticket"),
-                option("set-name", "n", "set-name", takes="value"),
-                option("nvpair", "i", "nvpair", takes="value"),
-                option("file", "x", "xml-file", takes="value"),
-            ),
+        "Further options": (
+            option("ticket", "t", "ticket", value="ID", text="the ticket", if_empty=EXIT_USAGE),
+            option("value", "v", "attr-value", value="VALUE", text="with -S"),
+            option("default", "d", "default", value="VALUE", text="with -G: print this when it is not set"),
+            option("force", "f", "force", text="do it: I know that no other site holds the ticket"),
+            option("set-name", "n", "set-name", takes="value"),
+            option("nvpair", "i", "nvpair", takes="value"),
+            option("file", "x", "xml-file", takes="value"),
         ),
-    ),
+    },
 )
-_QUERIES = tuple(item.key for item in COMMAND.groups[0][1])
-_CHANGES = tuple(item.key for item in COMMAND.groups[1][1])
+_QUERIES = tuple(item.key for item in COMMAND.groups["Queries"])
+_CHANGES = tuple(item.key for item in COMMAND.groups["Commands"])
 _SHORT_FOR = {
     "grant": {"granted": "true"},
     "revoke": {"granted": "false"},
@@ -69,29 +59,22 @@ _SHORT_FOR = {
 """What options without a value set."""
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    """Run the tool."""
-    return run_command(COMMAND, _work, argv)
-
-
-def _work(options: Options, output: Output) -> int:
+@tool(COMMAND)
+def main(options: Options, output: Output) -> int:
     action = options.last(_QUERIES) or options.last(_CHANGES)  # as in the original, who asks changes nothing
     if not action:
-        raise Refused(error("crm_ticket.usage", "Must supply a command", "", "crm_ticket -l lists them"), exit_code=EXIT_USAGE)
+        raise refusal("crm_ticket.usage", "Must supply a command", "", "crm_ticket -l lists them", exit_code=EXIT_USAGE)
     ticket = options.value("ticket")
     if "file" in options and action in _CHANGES:
-        raise Refused(error("crm_ticket.usage", "--xml-file is only read"), exit_code=EXIT_USAGE)
+        raise refusal("crm_ticket.usage", "--xml-file is only read", exit_code=EXIT_USAGE)
 
     manager = Manager("crm_ticket", file=options.value("file") or None)
     if not ticket and (action in _CHANGES or action == "get"):
-        raise Refused(
-            error("crm_ticket.usage", "Must supply ticket ID with -t", "", "crm_ticket -l lists them"),
-            exit_code=EXIT_NO_SUCH if action == "get" else EXIT_USAGE,
-        )
+        what, exit_code = "Must supply ticket ID with -t", EXIT_NO_SUCH if action == "get" else EXIT_USAGE
+        raise refusal("crm_ticket.usage", what, "", "crm_ticket -l lists them", exit_code=exit_code)
     if action == "get":
-        return _attribute(manager, ticket, options.value("get"), output)
-
-    if action == "xml":
+        _attribute(manager, ticket, options.value("get"), output)
+    elif action == "xml":
         _state_xml(manager, ticket, output)
     elif action == "constraints":
         _constraints(manager, ticket, output)
@@ -115,15 +98,12 @@ def _list(manager: Manager, ticket: str, action: str, output: Output) -> None:
     tickets = known_tickets(found)
     if ticket and not tickets:
         raise _unknown(ticket)
-    if output.tree is not None:
-        output.tree.open("tickets")
-    for item in tickets:
-        if output.tree is None:
-            output.say(f"{item.id if action == 'raw' else ticket_line(item, details=action == 'details')}\n")
-        else:
-            ticket_xml(output.tree, item)
-    if output.tree is not None:
-        output.tree.close()
+    with output.element("tickets"):
+        for item in tickets:
+            if output.tree is None:
+                output.say(f"{item.id if action == 'raw' else ticket_line(item, details=action == 'details')}\n")
+            else:
+                ticket_xml(output.tree, item)
 
 
 def _state_xml(manager: Manager, ticket: str, output: Output) -> None:
@@ -133,17 +113,16 @@ def _state_xml(manager: Manager, ticket: str, output: Output) -> None:
     if output.tree is None:
         output.say("State XML:\n\n" + "".join(f"{tag(name, dict(attributes))}\n" for name, attributes in found))
         return
-    output.tree.open("tickets")
-    for _, attributes in found:
-        output.tree.element("ticket", dict(attributes))
-    output.tree.close()
+    with output.tree.open("tickets"):
+        for _, attributes in found:
+            output.tree.element("ticket", dict(attributes))
 
 
 def _constraints(manager: Manager, ticket: str, output: Output) -> None:
     found = manager.found(_chosen(CONSTRAINTS, "ticket", ticket))
     if not found:
         what = "Could not show ticket constraints: No such device or address"
-        raise Refused(error("crm_ticket.no-constraints", what, "no constraint names it"), exit_code=EXIT_NO_SUCH)
+        raise refusal("crm_ticket.no-constraints", what, "no constraint names it", exit_code=EXIT_NO_SUCH)
 
     lines = [tag(name, dict(attributes)) for name, attributes in found]
     if output.tree is None:
@@ -151,37 +130,25 @@ def _constraints(manager: Manager, ticket: str, output: Output) -> None:
         return
 
     tickets = sorted({attributes.get("ticket", "") for _, attributes in found})
-    output.tree.open("tickets")
-    for name in tickets:
-        output.tree.open("ticket", id=name)
-        output.tree.open("constraints")
-        for element, attributes in found:
-            if attributes.get("ticket") == name:
-                output.tree.element(element, dict(attributes))
-        output.tree.close()
-        output.tree.close()
+    with output.tree.open("tickets"):
+        for name in tickets:
+            with output.tree.open("ticket", id=name), output.tree.open("constraints"):
+                for element, attributes in found:
+                    if attributes.get("ticket") == name:
+                        output.tree.element(element, dict(attributes))
 
-    output.tree.close()
-    output.tree.open("resources")
-    for resource in sorted({attributes.get("rsc", "") for _, attributes in found} - {""}):
-        output.tree.leaf("resource", id=resource)
-    output.tree.close()
+    with output.tree.open("resources"):
+        for resource in sorted({attributes.get("rsc", "") for _, attributes in found} - {""}):
+            output.tree.leaf("resource", id=resource)
 
 
-def _attribute(manager: Manager, ticket: str, name: str, output: Output) -> int:
+def _attribute(manager: Manager, ticket: str, name: str, output: Output) -> None:
     state = _state(manager, ticket)
     value = state.get(name, output.options.value("default") if "default" in output.options else None)
     if value is None:
-        raise Refused(error("crm_ticket.not-set", f"the ticket {ticket} has no {name}"), exit_code=EXIT_NO_SUCH)
-    if output.tree is None:
-        output.say(f"{value}\n")
-        return 0
-    output.tree.open("tickets")
-    output.tree.open("ticket", id=ticket)
-    output.tree.leaf("attribute", name=name, value=value)
-    output.tree.close()
-    output.tree.close()
-    return 0
+        raise refusal("crm_ticket.not-set", f"the ticket {ticket} has no {name}", exit_code=EXIT_NO_SUCH)
+    with output.element("tickets"), output.element("ticket", id=ticket):
+        output.item(value, "attribute", name=name, value=value)
 
 
 def _state(manager: Manager, ticket: str) -> dict[str, str]:
@@ -190,7 +157,7 @@ def _state(manager: Manager, ticket: str) -> dict[str, str]:
 
 def _unknown(ticket: str) -> Refused:
     what = f"the ticket {ticket} is not known" if ticket else "no ticket has a state"
-    return Refused(error("crm_ticket.no-such-ticket", what, "", "crm_ticket -l"), exit_code=EXIT_NO_SUCH)
+    return refusal("crm_ticket.no-such-ticket", what, "", "crm_ticket -l", exit_code=EXIT_NO_SUCH)
 
 
 # ---- changing -----------------------------------------------------------------------------------------------------------
@@ -239,7 +206,7 @@ def _set_attributes(options: Options) -> dict[str, str]:
 
     if name is not None:
         what = f"Must supply value with -v for -S {name}"
-        raise Refused(error("crm_ticket.usage", what, "", "-S NAME -v VALUE"), exit_code=EXIT_USAGE)
+        raise refusal("crm_ticket.usage", what, "", "-S NAME -v VALUE", exit_code=EXIT_USAGE)
 
     return new
 
@@ -252,4 +219,4 @@ def _dangerous(ticket: str, *, grants: bool) -> Refused:
         else f"resources that depend on {ticket} are stopped, or their nodes fenced, as their loss-policy says"
     )
     what = f"{'granting' if grants else 'revoking'} a ticket by hand needs --force"
-    return Refused(error("crm_ticket.force", what, why, "let booth do it, or repeat it with --force"), exit_code=EXIT_UNSAFE)
+    return refusal("crm_ticket.force", what, why, "let booth do it, or repeat it with --force", exit_code=EXIT_UNSAFE)

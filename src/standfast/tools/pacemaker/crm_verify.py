@@ -11,11 +11,11 @@ import time
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from standfast.base.exit_codes import EXIT_CANTCREAT, EXIT_CONFIG, EXIT_ERROR
+from standfast.base.exit_codes import EXIT_CANTCREAT, EXIT_CONFIG, EXIT_ERROR, refusal
 from standfast.base.report import Refused, Report, error
 from standfast.client.local_files import chosen_file
-from standfast.tools.option_parser import Options, option, parse_options
-from standfast.tools.tool_runner import VERSION, check_answer, put_answer, run_tool, say
+from standfast.tools.option_parser import Options, option
+from standfast.tools.tool_runner import ANSWER_OPTIONS, VERSION, check_answer, put_answer, tool_with_help
 from standfast.tools.xml_input import live_bytes, parsed, read_xml_file, stdin_bytes
 
 if TYPE_CHECKING:
@@ -44,26 +44,14 @@ _OPTIONS = (
     option("pipe", "p", "xml-pipe"),
     option("text", "X", "xml-text", takes="value"),
     option("save", "S", "save-xml", takes="value"),
-    option("verbose", "V", "verbose"),
     option("quiet", "q", "quiet"),
-    option("form", "output-as", takes="value"),
-    option("to", "output-to", takes="value"),
     option("fancy", "text-fancy"),
-    option("version", "$", "version"),
-    option("help", "h", "?", "help", "help-all"),
+    *ANSWER_OPTIONS,
 )
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    """Run the tool."""
-    return run_tool("crm_verify", _work, argv)
-
-
-def _work(argv: Sequence[str]) -> int:
-    options = parse_options(argv, _OPTIONS)
-    if "help" in options or "version" in options:
-        say(HELP if "help" in options else f"{VERSION}\n")
-        return 0
+@tool_with_help("crm_verify", HELP, _OPTIONS, version=f"{VERSION}\n")
+def main(options: Options, argv: Sequence[str]) -> int:
     check_answer("crm_verify", options)
     is_xml = options.value("form", "text") == "xml"
     try:
@@ -73,10 +61,9 @@ def _work(argv: Sequence[str]) -> int:
             raise
         code, lines = refused.exit_code, [f"crm_verify: {report.sentence()}" for report in refused.reports]
     if is_xml:
-        from standfast.compat.exit_codes import exit_text
-        from standfast.compat.result_xml import error_xml
+        from standfast.compat.result_xml import begin_result, end_result
 
-        put_answer(options, error_xml(" ".join(["crm_verify", *argv]), code, exit_text(code), lines))
+        put_answer(options, end_result(begin_result(" ".join(["crm_verify", *argv])), code, lines))
     elif "quiet" not in options:
         sys.stdout.flush()
         sys.stderr.write("".join(f"{line}\n" for line in lines))
@@ -157,7 +144,7 @@ def _source(options: Options) -> tuple[Element, str]:
     elif chosen == "text":
         root, where = parsed(options.value("text").encode()), "line"
     else:
-        raise Refused(error("verify.input", "No input specified", "", "crm_verify -x FILE, or -L"), exit_code=EXIT_ERROR)
+        raise refusal("verify.input", "No input specified", "", "crm_verify -x FILE, or -L", exit_code=EXIT_ERROR)
 
     if root is None:
         report = error("verify.input", "Verification failed: Unable to parse CIB XML", fault or where)

@@ -2,39 +2,31 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from typing import Any
 
-from standfast.base.exit_codes import EXIT_NO_SUCH, EXIT_USAGE
-from standfast.base.report import Refused, error
+from standfast.base.exit_codes import EXIT_NO_SUCH, EXIT_USAGE, refusal
 from standfast.tools.manager_client import Manager
 from standfast.tools.option_parser import Command, Options, option
-from standfast.tools.tool_runner import Output, run_command
+from standfast.tools.tool_runner import Output, tool
 
 COMMAND = Command(
     "crmadmin",
     "Ask about the cluster's coordinator (DC) and its nodes.",
-    (
-        (
-            "Commands",
-            (
-                option("dc", "D", "dc_lookup", text="the name of the coordinator"),
-                option("state", "S", "status", value="NODE", text="what the controller of a node does"),
-                option("nodes", "N", "nodes", takes="maybe", value="TYPES", text="all nodes; only cluster, guest or remote ones"),
-                option("daemon", "P", "pacemakerd", text="what the local manager does"),
-                option("health", "H", "health"),
-            ),
+    {
+        "Commands": (
+            option("dc", "D", "dc_lookup", text="the name of the coordinator"),
+            option("state", "S", "status", value="NODE", text="what the controller of a node does"),
+            option("nodes", "N", "nodes", takes="maybe", value="TYPES", text="all nodes; only cluster, guest or remote ones"),
+            option("daemon", "P", "pacemakerd", text="what the local manager does"),
+            option("health", "H", "health"),
         ),
-        (
-            "Further options",
-            (
-                option("timeout", "t", "timeout", value="TIME", text="how long to wait for an answer (default 30 s)"),
-                option("bash", "B", "bash-export", text="with -N: lines for a shell, export NAME=ID"),
-                option("ipc", "i", "ipc-name", takes="value"),
-                option("quiet", "q", "quiet", text="print only names or states"),
-            ),
+        "Further options": (
+            option("timeout", "t", "timeout", value="TIME", text="how long to wait for an answer (default 30 s)"),
+            option("bash", "B", "bash-export", text="with -N: lines for a shell, export NAME=ID"),
+            option("ipc", "i", "ipc-name", takes="value"),
+            option("quiet", "q", "quiet", text="print only names or states"),
         ),
-    ),
+    },
     first="bash-export dc_lookup help nodes pacemakerd quiet status timeout verbose version",
 )
 DEFAULT_TIMEOUT_S = 30.0
@@ -47,22 +39,18 @@ _DAEMON_STATES = {
 }
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    """Run the tool."""
-    return run_command(COMMAND, _work, argv)
-
-
-def _work(options: Options, output: Output) -> int:
+@tool(COMMAND)
+def main(options: Options, output: Output) -> int:
     action = options.last(("dc", "state", "nodes", "daemon", "health"))
     if not action:
-        raise Refused(error("crmadmin.usage", "a command is needed", "", "crmadmin -D, -N, -S NODE or -P"), exit_code=EXIT_USAGE)
+        raise refusal("crmadmin.usage", "a command is needed", "", "crmadmin -D, -N, -S NODE or -P", exit_code=EXIT_USAGE)
     from standfast.tools.time_text import seconds
 
     status = Manager("crmadmin", timeout_s=seconds(options.value("timeout"), DEFAULT_TIMEOUT_S)).call("status")
     if action == "dc":
         name = status["dc"]
         if not name:
-            raise Refused(error("crmadmin.no-dc", "no coordinator is known", status["quorum_reason"]), exit_code=EXIT_NO_SUCH)
+            raise refusal("crmadmin.no-dc", "no coordinator is known", status["quorum_reason"], exit_code=EXIT_NO_SUCH)
         output.item(name if output.is_quiet else f"Designated Controller is: {name}", "dc", node_name=name)
     elif action == "nodes":
         _nodes(status["situation"], output)
@@ -89,16 +77,11 @@ def _nodes(situation: dict[str, Any], output: Output) -> None:
     wanted = output.options.value("nodes").split(",")
     is_any = not {"cluster", "guest", "remote"} & set(wanted)
     shown = [node for kind in _KINDS for node in nodes if kind_of(node) == kind and (is_any or kind in wanted)]
-    if output.tree is not None:
-        output.tree.open("nodes")
-    for node in shown:
-        name, number, kind = node["name"], node["id"], kind_of(node)
-        text = f"{kind} node: {name} ({number})"
-        if "bash" in output.options:
-            text = f"export {name}={number}"
-        output.item(name if output.is_quiet and "bash" not in output.options else text, "node", type=kind, name=name, id=number)
-    if output.tree is not None:
-        output.tree.close()
+    with output.element("nodes"):
+        for node in shown:
+            name, number, kind = node["name"], node["id"], kind_of(node)
+            text = name if output.is_quiet else f"{kind} node: {name} ({number})"
+            output.item(f"export {name}={number}" if "bash" in output.options else text, "node", type=kind, name=name, id=number)
 
 
 def _leaves(resource: dict[str, Any]) -> list[dict[str, Any]]:
@@ -120,7 +103,7 @@ def controller_state(status: dict[str, Any], name: str) -> str:
     node = next((node for node in status["situation"]["nodes"] if node["name"] == name), None)
     if node is None or not node["online"]:
         what = f"the node {name} does not answer"
-        raise Refused(error("crmadmin.no-such-node", what, "", "crm_node -l"), exit_code=EXIT_NO_SUCH)
+        raise refusal("crmadmin.no-such-node", what, "", "crm_node -l", exit_code=EXIT_NO_SUCH)
     if name != status["dc"]:
         return "S_NOT_DC"
     return "S_TRANSITION_ENGINE" if _is_busy(status["situation"]["resources"]) else "S_IDLE"

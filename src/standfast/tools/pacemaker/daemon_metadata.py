@@ -1,7 +1,5 @@
-"""`pacemaker-controld metadata` and its like: how other shells learn which cluster options exist. These names run no daemon.
-
-`crm_attribute --list-options` and `crm_resource --list-options`: what can be set, with defaults.
-"""
+"""The lists of options with their defaults: `--list-options` of crm_attribute and crm_resource, and `pacemaker-controld metadata`
+and its siblings, which other shells call. These names run no daemon."""
 
 from __future__ import annotations
 
@@ -9,18 +7,23 @@ import os
 import sys
 from collections.abc import Sequence
 
-from standfast.base.exit_codes import EXIT_USAGE
-from standfast.base.report import Refused, error
-from standfast.compat.setting_tables import LISTS, Setting, settings_xml
+from standfast.base.exit_codes import EXIT_USAGE, refusal
+from standfast.compat.result_xml import Tree
+from standfast.compat.setting_tables import CLUSTER_OPTIONS, FENCING_PARAMETERS, LISTS, Setting, settings_xml
 from standfast.tools.option_parser import Command, Options
 from standfast.tools.tool_runner import Output, run_command
+
+PARTS = ("based", "controld", "fenced", "schedulerd")
+"""Each daemon name prints its part of the options."""
+CRM_VERSION = "CRM Version: 2.1.5 (a3f44794f94)"
+"""crmsh asks the controller for this, to learn which features it may use."""
 
 
 def list_options(output: Output, wanted: str, allowed: tuple[str, ...], *, everything: bool) -> int:
     """Print a list; `everything`: its advanced settings too. Raises Refused (64) for a list that does not exist."""
     if wanted not in allowed:
         what = f"there is no list {wanted!r} of options"
-        raise Refused(error("tool.list", what, "", f"one of: {', '.join(allowed)}"), exit_code=EXIT_USAGE)
+        raise refusal("tool.list", what, "", f"one of: {', '.join(allowed)}", exit_code=EXIT_USAGE)
     name, title, settings = LISTS[wanted]
     shown = tuple(item for item in settings if everything or item.level != "advanced")
     if output.tree is not None:
@@ -37,22 +40,11 @@ def _lines(item: Setting) -> str:
     return f"  * {item.name}: {item.text}\n    * Possible values{who}: {values}{default}\n\n"
 
 
-# ---- daemon metadata -------------------------------------------------------------------------------------------------
-
-
-PARTS = ("based", "controld", "fenced", "schedulerd")
-"""Which part of the options each name tells."""
-
-
-CRM_VERSION = "CRM Version: 2.1.5 (a3f44794f94)"
-"""What crmsh asks the controller for, to know what it may use."""
-
-
 def main(argv: Sequence[str] | None = None) -> int:
     """Run under the name of one of Pacemaker's daemons."""
     name = os.path.basename(sys.argv[0])
     summary = "Print the options of this part of the cluster as XML. The cluster itself is run by standfast."
-    return run_command(Command(name, summary, (), usage="metadata", forms=()), _work, argv)
+    return run_command(Command(name, summary, {}, usage="metadata", forms=()), _work, argv)
 
 
 def _work(options: Options, output: Output) -> int:
@@ -61,13 +53,8 @@ def _work(options: Options, output: Output) -> int:
         output.say(f"{CRM_VERSION}\n")
         return 0
     if options.rest not in (("metadata",), ["metadata"]) or part not in PARTS:
-        report = error(
-            "daemon.usage", f"{output.name} only tells its metadata", "", "the cluster is run by: systemctl start standfast"
-        )
-        raise Refused(report, exit_code=EXIT_USAGE)
-    from standfast.compat.result_xml import Tree
-    from standfast.compat.setting_tables import CLUSTER_OPTIONS, FENCING_PARAMETERS, settings_xml
-
+        what, remedy = f"{output.name} only tells its metadata", "the cluster is run by: systemctl start standfast"
+        raise refusal("daemon.usage", what, "", remedy, exit_code=EXIT_USAGE)
     tree = Tree()
     settings = tuple(item for item in (*CLUSTER_OPTIONS, *FENCING_PARAMETERS) if item.part == part)
     settings_xml(tree, output.name, f"Options of {output.name}", settings, attributes=False)

@@ -6,10 +6,10 @@ import sys
 import time
 from collections.abc import Sequence
 
-from standfast.base.exit_codes import EXIT_ERROR, EXIT_INVALID
-from standfast.base.report import Refused, error
-from standfast.tools.option_parser import Options, option, parse_options
-from standfast.tools.tool_runner import VERSION, check_answer, put_answer, run_tool, say
+from standfast.base.exit_codes import EXIT_ERROR, EXIT_INVALID, refusal
+from standfast.base.report import Refused
+from standfast.tools.option_parser import Options, option
+from standfast.tools.tool_runner import ANSWER_OPTIONS, VERSION, check_answer, put_answer, tool_with_help
 
 HELP = """\
 usage: iso8601 [OPTIONS]
@@ -36,28 +36,16 @@ _OPTIONS = (
     option("local", "L", "local"),
     option("ordinal", "O", "ordinal"),
     option("week", "W", "week"),
-    option("form", "output-as", takes="value"),
-    option("to", "output-to", takes="value"),
     option("fancy", "text-fancy"),
-    option("verbose", "V", "verbose"),
-    option("version", "$", "version"),
-    option("help", "h", "?", "help", "help-all"),
+    *ANSWER_OPTIONS,
 )
 
 Line = tuple[str, str, str]
 """What is told: (the original's words, the element's name, the text)."""
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    """Run the tool."""
-    return run_tool("iso8601", _work, argv)
-
-
-def _work(argv: Sequence[str]) -> int:
-    options = parse_options(argv, _OPTIONS)
-    if "help" in options or "version" in options:
-        say(HELP if "help" in options else f"{VERSION}\n")
-        return 0
+@tool_with_help("iso8601", HELP, _OPTIONS, version=f"{VERSION}\n")
+def main(options: Options, argv: Sequence[str]) -> int:
     check_answer("iso8601", options)
     lines: list[Line] = []
     try:
@@ -128,24 +116,19 @@ def _zone_s(given: str, moment_s: int) -> int:
 
 
 def _invalid(what: str) -> Refused:
-    return Refused(error("iso8601.invalid", what), exit_code=EXIT_INVALID)
+    return refusal("iso8601.invalid", what, exit_code=EXIT_INVALID)
 
 
 def _xml(request: str, code: int, lines: list[Line], problems: list[str]) -> str:
-    from standfast.compat.exit_codes import exit_text
-    from standfast.compat.result_xml import API_VERSION, Tree, status_end
+    from standfast.compat.result_xml import begin_result, end_result
 
-    tree = Tree()
-    tree.open("pacemaker-result", api_version__=API_VERSION, request=request)
+    tree = begin_result(request)
     for _, name, text in lines:
         if name != "period":
             tree.text(name, text)
             continue
         start, _, end = text.partition(" to ")
-        tree.open("period")
-        tree.text("start", start)
-        tree.text("end", end)
-        tree.close()
-    status_end(tree, code, exit_text(code), problems)
-    tree.close()
-    return "\n".join(tree.lines) + "\n"
+        with tree.open("period"):
+            tree.text("start", start)
+            tree.text("end", end)
+    return end_result(tree, code, problems)

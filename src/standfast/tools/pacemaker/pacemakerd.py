@@ -2,50 +2,39 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-
 from standfast.base.exit_codes import EXIT_USAGE
 from standfast.base.releases import FEATURE_SET, PACEMAKER_VERSION
 from standfast.base.report import Refused, error
 from standfast.tools.option_parser import Command, Options, option
-from standfast.tools.tool_runner import Output, run_command
+from standfast.tools.tool_runner import Output, tool
 
 FEATURES = ("cibsecrets", "corosync-ge-2", "systemd")
 COMMAND = Command(
     "pacemakerd",
     "Tell the version, the features and the state of the cluster's manager on this host.",
-    (
-        (
-            "Options",
-            (
-                option("features", "F", "features", text="the version, and what was built in"),
-                option("status", "status", text="whether the manager runs, and its state"),
-                option("shutdown", "S", "shutdown", text="stop the manager on this host; resources leave it first"),
-                option("foreground", "f", "foreground"),
-                option("standby", "s", "standby"),
-                option("pid-file", "p", "pid-file", takes="value"),
-            ),
+    {
+        "Options": (
+            option("features", "F", "features", text="the version, and what was built in"),
+            option("status", "status", text="whether the manager runs, and its state"),
+            option("shutdown", "S", "shutdown", text="stop the manager on this host; resources leave it first"),
+            option("foreground", "f", "foreground"),
+            option("standby", "s", "standby"),
+            option("pid-file", "p", "pid-file", takes="value"),
         ),
-    ),
+    },
 )
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    """Run the tool."""
-    return run_command(COMMAND, _work, argv)
-
-
-def _work(options: Options, output: Output) -> int:
+@tool(COMMAND)
+def main(options: Options, output: Output) -> int:
     if "features" in options:
         if output.tree is None:
             output.say(f"Pacemaker {PACEMAKER_VERSION} (Build: standfast)\n Supporting v{FEATURE_SET}: {' '.join(FEATURES)}\n")
             return 0
-        output.tree.open("pacemakerd", version=PACEMAKER_VERSION, build="standfast", feature_set__=FEATURE_SET)
-        output.tree.open("features")
-        for name in FEATURES:
-            output.tree.text("feature", name)
-        output.tree.close()
-        output.tree.close()
+        about = {"version": PACEMAKER_VERSION, "build": "standfast", "feature-set": FEATURE_SET}
+        with output.tree.open("pacemakerd", **about), output.tree.open("features"):
+            for name in FEATURES:
+                output.tree.text("feature", name)
         return 0
     from standfast.tools.manager_client import Manager
 

@@ -7,14 +7,14 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
-from standfast.base.exit_codes import EXIT_NO_SUCH, EXIT_USAGE
+from standfast.base.exit_codes import EXIT_NO_SUCH, EXIT_USAGE, refusal
 from standfast.base.report import Refused, error
 from standfast.client import fence_agents
 from standfast.compat.date_text import ctime_text, iso_text
 from standfast.compat.status_sections import attributes, newest, sentence
 from standfast.tools.manager_client import Manager, absent
 from standfast.tools.option_parser import Command, Options, option
-from standfast.tools.tool_runner import Output, run_command
+from standfast.tools.tool_runner import Output, tool
 
 DEFAULT_TIMEOUT_S = 120
 _QUERIES = (
@@ -58,7 +58,7 @@ _NOT_HERE = (
 COMMAND = Command(
     "stonith_admin",
     "Show fencing devices and what was fenced, and fence nodes by hand.",
-    (("Queries", _QUERIES), ("Fencing", _FENCING), ("Further options", (*_FURTHER, *_NOT_HERE))),
+    {"Queries": _QUERIES, "Fencing": _FENCING, "Further options": (*_FURTHER, *_NOT_HERE)},
     notes="""\
 Devices and levels are made in the configuration, and nowhere else:
   crm configure primitive fence-n1 stonith:fence_ipmilan params ...
@@ -72,12 +72,8 @@ _ACTIONS = tuple(item.key for item in (*_QUERIES, *_FENCING, _NOT_HERE[0]))
 _VERBS = {"fence": "off", "reboot": "reboot", "unfence": "on"}
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    """Run the tool."""
-    return run_command(COMMAND, _work, argv)
-
-
-def _work(options: Options, output: Output) -> int:
+@tool(COMMAND)
+def main(options: Options, output: Output) -> int:
     action = options.last(_ACTIONS)
     if not action:
         raise _usage("a command is needed", "--help lists them")
@@ -140,10 +136,9 @@ def _history(manager: Manager, options: Options, output: Output, target: str) ->
     is_full = output.is_verbose or ("device" in options and not options.value("device"))  # -v is short for it, too
     shown = records if is_full else [r for r in newest(records) if r["phase"] == "success"]
     if output.tree is not None:
-        output.tree.open("list", name="fencing history", count=str(len(shown)))
-        for record in shown:
-            output.tree.element("fence_event", attributes(record))
-        output.tree.close()
+        with output.tree.open("list", name="fencing history", count=str(len(shown))):
+            for record in shown:
+                output.tree.element("fence_event", attributes(record))
     elif output.is_quiet:
         output.say("".join(f"{r['completed_s']}\n" for r in shown[:1]))
     else:
@@ -177,10 +172,7 @@ def _devices(manager: Manager, options: Options, output: Output, node: str) -> i
 
 def _listed(output: Output, names: Sequence[str], title: str, noun: str = "fence device", item: str | None = "device") -> int:
     if output.tree is not None:
-        output.tree.open("list", name=title, count=str(len(names)))
-        for name in names:
-            output.tree.text("item", name, name=item)
-        output.tree.close()
+        output.tree.listing(title, names, item)
     output.say("".join(f"  * {name}\n" for name in names))
     output.tell(f"{_counted(len(names), noun)} found\n")
     return 0
@@ -244,14 +236,8 @@ def _validate(options: Options, output: Output) -> int:
         output.say("".join(f"{text}\n" for text in (answer.stdout, answer.stderr) if text))
         return code
 
-    output.tree.open("validate", agent=agent, device=device, valid="false" if code else "true")
-    output.tree.open("command", code=str(answer.code))
-    for source, text in (("stdout", answer.stdout), ("stderr", answer.stderr)):
-        if text:
-            output.tree.text("output", text, source=source)
-
-    output.tree.close()
-    output.tree.close()
+    with output.tree.open("validate", agent=agent, device=device, valid="false" if code else "true"):
+        output.tree.command(answer.code, answer.stdout, answer.stderr)
     return code
 
 
@@ -265,9 +251,6 @@ _WORK: dict[str, Callable[[Manager, Options, Output, str], int]] = {
     "query": _query,
     "targets": _targets,
 }
-
-
-# ---- small parts --------------------------------------------------------------------------------------------------------
 
 
 def _counted(count: int, noun: str) -> str:
@@ -288,4 +271,4 @@ def _number(options: Options, key: str, default: int) -> int:
 
 
 def _usage(what: str, remedy: str) -> Refused:
-    return Refused(error("stonith_admin.usage", what, "", remedy), exit_code=EXIT_USAGE)
+    return refusal("stonith_admin.usage", what, "", remedy, exit_code=EXIT_USAGE)
