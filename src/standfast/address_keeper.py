@@ -11,9 +11,7 @@ requests start, stop and monitor. An address is renewed only while all of this i
   How long a manager may be busy, hung or away before that is the engine's decision alone (engine/engine_settings.py,
   manager_silence_ms and manager_restart_ms).
 
-Owns: which process may control the addresses, and what happens when a manager comes or goes. Does not own: an address's states
-(agents/ip), the kernel, the connections (runtime/keeper/address_keeper_process.py).
-Invariant (`check`): no operation is kept while no manager is connected; no message is held back while one is.
+An address's states are in agents/ip/, the kernel and the connections in runtime/keeper/.
 """
 
 from __future__ import annotations
@@ -39,7 +37,8 @@ KeeperEffect = ip.IpEffect
 
 
 class AddressKeeper:
-    """See the module. `peers` are the addresses of the cluster's other nodes."""
+    """`peers` are the addresses of the cluster's other nodes. Invariant (`check`): no operation is kept while no manager is
+    connected; no message is held back while one is."""
 
     def __init__(self, peers: tuple[str, ...], held: Held) -> None:
         self._ips = FailoverIps(peers)

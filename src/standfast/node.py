@@ -15,8 +15,7 @@ from typing import Any, cast
 
 from standfast.agents.check.health_checks import CheckInput, HealthChecks, SetAttribute
 from standfast.agents.ip import ip_effects as ip
-from standfast.agents.ip.address_place import AwaitedStarts
-from standfast.agents.ip.ip_effects import KeeperRequests
+from standfast.agents.ip.keeper_requests import AwaitedStarts, KeeperRequests
 from standfast.base.agent_names import CHECK, CONNECTION
 from standfast.base.dataclass import dataclass
 from standfast.base.effects import TimerFired

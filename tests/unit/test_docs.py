@@ -16,7 +16,7 @@ from types import ModuleType
 
 import pytest
 
-from standfast.agents.ip import address_lease, conflict_detection, failover_ip, ipaddr2_parameters
+from standfast.agents.ip import conflict_detection, failover_ip, ipaddr2_parameters
 from standfast.config.cluster_config import LEASE_MS, TOKEN_COEFFICIENT_MS, TOKEN_MS
 from standfast.config.known_keys import SECTIONS, KeyUse
 from standfast.engine.engine_settings import Times
@@ -250,7 +250,7 @@ def test_numbers_in_the_text_are_those_of_the_code() -> None:
     assert failover_ip.READDS_MAX == 5
     assert conflict_detection.PERIOD_US == 15_000_000
     assert conflict_detection.OFFSETS_US[-1] == 11_000_000
-    assert address_lease.KERNEL_EARLY_US < 1_000_000
+    assert failover_ip.KERNEL_EARLY_US < 1_000_000
 
 
 def test_every_parameter_of_the_failover_ip_has_its_word() -> None:

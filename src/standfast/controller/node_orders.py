@@ -20,7 +20,7 @@ waits without a message that was sent, or is sent before this step ends.
 
 What every node is told when an operation of this node has ended: the record for the CIB, and the event for the coordinator.
 
-A probe that stays without an answer (executor/unanswered_questions.py) is recorded as a failure, as by Pacemaker: the resource
+A probe that stays without an answer (executor/operation_turns.py) is recorded as a failure, as by Pacemaker: the resource
 may be active there, and is stopped before it starts anywhere. While it runs on another node, that would stop it there, too. So
 nothing is recorded then, and the next plan asks again.
 

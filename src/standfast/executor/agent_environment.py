@@ -1,8 +1,7 @@
 """What an agent is started with: its path or unit, its arguments and its complete environment.
 
-Owns: the fixed directories, the grammar of names, the OCF environment. Nothing of the daemon's own environment reaches an
-agent. Does not own starting it. A name that the grammar does not know is refused by name: the cluster's configuration can
-never make a path of its own (whoever may write the CIB would be root on every node otherwise).
+Nothing of the daemon's own environment reaches an agent. Names must fit a fixed grammar, so the configuration can never make a
+path of its own: otherwise anybody who may write the CIB would be root on every node.
 """
 
 from __future__ import annotations
@@ -89,7 +88,7 @@ class Unit:
 
 
 def invocation(request: Request, settings: Settings) -> Process | Unit:
-    """How to run the operation. Raises Refused for a name or value that is not allowed, and for a class that cannot run here."""
+    """How to run the operation. Raises Refused for a name or value that is not allowed."""
     _check("resource", _RESOURCE_NAME, request.resource, request.resource)
     _check("action", _ACTION_NAME, request.action, request.resource)
     agent = request.agent
@@ -100,12 +99,7 @@ def invocation(request: Request, settings: Settings) -> Process | Unit:
     if agent.standard in (AgentClass.LSB, AgentClass.SERVICE):
         action = "status" if request.action == "monitor" else request.action
         return Process((agent_path(agent, settings), action), base_environment(settings))
-    if agent.standard is AgentClass.STONITH:
-        return Process((fence_agent_path(agent, settings),), base_environment(settings), fence_agent_lines(request))
-    raise Refused(
-        error("executor.class", f"{agent} cannot be run as a resource agent", remedy="use ocf, systemd, lsb or service",
-              where=request.resource)
-    )  # fmt: skip
+    return Process((fence_agent_path(agent, settings),), base_environment(settings), fence_agent_lines(request))
 
 
 def agent_path(agent: Agent, settings: Settings) -> str:
@@ -143,9 +137,8 @@ def unit_invocation(request: Request) -> Unit:
     _check("unit", _UNIT_NAME, name, str(request.agent))
     verb = _UNIT_VERBS.get(request.action)
     if verb is None:
-        raise Refused(
-            error("executor.action", f"Action {request.action} not implemented for systemd resources", where=request.resource)
-        )
+        what = f"Action {request.action} not implemented for systemd resources"
+        raise Refused(error("executor.action", what, where=request.resource))
     return Unit(name if name.endswith(UNIT_SUFFIXES) else f"{name}.service", verb)
 
 
@@ -232,20 +225,10 @@ def ocf_environment(request: Request, settings: Settings) -> tuple[tuple[str, st
     return tuple(sorted(values.items()))
 
 
-# ---- refusals -------------------------------------------------------------------------------------------------------
-
-
 def _check(kind: str, grammar: re.Pattern[str], name: str, where: str) -> None:
     if grammar.fullmatch(name) is None:
-        raise Refused(
-            error(
-                "executor.name",
-                f"the {kind} name {name[:80]!r} is not allowed",
-                why="letters, digits and a few signs only, and no path",
-                remedy="correct the name in the configuration",
-                where=where[:80],
-            )
-        )
+        what, why = f"the {kind} name {name[:80]!r} is not allowed", "letters, digits and a few signs only, and no path"
+        raise Refused(error("executor.name", what, why, "correct the name in the configuration", where[:80]))
 
 
 def _check_pair(resource: str, name: str, value: str) -> None:

@@ -1,9 +1,6 @@
-"""An agent's meta-data: OCF XML -> typed values. Read by `crm ra info`, by `verify`, and for the digests of lrm_rsc_op.py.
+"""An agent's meta-data (resource-agent-api XML 1.0 and 1.1) as typed values, for `crm ra info`, `verify` and lrm_rsc_op.py.
 
-Owns the reading of resource-agent-api XML (1.0 and 1.1). Does not own running the agent. What agents print is not trusted:
-sizes are bounded, entities are not expanded, nothing outside the text is read.
-
-What agents print, as one line that is safe to show.
+What agents print is not trusted: sizes are bounded, entities are not expanded, and nothing outside the text is read.
 """
 
 from __future__ import annotations
@@ -73,7 +70,6 @@ class AgentMetadata:
     actions: tuple[Action, ...] = ()
 
     def parameter(self, name: str) -> Parameter | None:
-        """The parameter of that name."""
         return next((p for p in self.parameters if p.name == name), None)
 
     def action(self, name: str) -> Action | None:
@@ -116,9 +112,9 @@ def parse(xml: bytes) -> AgentMetadata:
     if not any(p.private for p in parameters):
         parameters = tuple(replace(p, private=True) if p.name in _PRIVATE_BY_NAME else p for p in parameters)
     return AgentMetadata(
-        name=_short(root.get("name", ""), NAME_CHARS_MAX),
-        version=_short(root.get("version", ""), NAME_CHARS_MAX),
-        ocf_version=_short(_text(root.find("version")), NAME_CHARS_MAX),
+        name=_short(root.get("name", "")),
+        version=_short(root.get("version", "")),
+        ocf_version=_short(_text(root.find("version"))),
         shortdesc=_description(root, "shortdesc"),
         longdesc=_description(root, "longdesc"),
         parameters=parameters,
@@ -137,13 +133,13 @@ def _parameters(root: etree._Element) -> Iterator[Parameter]:
         default = None if content is None else content.get("default")
         yield Parameter(
             name=name,
-            type="string" if content is None else _short(content.get("type", "string"), NAME_CHARS_MAX),
+            type="string" if content is None else _short(content.get("type", "string")),
             default=None if default is None else visible(default),
-            required=_truth(element, "required"),
+            required=is_true(element.get("required", "")),
             # OCF 1.1 says unique-group; Pacemaker and crmsh still ask for `unique`
-            unique=_truth(element, "unique") or bool(element.get("unique-group")),
-            reloadable=_truth(element, "reloadable"),
-            private=_truth(element, "private"),
+            unique=is_true(element.get("unique", "")) or bool(element.get("unique-group")),
+            reloadable=is_true(element.get("reloadable", "")),
+            private=is_true(element.get("private", "")),
             deprecated=element.find("deprecated") is not None,
             shortdesc=_description(element, "shortdesc"),
             longdesc=_description(element, "longdesc"),
@@ -155,11 +151,11 @@ def _actions(root: etree._Element) -> Iterator[Action]:
     for element in _children(root, "actions", "action", ACTIONS_MAX):
         yield Action(
             name=_name(element),
-            timeout=_short(element.get("timeout", ""), NAME_CHARS_MAX),
-            interval=_short(element.get("interval", ""), NAME_CHARS_MAX),
-            role=_short(element.get("role", ""), NAME_CHARS_MAX),
-            depth=_short(element.get("depth", ""), NAME_CHARS_MAX),
-            start_delay=_short(element.get("start-delay", element.get("start_delay", "")), NAME_CHARS_MAX),
+            timeout=_short(element.get("timeout", "")),
+            interval=_short(element.get("interval", "")),
+            role=_short(element.get("role", "")),
+            depth=_short(element.get("depth", "")),
+            start_delay=_short(element.get("start-delay", element.get("start_delay", ""))),
         )
 
 
@@ -177,10 +173,6 @@ def _name(element: etree._Element) -> str:
     return name
 
 
-def _truth(element: etree._Element, attribute: str) -> bool:
-    return is_true(element.get(attribute, ""))
-
-
 def _description(element: etree._Element, tag: str) -> str:
     """The description in English, else the first one."""
     found = element.findall(tag)
@@ -196,16 +188,13 @@ def _text(element: etree._Element | None) -> str:
     return "" if element is None else "".join(str(part) for part in element.itertext())
 
 
-def _short(text: str, limit: int) -> str:
+def _short(text: str, limit: int = NAME_CHARS_MAX) -> str:
     return visible(" ".join(text.split()), limit)
 
 
 def _at_least_1_1(version: str) -> bool:
     numbers = [int(part) if part.isascii() and part.isdecimal() and len(part) < 6 else 0 for part in version.split(".")[:2]]
     return numbers >= [1, 1]
-
-
-# ---- visible text ----------------------------------------------------------------------------------------------------
 
 
 REASON_CHARS_MAX = 1024

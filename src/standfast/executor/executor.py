@@ -1,11 +1,5 @@
 """The executor: runs operations, one at a time per resource, and reports how each ended.
 
-Owns the queue of operations for each resource, time limits, repeated monitors, and when a result is reported.
-Does not own processes (runtime performs RunAgent and friends), what a code means (exit_status.py) or what an agent is started
-with (agent_environment.py).
-
-The rules:
-
 * One operation at a time per resource, first come first served; different resources run side by side, up to a limit for
   single operations (operation_turns.py) and one for repeated ones, so that hanging monitors cannot keep a stop waiting.
 * At its time limit an operation is answered TIMEOUT, whatever its processes do. They get TERM, and KILL a second later; the
@@ -18,7 +12,7 @@ The rules:
   would see a service that is half demoted, and count it as a failure. The plan begins them anew (Pacemaker's do_lrm_rsc_op).
 * A stop waits for nothing that it makes pointless: waiting starts, promotes and reloads are cancelled, a native start that still
   waits is abandoned.
-* A question without an answer is asked again (unanswered_questions.py).
+* A question without an answer is asked again (operation_turns.py).
 * On a cluster node no start begins that has waited for its turn. The host may have frozen meanwhile, and its clock can't tell.
   The start is given back (StartsWaited), and comes again once the cluster has confirmed it (controller/node_orders.py).
 * Every Request is answered exactly once (a repeated one: at least once).
@@ -34,7 +28,6 @@ from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS
 from standfast.base.operations import (
     STARTS,
-    Agent,
     AgentClass,
     AgentExited,
     EndAgent,
@@ -47,7 +40,7 @@ from standfast.base.operations import (
     RunAgent,
     RunNative,
 )
-from standfast.base.report import InvariantBroken, Refused, Report, Tell, error, notice, warning
+from standfast.base.report import Refused, Report, Tell, error, notice, warning
 from standfast.executor import agent_environment, exit_status
 from standfast.executor.agent_metadata import visible
 from standfast.executor.executor_effects import (
@@ -62,10 +55,9 @@ from standfast.executor.executor_effects import (
     WatchProcess,
 )
 from standfast.executor.exit_status import STALL_MS, Outcome, after_signal_us, stuck
-from standfast.executor.operation_queues import Agenda, Job, Kind, OperationQueue, Run, RunInput, RunState, waits_until_us
-from standfast.executor.operation_turns import ActionLimit, expect_demotion, is_news, next_turn_us, time_of_change_s
+from standfast.executor.operation_queues import Agenda, Job, OperationQueue, Run, RunInput, RunKind, RunState, waits_until_us
+from standfast.executor.operation_turns import QUESTIONS, ActionLimit, expect_demotion, is_news, next_try_us, time_of_change_s
 from standfast.executor.started_resources import QUESTION, QUESTION_MS, KnownAgents, StartedDevices, StartedParameters
-from standfast.executor.unanswered_questions import QUESTIONS, next_try_us
 
 WAITING_MAX = 64
 """Open operations of one resource, repeated ones among them."""
@@ -132,7 +124,8 @@ class Executor:
         self._take(event, due)
         for resource in (*due, touched):
             self._review(resource)
-        self._start_what_may()
+        while self._start_round():
+            pass  # a refused job was answered and its resource is still free; each round has one due job less
         self._arm()
         return (*self._out, StartsWaited(tuple(self._waited))) if self._waited else tuple(self._out)
 
@@ -204,7 +197,7 @@ class Executor:
         if queue.active is not None or len(self._queues) > RESOURCES_MAX:
             return  # two at once cannot be: one of them is not ours
         times = (event.deadline_us, self._now_us, self._wall_s)
-        run = Run(self._next_run, queue, None, Kind.AGENT, *times, 0, event.resource, RunState.LEFT, self._now_us)
+        run = Run(self._next_run, queue, None, RunKind.AGENT, *times, 0, event.resource, RunState.LEFT, self._now_us)
         self._next_run += 1
         self._runs[run.run] = queue.active = run
         self._out.append(WatchProcess(run.run, event.pid))
@@ -216,9 +209,7 @@ class Executor:
             found = self._drop_recurring(queue, event.action, event.interval_ms)
             self._tidy(queue)
         if found is None:
-            none = Agent(AgentClass.OCF, "", "")
-            request = Request(event.resource, none, event.action, event.interval_ms, 0, (), (), event.transition_key)
-            found = Job(request, self._call_id(), 0, self._now_us)
+            found = Job(event.as_request(), self._call_id(), 0, self._now_us)
         else:
             found = replace(found, request=replace(found.request, transition_key=event.transition_key))
         self._tell_result(found, Outcome(OpStatus.CANCELLED, Rc.OK), self._wall_s)
@@ -245,9 +236,8 @@ class Executor:
         monitors = [job for job in (queue.jobs() if queue else ()) if job.request.interval_ms and job.request.action == "monitor"]
         reason = visible(event.reason)
         if not monitors:
-            what = (
-                f"{event.resource} has changed by itself ({exit_status.meaning(event.rc)}), and no monitor operation asks for it"
-            )
+            state = exit_status.meaning(event.rc)
+            what = f"{event.resource} has changed by itself ({state}), and no monitor operation asks for it"
             self._tell(warning("executor.unwatched", what, reason, "add an operation: op monitor interval=10s", event.resource))
             return
         job = min(monitors, key=lambda job: (job.request.interval_ms, job.order))
@@ -272,12 +262,11 @@ class Executor:
         self.MOVES[run.state, what](self, run)
 
     def _exited(self, run: Run) -> None:
-        job, exited = run.job, run.exited
-        assert job is not None, run
+        job, exited = run.owed, run.exited
         assert exited is not None, run
         outcome = run.outcome
         if outcome is None:
-            standard = AgentClass.SYSTEMD if run.kind is Kind.UNIT else job.request.agent.standard
+            standard = AgentClass.SYSTEMD if run.kind is RunKind.UNIT else job.request.agent.standard
             outcome = exit_status.judged(job.request, exit_status.of_exit(standard, job.request.action, exited), exited.stderr)
             outcome = agent_environment.with_remedy(job.request, outcome)
             if self._agents.is_wanted(job.request, outcome):
@@ -299,9 +288,8 @@ class Executor:
         self._out.append(RunAgent(run.run, argv, environment, b"", run.queue.resource, run.deadline_us))
 
     def _timed_out(self, run: Run) -> None:
-        job = run.job
-        assert job is not None, run
-        if run.kind is Kind.UNIT and job.request.action in QUESTIONS and not run.is_last_word:
+        job = run.owed
+        if run.kind is RunKind.UNIT and job.request.action in QUESTIONS and not run.is_last_word:
             # Is the unit slow, or does systemd not answer? Its connection knows, and says so at once.
             run.is_last_word, run.deadline_us = True, self._now_us + STALL_MS * US_PER_MS
             self._out.append(EndAgent(run.run, force=False))
@@ -314,11 +302,9 @@ class Executor:
         self._answer(run, outcome)
 
     def _withdrawn(self, run: Run) -> None:
-        job = run.job
-        assert job is not None, run
+        job = run.owed
         self._end(run, force=True)
-        run.job = None
-        run.answered_us = self._now_us
+        run.job, run.answered_us = None, self._now_us
         self._tell_cancelled(job)
 
     def _terminate(self, run: Run) -> None:
@@ -342,7 +328,7 @@ class Executor:
 
     def _end(self, run: Run, *, force: bool) -> None:
         """Ask for the end of a run. A native one is over with that; processes live on until AgentExited."""
-        if run.kind is Kind.NATIVE:
+        if run.kind is RunKind.NATIVE:
             self._out.append(EndNative(run.run))
             self._close(run)
             return
@@ -372,13 +358,8 @@ class Executor:
 
     # ---- starting ---------------------------------------------------------------------------------------------------
 
-    def _start_what_may(self) -> None:
-        """Start every job that is due, whose resource is free and for which there is room: stops first, then by age."""
-        while self._start_round():
-            pass  # a refused job was answered and its resource is free still; each round has one due job less
-
     def _start_round(self) -> bool:
-        """One job of each resource. Returns whether any was refused."""
+        """Start one due job of each free resource if there is room: stops first, then by age. Returns whether any was refused."""
         if not self._agenda.ready:
             return False
         ready = []
@@ -389,7 +370,7 @@ class Executor:
         ready.sort(key=lambda pair: (pair[1].request.action != "stop", pair[1].turn))
         room = {True: self._parallel_max, False: self._limit.at(self._now_us)}
         for run in self._runs.values():
-            if run.job is not None and run.kind is not Kind.NATIVE:
+            if run.job is not None and run.kind is not RunKind.NATIVE:
                 room[run.job.request.interval_ms > 0] -= 1
 
         refused = False
@@ -413,29 +394,19 @@ class Executor:
             return False
 
         request = job.request = self._agents.as_supported(self._started.of(job.request))
-        kind, effect = Kind.NATIVE, None
-        refusal = None
+        kind, effect, refusal = RunKind.NATIVE, None, None
         if not request.native:
             try:
                 effect = agent_environment.invocation(request, self._settings)
-                kind = Kind.UNIT if isinstance(effect, agent_environment.Unit) else Kind.AGENT
+                kind = RunKind.UNIT if isinstance(effect, agent_environment.Unit) else RunKind.AGENT
             except Refused as refused:
-                refusal = refused.reports[0]
+                refusal = exit_status.of_refusal(refused.reports[0])
 
-        run = Run(
-            run=self._next_run,
-            queue=queue,
-            job=job,
-            kind=kind,
-            deadline_us=self._now_us + (request.timeout_ms + self._settings.patience_ms) * US_PER_MS,
-            began_us=self._now_us,
-            began_s=self._wall_s,
-            queue_ms=(self._now_us - job.due_us) // US_PER_MS,
-            key=request.key,
-        )
-        known = self._devices.answer(request)
-        if refusal is not None or known is not None:
-            self._answer(run, known or exit_status.of_refusal(refusal))
+        deadline_us = self._now_us + (request.timeout_ms + self._settings.patience_ms) * US_PER_MS
+        queue_ms = (self._now_us - job.due_us) // US_PER_MS
+        run = Run(self._next_run, queue, job, kind, deadline_us, self._now_us, self._wall_s, queue_ms, request.key)
+        if outcome := self._devices.answer(request) or refusal:
+            self._answer(run, outcome)
             return False
 
         self._next_run += 1
@@ -457,16 +428,14 @@ class Executor:
         self._runs[run.run] = run
 
     def _start_unit_instead(self, run: Run) -> None:
-        job = run.job
-        assert job is not None, run
         try:
-            unit = agent_environment.unit_invocation(job.request)
+            unit = agent_environment.unit_invocation(run.owed.request)
         except Refused as refused:
             self._close(run)
             self._answer(run, exit_status.of_refusal(refused.reports[0]))
             return
         self._number_anew(run)
-        run.kind = Kind.UNIT
+        run.kind = RunKind.UNIT
         self._out.append(RunUnit(run.run, unit.name, unit.verb))
 
     # ---- leaving the queue ------------------------------------------------------------------------------------------
@@ -491,7 +460,7 @@ class Executor:
             self._tell_cancelled(job)
         run = queue.active
         if run is not None and run.job is not None:
-            is_waiting_start = run.kind is Kind.NATIVE and run.job.request.action == "start" and "start" in pointless
+            is_waiting_start = run.kind is RunKind.NATIVE and run.job.request.action == "start" and "start" in pointless
             if run.job.request.interval_ms or is_waiting_start:
                 self._move(run, RunInput.WITHDRAWN)
 
@@ -515,8 +484,7 @@ class Executor:
 
     def _answer(self, run: Run, outcome: Outcome) -> None:
         """Give the answer that `run` owes, and let a repeated operation wait for its next turn."""
-        job = run.job
-        assert job is not None, run
+        job = run.owed
         request, is_first = job.request, job.unanswered_us is None
         again_us = next_try_us(self._now_us, run, job, outcome)
         if again_us is not None and is_first:
@@ -524,13 +492,12 @@ class Executor:
         self._devices.answered(request, outcome.rc)
         if outcome.status is OpStatus.DONE:
             self._started.answered(request, outcome.rc)
-        run.job = None
-        run.answered_us = self._now_us
+        run.job, run.answered_us = None, self._now_us
         exec_ms = (self._now_us - run.began_us) // US_PER_MS
         if again_us is not None or request.interval_ms:
             if again_us is None:
                 self._report_change(job, outcome, run.began_s, exec_ms, run.queue_ms)
-            job.due_us = again_us or next_turn_us(job, self._now_us)
+            job.due_us = again_us or self._now_us + request.interval_ms * US_PER_MS  # counts from the end of the last run
             job.order = self._order()
             run.queue.waiting.append(job)
         else:
@@ -548,9 +515,8 @@ class Executor:
             self._tell_result(job, Outcome(OpStatus.CANCELLED, Rc.OK), self._wall_s)
 
     def _refuse(self, job: Job, why: str) -> None:
-        self._tell(
-            error("executor.full", f"{job.request.key} is refused", why, "wait for what is under way", job.request.resource)
-        )
+        what = f"{job.request.key} is refused"
+        self._tell(error("executor.full", what, why, "wait for what is under way", job.request.resource))
         self._tell_result(job, Outcome(OpStatus.ERROR, Rc.UNKNOWN_ERROR, why), self._wall_s)
 
     def _tell_result(self, job: Job, outcome: Outcome, began_s: int, exec_ms: int = 0, queue_ms: int = 0) -> None:
@@ -580,22 +546,17 @@ class Executor:
             self._out.append(SetTimer(max(nearest, self._now_us), "executor"))
 
     def check(self) -> None:
-        """Assert the invariant; raises InvariantBroken. Cost is linear in the open operations."""
+        """The cost is linear in the open operations."""
         active = [queue.active for queue in self._queues.values() if queue.active is not None]
-        _hold(len(active) == len(self._runs), "a run without its resource")
+        assert len(active) == len(self._runs), "a run without its resource"
         for run in active:
-            _hold(self._runs.get(run.run) is run, f"run {run.run} is not found by its number")
-            _hold((run.job is not None) == (run.state is RunState.RUNNING), f"run {run.run} owes an answer, or does not")
-            _hold(run.kind is not Kind.NATIVE or run.job is not None, f"native run {run.run} lives after its answer")
+            assert self._runs.get(run.run) is run, f"run {run.run} is not found by its number"
+            assert (run.job is not None) == (run.state is RunState.RUNNING), f"run {run.run} owes an answer, or does not"
+            assert run.kind is not RunKind.NATIVE or run.job is not None, f"native run {run.run} lives after its answer"
         for name, queue in self._queues.items():
-            _hold(name == queue.resource, f"{name} has the queue of {queue.resource}")
+            assert name == queue.resource, f"{name} has the queue of {queue.resource}"
             queue.check(WAITING_MAX + 1)
-        repeated = sum(1 for r in active if r.job is not None and r.kind is not Kind.NATIVE and r.job.request.interval_ms > 0)
-        _hold(repeated <= self._parallel_max, f"{repeated} repeated operations run at once")
-        _hold(len(self._queues) <= RESOURCES_MAX, "too many resources")
+        repeated = sum(1 for r in active if r.job is not None and r.kind is not RunKind.NATIVE and r.job.request.interval_ms > 0)
+        assert repeated <= self._parallel_max, f"{repeated} repeated operations run at once"
+        assert len(self._queues) <= RESOURCES_MAX, "too many resources"
         self._agenda.check(self._now_us, self._queues)
-
-
-def _hold(truth: bool, otherwise: str) -> None:
-    if not truth:
-        raise InvariantBroken(otherwise)

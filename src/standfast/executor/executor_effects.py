@@ -1,10 +1,12 @@
-"""Inputs and outputs of the executor: requests, results, events, effects. See executor.py for the rules."""
+"""The executor's own inputs and outputs. Those that it shares with other parts are in base/operations.py."""
 
 from __future__ import annotations
 
 from standfast.base.dataclass import dataclass
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.operations import (
+    Agent,
+    AgentClass,
     AgentExited,
     EndAgent,
     EndNative,
@@ -40,9 +42,6 @@ class Result:
     """What the agent says of itself, where it was asked."""
 
 
-# ---- events ---------------------------------------------------------------------------------------------------------
-
-
 @dataclass(frozen=True, slots=True)
 class LeftOperation:
     """An operation of `resource` that an earlier manager began is still under way, as process (and session) `pid`. Nobody waits
@@ -62,6 +61,11 @@ class CancelRecurring:
     interval_ms: int
     transition_key: str
 
+    def as_request(self) -> Request:
+        """What the Result is about if there was no such operation."""
+        nobody = Agent(AgentClass.OCF, "", "")
+        return Request(self.resource, nobody, self.action, self.interval_ms, 0, (), (), self.transition_key)
+
 
 @dataclass(frozen=True, slots=True)
 class LimitActions:
@@ -72,8 +76,6 @@ class LimitActions:
 
 
 ExecutorInput = LeftOperation | Request | CancelRecurring | AgentExited | NativeDone | NativeChanged | LimitActions | TimerFired
-
-# ---- effects --------------------------------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,23 +1,8 @@
-"""How an operation ended, and what that means.
+"""How an operation ended: exit code, signal, timeout or failure to start -> status, OCF code and a sentence.
 
-What an ending means: exit code, signal, time limit or failure to start -> status, OCF code and a sentence.
-
-Owns the tables of codes and the reading of an agent's `ocf-exit-reason:` lines. Does not own what follows from a failure: that is
-the scheduler's.
-
-A full disk refuses writes as a broken one does, and ocf:heartbeat:Filesystem calls both a failure (OCF_CHECK_LEVEL=20).
-
-A broken one is to be mounted elsewhere. One that is full here is full on every host: where it moved it would fail again, until no
-host is left to try. So a monitor that found no room is degraded: the cluster leaves the resource where it is, and shows why.
-
-The agent tells its log alone why it could not write (`dd said: ...`), and ocf-shellfuncs writes that to HA_DEBUGLOG as well.
-
-What happens to an agent that takes longer than its operation's `timeout`: it is asked to end, then killed.
-
-    timeout                 the operation has failed ("timed out"); its process group gets TERM
-    + TERM_PATIENCE_MS      KILL, and again every KILL_AGAIN_MS while the group is still there
-
-Its resource gets no other operation until the group is gone: an agent that still works could undo what the next one does.
+An agent that takes longer than its operation's `timeout` has failed. Its process group gets TERM, KILL after TERM_PATIENCE_MS,
+and KILL again every KILL_AGAIN_MS. The resource gets no other operation until the group is gone, because an agent that is still
+at work could undo what the next one does. What follows from a failure is the scheduler's business.
 """
 
 from __future__ import annotations
@@ -27,7 +12,7 @@ from dataclasses import replace
 
 from standfast.base.agent_names import CONNECTION, NO_CONNECTION
 from standfast.base.dataclass import dataclass
-from standfast.base.exit_codes import EXECUTION_TEXT, OCF_TEXT
+from standfast.base.exit_codes import OCF_TEXT
 from standfast.base.fencing_configuration import last_reason
 from standfast.base.ids import US_PER_MS
 from standfast.base.operations import AgentClass, AgentExited, Fault, OpStatus, Rc, Request
@@ -66,19 +51,9 @@ def meaning(rc: int) -> str:
     return OCF_TEXT.get(rc, "unknown")
 
 
-def status_words(status: int) -> str:
-    """The text for an operation status, as `crm_mon` 2.1.5 prints them."""
-    return EXECUTION_TEXT.get(status, "UNKNOWN!")
-
-
 def is_running(rc: int) -> bool:
     """Whether a monitor that returned `rc` found the resource active and well (degraded counts as well)."""
     return rc in _RUNNING
-
-
-def may_be_promoted(rc: int) -> bool:
-    """Whether a monitor that returned `rc` found the resource in the promoted role, well or not."""
-    return rc in (Rc.RUNNING_PROMOTED, Rc.FAILED_PROMOTED, Rc.DEGRADED_PROMOTED)
 
 
 def is_failure(status: OpStatus, rc: int, expected_rc: int) -> bool:
@@ -90,11 +65,6 @@ def is_failure(status: OpStatus, rc: int, expected_rc: int) -> bool:
     return rc != expected_rc
 
 
-def explain(status: OpStatus, rc: int) -> str:
-    """A result in one phrase: the code's text when the agent answered, else why it did not."""
-    return meaning(rc) if status is OpStatus.DONE else status_words(status)
-
-
 def lsb_to_ocf(action: str, rc: int) -> int:
     """An init script's exit code as an OCF one. Raises nothing: a code outside the standard is a plain error."""
     if action in ("status", "monitor"):
@@ -102,15 +72,12 @@ def lsb_to_ocf(action: str, rc: int) -> int:
     return rc if Rc.OK <= rc <= Rc.NOT_RUNNING else Rc.UNKNOWN_ERROR
 
 
-# ---- how runs end ---------------------------------------------------------------------------------------------------
-
-
 def of_exit(standard: AgentClass, action: str, exited: AgentExited) -> Outcome:
     """The outcome of a process (ocf, lsb) or a unit's job (systemd) that ended by itself."""
     if exited.rc is None:
-        return _of_fault(exited)
+        return Outcome(*_FAULTS.get(exited.fault, (OpStatus.ERROR, Rc.UNKNOWN_ERROR)), visible(exited.failure))
     if exited.rc < 0:
-        return Outcome(OpStatus.ERROR, Rc.UNKNOWN_ERROR, f"Resource agent interrupted by {signal_words(-exited.rc)} signal")
+        return Outcome(OpStatus.ERROR, Rc.UNKNOWN_ERROR, f"Resource agent interrupted by {_signal_words(-exited.rc)} signal")
     if standard is AgentClass.OCF:
         return Outcome(OpStatus.DONE, exited.rc, exit_reason(exited.stderr) or _last_words(exited.rc, exited.stderr))
     if standard is AgentClass.SYSTEMD:
@@ -142,27 +109,19 @@ _FAULTS: dict[Fault, tuple[OpStatus, Rc]] = {
 }
 
 
-def _of_fault(exited: AgentExited) -> Outcome:
-    status, rc = _FAULTS.get(exited.fault, (OpStatus.ERROR, Rc.UNKNOWN_ERROR))
-    return Outcome(status, rc, visible(exited.failure))
-
-
 def of_timeout(request: Request) -> Outcome:
     """The outcome of an operation that was not done in time."""
-    agent = request.agent
-    is_connection = (agent.standard.value, agent.provider, agent.type) == CONNECTION
-    what = NO_CONNECTION[1] if is_connection else "Resource agent did not complete "
+    what = NO_CONNECTION[1] if request.agent.parts == CONNECTION else "Resource agent did not complete "
     return Outcome(OpStatus.TIMEOUT, Rc.UNKNOWN_ERROR, f"{what}within {interval_words(request.timeout_ms)}")
 
 
-def of_refusal(report: Report | None) -> Outcome:
+def of_refusal(report: Report) -> Outcome:
     """The outcome of an operation whose names or values are not allowed: the node cannot help it, nor could another."""
-    assert report is not None
-    rc = Rc.UNIMPLEMENT_FEATURE if report.code in ("executor.action", "executor.class") else Rc.NOT_CONFIGURED
+    rc = Rc.UNIMPLEMENT_FEATURE if report.code == "executor.action" else Rc.NOT_CONFIGURED
     return Outcome(OpStatus.ERROR, rc, visible(report.sentence()))
 
 
-def signal_words(number: int) -> str:
+def _signal_words(number: int) -> str:
     """A signal's name for people, such as "Killed" (strsignal's words)."""
     try:
         return signal.strsignal(number) or f"Unknown signal {number}"
@@ -187,21 +146,14 @@ def interval_words(ms: int) -> str:
     return "".join(parts)
 
 
-# ---- an agent's messages --------------------------------------------------------------------------------------------
-
-
 def exit_reason(stderr: bytes) -> str:
     """The last `ocf-exit-reason:` of an agent's stderr, to the end of its line; "" when there is none or it is empty."""
     _, found, after = stderr.rpartition(REASON_PREFIX.encode())
-    if not found:
-        return ""
-    return visible(after.split(b"\n", 1)[0].decode(errors="replace"))
-
-
-# ---- full disks ------------------------------------------------------------------------------------------------------
+    return visible(after.split(b"\n", 1)[0].decode(errors="replace")) if found else ""
 
 
 LOG_TO_STDERR = ("HA_DEBUGLOG", "/dev/stderr")
+"""Filesystem tells only its log why it could not write (`dd said: ...`); ocf-shellfuncs copies that to HA_DEBUGLOG."""
 
 _WRITES_A_FILE = ("OCF_CHECK_LEVEL", "20")
 _NO_ROOM = (b": No space left on device", b": Disk quota exceeded")
@@ -210,8 +162,7 @@ _NO_ROOM = (b": No space left on device", b": Disk quota exceeded")
 
 def writes_to_disk(request: Request) -> bool:
     """Whether this is the monitor that writes a file to a file system."""
-    agent = request.agent
-    is_file_system = (agent.standard, agent.provider, agent.type) == (AgentClass.OCF, "heartbeat", "Filesystem")
+    is_file_system = request.agent.parts == ("ocf", "heartbeat", "Filesystem")
     return is_file_system and request.action == "monitor" and _WRITES_A_FILE in request.parameters
 
 
@@ -221,20 +172,19 @@ def is_full(result: Result) -> bool:
 
 
 def judged(request: Request, outcome: Outcome, stderr: bytes) -> Outcome:
-    """The outcome of an operation, which is no failure where a disk only lacks room."""
+    """The outcome of an operation, which is no failure if a disk is only full.
+
+    ocf:heartbeat:Filesystem (OCF_CHECK_LEVEL=20) fails on a full disk as on a broken one. But a full disk is full on every host,
+    and would be moved until no host is left to try. So its monitor counts as degraded: the resource stays, and the status shows
+    why.
+    """
     if (outcome.status, outcome.rc) != (OpStatus.DONE, Rc.UNKNOWN_ERROR) or not writes_to_disk(request):
         return outcome
     if not any(line.rstrip().endswith(_NO_ROOM) for line in stderr.splitlines()):
         return outcome
     directory = dict(request.parameters).get("directory", "")
-    return replace(
-        outcome,
-        rc=Rc.DEGRADED,
-        reason=visible(f"{directory} is full: make room there. It stays here, for it is as full on any host"),
-    )
-
-
-# ---- time limits -----------------------------------------------------------------------------------------------------
+    reason = visible(f"{directory} is full: make room there. It stays here, for it is as full on any host")
+    return replace(outcome, rc=Rc.DEGRADED, reason=reason)
 
 
 TERM_PATIENCE_MS = 1_000

@@ -1,10 +1,7 @@
 """The record of an operation in the CIB's status section: `lrm_rsc_op`, as Pacemaker's tools and its scheduler read it.
 
-Owns: which entries a result makes and replaces, their attributes and order, and the digests of parameters. Does not own
-writing them (the controller) or reading them (the scheduler). Follows pcmk__create_history_xml (lib/pacemaker/
-pcmk_sched_actions.c) and controld_add_resource_history_xml (daemons/controld/controld_cib.c); digests are Pacemaker 2.1.5's.
-
-What one result makes, with RSC for the resource:
+Follows pcmk__create_history_xml (pcmk_sched_actions.c) and controld_add_resource_history_xml (controld_cib.c); digests are
+Pacemaker 2.1.5's. What one result makes, with RSC for the resource:
 
 | operation | entry that is made (and replaces its namesake) |
 |---|---|
@@ -61,11 +58,9 @@ class Entry:
         return self.attributes[0][1]
 
     def get(self, name: str) -> str | None:
-        """The value of an attribute."""
         return dict(self.attributes).get(name)
 
     def xml(self) -> str:
-        """The element as text."""
         return "<lrm_rsc_op " + " ".join(f'{name}="{_xml_value(value)}"' for name, value in self.attributes) + "/>"
 
 
@@ -87,13 +82,11 @@ def parse_transition_key(text: str) -> TransitionKey:
     parts = text.split(":", 3)
     if len(parts) != 4 or len(text) > 128:
         raise Malformed("transition-key", f"{text[:80]!r} is not ACTION:TRANSITION:TARGET_RC:UUID")
-    numbers = []
     for part in parts[:3]:
         digits = part.removeprefix("-")
         if not (digits.isascii() and digits.isdecimal() and len(digits) <= 10):
             raise Malformed("transition-key", f"{part[:20]!r} is not a number")
-        numbers.append(int(part))
-    return TransitionKey(numbers[0], numbers[1], numbers[2], parts[3])
+    return TransitionKey(int(parts[0]), int(parts[1]), int(parts[2]), parts[3])
 
 
 def expected_rc(transition_key: str) -> int:
@@ -109,28 +102,22 @@ def has_failed(result: Result) -> bool:
     return is_failure(result.status, result.rc, expected_rc(result.request.transition_key))
 
 
-# ---- entries --------------------------------------------------------------------------------------------------------
-
-
-def entries(
-    result: Result, node: str, metadata: AgentMetadata | None = None, feature_set: str = FEATURE_SET
-) -> tuple[Entry, ...]:
+def entries(result: Result, node: str, metadata: AgentMetadata | None = None) -> tuple[Entry, ...]:
     """What `result` leaves in the history of its resource on `node`; () for a cancelled one and for what is not recorded.
 
     `metadata` is the agent's, None where it could not be had: then there are no digests for reload."""
     if result.request.action in UNRECORDED or result.status is OpStatus.CANCELLED:
         return ()
     ids = _ids(result)
-    shared = _attributes(result, node, feature_set)
-    digests = _digests(result.request, metadata)
     reason = result.reason if ids[0].endswith("_last_failure_0") or is_full(result) else ""
-    return tuple(Entry((("id", name), *_with_reason(shared, reason), *digests)) for name in ids)
+    shared = (*_attributes(result, node, reason), *_digests(result.request, metadata))
+    return tuple(Entry((("id", name), *shared)) for name in ids)
 
 
-def pending(request: Request, node: str, now_s: int, feature_set: str = FEATURE_SET) -> tuple[Entry, ...]:
+def pending(request: Request, node: str, now_s: int) -> tuple[Entry, ...]:
     """The entry of an operation that has been asked for and not answered (`record-pending`), () for what is not recorded."""
     result = Result(request, PENDING_CALL_ID, OpStatus.PENDING, PENDING_RC, "", now_s, now_s, 0, 0)
-    return entries(result, node, None, feature_set)
+    return entries(result, node)
 
 
 def cancelled_id(result: Result) -> str | None:
@@ -142,17 +129,9 @@ def cancelled_id(result: Result) -> str | None:
 def ended_failure_id(result: Result) -> str | None:
     """The id of a failure that is over with this result, and is to be deleted. A check says what is; of all else, the last
     failure stays to be looked at."""
-    agent = result.request.agent
-    is_check = (agent.standard.value, agent.provider, agent.type) == CHECK
+    is_check = result.request.agent.parts == CHECK
     is_over = is_check and result.request.interval_ms > 0 and result.status is OpStatus.DONE and not has_failed(result)
     return f"{result.request.resource}_last_failure_0" if is_over else None
-
-
-def resource_attributes(request: Request) -> tuple[tuple[str, str], ...]:
-    """The attributes of the `lrm_resource` that holds the entries."""
-    agent = request.agent
-    provider = (("provider", agent.provider),) if agent.provider else ()
-    return (("id", request.resource), ("class", agent.standard.value), *provider, ("type", agent.type))
 
 
 def _ids(result: Result) -> tuple[str, ...]:
@@ -165,7 +144,7 @@ def _ids(result: Result) -> tuple[str, ...]:
     return (request.key if request.interval_ms else f"{request.resource}_last_0",)
 
 
-def _attributes(result: Result, node: str, feature_set: str) -> tuple[tuple[str, str], ...]:
+def _attributes(result: Result, node: str, reason: str) -> tuple[tuple[str, str], ...]:
     """Everything between the id and the digests."""
     request = result.request
     task = _task(result)
@@ -174,10 +153,10 @@ def _attributes(result: Result, node: str, feature_set: str) -> tuple[tuple[str,
         ("operation_key", f"{request.resource}_{task}_{request.interval_ms}"),
         ("operation", task),
         ("crm-debug-origin", ORIGIN),
-        ("crm_feature_set", feature_set),
+        ("crm_feature_set", FEATURE_SET),
         ("transition-key", key),
         ("transition-magic", f"{int(result.status)}:{result.rc};{key}"),
-        ("exit-reason", ""),
+        ("exit-reason", reason),
         ("on_node", node),
         ("call-id", str(result.call_id)),
         ("rc-code", str(result.rc)),
@@ -194,18 +173,11 @@ def _attributes(result: Result, node: str, feature_set: str) -> tuple[tuple[str,
     return tuple(values)
 
 
-def _with_reason(attributes: tuple[tuple[str, str], ...], reason: str) -> tuple[tuple[str, str], ...]:
-    return tuple((name, reason if name == "exit-reason" else value) for name, value in attributes)
-
-
 def _task(result: Result) -> str:
     """A reload that worked is recorded as a start, one that did not as a monitor: the scheduler then sees the state."""
     if result.request.action in _RELOADS:
         return "start" if result.status is OpStatus.DONE else "monitor"
     return result.request.action
-
-
-# ---- digests --------------------------------------------------------------------------------------------------------
 
 
 def operation_parameters(request: Request) -> dict[str, str]:

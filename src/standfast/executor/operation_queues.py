@@ -1,13 +1,4 @@
-"""The operations that a node has to run, and which is next.
-
-The executor's open work: jobs, the queue of each resource, and runs. Plain mutable values that executor.py owns.
-
-What the executor has to look at next: resources with an operation that is due, and when each other one is.
-
-A thousand resources are monitored, and one of them has something to do: only that one is looked at.
-Invariant (`check`): `ready` holds exactly the queues that are free and have a job that is due; every other queue with something
-to come has its next time in the heap. It holds when each queue that an input changed was `reviewed` afterwards.
-"""
+"""The executor's open work: jobs, the queue of each resource, runs, and which of them needs attention next."""
 
 from __future__ import annotations
 
@@ -39,7 +30,7 @@ class RunInput(Enum):
     WITHDRAWN = auto()  # nobody wants the answer any more
 
 
-class Kind(Enum):
+class RunKind(Enum):
     """What runs: a process, a systemd unit's job, or a native agent."""
 
     AGENT = auto()
@@ -59,7 +50,7 @@ class Job:
     told: tuple[OpStatus, int] | None = None
     changed_s: int | None = None
     unanswered_us: int | None = None
-    """Since when the question has had no answer (unanswered_questions.py)."""
+    """Since when the question has had no answer (operation_turns.py)."""
     is_to_be_demoted: bool = False
     """The agent was told that its resource will be demoted: the next result may say that it is."""
 
@@ -76,7 +67,7 @@ class Run:
     run: int
     queue: OperationQueue
     job: Job | None
-    kind: Kind
+    kind: RunKind
     deadline_us: int
     began_us: int
     began_s: int
@@ -93,10 +84,16 @@ class Run:
     """That of the operation, while the agent is asked for its meta-data (since `asked_us`)."""
     asked_us: int = 0
 
+    @property
+    def owed(self) -> Job:
+        """The job of a run that still owes its answer."""
+        assert self.job is not None, self
+        return self.job
+
     def lacks_script(self, event: AgentExited) -> bool:
         """Whether this is class `service` and there is no init script of that name: then it is a systemd unit."""
         is_service = self.job is not None and self.job.request.agent.standard is AgentClass.SERVICE
-        return is_service and self.kind is Kind.AGENT and event.rc is None and event.fault is Fault.MISSING
+        return is_service and self.kind is RunKind.AGENT and event.rc is None and event.fault is Fault.MISSING
 
 
 @dataclass(slots=True, eq=False)
@@ -113,6 +110,9 @@ class OperationQueue:
             yield self.active.job
         yield from self.waiting
 
+    def is_ready(self, now_us: int) -> bool:
+        return self.active is None and any(job.due_us <= now_us for job in self.waiting)
+
     def check(self, limit: int) -> None:
         """Assert that there is something, not too much, and nothing that repeats twice."""
         assert self.active is not None or self.waiting, f"{self.resource} has nothing in hand"
@@ -121,16 +121,18 @@ class OperationQueue:
         assert len(set(keys)) == len(keys), f"{self.resource} repeats an operation twice"
 
 
-# ---- operation agenda ------------------------------------------------------------------------------------------------
-
-
 def waits_until_us(run: Run, job: Job) -> int:
     """How long a job waits behind processes that cannot be ended."""
     return max(job.due_us, run.answered_us) + job.request.timeout_ms * US_PER_MS
 
 
 class Agenda:
-    """See the module."""
+    """The resources that have a job due, and when each of the others has. Of a thousand monitored resources, only the one that
+    has something to do is looked at.
+
+    Invariant (`check`), if each queue that an input changed was reviewed afterwards: `ready` holds exactly the queues that are
+    free and have a job that is due. Every other queue with something to come has its next time in the heap.
+    """
 
     def __init__(self) -> None:
         self.ready: dict[str, OperationQueue] = {}
@@ -139,8 +141,7 @@ class Agenda:
 
     def review(self, now_us: int, resource: str, queue: OperationQueue | None) -> None:
         """The queue of this resource was changed; None: it has no open operations any more."""
-        is_ready = queue is not None and queue.active is None and any(job.due_us <= now_us for job in queue.waiting)
-        if queue is not None and is_ready:
+        if queue is not None and queue.is_ready(now_us):
             self.ready[resource] = queue
         else:
             self.ready.pop(resource, None)
@@ -168,10 +169,9 @@ class Agenda:
         return self._heap[0][0] if self._heap else None
 
     def check(self, now_us: int, queues: dict[str, OperationQueue]) -> None:
-        """Assert the invariant. Cost is linear in the open operations."""
+        """The cost is linear in the open operations."""
         for resource, queue in queues.items():
-            is_due = queue.active is None and any(job.due_us <= now_us for job in queue.waiting)
-            assert is_due == (resource in self.ready), f"{resource} is ready, or is not"
+            assert queue.is_ready(now_us) == (resource in self.ready), f"{resource} is ready, or is not"
             nearest = min(_moments(now_us, queue), default=None)
             assert self._next_us.get(resource) == nearest, f"{resource} is looked at in time"
         assert set(self.ready) | set(self._next_us) <= set(queues), "a resource with nothing in hand"

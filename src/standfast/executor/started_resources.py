@@ -1,21 +1,4 @@
-"""What the executor remembers of started resources and their agents.
-
-With which parameters each resource was started: it is stopped with the same, whatever the configuration says by then.
-
-A file system that was mounted at one place is not unmounted by the name of another, and of a resource that was deleted the
-configuration has no parameters at all. Pacemaker's controller remembers them too (construct_op and update_history_cache in
-daemons/controld/controld_execd.c). A manager that has just started knows what the resource runs with from its monitors.
-
-Fencing devices that were started here: Pacemaker's executor answers some of their operations itself (execd_stonith_*).
-
-A device is started where its agent answered, and stopping it only takes that back: a probe and a stop need no agent.
-
-What agents say of themselves, as far as operations and their records depend on it: whether a parameter can change without a
-restart, and how such a reload is called.
-
-An agent is asked once, when its service first runs here: after the operation, which waits for nothing. (Pacemaker asks before it,
-crm_op_needs_metadata.) One that gives no answer is asked again the next time.
-"""
+"""What the executor remembers of started resources and their agents."""
 
 from __future__ import annotations
 
@@ -28,11 +11,15 @@ from standfast.executor.agent_metadata import AgentMetadata, parse
 from standfast.executor.exit_status import Outcome, is_running
 
 _TELLS = frozenset({"start", "monitor", "status", "reload", "reload-agent"})
-_RUNS = frozenset({Rc.OK, Rc.RUNNING_PROMOTED, Rc.DEGRADED, Rc.DEGRADED_PROMOTED})
 
 
 class StartedParameters:
-    """Invariant: there are at most `limit` resources, and none that was stopped."""
+    """A resource is stopped with the parameters that it was started with, whatever the configuration says by then.
+
+    A file system is not unmounted by the name of another mount point, and a deleted resource has no parameters at all. Pacemaker
+    does the same (construct_op and update_history_cache in controld_execd.c). A new manager learns the parameters from monitors.
+    Invariant: there are at most `limit` resources, and none that was stopped.
+    """
 
     def __init__(self, limit: int) -> None:
         self._limit = limit
@@ -47,24 +34,21 @@ class StartedParameters:
         """An operation has ended by itself."""
         if request.action == "stop" and rc == Rc.OK:
             self._known.pop(request.resource, None)
-        elif request.action in _TELLS and rc in _RUNS and len(self._known) < self._limit:
+        elif request.action in _TELLS and is_running(rc) and len(self._known) < self._limit:
             if request.interval_ms:  # its parameters may be newer than the resource's start
                 self._known.setdefault(request.resource, request.parameters)
             else:
                 self._known[request.resource] = request.parameters
 
 
-# ---- started devices -------------------------------------------------------------------------------------------------
-
-
 class StartedDevices:
-    """See the module."""
+    """Fencing devices that were started here. A device counts as started once its agent has answered, so a probe and a stop need
+    no agent (Pacemaker's execd_stonith_*)."""
 
     def __init__(self) -> None:
         self._started: set[str] = set()
 
     def answered(self, request: Request, rc: int) -> None:
-        """The agent of a resource has answered."""
         if request.agent.standard is AgentClass.STONITH and request.action == "start" and rc == Rc.OK:
             self._started.add(request.resource)
 
@@ -84,9 +68,6 @@ class StartedDevices:
         return None
 
 
-# ---- known agents ----------------------------------------------------------------------------------------------------
-
-
 QUESTION = "meta-data"
 QUESTION_MS = 5_000
 """How long the answer may take."""
@@ -96,7 +77,11 @@ _NEEDED_FOR = _RELOADS | {"start", "monitor", "promote", "demote", "migrate_from
 
 
 class KnownAgents:
-    """Invariant: there are at most `limit`."""
+    """The meta-data of at most `limit` agents: records need to know which parameters can be reloaded, and by which action.
+
+    An agent is asked when its service first runs here, after the operation, so that nothing is delayed. (Pacemaker asks before
+    it: crm_op_needs_metadata.) An agent that does not answer is asked again the next time.
+    """
 
     def __init__(self, limit: int) -> None:
         self._limit = limit
@@ -110,14 +95,12 @@ class KnownAgents:
         return runs and request.agent not in self._known and len(self._known) < self._limit
 
     def answered(self, agent: Agent, event: AgentExited) -> None:
-        """What it printed."""
         try:
             self._known[agent] = parse(event.stdout)
         except Malformed:
             return  # its operations will tell what is wrong with it
 
     def of(self, request: Request) -> AgentMetadata | None:
-        """The agent's meta-data, None where it gave none."""
         return self._known.get(request.agent)
 
     def as_supported(self, request: Request) -> Request:

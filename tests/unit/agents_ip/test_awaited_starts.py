@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from standfast.agents.ip.address_place import NOT_INSTALLED, AwaitedStarts, Obstacle
 from standfast.agents.ip.ip_effects import Operate
+from standfast.agents.ip.keeper_requests import AwaitedStarts, Obstacle
 from standfast.base.ids import US_PER_S
-from standfast.base.operations import NativeDone
+from standfast.base.operations import NativeDone, Rc
 
 START = Operate(7, "vip", "start", (("ip", "172.16.0.100"),), 20_000)
-NO_NETWORK = NativeDone(7, NOT_INSTALLED, "no interface")
+NO_NETWORK = NativeDone(7, Rc.NOT_INSTALLED, "no interface")
 TAKEN = NativeDone(7, 1, "172.16.0.100 is in use by aa:00:00:00:00:01: another host")
 
 
@@ -31,7 +31,7 @@ def test_a_network_that_stays_ends_the_ban() -> None:
     starts = AwaitedStarts()
     starts.started(0, START, NO_NETWORK)
     assert starts.next_us == 5 * US_PER_S
-    assert answers(starts, NOT_INSTALLED, 0, NOT_INSTALLED, 0, 0) == [None, None, None, None, Obstacle.NETWORK]
+    assert answers(starts, Rc.NOT_INSTALLED, 0, Rc.NOT_INSTALLED, 0, 0) == [None, None, None, None, Obstacle.NETWORK]
     assert answers(starts, 0) == [Obstacle.NETWORK], "nobody may have heard it"
     starts.forget("vip")
     assert starts.next_us is None

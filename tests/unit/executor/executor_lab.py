@@ -5,6 +5,7 @@ from __future__ import annotations
 import shlex
 
 from standfast.base.effects import SetTimer, TimerFired
+from standfast.base.exit_codes import EXECUTION_TEXT
 from standfast.base.operations import (
     Agent,
     AgentClass,
@@ -14,6 +15,7 @@ from standfast.base.operations import (
     Fault,
     NativeChanged,
     NativeDone,
+    OpStatus,
     Request,
     RunAgent,
     RunNative,
@@ -30,7 +32,7 @@ from standfast.executor.executor_effects import (
     StartsWaited,
     WatchProcess,
 )
-from standfast.executor.exit_status import explain
+from standfast.executor.exit_status import meaning
 
 DUMMY = Agent(AgentClass.OCF, "heartbeat", "Dummy")
 WALL_S = 1_700_000_000
@@ -77,6 +79,10 @@ class Lab:
 
 def trimmed(script: str) -> str:
     return "\n".join(line.strip() for line in script.strip().splitlines())
+
+
+def explain(status: OpStatus, rc: int) -> str:
+    return meaning(rc) if status is OpStatus.DONE else EXECUTION_TEXT[status]
 
 
 def show(effect: ExecutorEffect) -> str:

@@ -6,6 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from standfast.base.exit_codes import EXECUTION_TEXT
 from standfast.base.operations import AgentClass, AgentExited, Fault, OpStatus, Rc
 from standfast.executor import exit_status
 from standfast.executor.agent_metadata import REASON_CHARS_MAX
@@ -32,7 +33,6 @@ from standfast.executor.exit_status import Outcome
 )
 def test_meanings(rc: int, words: str) -> None:
     assert exit_status.meaning(rc) == words
-    assert exit_status.explain(OpStatus.DONE, rc) == words
 
 
 @pytest.mark.parametrize(
@@ -46,12 +46,12 @@ def test_meanings(rc: int, words: str) -> None:
     ],
 )
 def test_status_words(status: OpStatus, words: str) -> None:
-    assert exit_status.explain(status, 1) == words
+    assert EXECUTION_TEXT[status] == words
 
 
 def test_every_code_and_status_has_words() -> None:
     assert all(exit_status.meaning(rc) != "unknown" for rc in Rc)
-    assert all(exit_status.status_words(status) != "UNKNOWN!" for status in OpStatus)
+    assert all(status in EXECUTION_TEXT for status in OpStatus)
 
 
 @pytest.mark.parametrize(
@@ -74,7 +74,6 @@ def test_failures(status: OpStatus, rc: int, expected: int, failed: bool) -> Non
 
 def test_states_of_a_monitor() -> None:
     assert [rc for rc in range(256) if exit_status.is_running(rc)] == [0, 8, 190, 191]
-    assert [rc for rc in range(256) if exit_status.may_be_promoted(rc)] == [8, 9, 191]
 
 
 @pytest.mark.parametrize(

@@ -116,14 +116,6 @@ def test_only_a_check_that_succeeds_again_forgets_its_failure() -> None:
     assert lrm_rsc_op.ended_failure_id(good) is None, "of all else it stays to be looked at"
 
 
-def test_resource_attributes() -> None:
-    assert dict(lrm_rsc_op.resource_attributes(result().request)) == {
-        "id": "d", "class": "ocf", "provider": "heartbeat", "type": "Dummy"
-    }  # fmt: skip
-    unit = replace(result().request, agent=Agent(AgentClass.SYSTEMD, "", "nginx"))
-    assert dict(lrm_rsc_op.resource_attributes(unit)) == {"id": "d", "class": "systemd", "type": "nginx"}
-
-
 # ---- digests --------------------------------------------------------------------------------------------------------
 
 

@@ -1,16 +1,12 @@
-"""Health checks of a host (`ocf:standfast:check`): their parameters and their verdicts.
+"""Health checks of a host (`ocf:standfast:check`): their parameters, and how answers become verdicts.
 
-From the answers of a host's checks to their verdicts.
+    start      asks once: the first answer is the verdict, whatever `fall` and `rise` are; the resource starts either way
+    monitor    asks again: `fall` bad answers in a row make the verdict bad, `rise` good ones make it good
+    stop       removes the attribute
 
-    start      asked once: the first answer is the verdict, whatever `fall` and `rise` are; the resource has started either way
-    monitor    asked again: `fall` bad answers in a row make the verdict bad, `rise` good ones good
-    stop       the attribute goes
-
-A bad verdict is no failure of this resource: nothing is to be restarted. Its monitor answers "degraded" with the reason, which
-the status shows, and the attribute tells the rest. Where the answer says that another host has what is looked for (`elsewhere`),
-all is well, and only the attribute tells. A probe finds what this manager has started.
-
-The parameters of `ocf:standfast:check`, as typed values.
+A bad verdict is no failure of this resource, so nothing is restarted. Its monitor answers "degraded" with the reason, which the
+status shows. If the answer says that another host has what is looked for (`elsewhere`), only the attribute changes. A probe finds
+what this manager has started.
 """
 
 from __future__ import annotations
@@ -80,15 +76,8 @@ def parse(resource: str, parameters: tuple[tuple[str, str], ...]) -> CheckParame
     if not _ATTRIBUTE.fullmatch(attribute):
         raise Refused(error("check.name", f"{attribute!r} cannot be a node attribute", "", "letters, digits, . _ - and #"))
 
-    return CheckParameters(
-        target_of(text),
-        attribute,
-        text,
-        _count(given, "fall"),
-        _count(given, "rise"),
-        timeout_ms,
-        _statuses(given.get("elsewhere", "")),
-    )
+    target, fall, rise = target_of(text), _count(given, "fall"), _count(given, "rise")
+    return CheckParameters(target, attribute, text, fall, rise, timeout_ms, _statuses(given.get("elsewhere", "")))
 
 
 def target_of(text: str) -> str | Service:
@@ -122,9 +111,6 @@ def _statuses(text: str) -> frozenset[int]:
     if any(re.fullmatch(r"[1-5]\d\d", word, re.ASCII) is None for word in words):
         raise Refused(error("check.elsewhere", f"elsewhere={text} is no status of HTTP", "", "elsewhere=503"))
     return frozenset(map(int, words))
-
-
-# ---- health checks ---------------------------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,64 +1,48 @@
-"""What happens to one failover IP: the table of (phase, event), one function for each pair that has an effect.
+"""What happens to one failover IP: the table of (phase, event), with one function for each pair that has an effect.
 
-A pair that is not in MOVES has no effect, by design: a pulse does not concern an address that is stopped.
+A node that is alone and cut off suspends its address. The cluster cannot help such a node, so no failure is reported: the
+resource is degraded, and `crm status` shows why. Suspension ends when the network answers while a split is possible (the address
+is then probed as by any start), when the cluster asks (start, stop, probe), or when a split is no longer possible.
 
-Suspended: the address is given up for now, on a node that is alone and cut off, and comes back by itself.
-
-The cluster cannot help such a node (no other node would learn of it), so no failure is reported: the resource is degraded, which
-`crm status` shows with the reason. What ends it: an answer from the network while a split is possible (then the address is probed
-as by any start), the cluster's own request (start, stop, probe), or the end of that possibility (then the cluster decides).
-
-A split heals, and both nodes hold the address: which of them lets go?
-
-There is no common view yet that could tell them. Each node knows whether a host answered it until a moment ago, and which MAC is
-the lower one. That says how long it waits, and if the other node still answers for the address then, it lets go:
+When a split heals, both nodes may hold the address, and no common view can tell them yet which must let go. Each node knows
+whether a host answered it until a moment ago, and which MAC is lower. That says how long it waits. If the other node still
+answers for the address then, it lets go:
 
 | hosts answered this node | its MAC is | it lets go |
 |---|---|---|
 | no | higher | at once |
-| no | lower | after 0.1 s; at once where others than the cluster's nodes are there, who could learn of it |
+| no | lower | after 0.1 s; at once if hosts outside the cluster are there, which could learn of it |
 | yes | higher | after 0.2 s |
 | yes | lower | never |
 
-So the node stays that clients reached; where both were reached, the lower MAC. Whoever waits longer finds the other one gone.
-Only where clients reached neither, and are there by now, both let go; then one of them takes it again.
-Once the views have met, the cluster stops one, and only an unseen node with the higher MAC need not wait for that.
+So the node that clients reached stays; if they reached both, the lower MAC. Both let go only if clients reached neither and are
+back by now; then one takes it again. Once the views have met, the cluster stops one copy, and only an unseen node with the higher
+MAC need not wait for that.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Any
 
-from standfast.agents.ip.address_lease import Phase
-from standfast.agents.ip.address_place import (
-    NOT_INSTALLED,
-    copies,
-    displaced,
-    interface_of,
-    is_routed,
-    own_copy,
-    speaks_ethernet,
-    trouble,
-)
+from standfast.agents.ip.address_place import copies, displaced, interface_of, is_routed, own_copy, speaks_ethernet, trouble
 from standfast.agents.ip.conflict_detection import Dispute, Verdict, judge_rival, mac_text
 from standfast.agents.ip.failover_ip import (
-    DENIED,
     DROPS_MAX,
-    GENERIC,
     LOOK_AFTER_US,
-    NOT_RUNNING,
-    OK,
     ORPHAN_US,
     READDS_MAX,
     READDS_WINDOW_US,
     FailoverIp,
+    Phase,
     removed,
 )
 from standfast.agents.ip.ip_effects import (
+    AddressSeen,
     AnnounceAgain,
     Ask,
     Denied,
+    DropAddress,
     IpInput,
     LeaveUp,
     Look,
@@ -75,7 +59,7 @@ from standfast.agents.ip.isolation_check import Moment, SurveyResult
 from standfast.base.agent_names import IN_USE
 from standfast.base.effects import TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S
-from standfast.base.operations import NativeChanged
+from standfast.base.operations import NativeChanged, Rc
 from standfast.base.report import Tell, error, warning
 
 RELEASED_US = 5 * US_PER_S
@@ -85,148 +69,10 @@ PAUSE_US = US_PER_S
 """Pause before an address that another host holds is probed again."""
 
 
-def survey_heard(one: FailoverIp, m: Moment, event: Surveyed) -> None:
-    """The result for the interface of an address that is up, going up or probed."""
-    if event.interface != one.place.interface or one.is_question:
-        return
-    result = m.isolation.result(one.place.interface)
-    if result is SurveyResult.CUT_OFF:
-        one.suspend(m, m.isolation.why(one.place.interface))
-
-
-def resume(one: FailoverIp, m: Moment, _event: IpInput) -> None:
-    """Probe for the address when there is reason to, and take it when none is answered."""
-    is_pausing = m.now_us < one.wait_us
-    if not m.isolation.is_split_possible:
-        if one.wait_us and not is_pausing:
-            reason = one.reason
-            one.release()
-            one.emit(NativeChanged(one.resource, NOT_RUNNING, reason))
-        return
-
-    if not is_pausing:
-        one.wait_us = 0
-    if not m.is_entitled or not _is_reachable(one, m):
-        one.asking = None  # silence that is too old when it is needed proves nothing
-        return
-    if is_pausing:
-        return
-
-    verdict = one.probe(m)
-    if verdict is Verdict.CLEAR:
-        one.take(m)
-    elif verdict is Verdict.TAKEN:
-        assert one.asking is not None
-        by = mac_text(one.asking.mac)
-        one.pause(m.now_us + PAUSE_US, f"{one.place.ip}{IN_USE}{by} on {one.place.interface}")
-
-
-def _is_reachable(one: FailoverIp, m: Moment) -> bool:
-    """Whether the interface can serve the address, and is not known to be cut off."""
-    interface = interface_of(one.place.interface, m.network)
-    if interface is None or trouble(one.place, one.wanted, m.network) or not is_routed(one.place, one.wanted, m.network):
-        return False
-    if not speaks_ethernet(interface):
-        return True
-    is_settled = not m.isolation.is_settling(one.place.interface)
-    return is_settled and m.isolation.result(one.place.interface) in (SurveyResult.COMPANY, SurveyResult.SILENT)
-
-
-def changed_while_suspended(one: FailoverIp, m: Moment, event: NetworkChanged) -> None:
-    """The snapshot shows whether the address has gone; one that comes back is removed again, a few times."""
-    if not (left := copies(one.place.ip, m.network)):
-        one.drops = 1
-        resume(one, m, event)
-        return
-    one.drops += 1
-    if one.drops <= DROPS_MAX:
-        one.emit(*one.removal(m, (one.place.ip,)), Look())
-    elif one.drops == DROPS_MAX + 1:
-        where = ", ".join(f"{copy.ip}/{copy.prefix} on {copy.interface}" for copy in left)
-        one.emit(Tell(error("ip.stuck", "the address cannot be removed", where, where=one.resource)))
-
-
-def heard_while_suspended(one: FailoverIp, m: Moment, event: NeighbourHeard) -> None:
-    """Another host has the address, or is about to take it."""
-    one.heard(m, event)
-
-
-def denied_while_suspended(one: FailoverIp, m: Moment, event: Denied) -> None:
-    """Without a probe that was sent, silence means nothing."""
-    if isinstance(event.effect, Ask):
-        one.pause(m.now_us + PAUSE_US)
-
-
-def split_possible_while_suspended(one: FailoverIp, m: Moment, event: SplitSuspected) -> None:
-    """The possible split is over (or begins again): the cluster decides from now on."""
-    one.pause(0 if event.is_alone else m.now_us + RELEASED_US)
-
-
-# ---- healing split ---------------------------------------------------------------------------------------------------
-
-
 UNSEEN_WAITS_US = 100 * US_PER_MS
 SEEN_WAITS_US = 200 * US_PER_MS
-
 DISPUTE_US_MAX = US_PER_S
 """A claim that comes so long after the first one begins another dispute."""
-
-
-def is_unseen(one: FailoverIp, m: Moment) -> bool:
-    """Whether no host answered on the address's interface until a moment ago."""
-    return m.isolation.is_unseen(m.now_us, one.place.interface)
-
-
-def survey_heard_while_held(one: FailoverIp, m: Moment, event: Surveyed) -> None:
-    """An answer after silence, or from another node that is in no view with us: whoever else has the address answers now."""
-    survey_heard(one, m, event)
-    is_heard = one.phase is Phase.HELD and event.interface == one.place.interface and event.answered
-    if is_heard and (is_unseen(one, m) or m.isolation.has_peer(event.answered)):
-        one.emit(Ask(one.place.interface, one.place.ip))
-
-
-def split_ended(one: FailoverIp, m: Moment, _event: IpInput) -> None:
-    """The views have met, and until a moment ago no host could see the address here. Whoever had it on the other side answers
-    now; mostly nobody had, and a host that was away is no reason to interrupt a service."""
-    if not m.isolation.is_split_possible and is_unseen(one, m):
-        one.emit(Ask(one.place.interface, one.place.ip))
-
-
-def heard_while_held(one: FailoverIp, m: Moment, event: NeighbourHeard) -> bool:
-    """Another node claims the held address. Returns whether this one lets go for it, now or soon."""
-    interface = interface_of(one.place.interface, m.network)
-    if interface is None:
-        return False
-    goes_first = event.mac < interface.mac
-    wait_us = _wait_us(one, m, goes_first=goes_first)
-    if wait_us is None or not (m.isolation.is_split_possible or (goes_first and wait_us == 0)):
-        return False
-
-    if one.dispute is None or m.now_us - one.dispute.since_us >= DISPUTE_US_MAX:
-        one.dispute = Dispute(m.now_us, m.now_us + wait_us)
-        if not is_unseen(one, m):
-            one.announce(m)  # the other node may have to let go first, and has to hear of this one for that
-    if m.now_us - one.dispute.since_us >= wait_us:
-        _let_go(one, m, event.mac)
-    return True
-
-
-def _wait_us(one: FailoverIp, m: Moment, *, goes_first: bool) -> int | None:
-    """The table above; `goes_first`: the other node's MAC is the lower one."""
-    if is_unseen(one, m):
-        return 0 if goes_first or m.isolation.has_witnesses(one.place.interface) else UNSEEN_WAITS_US
-    return SEEN_WAITS_US if goes_first else None
-
-
-def _let_go(one: FailoverIp, m: Moment, mac: bytes) -> None:
-    one.suspend(m, f"another node of this cluster ({mac_text(mac)}) holds {one.place.ip} too and goes first")
-    if not m.isolation.is_split_possible:
-        one.pause(m.now_us + RELEASED_US)
-
-
-# ---- address events --------------------------------------------------------------------------------------------------
-
-
 TAKING_US_MAX = US_PER_S
 UNROUTED_US_MAX = US_PER_S
 """A network manager that applies its configuration anew takes the host's own address away for a moment."""
@@ -262,14 +108,136 @@ def ask(one: FailoverIp, m: Moment, _event: IpInput | None = None) -> None:
             _refuse_taken(one, m)
 
 
+def _surveyed(one: FailoverIp, m: Moment, event: Surveyed) -> None:
+    """The result for the interface of an address that is up, going up or probed."""
+    if event.interface != one.place.interface or one.is_question:
+        return
+    if m.isolation.result(one.place.interface) is SurveyResult.CUT_OFF:
+        one.suspend(m, m.isolation.why(one.place.interface))
+
+
+def _resume(one: FailoverIp, m: Moment, _event: IpInput) -> None:
+    """Probe for the address when there is reason to, and take it when none is answered."""
+    is_pausing = m.now_us < one.wait_us
+    if not m.isolation.is_split_possible:
+        if one.wait_us and not is_pausing:
+            reason = one.reason
+            one.release()
+            one.emit(NativeChanged(one.resource, Rc.NOT_RUNNING, reason))
+        return
+
+    if not is_pausing:
+        one.wait_us = 0
+    if not m.is_entitled or not _is_reachable(one, m):
+        one.asking = None  # silence that is too old when it is needed proves nothing
+        return
+    if is_pausing:
+        return
+
+    verdict = one.probe(m)
+    if verdict is Verdict.CLEAR:
+        one.take(m)
+    elif verdict is Verdict.TAKEN:
+        assert one.asking is not None
+        by = mac_text(one.asking.mac)
+        one.pause(m.now_us + PAUSE_US, f"{one.place.ip}{IN_USE}{by} on {one.place.interface}")
+
+
+def _is_reachable(one: FailoverIp, m: Moment) -> bool:
+    """Whether the interface can serve the address, and is not known to be cut off."""
+    interface = interface_of(one.place.interface, m.network)
+    if interface is None or trouble(one.place, one.wanted, m.network) or not is_routed(one.place, one.wanted, m.network):
+        return False
+    if not speaks_ethernet(interface):
+        return True
+    is_settled = not m.isolation.is_settling(one.place.interface)
+    return is_settled and m.isolation.result(one.place.interface) in (SurveyResult.COMPANY, SurveyResult.SILENT)
+
+
+def _suspended_network_changed(one: FailoverIp, m: Moment, event: NetworkChanged) -> None:
+    """The snapshot shows whether the address has gone; one that comes back is removed again, a few times."""
+    if not (left := copies(one.place.ip, m.network)):
+        one.drops = 1
+        _resume(one, m, event)
+        return
+    one.drops += 1
+    if one.drops <= DROPS_MAX:
+        one.emit(*one.removal(m, (one.place.ip,)), Look())
+    elif one.drops == DROPS_MAX + 1:
+        one.emit(Tell(error("ip.stuck", "the address cannot be removed", _listed(left), where=one.resource)))
+
+
+def _suspended_denied(one: FailoverIp, m: Moment, event: Denied) -> None:
+    """Without a probe that was sent, silence means nothing."""
+    if isinstance(event.effect, Ask):
+        one.pause(m.now_us + PAUSE_US)
+
+
+def _suspended_split_changed(one: FailoverIp, m: Moment, event: SplitSuspected) -> None:
+    """The possible split is over (or begins again): the cluster decides from now on."""
+    one.pause(0 if event.is_alone else m.now_us + RELEASED_US)
+
+
+def _is_unseen(one: FailoverIp, m: Moment) -> bool:
+    """Whether no host answered on the address's interface until a moment ago."""
+    return m.isolation.is_unseen(m.now_us, one.place.interface)
+
+
+def _held_surveyed(one: FailoverIp, m: Moment, event: Surveyed) -> None:
+    """An answer after silence, or from another node that is in no view with us: whoever else has the address answers now."""
+    _surveyed(one, m, event)
+    is_heard = one.phase is Phase.HELD and event.interface == one.place.interface and event.answered
+    if is_heard and (_is_unseen(one, m) or m.isolation.has_peer(event.answered)):
+        one.emit(Ask(one.place.interface, one.place.ip))
+
+
+def _held_split_changed(one: FailoverIp, m: Moment, _event: IpInput) -> None:
+    """The views have met, and until a moment ago no host could see the address here. Whoever had it on the other side answers
+    now; mostly nobody had, and a host that was away is no reason to interrupt a service."""
+    if not m.isolation.is_split_possible and _is_unseen(one, m):
+        one.emit(Ask(one.place.interface, one.place.ip))
+
+
+def _yields_to_peer(one: FailoverIp, m: Moment, event: NeighbourHeard) -> bool:
+    """Another node claims the held address. Returns whether this one lets go for it, now or soon."""
+    interface = interface_of(one.place.interface, m.network)
+    if interface is None:
+        return False
+    goes_first = event.mac < interface.mac
+    wait_us = _wait_us(one, m, goes_first=goes_first)
+    if wait_us is None or not (m.isolation.is_split_possible or (goes_first and wait_us == 0)):
+        return False
+
+    if one.dispute is None or m.now_us - one.dispute.since_us >= DISPUTE_US_MAX:
+        one.dispute = Dispute(m.now_us, m.now_us + wait_us)
+        if not _is_unseen(one, m):
+            one.announce(m)  # the other node may have to let go first, and has to hear of this one for that
+    if m.now_us - one.dispute.since_us >= wait_us:
+        _let_go(one, m, event.mac)
+    return True
+
+
+def _wait_us(one: FailoverIp, m: Moment, *, goes_first: bool) -> int | None:
+    """The table above; `goes_first`: the other node's MAC is the lower one."""
+    if _is_unseen(one, m):
+        return 0 if goes_first or m.isolation.has_witnesses(one.place.interface) else UNSEEN_WAITS_US
+    return SEEN_WAITS_US if goes_first else None
+
+
+def _let_go(one: FailoverIp, m: Moment, mac: bytes) -> None:
+    one.suspend(m, f"another node of this cluster ({mac_text(mac)}) holds {one.place.ip} too and goes first")
+    if not m.isolation.is_split_possible:
+        one.pause(m.now_us + RELEASED_US)
+
+
 def _ask_only(one: FailoverIp, m: Moment) -> None:
     """Nothing is put up, whatever the answer: could it be?"""
     if reason := trouble(one.place, one.wanted, m.network):
-        one.fail(reason, NOT_INSTALLED)
+        one.fail(reason, Rc.NOT_INSTALLED)
     elif one.asking is not None and one.asking.is_confirmed:
         one.fail(f"{one.place.ip}{IN_USE}{mac_text(one.asking.mac)} on {one.place.interface}")
     elif one.probe(m) is Verdict.CLEAR:
-        one.fail("", OK)
+        one.fail("", Rc.OK)
 
 
 def _trouble(one: FailoverIp, m: Moment, reason: str) -> None:
@@ -278,7 +246,7 @@ def _trouble(one: FailoverIp, m: Moment, reason: str) -> None:
     if m.isolation.is_split_possible:
         one.suspend(m, reason)
     else:
-        one.lose(m, reason, NOT_INSTALLED)
+        one.lose(m, reason, Rc.NOT_INSTALLED)
 
 
 def _refuse_taken(one: FailoverIp, m: Moment) -> None:
@@ -323,7 +291,7 @@ def _taking_timer(one: FailoverIp, m: Moment, _event: TimerFired) -> None:
 def _denied(one: FailoverIp, m: Moment, event: Denied) -> None:
     """A refused PutAddress ends what it was for; without a probe that was sent, silence means nothing."""
     if isinstance(event.effect, PutAddress | Ask | Watch):
-        one.lose(m, event.reason, DENIED if event.is_permission else GENERIC)
+        one.lose(m, event.reason, Rc.INSUFFICIENT_PRIV if event.is_permission else Rc.UNKNOWN_ERROR)
 
 
 def _held_denied(one: FailoverIp, m: Moment, event: Denied) -> None:
@@ -353,7 +321,7 @@ def _held_network_changed(one: FailoverIp, m: Moment, _event: IpInput) -> None:
     one.begin_announcing(m)
 
 
-def _held_pulsed(one: FailoverIp, m: Moment, _event: IpInput) -> None:
+def _held_confirmed(one: FailoverIp, m: Moment, _event: IpInput) -> None:
     assert one.lease is not None
     if one.unrouted_us is not None and m.now_us - one.unrouted_us >= UNROUTED_US_MAX:
         what = f"no connected network of {one.place.interface} contains {one.place.ip} any more"
@@ -367,7 +335,7 @@ def _held_heard(one: FailoverIp, m: Moment, event: NeighbourHeard) -> None:
     one.doubted, found = judge_rival(one.doubted, m.now_us, event.mac, event.kind, is_node=is_node)
     if found is Verdict.ASK:
         one.emit(Ask(one.place.interface, one.place.ip, event.mac))
-    if found is not Verdict.TAKEN or (is_node and heard_while_held(one, m, event)):
+    if found is not Verdict.TAKEN or (is_node and _yields_to_peer(one, m, event)):
         return
     one.conflicts, claim = one.conflicts.heard(m.now_us, event.mac)
     if claim.defend:
@@ -387,7 +355,7 @@ def _held_unmanaged(one: FailoverIp, m: Moment, event: LeaveUp) -> None:
 
 def _held_healed(one: FailoverIp, m: Moment, _event: IpInput) -> None:
     """Who held it unseen has just asked for it, and waits for the answer before clients are told."""
-    one.begin_announcing(m, at_once=not is_unseen(one, m))
+    one.begin_announcing(m, at_once=not _is_unseen(one, m))
 
 
 def _held_timer(one: FailoverIp, m: Moment, _event: TimerFired) -> None:
@@ -399,7 +367,7 @@ def _held_timer(one: FailoverIp, m: Moment, _event: TimerFired) -> None:
         one.emit(Ask(one.place.interface, one.place.ip))  # does the other node still answer for it?
 
 
-def _adopted_pulsed(one: FailoverIp, m: Moment, _event: IpInput) -> None:
+def _adopted_confirmed(one: FailoverIp, m: Moment, _event: IpInput) -> None:
     """The membership is confirmed. The kernel may have ended the lease a moment ago, so look before renewing what may be gone."""
     if m.is_entitled:
         one.look_once()
@@ -420,7 +388,7 @@ def _manager_connected(one: FailoverIp, m: Moment, event: ManagerConnected) -> N
 
 def _dropping_network_changed(one: FailoverIp, m: Moment, _event: NetworkChanged) -> None:
     if not one.left(m):
-        one.gone(OK, "")
+        one.gone(Rc.OK, "")
     elif one.drops == 1:  # a copy that the snapshot did not show yet: no need to wait
         one.drop_again(m)
 
@@ -431,50 +399,52 @@ def _dropping_timer(one: FailoverIp, m: Moment, _event: TimerFired) -> None:
     if one.drops < DROPS_MAX:
         one.drop_again(m)
         return
-    where = (
-        ", ".join(f"{copy.ip}/{copy.prefix} on {copy.interface}" for copy in one.left(m)) or "the kernel's picture did not come"
-    )
+    where = _listed(one.left(m)) or "the kernel's picture did not come"
     one.gone(
-        GENERIC,
+        Rc.UNKNOWN_ERROR,
         f"removed {one.drops} times and still there: {where}; somebody adds it again (ip monitor address shows when; look at "
         "NetworkManager, systemd-networkd, keepalived and the host's own configuration)",
     )
 
 
-Move = Callable[[FailoverIp, Moment, Any], None]
+def _listed(found: Iterable[AddressSeen | DropAddress]) -> str:
+    return ", ".join(f"{copy.ip}/{copy.prefix} on {copy.interface}" for copy in found)
+
+
+Move = Callable[[FailoverIp, Moment, Any], object]
 MOVES: dict[tuple[Phase, type[IpInput]], Move] = {
-    (Phase.ADOPTED, MayHoldUntil): _adopted_pulsed,
+    (Phase.ADOPTED, MayHoldUntil): _adopted_confirmed,
     (Phase.ADOPTED, NetworkChanged): _adopted_network_changed,
-    (Phase.ADOPTED, Surveyed): survey_heard,
+    (Phase.ADOPTED, Surveyed): _surveyed,
     (Phase.ADOPTED, ManagerConnected): _manager_connected,
     (Phase.ASKING, TimerFired): ask,
     (Phase.ASKING, MayHoldUntil): ask,
     (Phase.ASKING, NetworkChanged): ask,
     (Phase.ASKING, NeighbourHeard): _asking_heard,
     (Phase.ASKING, Denied): _denied,
-    (Phase.ASKING, Surveyed): survey_heard,
+    (Phase.ASKING, Surveyed): _surveyed,
     (Phase.TAKING, NetworkChanged): _taking_network_changed,
     (Phase.TAKING, TimerFired): _taking_timer,
     (Phase.TAKING, Denied): _denied,
     (Phase.TAKING, ManagerConnected): _manager_connected,
-    (Phase.TAKING, Surveyed): survey_heard,
+    (Phase.TAKING, Surveyed): _surveyed,
     (Phase.HELD, NetworkChanged): _held_network_changed,
     (Phase.HELD, NeighbourHeard): _held_heard,
-    (Phase.HELD, MayHoldUntil): _held_pulsed,
+    (Phase.HELD, MayHoldUntil): _held_confirmed,
     (Phase.HELD, LeaveUp): _held_unmanaged,
     (Phase.HELD, AnnounceAgain): _held_healed,
     (Phase.HELD, TimerFired): _held_timer,
     (Phase.HELD, Denied): _held_denied,
     (Phase.HELD, ManagerConnected): _manager_connected,
-    (Phase.HELD, Surveyed): survey_heard_while_held,
-    (Phase.HELD, SplitSuspected): split_ended,
-    (Phase.SUSPENDED, NetworkChanged): changed_while_suspended,
-    (Phase.SUSPENDED, NeighbourHeard): heard_while_suspended,
-    (Phase.SUSPENDED, Surveyed): resume,
-    (Phase.SUSPENDED, MayHoldUntil): resume,
-    (Phase.SUSPENDED, TimerFired): resume,
-    (Phase.SUSPENDED, SplitSuspected): split_possible_while_suspended,
-    (Phase.SUSPENDED, Denied): denied_while_suspended,
+    (Phase.HELD, Surveyed): _held_surveyed,
+    (Phase.HELD, SplitSuspected): _held_split_changed,
+    (Phase.SUSPENDED, NetworkChanged): _suspended_network_changed,
+    (Phase.SUSPENDED, NeighbourHeard): FailoverIp.heard,
+    (Phase.SUSPENDED, Surveyed): _resume,
+    (Phase.SUSPENDED, MayHoldUntil): _resume,
+    (Phase.SUSPENDED, TimerFired): _resume,
+    (Phase.SUSPENDED, SplitSuspected): _suspended_split_changed,
+    (Phase.SUSPENDED, Denied): _suspended_denied,
     (Phase.SUSPENDED, ManagerConnected): _manager_connected,
     (Phase.DROPPING, NetworkChanged): _dropping_network_changed,
     (Phase.DROPPING, TimerFired): _dropping_timer,

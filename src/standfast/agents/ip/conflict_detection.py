@@ -1,11 +1,9 @@
 """Address conflict detection (RFC 5227) for failover IPs: probes before a takeover, the defence of a held address, announcements.
 
-Does another living host have the address? One judgement (`Asking`) for a takeover, for a node that is cut off, and for one that
-holds the address while another claims it (`judge_rival`), as after a split.
-
-No answer to eight probes means take it. An answer need not come from the address's holder. A switch with ARP suppression (EVPN,
-OVN) keeps answering for a dead host as long as it remembers it, and a gateway with proxy ARP answers for every address. So
-whoever answers is asked further questions, alone:
+One judgement (`Asking`) tells whether another living host has the address: before a takeover, on a node that is cut off, and when
+a held address is claimed (`judge_rival`). Eight unanswered probes mean no. An answer need not come from a holder: a switch with
+ARP suppression (EVPN, OVN) keeps answering for a dead host, and a gateway with proxy ARP answers for every address. So a host
+that answers is asked further questions, alone:
 
 | who answered | is asked | and is no holder if |
 |---|---|---|
@@ -26,16 +24,6 @@ within a millisecond or not at all.
 Silence proves nothing to a process that stood still meanwhile: others may have probed, got no answer and taken it, and what they
 sent waits unread behind the timer. A late process probes again; at the most AGAIN_MAX times, or a host that is always late, and
 gets no answer, would never serve.
-
-Another host claims our address while we hold it: defend it once, then report an error (RFC 5227 2.4 (c)).
-
-The address is never given up because of an ARP frame: the cluster decides who holds it, and any host on the network could cause
-an outage with one forged frame.
-
-When the address is announced: often at first, because a lost frame costs a client its ARP timeout, then rarely, for ever.
-
-The last point of the first burst (11 s) is after OVN's back-off for claims (at most 10 s); the refresh repairs caches after a
-partition that was not detected. `arp_count` and `arp_count_refresh` are honoured as lower bounds.
 """
 
 from __future__ import annotations
@@ -71,7 +59,11 @@ class Claim:
 
 @dataclass(frozen=True, slots=True)
 class Conflicts:
-    """The claims to one held address. `mac` claimed it last, at `heard_us`."""
+    """The claims to one held address: defend it once, then report an error (RFC 5227 2.4 (c)). `mac` claimed it last, at
+    `heard_us`.
+
+    An ARP frame never makes this node give the address up. Otherwise any host could cause an outage with one forged frame.
+    """
 
     defended_us: int | None = None
     reported_us: int | None = None
@@ -108,9 +100,6 @@ class Dispute:
 
 def mac_text(mac: bytes) -> str:
     return mac.hex(":")
-
-
-# ---- address probe ---------------------------------------------------------------------------------------------------
 
 
 PROBES = 8
@@ -246,9 +235,6 @@ def judge_rival(doubted: Asking | None, now_us: int, mac: bytes, kind: str, *, i
     return heard, Verdict.ASK if kind == REPLY and heard.to and not heard.is_confirmed else Verdict.CLEAR
 
 
-# ---- announcements ---------------------------------------------------------------------------------------------------
-
-
 OFFSETS_US = tuple(ms * US_PER_MS for ms in (0, 50, 150, 400, 1_100, 2_500, 5_000, 11_000))
 PERIOD_US = 15 * US_PER_S
 SPACING_US = 20 * US_PER_MS  # after a late timer, the burst must still be spaced
@@ -256,8 +242,12 @@ SPACING_US = 20 * US_PER_MS  # after a late timer, the burst must still be space
 
 @dataclass(frozen=True, slots=True)
 class Announcements:
-    """The schedule of one address. `burst` announcements are due after `begun_us`; `refresh_left` more since the last monitor.
-    Invariant: `due_us` is always ahead of the last announcement by at least SPACING_US."""
+    """When an address is announced: often at first, because a lost frame costs a client its ARP timeout, then rarely, forever.
+
+    The first burst ends at 11 s, after OVN's back-off for claims (at most 10 s). The refresh repairs caches after an undetected
+    partition. `arp_count` and `arp_count_refresh` are lower bounds: `burst` announcements are due after `begun_us`, and
+    `refresh_left` more since the last monitor. Invariant: `due_us` is at least SPACING_US after the last announcement.
+    """
 
     begun_us: int
     burst: int

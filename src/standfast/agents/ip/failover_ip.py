@@ -1,8 +1,6 @@
 """One failover IP on this node: its state, and the few things that are done to it from several sides.
 
-Owns: the phase of one address, its deadlines, the effects that put, announce and drop it. Does not own: what the cluster asks
-(failover_ips.py), what happens meanwhile (address_events.py), how long the membership is confirmed (failover_ips.py).
-
+What the cluster asks of it is in failover_ips.py, what happens to it meanwhile in address_events.py.
 Invariants, which `check` repeats in code:
 * an address is put, or renewed, only while `now_us < until_us`: without a confirmed membership nothing goes up or stays up;
 * what was lost (lease, membership, revoked) is put up again only by a new start; what is suspended is probed first;
@@ -12,8 +10,8 @@ Invariants, which `check` repeats in code:
 from __future__ import annotations
 
 from dataclasses import replace
+from enum import Enum, auto
 
-from standfast.agents.ip.address_lease import Lease, Phase
 from standfast.agents.ip.address_place import Place, copies, interface_of, other_copies, shares_prefix_route, speaks_ethernet
 from standfast.agents.ip.conflict_detection import Announcements, Asking, Conflicts, Dispute, Verdict, speaks_against_taking
 from standfast.agents.ip.ip_effects import (
@@ -36,11 +34,10 @@ from standfast.agents.ip.ip_effects import (
 from standfast.agents.ip.ipaddr2_parameters import Parameters
 from standfast.agents.ip.isolation_check import Moment
 from standfast.base.agent_names import SUSPENDED
+from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, US_PER_S
-from standfast.base.operations import NativeChanged, NativeDone
+from standfast.base.operations import NativeChanged, NativeDone, Rc
 from standfast.base.report import Tell, error, notice
-
-OK, GENERIC, DENIED, NOT_RUNNING, DEGRADED = 0, 1, 4, 7, 190
 
 LOOK_AFTER_US = 250 * US_PER_MS  # an address that was put shows within a millisecond; then look, then give up
 DROP_AGAIN_US = 100 * US_PER_MS
@@ -51,6 +48,57 @@ ORPHAN_US = 120 * US_PER_S
 
 Raw = tuple[tuple[str, str], ...]
 """Parameters as the cluster has them."""
+
+
+KERNEL_EARLY_US = 50 * US_PER_MS
+"""The kernel may end a lifetime 20 ms early, to save a wake-up (ADDRCONF_TIMER_FUZZ_MINUS, include/net/addrconf.h)."""
+
+PAUSE_US = 300 * US_PER_MS
+"""When a deadline is noticed later than this, the process, or the host, was paused."""
+
+
+class Phase(Enum):
+    """What a failover IP is doing on this node."""
+
+    STOPPED = auto()  # nothing of ours is up
+    ADOPTED = auto()  # the kernel still has it from the process before; waiting for a confirmed membership
+    ASKING = auto()  # a start is probing, or waiting for a confirmed membership
+    TAKING = auto()  # put; waiting for the kernel to show it
+    HELD = auto()
+    SUSPENDED = auto()  # given up for now, on a node that is cut off; see address_events.py
+    DROPPING = auto()  # deleted; waiting for the kernel to show that
+
+
+@dataclass(frozen=True, slots=True)
+class Lease:
+    """Renewed at `renewed_us` for `lease_s` seconds (0: the kernel keeps it forever, only the confirmed membership ends).
+
+    The kernel drops an address between `lease` and about `lease + 1.25 s` after its last renewal. It counts as lost at the
+    earlier time, whatever the kernel shows: another node may have probed, got no answer and taken it.
+    """
+
+    lease_s: int
+    renewed_us: int
+
+    def end_us(self, until_us: int) -> int:
+        """When the address must be gone, with the membership confirmed to `until_us`."""
+        if not self.lease_s:
+            return until_us
+        return min(until_us, self.renewed_us + self.lease_s * US_PER_S - KERNEL_EARLY_US)
+
+    def is_half_over(self, now_us: int) -> bool:
+        """Whether a renewal now comes late: while all is well there are five within a lifetime."""
+        return 0 < self.lease_s * US_PER_S < 2 * (now_us - self.renewed_us)
+
+    def loss(self, now_us: int, until_us: int) -> str:
+        """Why the address is lost now, as a sentence; "" while it is not."""
+        late_us = now_us - self.end_us(until_us)
+        if late_us < 0:
+            return ""
+        since_s = (now_us - self.renewed_us) / US_PER_S
+        if late_us > PAUSE_US:
+            return f"lease ran out: this node was paused for about {since_s:.1f} s"
+        return f"the cluster layer has not confirmed this node's membership (last renewal {since_s:.1f} s ago)"
 
 
 def removed(copy: Place | AddressSeen) -> DropAddress:
@@ -182,7 +230,7 @@ class FailoverIp:
     def begin_run(self, run: int, reason: str) -> None:
         """An operation waits for its answer from now on; the one that waited before fails with this reason."""
         if self.run is not None:
-            self.answer(GENERIC, reason)
+            self.answer(Rc.UNKNOWN_ERROR, reason)
         self.run = run
 
     def settle(self, phase: Phase, raw: Raw, wanted: Parameters, place: Place) -> None:
@@ -200,7 +248,7 @@ class FailoverIp:
     def go_on(self, raw: Raw, wanted: Parameters) -> None:
         """A start finds the address held already: the new parameters count from the next renewal on."""
         self.raw, self._wanted = raw, wanted
-        self.answer(OK, "")
+        self.answer(Rc.OK, "")
 
     def stop(self, m: Moment, ip: str | None) -> None:
         """Remove every copy of the address, and of `ip`; the operation is answered when the kernel's snapshot shows none. The
@@ -313,10 +361,10 @@ class FailoverIp:
         self.phase = Phase.HELD
         self.begin_announcing(m)
         if self.run is not None:
-            self.answer(OK, "")
+            self.answer(Rc.OK, "")
         elif self.reason:  # it was suspended
             what = f"{self.place.ip} is back on {self.place.interface}"
-            self._out += (Tell(notice("ip.resumed", what, where=self.resource)), NativeChanged(self.resource, OK, ""))
+            self._out += (Tell(notice("ip.resumed", what, where=self.resource)), NativeChanged(self.resource, Rc.OK, ""))
         self.reason = ""
 
     def keep(self, m: Moment) -> None:
@@ -350,7 +398,7 @@ class FailoverIp:
         if interface is not None and speaks_ethernet(interface):
             self._out.append(Announce(self.place.interface, self.place.ip, interface.mac))
 
-    def fail(self, reason: str, rc: int = GENERIC) -> None:
+    def fail(self, reason: str, rc: int = Rc.UNKNOWN_ERROR) -> None:
         """A start that has put nothing fails; what is being dropped goes on being dropped."""
         if self.phase is not Phase.DROPPING:
             if self.ip:
@@ -361,7 +409,7 @@ class FailoverIp:
         if self.run is not None:
             self.answer(rc, reason)
 
-    def lose(self, m: Moment, reason: str, rc: int = GENERIC) -> None:
+    def lose(self, m: Moment, reason: str, rc: int = Rc.UNKNOWN_ERROR) -> None:
         """The address goes, whatever the phase. A waiting start fails with `rc`; else the cluster is told that it is not up."""
         if self.phase is Phase.ASKING:
             self.fail(reason, rc)
@@ -371,7 +419,7 @@ class FailoverIp:
         if self.run is not None:
             self.answer(rc, reason)
         else:
-            self._out.append(NativeChanged(self.resource, NOT_RUNNING, reason))
+            self._out.append(NativeChanged(self.resource, Rc.NOT_RUNNING, reason))
         self._out.append(Tell(error("ip.lost", "the address is given up", reason, where=self.resource)))
         self.await_proof(m)
 
@@ -386,9 +434,9 @@ class FailoverIp:
         remedy = "it comes back by itself when the network does: look at cable, switch port, VLAN and firewall"
         self._out.append(Tell(error("ip.suspended", what, reason, remedy, self.resource)))
         if self.run is not None:
-            self.answer(DEGRADED, f"{what}: {reason}")
+            self.answer(Rc.DEGRADED, f"{what}: {reason}")
         else:
-            self._out.append(NativeChanged(self.resource, DEGRADED, f"{what}: {reason}"))
+            self._out.append(NativeChanged(self.resource, Rc.DEGRADED, f"{what}: {reason}"))
 
     def pause(self, until_us: int, reason: str = "") -> None:
         """SUSPENDED: send no probe until then (0: no pause)."""
@@ -443,7 +491,7 @@ class FailoverIp:
         self._out.append(Remember(self.resource, None))
         if self.run is not None:
             self.answer(rc, reason or self._remark)
-        elif rc != OK:
+        elif rc != Rc.OK:
             self._out.append(Tell(error("ip.stuck", "the address cannot be removed", reason, where=self.resource)))
 
     def answer(self, rc: int, reason: str) -> None:

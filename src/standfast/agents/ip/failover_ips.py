@@ -1,21 +1,15 @@
-"""All failover IPs of this node: one way in (`FailoverIps.step`), one way out (a tuple of effects).
+"""All failover IPs of this node, and the cluster's requests to each: start, stop, monitor, and adopt after a restart.
 
-Owns: the confirmed membership (how long this node may act), the kernel's snapshot, the one timer, and the resource of each event.
-Does not own: the states of one address (failover_ip.py).
-
-Invariant: no two resources of this node manage the same address, and after each step nothing is held without confirmed
-membership.
-
-The cluster's requests to one failover IP: start, stop, monitor, forget, and adopt after a restart of the manager.
+`FailoverIps` has what they share: the confirmed membership, the kernel's snapshot and the one timer. The states of one address
+are in failover_ip.py.
 """
 
 from __future__ import annotations
 
 from standfast.agents.ip.address_events import ask, step
-from standfast.agents.ip.address_lease import Phase
-from standfast.agents.ip.address_place import NOT_INSTALLED, Place, copies, find, interface_of, own_copy, speaks_ethernet, trouble
+from standfast.agents.ip.address_place import Place, copies, find, interface_of, own_copy, speaks_ethernet, trouble
 from standfast.agents.ip.conflict_detection import mac_text
-from standfast.agents.ip.failover_ip import DEGRADED, GENERIC, NOT_RUNNING, OK, FailoverIp
+from standfast.agents.ip.failover_ip import FailoverIp, Phase
 from standfast.agents.ip.ip_effects import (
     Adopt,
     Ask,
@@ -36,25 +30,30 @@ from standfast.agents.ip.ip_effects import (
     Survey,
     Surveyed,
 )
-from standfast.agents.ip.ipaddr2_parameters import NOT_CONFIGURED, Parameters, only_ip, parse
+from standfast.agents.ip.ipaddr2_parameters import Parameters, only_ip, parse
 from standfast.agents.ip.isolation_check import IsolationCheck, Moment
 from standfast.base.agent_names import SUSPENDED
 from standfast.base.bounded_queue import Bounded
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S
-from standfast.base.operations import EndNative, NativeChanged, NativeDone
+from standfast.base.operations import EndNative, NativeChanged, NativeDone, Rc
 from standfast.base.report import Refused, Tell, warning
 
+RESOURCES_MAX = 1024
+EARLY_MAX = 256
+INHERITED_US = 10 * US_PER_S
+"""The cluster asks for a resource that is new to it within milliseconds; other hosts wait for the address meanwhile."""
+
 EVIDENCE_WAIT_US = 10 * US_PER_S
-"""A start may come a moment before the first pulse of its view, or on a node short of CPU whose pulse has expired. A failed start
-bans the node, so it is waited for as long as the operation's own time allows, up to this."""
+"""A start may come a moment before its view is first confirmed, or on a node short of CPU whose confirmation has expired. A
+failed start bans the node, so it is waited for as long as the operation's own time allows, up to this."""
 
 MARGIN_US = US_PER_S
 """The part of the operation's time for probes and the answer."""
 ADOPTION_US_MAX = 5 * US_PER_S  # for an adopted address without a kernel lease
 
 
-def start(one: FailoverIp, m: Moment, op: Operate, wanted: Parameters, place: Place) -> None:
+def _start(one: FailoverIp, m: Moment, op: Operate, wanted: Parameters, place: Place) -> None:
     """Begin to take the address; answered at once when it is held already."""
     one.begin_run(op.run, "another start came")
     one.orphan_us = None
@@ -67,7 +66,7 @@ def start(one: FailoverIp, m: Moment, op: Operate, wanted: Parameters, place: Pl
     if one.phase in (Phase.TAKING, Phase.HELD):
         one.drop_all(m)  # another place than before
     if (reason := trouble(place, wanted, m.network)) and not m.isolation.is_split_possible:
-        one.fail(reason, NOT_INSTALLED)  # as when the network goes later: the ban ends when it is back (address_place.py)
+        one.fail(reason, Rc.NOT_INSTALLED)  # as when the network goes later: the ban ends when it is back (keeper_requests.py)
         return
 
     interface = interface_of(place.interface, m.network)
@@ -80,15 +79,15 @@ def start(one: FailoverIp, m: Moment, op: Operate, wanted: Parameters, place: Pl
     ask(one, m)
 
 
-def could_start(one: FailoverIp, m: Moment, op: Operate, wanted: Parameters, place: Place) -> None:
+def _could_start(one: FailoverIp, m: Moment, op: Operate, wanted: Parameters, place: Place) -> None:
     """Answer whether a start would succeed now: the interface can serve the address, and no other host has it."""
     if reason := trouble(place, wanted, m.network):
-        one.emit(NativeDone(op.run, NOT_INSTALLED, reason))
+        one.emit(NativeDone(op.run, Rc.NOT_INSTALLED, reason))
         return
     interface = interface_of(place.interface, m.network)
     assert interface is not None
     if one.phase is not Phase.STOPPED or not speaks_ethernet(interface):
-        one.emit(NativeDone(op.run, OK, f"{place.ip}/{place.prefix} on {place.interface}"))
+        one.emit(NativeDone(op.run, Rc.OK, f"{place.ip}/{place.prefix} on {place.interface}"))
         return
     one.begin_run(op.run, "another question came")
     one.settle(Phase.ASKING, one.raw, wanted, place)
@@ -96,35 +95,35 @@ def could_start(one: FailoverIp, m: Moment, op: Operate, wanted: Parameters, pla
     ask(one, m)
 
 
-def monitor(one: FailoverIp, m: Moment, op: Operate, wanted: Parameters) -> None:
+def _monitor(one: FailoverIp, m: Moment, op: Operate, wanted: Parameters) -> None:
     """Answer from the kernel's snapshot, and request a new one, in case netlink missed a change."""
     one.orphan_us = None
     here = copies(str(wanted.ip), m.network)
     if one.phase is Phase.SUSPENDED:
         if m.isolation.is_split_possible and not op.probe:
-            one.emit(NativeDone(op.run, DEGRADED, f"{one.place.ip} {SUSPENDED}: {one.reason}"))
+            one.emit(NativeDone(op.run, Rc.DEGRADED, f"{one.place.ip} {SUSPENDED}: {one.reason}"))
         else:  # it is simply not up
-            one.emit(NativeDone(op.run, NOT_RUNNING, one.reason))
+            one.emit(NativeDone(op.run, Rc.NOT_RUNNING, one.reason))
             one.release()
     elif one.phase is Phase.HELD and not op.probe:
         if one.announcements is not None and one.wanted.arp_count_refresh:
             one.announcements = one.announcements.refreshed(one.wanted.arp_count_refresh)
         rival = one.conflicts.rival(m.now_us)
-        one.emit(Look(), NativeDone(op.run, OK, f"also claimed by {mac_text(rival)}" if rival else ""))
+        one.emit(Look(), NativeDone(op.run, Rc.OK, f"also claimed by {mac_text(rival)}" if rival else ""))
     elif one.phase is Phase.HELD or (here and (op.probe or one.phase is Phase.ADOPTED)):
-        one.emit(NativeDone(op.run, OK, ""))
+        one.emit(NativeDone(op.run, Rc.OK, ""))
     elif here and one.phase is Phase.STOPPED and not one.reason and m.is_entitled:
         # We never started it (a cluster that was taken over from IPaddr2's shell agent): it is ours to renew from now on.
         copy = here[0]
         one.lease = None
         one.settle(Phase.TAKING, op.parameters, wanted, Place(copy.interface, copy.ip, copy.prefix, None, copy.label or None))
         one.take(m)
-        one.emit(NativeDone(op.run, OK, "the address was here already; it is leased and watched from now on"))
+        one.emit(NativeDone(op.run, Rc.OK, "the address was here already; it is leased and watched from now on"))
     else:
-        one.emit(NativeDone(op.run, NOT_RUNNING, one.reason or f"{wanted.ip} is not on this node"))
+        one.emit(NativeDone(op.run, Rc.NOT_RUNNING, one.reason or f"{wanted.ip} is not on this node"))
 
 
-def forget(one: FailoverIp, m: Moment, event: EndNative) -> None:
+def _forget(one: FailoverIp, m: Moment, event: EndNative) -> None:
     """This operation is cancelled; a start that has not finished is given up."""
     if one.run != event.run:
         return
@@ -135,7 +134,7 @@ def forget(one: FailoverIp, m: Moment, event: EndNative) -> None:
         one.lose(m, event.reason)
 
 
-def adopt(one: FailoverIp, m: Moment, parameters: tuple[tuple[str, str], ...], wanted: Parameters) -> None:
+def _adopt(one: FailoverIp, m: Moment, parameters: tuple[tuple[str, str], ...], wanted: Parameters) -> None:
     """The process before held the address; keep it if the kernel still has it, once the membership is confirmed."""
     if one.phase is not Phase.STOPPED:
         return
@@ -146,7 +145,7 @@ def adopt(one: FailoverIp, m: Moment, parameters: tuple[tuple[str, str], ...], w
     copy = next((c for c in copies(str(wanted.ip), m.network) if place is None or c.interface == place.interface), None)
     if copy is None or place is None:
         gone = "the kernel removed it before it could be renewed"
-        one.emit(Remember(one.resource, None), NativeChanged(one.resource, NOT_RUNNING, gone))
+        one.emit(Remember(one.resource, None), NativeChanged(one.resource, Rc.NOT_RUNNING, gone))
         return
     if own_copy(place, m.network) is None:
         place = Place(copy.interface, copy.ip, copy.prefix, place.broadcast, place.label)
@@ -156,19 +155,11 @@ def adopt(one: FailoverIp, m: Moment, parameters: tuple[tuple[str, str], ...], w
         step(one, m, MayHoldUntil(m.until_us))
 
 
-# ---- failover ips ----------------------------------------------------------------------------------------------------
-
-
-UNIMPLEMENTED = 3
-RESOURCES_MAX = 1024
-EARLY_MAX = 256
-INHERITED_US = 10 * US_PER_S
-"""The cluster asks for a resource that is new to it within milliseconds; other hosts wait for the address meanwhile."""
-
-
 class FailoverIps:
-    """Every IPaddr2 resource of a node. `now_us` is the monotonic clock and never goes back; `peers` are the addresses of the
-    cluster's other nodes, as configured."""
+    """Every IPaddr2 resource of a node. `now_us` never goes back; `peers` are the configured addresses of the other nodes.
+
+    Invariant: no two resources manage the same address, and after each step nothing is held without confirmed membership.
+    """
 
     def __init__(self, peers: tuple[str, ...] = ()) -> None:
         self._isolation = IsolationCheck(peers)
@@ -222,7 +213,7 @@ class FailoverIps:
                 (self._ask if self._knows_network else self._keep_early)(now_us, event)
             case EndNative():
                 for one in self._all():
-                    forget(one, self._moment(now_us), event)
+                    _forget(one, self._moment(now_us), event)
             case Revoked():
                 self._until_us = 0
                 for one in self._all():
@@ -297,7 +288,7 @@ class FailoverIps:
         if not self._early.is_full:
             self._early.push(event)
         elif isinstance(event, Operate):
-            self._out.append(NativeDone(event.run, GENERIC, "the kernel has not told about this host's network yet"))
+            self._out.append(NativeDone(event.run, Rc.UNKNOWN_ERROR, "the kernel has not told about this host's network yet"))
 
     # ---- operations -------------------------------------------------------------------------------------------------
 
@@ -307,7 +298,7 @@ class FailoverIps:
         try:
             wanted = parse(event.parameters)
             if isinstance(event, Adopt):
-                adopt(self._of(event.resource), m, event.parameters, wanted)
+                _adopt(self._of(event.resource), m, event.parameters, wanted)
             elif event.action == "start":
                 self._start(m, event, wanted)
             elif event.action == "stop":
@@ -317,7 +308,7 @@ class FailoverIps:
             elif event.action == "validate-all":
                 self._validate(m, event, wanted)
             else:
-                self._out.append(NativeDone(event.run, UNIMPLEMENTED, f"IPaddr2 has no action {event.action}"))
+                self._out.append(NativeDone(event.run, Rc.UNIMPLEMENT_FEATURE, f"IPaddr2 has no action {event.action}"))
         except Refused as refused:
             self._refused(m, event, refused)
         self._collect()
@@ -330,18 +321,18 @@ class FailoverIps:
             ip = only_ip(event.parameters)
             self._stop(m, event, None if ip is None else str(ip))
         else:
-            self._out.append(NativeDone(event.run, NOT_RUNNING if event.probe else refused.exit_code, str(refused)))
+            self._out.append(NativeDone(event.run, Rc.NOT_RUNNING if event.probe else refused.exit_code, str(refused)))
 
     def _start(self, m: Moment, op: Operate, wanted: Parameters) -> None:
         other = self._other_owner(m, op, str(wanted.ip))
         if other is not None:
             reason = f"{wanted.ip} is already managed here by {other.resource}: each address belongs to one resource"
-            self._out.append(NativeDone(op.run, NOT_CONFIGURED, reason))
+            self._out.append(NativeDone(op.run, Rc.NOT_CONFIGURED, reason))
         elif op.resource not in self._resources and len(self._resources) >= RESOURCES_MAX:
-            self._out.append(NativeDone(op.run, GENERIC, f"this node manages {RESOURCES_MAX} addresses already"))
+            self._out.append(NativeDone(op.run, Rc.UNKNOWN_ERROR, f"this node manages {RESOURCES_MAX} addresses already"))
         else:
             place = find(wanted, m.network)
-            start(self._of(op.resource), m, op, wanted, place)
+            _start(self._of(op.resource), m, op, wanted, place)
 
     def _stop(self, m: Moment, op: Operate, ip: str | None) -> None:
         """An address that is another resource's by now stays; the answer then says that nothing was handed over."""
@@ -357,11 +348,13 @@ class FailoverIps:
     def _monitor(self, m: Moment, op: Operate, wanted: Parameters) -> None:
         other = self._other_owner(m, op, str(wanted.ip))
         if other is None:
-            monitor(self._of(op.resource), m, op, wanted)
+            _monitor(self._of(op.resource), m, op, wanted)
         elif other.phase is Phase.HELD:
-            self._out.append(NativeDone(op.run, OK, f"{wanted.ip} is here, for {other.resource}"))
+            self._out.append(NativeDone(op.run, Rc.OK, f"{wanted.ip} is here, for {other.resource}"))
         else:
-            self._out.append(NativeDone(op.run, NOT_RUNNING, f"{wanted.ip} is not here; {other.resource} has the same address"))
+            self._out.append(
+                NativeDone(op.run, Rc.NOT_RUNNING, f"{wanted.ip} is not here; {other.resource} has the same address")
+            )
 
     def _other_owner(self, m: Moment, op: Operate, ip: str) -> FailoverIp | None:
         """Another resource that has this address here, and keeps it. One that is no longer configured with it was renamed, or
@@ -386,9 +379,9 @@ class FailoverIps:
     def _validate(self, m: Moment, op: Operate, wanted: Parameters) -> None:
         place = find(wanted, m.network)
         if place.ip in self._ips():
-            self._out.append(NativeDone(op.run, OK, f"{place.ip} is managed here already"))
+            self._out.append(NativeDone(op.run, Rc.OK, f"{place.ip} is managed here already"))
             return
-        could_start(self._of(op.resource), m, op, wanted, place)
+        _could_start(self._of(op.resource), m, op, wanted, place)
 
     def _of(self, resource: str) -> FailoverIp:
         return self._resources.setdefault(resource, FailoverIp(resource))

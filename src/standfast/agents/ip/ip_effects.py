@@ -1,11 +1,4 @@
-"""Events and effects of the failover IP. Addresses are texts in canonical form (`ipaddress`), MACs are 6 bytes.
-
-The manager's side of the address keeper: what has been asked and not answered yet, to be asked again when there is another
-keeper.
-
-Owns: the open requests. Does not own: the connection (runtime/keeper/address_keeper_connection.py), the answer's meaning.
-Invariant: an operation is kept exactly until it is answered or cancelled; the executor bounds their number.
-"""
+"""Events and effects of the failover IP. Addresses are texts in canonical form (`ipaddress`), MACs are 6 bytes."""
 
 from __future__ import annotations
 
@@ -24,8 +17,6 @@ NEIGHBOURS_MAX = 16
 
 PROMPT_MS = 100
 """A host that is there has answered by then."""
-
-# ---- what the kernel knows (snapshots that runtime keeps and passes in) ---------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)
@@ -205,6 +196,24 @@ class Adopt:
     parameters: tuple[tuple[str, str], ...]
 
 
+@dataclass(frozen=True, slots=True)
+class Denied:
+    """The kernel would not perform `effect` (or it came too late, see PutAddress): `reason` is a sentence. `is_permission` when
+    root or a capability is missing. Effects that found their work done already (a deleted address is gone) are not denied."""
+
+    effect: KernelEffect
+    reason: str
+    is_permission: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class LeaveUp:
+    """This node leaves the cluster, and the cluster was told not to manage these resources (maintenance-mode, is-managed=false):
+    their addresses stay up for ever, unmonitored."""
+
+    resources: tuple[str, ...]
+
+
 # ---- effects --------------------------------------------------------------------------------------------------------
 
 
@@ -313,27 +322,6 @@ KernelEffect = PutAddress | DropAddress | EndConnections | Ask | Survey | Announ
 
 IpEffect = KernelEffect | Remember | NativeDone | NativeChanged | SetTimer | Tell
 
-# ---- the answer to an effect that failed ----------------------------------------------------------------------------
-
-
-@dataclass(frozen=True, slots=True)
-class Denied:
-    """The kernel would not perform `effect` (or it came too late, see PutAddress): `reason` is a sentence. `is_permission` when
-    root or a capability is missing. Effects that found their work done already (a deleted address is gone) are not denied."""
-
-    effect: KernelEffect
-    reason: str
-    is_permission: bool = False
-
-
-@dataclass(frozen=True, slots=True)
-class LeaveUp:
-    """This node leaves the cluster, and the cluster was told not to manage these resources (maintenance-mode, is-managed=false):
-    their addresses stay up for ever, unmonitored."""
-
-    resources: tuple[str, ...]
-
-
 IpInput = (
     Operate
     | EndNative
@@ -375,36 +363,3 @@ class LateRenewals:
 
 KeeperAnswer = NativeDone | NativeChanged
 """What the address keeper sends to the manager."""
-
-
-# ---- keeper requests -------------------------------------------------------------------------------------------------
-
-
-class KeeperRequests:
-    """See the module."""
-
-    def __init__(self) -> None:
-        self._was_connected = False
-        self._policy = GoOnWithoutQuorum(is_allowed=False)
-        self._waiting: dict[int, Operate] = {}
-
-    def ask(self, request: KeeperRequest) -> KeeperRequest:
-        """Keep what has to be asked again; returns the request itself, to be sent now."""
-        match request:
-            case Operate(run):
-                self._waiting[run] = request
-            case EndNative(run):
-                self._waiting.pop(run, None)
-            case GoOnWithoutQuorum():
-                self._policy = request
-        return request
-
-    def answered(self, done: NativeDone) -> Operate | None:
-        """An answer came; returns its operation, if that still waits."""
-        return self._waiting.pop(done.run, None)
-
-    def connected(self) -> tuple[KeeperRequest, ...]:
-        """A keeper is connected: returns all that it has to know, first whether it knows this manager's resources already."""
-        first = ManagerConnected(is_new=not self._was_connected, wants_reports=True)
-        self._was_connected = True
-        return (first, self._policy, *self._waiting.values())

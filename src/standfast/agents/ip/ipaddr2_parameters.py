@@ -12,11 +12,9 @@ from collections.abc import Callable
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, ip_address
 
 from standfast.base.dataclass import dataclass
+from standfast.base.exit_codes import EXIT_NOT_CONFIGURED
 from standfast.base.report import Refused, error
 from standfast.base.unknown_names import did_you_mean
-
-NOT_CONFIGURED = 6
-"""OCF_ERR_CONFIGURED: wrong on every node, so the cluster need not try elsewhere."""
 
 VALUE_CHARS_MAX = 256
 LABEL_CHARS_MAX = 15  # IFNAMSIZ - 1, for `interface:label`
@@ -55,9 +53,10 @@ class Parameters:
 
 
 def parse(parameters: tuple[tuple[str, str], ...]) -> Parameters:
-    """Read the parameters; raises Refused (exit code 6) with one report for every fault, each with its remedy.
+    """Read the parameters; raises Refused with one report for every fault, each with its remedy.
 
-    Names that the cluster itself adds (`CRM_meta_*`, `crm_feature_set`) are ignored.
+    The exit code is OCF_ERR_CONFIGURED: wrong on every node, so the cluster need not try elsewhere. Names that the cluster
+    itself adds (`CRM_meta_*`, `crm_feature_set`) are ignored.
     """
     given = {name: value.strip() for name, value in parameters if value.strip() and not _is_clusters_own(name)}
     faults: list[Refused] = []
@@ -75,7 +74,8 @@ def parse(parameters: tuple[tuple[str, str], ...]) -> Parameters:
         if len(value) > VALUE_CHARS_MAX:
             faults.append(_refuse(name, f"{len(value)} characters", f"at most {VALUE_CHARS_MAX}"))
         elif name not in _PARSERS:
-            faults.append(_unknown(name))
+            remedy = did_you_mean(name, _PARSERS, "crm ra info IPaddr2 lists them all")
+            faults.append(_refuse(name[:64], "is not one of IPaddr2's", remedy))
     values = {name: read(name, parser) for name, parser in _PARSERS.items() if len(given.get(name, "")) <= VALUE_CHARS_MAX}
     if "ip" not in given:
         faults.append(_refuse("ip", "is missing", "give the address, such as ip=192.168.1.1"))
@@ -84,7 +84,7 @@ def parse(parameters: tuple[tuple[str, str], ...]) -> Parameters:
             return _together(values)
         except Refused as refused:
             faults.append(refused)
-    raise Refused(*(report for fault in faults for report in fault.reports), exit_code=NOT_CONFIGURED)
+    raise Refused(*(report for fault in faults for report in fault.reports), exit_code=EXIT_NOT_CONFIGURED)
 
 
 def only_ip(parameters: tuple[tuple[str, str], ...]) -> Address | None:
@@ -142,15 +142,8 @@ def _number(value: object | None, default: int) -> int:
     return value if isinstance(value, int) else default
 
 
-def _refuse(name: str, what: str, remedy: str, why: str = "") -> Refused:
-    return Refused(error("ip.parameter", f"parameter {name} {what}", why, remedy), exit_code=NOT_CONFIGURED)
-
-
-def _unknown(name: str) -> Refused:
-    return _refuse(name[:64], "is not one of IPaddr2's", did_you_mean(name, _PARSERS, "crm ra info IPaddr2 lists them all"))
-
-
-# ---- one parser for each kind of value ------------------------------------------------------------------------------
+def _refuse(name: str, what: str, remedy: str) -> Refused:
+    return Refused(error("ip.parameter", f"parameter {name} {what}", "", remedy), exit_code=EXIT_NOT_CONFIGURED)
 
 
 def _address(name: str, text: str) -> Address:

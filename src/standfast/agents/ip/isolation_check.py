@@ -1,6 +1,4 @@
-"""Whether this node is cut off, and everything else that a failover IP is decided by at one moment.
-
-Is this node the one that is cut off? A check of each interface while another part of the cluster may be acting.
+"""Is this node the one that is cut off? A check of each interface while another part of the cluster may be acting.
 
 A node whose view holds no majority cannot know whether the others failed or it is itself cut off, and
 no-quorum-policy=ignore lets it go on. Only the network shows it: while a split is possible, each interface with an address is
@@ -14,12 +12,6 @@ surveyed, by ARP and neighbour solicitation, which every host and gateway answer
 * The link came back a moment ago: the switch may not forward yet, and the kernel has forgotten who was there. Silence proves
   nothing then, of the address neither; only an answer does. Such a link is always surveyed, until a host answers, or
   it would hinder a survivor in the next possible split.
-
-Owns: which hosts are probed when, whose answer counts, the result, and whether hosts answered until a moment ago. Does not own:
-what happens to an address (address_events.py), sending. Invariant (`check`): while no split is possible, no
-result is stored of settled links; a cluster's node is no witness; all is bounded.
-
-What decides about a failover IP at one moment.
 """
 
 from __future__ import annotations
@@ -83,7 +75,10 @@ class InterfaceSurvey:
 
 @dataclass(slots=True)
 class IsolationCheck:
-    """See the module. `peers` are the addresses of the cluster's other nodes."""
+    """Which hosts are probed when, and what their answers mean. `peers` are the addresses of the cluster's other nodes.
+
+    Invariant (`check`): while no split is possible, settled links have no result; a node is no witness; everything is bounded.
+    """
 
     peers: tuple[str, ...] = ()
     is_split_possible: bool = False
@@ -231,9 +226,6 @@ class IsolationCheck:
         """The nodes that share a network with this host on the interface."""
         networks = [ip_network(route.network) for route in network.routes if route.interface == interface]
         return tuple(ip for ip in self.peers if any(ip_address(ip) in reached for reached in networks))
-
-
-# ---- moment ----------------------------------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,17 +1,7 @@
-"""The address keeper and the manager: their connection, its messages, and what is kept for the next start.
+"""The connection between manager and address keeper (keeper.sock), and what the keeper leaves for its successor.
 
-The manager's connection to the address keeper's process.
-
-Owns: connecting again, and starting a keeper where nobody else does (a manager that is run by itself, or by the unit file of an
-earlier release). Does not own: what is asked again then (agents/ip/ip_effects.py).
-
-The messages between manager and address keeper over keeper.sock (framed by base/message_frames.py).
-
-A manager whose cluster layer is Corosync or etcd has the only connection to that layer, so it passes on what is confirmed.
-
-Which failover IPs this node holds, kept in /run for the next start of the manager: it adopts them within their lease.
-
-Volatile on purpose: after a reboot the kernel holds nothing, and neither may we.
+The two can be of different releases during an upgrade: see base/message_frames.py before changing REQUESTS or ANSWERS. A manager
+whose cluster layer is Corosync or etcd has the only connection to that layer, so it passes on what is confirmed.
 """
 
 from __future__ import annotations
@@ -42,16 +32,27 @@ from standfast.base.report import Report, notice
 from standfast.engine.engine_contract import Reported
 from standfast.engine.engine_protocols import ConfirmedMembership
 
+SOCKET = "keeper.sock"
+FRAME_BYTES_MAX = 1 << 20
+REQUESTS = MessageFrames(
+    (ManagerConnected, GoOnWithoutQuorum, Operate, EndNative, Revoked, AnnounceAgain, ConfirmedMembership, LeaveUp),
+    FRAME_BYTES_MAX,
+)
+ANSWERS = MessageFrames((NativeDone, NativeChanged, LateRenewals, Reported), FRAME_BYTES_MAX)
+Request = KeeperRequest | ConfirmedMembership
+Answer = KeeperAnswer | LateRenewals | Reported
+
 RETRY_S = 0.05
 START_AFTER_S = 2.0
 START_AGAIN_S = 10.0
 
 
 class KeeperConnection:
-    """See the module."""
+    """The manager's end. It reconnects, and starts a keeper if nobody else does: for a manager that is run by hand, or by the
+    unit file of an earlier release."""
 
     def __init__(self, run_dir: Path, tell: Callable[[Report], None], start_keeper: Callable[[], None]) -> None:
-        self._path = run_dir / "keeper.sock"
+        self._path = run_dir / SOCKET
         self._tell = tell
         self._start_keeper = start_keeper
         self._writer: asyncio.StreamWriter | None = None
@@ -70,8 +71,11 @@ class KeeperConnection:
                 await asyncio.sleep(RETRY_S)
                 continue
             connected()
+            buffer = FrameBuffer(FRAME_BYTES_MAX)
             try:
-                await self._read(reader, answered)
+                while data := await reader.read(1 << 16):
+                    for body in buffer.feed(data):
+                        answered(ANSWERS.decode(body))
             except (ConnectionError, Malformed) as fault:
                 self._tell(notice("manager.keeper-connection", "the connection to the address keeper broke", str(fault)))
             finally:
@@ -84,26 +88,8 @@ class KeeperConnection:
         if self._writer is not None:
             self._writer.write(REQUESTS.encode(request))
 
-    @staticmethod
-    async def _read(reader: asyncio.StreamReader, answered: Callable[[Answer], None]) -> None:
-        buffer = FrameBuffer(FRAME_BYTES_MAX)
-        while data := await reader.read(1 << 16):
-            for body in buffer.feed(data):
-                answered(ANSWERS.decode(body))
-
 
 # ---- address keeper protocol -----------------------------------------------------------------------------------------
-
-
-FRAME_BYTES_MAX = 1 << 20
-REQUESTS = MessageFrames(
-    (ManagerConnected, GoOnWithoutQuorum, Operate, EndNative, Revoked, AnnounceAgain, ConfirmedMembership, LeaveUp),
-    FRAME_BYTES_MAX,
-)
-ANSWERS = MessageFrames((NativeDone, NativeChanged, LateRenewals, Reported), FRAME_BYTES_MAX)
-
-Request = KeeperRequest | ConfirmedMembership
-Answer = KeeperAnswer | LateRenewals | Reported
 
 
 # ---- held addresses --------------------------------------------------------------------------------------------------
@@ -115,7 +101,10 @@ FILE_BYTES_MAX = 1 << 20
 
 
 class Holdings:
-    """The file `holdings.json` of a run directory. A file that cannot be read is an empty one: nothing is adopted then."""
+    """Which failover IPs this node holds (`holdings.json`), so that the next keeper adopts them within their lease.
+
+    The file is in /run on purpose: after a reboot the kernel holds nothing either. An unreadable file counts as empty.
+    """
 
     def __init__(self, run_dir: Path) -> None:
         self._path = run_dir / "holdings.json"

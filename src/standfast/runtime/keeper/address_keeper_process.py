@@ -24,7 +24,7 @@ from standfast.base.operations import NativeChanged, NativeDone
 from standfast.base.report import Report, Tell, error
 from standfast.engine.engine_contract import Reported
 from standfast.engine.engine_protocols import MEMBERSHIP_FRAMES
-from standfast.runtime.keeper.address_keeper_connection import ANSWERS, FRAME_BYTES_MAX, REQUESTS, Holdings
+from standfast.runtime.keeper.address_keeper_connection import ANSWERS, FRAME_BYTES_MAX, REQUESTS, SOCKET, Holdings
 from standfast.runtime.keeper.netlink import Network
 from standfast.runtime.manager.engine_connection import follow_engine
 
@@ -32,7 +32,6 @@ LAST_REQUESTS_S = 0.05
 """After the signal to end: what a manager sent before it ended is still read."""
 
 IDLE_S = 60.0
-SOCKET = "keeper.sock"
 
 
 class AddressKeeperHost:
@@ -75,9 +74,9 @@ class AddressKeeperHost:
         server = await asyncio.start_unix_server(self._serve_manager, path)
         os.chmod(path, 0o600)
 
-        tasks = (
-            [asyncio.create_task(follow_engine(self._run_dir, self._engine_connected, self._step))] if self._hears_engine else []
-        )
+        tasks = []
+        if self._hears_engine:
+            tasks.append(asyncio.create_task(follow_engine(self._run_dir, self._engine_connected, self._step)))
         if self._ends_when_idle:
             tasks.append(asyncio.create_task(self._end_when_idle()))
 

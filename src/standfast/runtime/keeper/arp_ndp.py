@@ -1,18 +1,8 @@
-"""ARP and neighbour discovery.
+"""ARP and neighbour discovery: probes, announcements, surveys, and what other hosts send. No decision is made here.
 
-ARP and neighbour discovery about our addresses: requests, announcements, and what others send. No decision is made here.
-
-One packet socket for ARP and one for ICMPv6 on each interface that is watched. A filter in the kernel passes only frames about
-the watched addresses, so that a busy network does not wake the manager. Whole Ethernet frames are sent: the kernel would not send
-a neighbour advertisement from an address that it is still adding.
-
-Which hosts answer? One survey of one interface: requests to known neighbours, and their answers. No decision is made here.
-
-Its sockets live as long as it does, a second at most: while the node sees other members nothing listens to other hosts' ARP. A
-frame that merely comes in proves that we can receive, not send; so its sender is asked too, and only answers count. Hosts whose
-MAC is known are asked by unicast: a switch may answer other questions itself, for hosts that are out of reach.
-
-The kernel's settings of one network interface (ip-sysctl): where they are, and how people type them.
+Each watched interface has one packet socket for ARP and one for ICMPv6. A filter in the kernel passes only frames about the
+watched addresses, so that a busy network does not wake the keeper. Whole Ethernet frames are sent, because the kernel would not
+send a neighbour advertisement from an address that it is still adding.
 """
 
 from __future__ import annotations
@@ -30,6 +20,7 @@ from ipaddress import IPv4Address, IPv6Address, ip_address, ip_interface
 from pathlib import Path
 from typing import Literal
 
+from standfast.agents.ip.address_place import is_hosts_own
 from standfast.agents.ip.ip_effects import (
     NEIGHBOURS_MAX,
     PROMPT_MS,
@@ -40,7 +31,6 @@ from standfast.agents.ip.ip_effects import (
     Survey,
     Surveyed,
 )
-from standfast.agents.ip.ipaddr2_parameters import LEASE_S_MAX
 from standfast.base.dataclass import dataclass
 from standfast.base.report import Report, warning
 
@@ -68,7 +58,7 @@ _SO_ATTACH_FILTER, _SOL_PACKET, _PACKET_ADD_MEMBERSHIP, _PACKET_MR_MULTICAST = 2
 
 def arp_probe(mac: bytes, ip: str) -> bytes:
     """RFC 5227 2.1.1: who has `ip`, asked from 0.0.0.0, so that nobody learns anything from the question."""
-    return _arp(mac, _ARP_REQUEST, bytes(4), _NO_MAC, IPv4Address(ip).packed)
+    return arp_question(mac, None, ip)
 
 
 def arp_question(mac: bytes, own: str | None, ip: str) -> bytes:
@@ -277,7 +267,7 @@ class _Watched:
 
     @property
     def arp_ips(self) -> tuple[str, ...]:
-        return _v4(self.ips | ({self.own: None} if self.own else {}))
+        return tuple(ip for ip in {**self.ips, self.own: None} if ip and ":" not in ip)
 
 
 class Neighbours:
@@ -390,14 +380,12 @@ class Neighbours:
         if kind in watched.sockets:
             return watched.sockets[kind]
         programs = {ETH_ARP: arp_filter(watched.arp_ips), ETH_IPV6: nd_filter(), ETH_IPV4: echo_filter()}
-        program = programs[kind]
-        sock = watched.sockets[kind] = packet_socket(interface, kind, program)
+        sock = watched.sockets[kind] = packet_socket(interface, kind, programs[kind])
         self._loop.add_reader(sock.fileno(), self._readable, interface, sock)
         return sock
 
     def _send(self, interface: str, kind: int, frame: bytes) -> None:
-        watched = self._opened(interface)
-        self._socket(interface, watched, kind).send(frame)
+        self._socket(interface, self._opened(interface), kind).send(frame)
 
     def _readable(self, interface: str, sock: socket.socket) -> None:
         watched = self._watched.get(interface)
@@ -438,20 +426,12 @@ class Neighbours:
         watched.sockets.clear()
 
 
-def _v4(ips: dict[str, None]) -> tuple[str, ...]:
-    return tuple(ip for ip in ips if ":" not in ip)
-
-
-# ---- neighbour survey ------------------------------------------------------------------------------------------------
-
-
 LATER_S = 0.02  # after the first answer: whoever else is there has answered by then
-READS_MAX = 256
 
 
 def own_addresses(all_here: tuple[AddressSeen, ...], link: Interface) -> tuple[AddressSeen, ...]:
-    """This host's own on an interface. A failover IP, which has a lifetime up to the longest lease, asks nothing."""
-    return tuple(a for a in all_here if a.interface == link.name and (a.valid_s is None or a.valid_s > LEASE_S_MAX))
+    """This host's own on an interface: nothing is asked in the name of a failover IP."""
+    return tuple(a for a in all_here if a.interface == link.name and is_hosts_own(a))
 
 
 def own_address(own: tuple[AddressSeen, ...], ip: str) -> str | None:
@@ -465,7 +445,12 @@ def own_address(own: tuple[AddressSeen, ...], ip: str) -> str | None:
 
 
 class Surveying:
-    """A survey under way. `known` reads the kernel's table; `on_end` is called once, from the loop, unless closed before."""
+    """Which hosts answer on one interface? `known` reads the kernel's table; `on_end` is called once, unless closed before.
+
+    Its sockets live for a second at most. A frame that merely arrives proves that we can receive, not send, so its sender is
+    asked too, and only answers count. Known MACs are asked by unicast: a switch may answer other questions for hosts that are
+    gone.
+    """
 
     def __init__(
         self,
@@ -522,21 +507,12 @@ class Surveying:
             self._ask(ip, macs.get(ip, b""))
 
     def _ask(self, ip: str, to: bytes = b"") -> None:
-        target = ip_address(ip)
-        own = self._own_address(ip)
+        kind, question = (ETH_ARP, arp_question) if ip_address(ip).version == 4 else (ETH_IPV6, nd_question)
         with contextlib.suppress(OSError):  # the link is down: then nobody answers, which is what is to be found out
-            if target.version == 4:
-                frame = arp_question(self._link.mac, own, ip)
-                self._sockets[ETH_ARP].send(to_one(frame, to))
-            else:
-                frame = nd_question(self._link.mac, own, ip)
-                self._sockets[ETH_IPV6].send(to_one(frame, to))
-
-    def _own_address(self, ip: str) -> str | None:
-        return own_address(self._own, ip)
+            self._sockets[kind].send(to_one(question(self._link.mac, own_address(self._own, ip), ip), to))
 
     def _readable(self, sock: socket.socket) -> None:
-        for _ in range(READS_MAX):
+        for _ in range(FRAMES_MAX):
             if not self._sockets:
                 return
             try:
@@ -551,23 +527,20 @@ class Surveying:
         if spoke is None:
             return
         ip, is_answer = spoke
-        if is_answer and ip in self._asked and (frame[:6] == self._link.mac or self._own_address(ip) is None):
+        if is_answer and ip in self._asked and (frame[:6] == self._link.mac or own_address(self._own, ip) is None):
             is_first = not self._answered
             self._answered[ip] = None
             self._was_silent |= self._loop.time() - self._asked[ip] >= PROMPT_MS / 1000
             if is_first:
                 self._timers.append(self._loop.call_later(LATER_S, self._end_early))
                 self._round()  # who was silent until now can answer, too
-        elif ip not in self._asked and len(self._asked) < NEIGHBOURS_MAX and self._own_address(ip) is not None:
+        elif ip not in self._asked and len(self._asked) < NEIGHBOURS_MAX and own_address(self._own, ip) is not None:
             self._asked[ip] = self._loop.time()
             self._ask(ip)
 
     def _end_early(self) -> None:
         if self._sockets:
             self._end()
-
-
-# ---- interface settings ----------------------------------------------------------------------------------------------
 
 
 Family = Literal["ipv4", "ipv6"]

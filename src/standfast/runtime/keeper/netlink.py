@@ -3,11 +3,6 @@
 Two sockets: one listens to the groups LINK, IFADDR and ROUTE; one asks and is answered at once (rtnetlink works inside sendmsg),
 so that nothing here waits. Every NetworkChanged is made after the listening socket was read empty, so it is never older than the
 last change that was performed. Messages are lost when the socket's buffer overflows (ENOBUFS); then all is read again.
-
-Ends the TCP connections of an address that is about to leave this host: their clients hear it at once, and connect anew.
-
-Whoever has the address next does not know these connections. A client that has asked and waits for the answer sends nothing more
-itself, and would wait as long as its own patience, or for ever. sock_diag(7); `ss --kill` does the same.
 """
 
 from __future__ import annotations
@@ -45,7 +40,7 @@ from standfast.agents.ip.ip_effects import (
 )
 from standfast.base.byte_reader import Malformed
 from standfast.base.report import Report, notice, warning
-from standfast.runtime.keeper import netlink_messages
+from standfast.runtime.keeper import netlink_messages as rtnl
 from standfast.runtime.keeper.arp_ndp import Neighbours, Surveying, own_address, own_addresses, setting_name, setting_path
 
 _GROUPS = 0x1 | 0x10 | 0x40 | 0x100 | 0x400  # RTMGRP_LINK, IPV4_IFADDR, IPV4_ROUTE, IPV6_IFADDR, IPV6_ROUTE
@@ -68,17 +63,17 @@ class Picture:
 
     def __init__(self) -> None:
         self.links: dict[int, Interface] = {}
-        self.addresses: dict[tuple[int, str, int], netlink_messages.Address] = {}
-        self.routes: dict[netlink_messages.ConnectedRoute, None] = {}
+        self.addresses: dict[tuple[int, str, int], rtnl.Address] = {}
+        self.routes: dict[rtnl.ConnectedRoute, None] = {}
         self.has_stale_routes = False  # the kernel drops routes without a message when a link goes down
 
     def apply(self, kind: int, message: bytes) -> bool:
         """Follow one message. A renewed lifetime alone does not matter; a deletion always does, even when it was undone since."""
-        if kind in (netlink_messages.NEWLINK, netlink_messages.DELLINK):
+        if kind in (rtnl.NEWLINK, rtnl.DELLINK):
             return self._link(kind, message)
-        if kind in (netlink_messages.NEWADDR, netlink_messages.DELADDR):
+        if kind in (rtnl.NEWADDR, rtnl.DELADDR):
             return self._address(kind, message)
-        if kind in (netlink_messages.NEWROUTE, netlink_messages.DELROUTE):
+        if kind in (rtnl.NEWROUTE, rtnl.DELROUTE):
             return self._route(kind, message)
         return False
 
@@ -94,11 +89,11 @@ class Picture:
         return NetworkState(tuple(self.links.values()), addresses, routes)
 
     def _link(self, kind: int, message: bytes) -> bool:
-        link = netlink_messages.read_link(message)
+        link = rtnl.read_link(message)
         if link is None:
             return False
         before = self.links.get(link.index)
-        if kind == netlink_messages.DELLINK:
+        if kind == rtnl.DELLINK:
             self.links.pop(link.index, None)
             self.addresses = {key: a for key, a in self.addresses.items() if a.index != link.index}
             self.routes = {r: None for r in self.routes if r.index != link.index}
@@ -109,11 +104,11 @@ class Picture:
         return before != link
 
     def _address(self, kind: int, message: bytes) -> bool:
-        told = netlink_messages.read_address(message)
+        told = rtnl.read_address(message)
         if told is None:
             return False
         key = (told.index, told.ip, told.prefix)
-        if kind == netlink_messages.DELADDR:
+        if kind == rtnl.DELADDR:
             self.addresses.pop(key, None)
             return True
         before = self.addresses.get(key)
@@ -121,11 +116,11 @@ class Picture:
         return before is None or (before.label, before.flags) != (told.label, told.flags)
 
     def _route(self, kind: int, message: bytes) -> bool:
-        route = netlink_messages.read_route(message)
+        route = rtnl.read_route(message)
         if route is None:
             return False
         was_there = route in self.routes
-        if kind == netlink_messages.DELROUTE:
+        if kind == rtnl.DELROUTE:
             self.routes.pop(route, None)
             return was_there
         self.routes[route] = None
@@ -210,7 +205,7 @@ class Network:
         if link is None:
             self._deny(put, f"interface {put.interface} is gone")
             return
-        request = netlink_messages.put_request(put, link.index, self._next())
+        request = rtnl.put_request(put, link.index, self._next())
         # The clock is read last: a freeze can only come in the system call itself then.
         if time.monotonic_ns() // 1000 >= put.before_us:
             self._deny(put, f"too late to put {put.ip}: this node was paused between the decision and the deed")
@@ -220,14 +215,14 @@ class Network:
     def _drop(self, drop: DropAddress) -> None:
         link = self._interface(drop.interface)
         if link is not None:  # a deleted interface took its addresses along
-            self._request(drop, netlink_messages.drop_request(drop, link.index, self._next()))
+            self._request(drop, rtnl.drop_request(drop, link.index, self._next()))
 
     def _request(self, effect: PutAddress | DropAddress, request: bytes) -> None:
         """Send one request and read its acknowledgement, which the kernel has written before `send` returns."""
         assert self._requests is not None
         try:
             self._requests.send(request)
-            code = self._acknowledged(netlink_messages.sequence_of(request))
+            code = self._acknowledged(rtnl.sequence_of(request))
         except OSError as fault:
             code = fault.errno or errno.EIO
         if code and not (isinstance(effect, DropAddress) and code in _GONE):
@@ -238,9 +233,9 @@ class Network:
     def _acknowledged(self, sequence: int) -> int:
         assert self._requests is not None
         for _ in range(16):  # answers to a request that timed out earlier may still lie before ours
-            for kind, _flags, message in netlink_messages.split(self._requests.recv(DATAGRAM_BYTES_MAX)):
-                if kind == netlink_messages.ERROR and netlink_messages.sequence_of(message) == sequence:
-                    return netlink_messages.errno_of(message)
+            for kind, _flags, message in rtnl.split(self._requests.recv(DATAGRAM_BYTES_MAX)):
+                if kind == rtnl.ERROR and rtnl.sequence_of(message) == sequence:
+                    return rtnl.errno_of(message)
         return errno.EIO
 
     def _promote(self, interface: str) -> None:
@@ -249,9 +244,8 @@ class Network:
         try:
             if path.read_text().strip() == "0":
                 path.write_text("1\n")
-                self._on_report(
-                    notice("net.promote", f"{setting} set to 1", "else a failover IP takes others along when it goes")
-                )
+                why = "else a failover IP takes others along when it goes"
+                self._on_report(notice("net.promote", f"{setting} set to 1", why))
         except OSError as fault:
             why = f"{fault.strerror}; when the failover IP goes, other addresses of its subnet may go with it"
             self._on_report(warning("net.promote", f"cannot set {setting}", why, f"sysctl -w {setting}=1"))
@@ -281,9 +275,9 @@ class Network:
         found: list[Neighbour] = []
         sequence = self._next()
         try:
-            self._requests.send(netlink_messages.neighbours_request(index, sequence))
+            self._requests.send(rtnl.neighbours_request(index, sequence))
             for kind, _flags, message in self._answers(sequence):
-                if kind == netlink_messages.NEWNEIGH and (neighbour := netlink_messages.read_neighbour(message)) is not None:
+                if kind == rtnl.NEWNEIGH and (neighbour := rtnl.read_neighbour(message)) is not None:
                     found.append(neighbour)
         except (OSError, Malformed) as fault:
             self._say_unread(fault)
@@ -336,7 +330,7 @@ class Network:
         changed, is_whole = False, False
         try:
             for _ in range(DATAGRAMS_MAX):
-                for kind, _flags, message in netlink_messages.split(self._groups.recv(DATAGRAM_BYTES_MAX)):
+                for kind, _flags, message in rtnl.split(self._groups.recv(DATAGRAM_BYTES_MAX)):
                     changed |= self._picture.apply(kind, message)
         except BlockingIOError:
             is_whole = True
@@ -375,8 +369,8 @@ class Network:
                 continue
         fresh = Picture()
         try:
-            fresh.links = self._dump(netlink_messages.GETLINK).links
-            fresh.addresses = self._dump(netlink_messages.GETADDR).addresses
+            fresh.links = self._dump(rtnl.GETLINK).links
+            fresh.addresses = self._dump(rtnl.GETADDR).addresses
             fresh.routes = self._dump_routes()
         except (OSError, Malformed) as fault:
             self._say_unread(fault)  # the old state stays; the next Look tries again
@@ -386,11 +380,8 @@ class Network:
     def _say_unread(self, fault: Exception) -> None:
         self._on_report(warning("net.dump", "the kernel's network could not be read", str(fault)))
 
-    def _dump_routes(self) -> dict[netlink_messages.ConnectedRoute, None]:
-        return (
-            self._dump(netlink_messages.GETROUTE, netlink_messages.INET).routes
-            | self._dump(netlink_messages.GETROUTE, netlink_messages.INET6).routes
-        )
+    def _dump_routes(self) -> dict[rtnl.ConnectedRoute, None]:
+        return self._dump(rtnl.GETROUTE, rtnl.INET).routes | self._dump(rtnl.GETROUTE, rtnl.INET6).routes
 
     def _dump(self, kind: int, family: int = 0) -> Picture:
         """All of one kind. An interrupted dump is repeated, and taken as it is in the end: the changes are queued anyway."""
@@ -398,30 +389,26 @@ class Network:
         part = Picture()
         for _ in range(DUMP_TRIES):
             sequence, part = self._next(), Picture()
-            self._requests.send(netlink_messages.dump_request(kind, family, sequence))
-            if self._dumped(sequence, part):
+            self._requests.send(rtnl.dump_request(kind, family, sequence))
+            is_interrupted = False
+            for answer_kind, flags, message in self._answers(sequence):
+                is_interrupted |= bool(flags & rtnl.DUMP_INTERRUPTED)
+                part.apply(answer_kind, message)
+            if not is_interrupted:
                 break
         return part
-
-    def _dumped(self, sequence: int, into: Picture) -> bool:
-        """Read one dump to its end; False when it was interrupted by a change and must be repeated."""
-        is_whole = True
-        for kind, flags, message in self._answers(sequence):
-            is_whole &= not flags & netlink_messages.DUMP_INTERRUPTED
-            into.apply(kind, message)
-        return is_whole
 
     def _answers(self, sequence: int) -> Iterator[tuple[int, int, bytes]]:
         """The messages of one dump, as (kind, flags, message). Raises OSError, Malformed."""
         assert self._requests is not None
         while True:  # ends with NLMSG_DONE, or with the socket's time limit
-            for kind, flags, message in netlink_messages.split(self._requests.recv(DATAGRAM_BYTES_MAX)):
-                if netlink_messages.sequence_of(message) != sequence:
+            for kind, flags, message in rtnl.split(self._requests.recv(DATAGRAM_BYTES_MAX)):
+                if rtnl.sequence_of(message) != sequence:
                     continue
-                if kind == netlink_messages.ERROR:
-                    raise OSError(netlink_messages.errno_of(message), os.strerror(netlink_messages.errno_of(message)))
+                if kind == rtnl.ERROR:
+                    raise OSError(rtnl.errno_of(message), os.strerror(rtnl.errno_of(message)))
                 yield kind, flags, message
-                if kind == netlink_messages.DONE:
+                if kind == rtnl.DONE:
                     return
 
     def _next(self) -> int:
@@ -443,7 +430,7 @@ def _enlarge(sock: socket.socket) -> None:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, BUFFER_BYTES)
 
 
-# ---- connection reset ------------------------------------------------------------------------------------------------
+# ---- sock_diag -------------------------------------------------------------------------------------------------------
 
 
 _SOCK_DIAG = 4  # NETLINK_SOCK_DIAG
@@ -470,7 +457,11 @@ def load() -> None:
 
 
 def end_connections(ip: str) -> int:
-    """Reset them; how many. Raises OSError where the kernel cannot (CONFIG_INET_DIAG_DESTROY) or may not, and Malformed."""
+    """Reset the TCP connections of an address that is about to leave this host, as `ss --kill` does (sock_diag(7)); how many.
+
+    The next holder does not know them, and a client that waits for an answer sends nothing: it would wait until its own timeout,
+    or forever. Raises OSError if the kernel cannot (CONFIG_INET_DIAG_DESTROY) or may not, and Malformed.
+    """
     ended = 0
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _SOCK_DIAG) as line:
         line.settimeout(RESET_S_MAX)
@@ -492,11 +483,11 @@ def _connections(line: socket.socket, family: int, ip: str) -> list[bytes]:
     line.send(_message(_BY_FAMILY, _REQUEST | _DUMP, family, bytes(48), attribute))
     found: list[bytes] = []
     while True:
-        for kind, _flags, message in netlink_messages.split(line.recv(DATAGRAM_BYTES_MAX)):
-            if kind == netlink_messages.DONE:
+        for kind, _flags, message in rtnl.split(line.recv(DATAGRAM_BYTES_MAX)):
+            if kind == rtnl.DONE:
                 return found
-            if kind == netlink_messages.ERROR:
-                code = netlink_messages.errno_of(message)
+            if kind == rtnl.ERROR:
+                code = rtnl.errno_of(message)
                 raise OSError(code, os.strerror(code))
             found.append(message[_ID])
 
