@@ -1,13 +1,8 @@
-"""CIBs in files.
+"""A CIB in a file in place of the running cluster, as Pacemaker's tools take it, with the verbs that need only a CIB.
 
-A CIB in a file in place of the running cluster, as Pacemaker's tools take it, with the verbs that need only a CIB.
-
-A change is applied by the same rules as in the cluster and validated by the schema. It is written into the same file, not into a
-new one of that name: pcs and other callers hold the file open and read the result there.
-
-Reads all files with a CIB, written by clusters or sent by people: plain or compressed, in any encoding.
-
-A scheduler input (`pe-input-12.bz2`) is packed by bzip2; backups often by gzip or xz.
+A file may have any encoding, and may be packed: scheduler inputs (`pe-input-12.bz2`) by bzip2, backups often by gzip or xz.
+A change is applied by the same rules as in the cluster and validated by the schema. It is written in place, not into a new file
+of that name, because pcs and other callers hold the file open and read the result there.
 """
 
 from __future__ import annotations
@@ -16,7 +11,7 @@ import contextlib
 import os
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from functools import cache
 from typing import IO, TYPE_CHECKING, Any
 
@@ -31,7 +26,7 @@ from standfast.base.exit_codes import (
 )
 from standfast.base.releases import NEWEST
 from standfast.base.report import Refused, Report, error
-from standfast.client.local_files import CIB_SHADOW, chosen_file
+from standfast.client.local_files import CIB_SHADOW
 
 if TYPE_CHECKING:
     from lxml.etree import _Element as Element
@@ -45,10 +40,11 @@ Json = dict[str, Any]
 STANDARD_INPUT = "-"
 OF_THE_CLUSTER = ("have-quorum", "dc-uuid")
 
+XML_BYTES_MAX = 256 * 1024 * 1024
 
-def named() -> str:
-    """The file that CIB_shadow or CIB_file names, "" when neither is set."""
-    return chosen_file()
+
+_PACKED_BY = {b"BZh": "bz2", b"\x1f\x8b": "gzip", b"\xfd7zXZ\x00": "lzma"}
+"""The first bytes of a packed file, and the module that unpacks it."""
 
 
 @cache  # it can be read once, and a command may ask for the CIB several times
@@ -77,7 +73,6 @@ def _overwrite(stream: IO[bytes], data: bytes) -> None:
 
 
 def caller_of(user: str) -> Caller:
-    """A user with the groups known on this host."""
     import grp
     import pwd
 
@@ -93,15 +88,13 @@ class CibFile:
     """Like a connection to the manager, but on a file. Every call reads the file anew."""
 
     def __init__(self, path: str) -> None:
-        """Nothing is read yet."""
         self.path = path
 
     def __enter__(self) -> CibFile:
-        """For `with`, as with a connection."""
         return self
 
     def __exit__(self, *_: object) -> None:
-        """Nothing is open."""
+        self.close()
 
     def close(self) -> None:
         """Nothing is open."""
@@ -176,10 +169,9 @@ class CibFile:
             raise Refused(error("cib.changed", f"{self.path} was changed meanwhile", "", "try again"), exit_code=EXIT_OLD)
         force = arguments.get("force") is True
         operations = tuple(part for given in arguments["operations"] for part in _whole(operation_of(given, force=force)))
-        origin = Origin(str(arguments.get("user", "")), str(arguments.get("client", "")), "", int(time.time()), NEWEST)
-        change = Change(operations, origin)
-        check_change(change)
         user = str(arguments.get("user", ""))
+        change = Change(operations, Origin(user, str(arguments.get("client", "")), "", int(time.time()), NEWEST))
+        check_change(change)
         before = cib.copy() if user not in {"", "root"} else None
         outcome = apply(cib, change)
         if before is not None:
@@ -273,38 +265,6 @@ def status_of(root: Element) -> Json:
     return {**stored_status(root, now_s), "situation": situation_to_json(found)}
 
 
-# ---- xml files -------------------------------------------------------------------------------------------------------
-
-
-XML_BYTES_MAX = 256 * 1024 * 1024
-
-
-def _bunzip2(stream: IO[bytes]) -> IO[bytes]:
-    import bz2
-
-    return bz2.BZ2File(stream)
-
-
-def _gunzip(stream: IO[bytes]) -> IO[bytes]:
-    import gzip
-
-    return gzip.GzipFile(fileobj=stream)  # type: ignore[return-value]
-
-
-def _unxz(stream: IO[bytes]) -> IO[bytes]:
-    import lzma
-
-    return lzma.LZMAFile(stream)
-
-
-PACKED: tuple[tuple[bytes, Callable[[IO[bytes]], IO[bytes]]], ...] = (
-    (b"BZh", _bunzip2),
-    (b"\x1f\x8b", _gunzip),
-    (b"\xfd7zXZ\x00", _unxz),
-)
-"""First bytes of a packed file, and what unpacks it."""
-
-
 def read_xml_file(path: str, notes: list[Report] | None = None) -> bytes:
     """The XML in a file, as UTF-8; `notes` gets what had to be guessed. Raises OSError, also for a packed file that is
     damaged."""
@@ -323,13 +283,14 @@ def read_xml_stream(stream: IO[bytes], source: str = "standard input", notes: li
 
 
 def _unpacked(data: bytes) -> bytes:
-    opener = next((unpack for start, unpack in PACKED if data.startswith(start)), None)
-    if opener is None:
+    module = next((name for start, name in _PACKED_BY.items() if data.startswith(start)), None)
+    if module is None:
         return data
+    from importlib import import_module
     from io import BytesIO
     from lzma import LZMAError
 
     try:
-        return opener(BytesIO(data)).read(XML_BYTES_MAX)
+        return bytes(import_module(module).open(BytesIO(data)).read(XML_BYTES_MAX))
     except (EOFError, LZMAError, ValueError) as bad:
         raise OSError(0, f"the packed file is damaged ({bad})") from bad

@@ -25,7 +25,6 @@ class CloudWorker:
         """Starts it at once, so that it is ready when the first batch comes."""
         self.calls = 0
         self._cloud = cloud
-        self._number = 0
         self._buffer = b""
         self._process = subprocess.Popen(
             [sys.executable, "-m", "standfast.runtime.cloud_worker"], stdin=subprocess.PIPE, stdout=subprocess.PIPE
@@ -33,13 +32,8 @@ class CloudWorker:
 
     def ask(self, batch: tuple[Request, ...], timeout_ms: int = CALL_TIMEOUT_MS) -> tuple[Reply, ...]:
         """All of a batch at once; the replies in its order. What is not answered in time counts as a timeout."""
-        numbers = []
-        lines = b""
-        for request in batch:
-            self._number += 1
-            numbers.append(self._number)
-            lines += write_request(self._number, self._cloud, request, timeout_ms)
-
+        numbers = range(self.calls + 1, self.calls + 1 + len(batch))
+        lines = b"".join(write_request(n, self._cloud, request, timeout_ms) for n, request in zip(numbers, batch, strict=True))
         self.calls += len(batch)
         stdin = self._process.stdin
         assert stdin is not None
@@ -74,7 +68,6 @@ class CloudWorker:
         return found
 
     def close(self) -> None:
-        """End it."""
         with contextlib.suppress(OSError):
             if self._process.stdin is not None:
                 self._process.stdin.close()

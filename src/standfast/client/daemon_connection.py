@@ -1,9 +1,7 @@
 """One blocking connection to a daemon's Unix socket. Standard library only, so that a tool starts in milliseconds.
 
-JSON for a tool that starts often: the standard library's own reader and writer in C, without `import json`.
-
-That module brings regular expressions along, which take a tool longer to load than its question takes to answer. A Python without
-the C part, and a text that is no JSON, get the whole module.
+JSON is read and written by the standard library's C code, without `import json`: that module loads regular expressions, which
+takes longer than most requests. The whole module is the fallback for a Python without the C part, and for invalid JSON.
 """
 
 from __future__ import annotations
@@ -24,6 +22,10 @@ if TYPE_CHECKING:
     from typing import Any
 
     from standfast.base.report import Refused, Report
+
+    Json = dict[str, Any]
+
+UCRED_BYTES = 12  # pid, uid, gid: unix(7)
 
 
 class _Usual:
@@ -64,14 +66,6 @@ def read_json(text: str) -> Any:
 
 def _refuse(value: object) -> object:
     raise TypeError(f"{type(value).__name__} has no form in JSON")
-
-
-# ---- daemon connection -----------------------------------------------------------------------------------------------
-
-
-if TYPE_CHECKING:
-    Json = dict[str, Any]
-UCRED_BYTES = 12  # pid, uid, gid: unix(7)
 
 
 class Connection:
@@ -149,10 +143,10 @@ class Connection:
             try:
                 data = self._socket.recv(1 << 16)
             except TimeoutError:
-                raise _slow(verb, self.timeout_s) from None
+                raise _unanswered("client.timeout", f"no answer to {verb} within {self.timeout_s:g} s", EXIT_TIMEOUT) from None
             size += len(data)
             if not data or size > LINE_BYTES_MAX:
-                raise _cut(verb)
+                raise _unanswered("client.cut", f"the daemon closed the connection during {verb}", EXIT_DISCONNECTED)
             parts.append(data)
         line, _, self._buffer = b"".join(parts).partition(b"\n")
         reply: Json = read_json(line.decode())
@@ -184,54 +178,24 @@ def remarks(reply: Json) -> tuple[Report, ...]:
 def _report(fields: Json) -> Report:
     from standfast.base.report import Report, Severity
 
-    return Report(
-        fields["code"],
-        Severity(fields["severity"]),
-        fields["what"],
-        fields.get("why", ""),
-        fields.get("remedy", ""),
-        fields.get("where", ""),
-    )
+    optional = (fields.get(name, "") for name in ("why", "remedy", "where"))
+    return Report(fields["code"], Severity(fields["severity"]), fields["what"], *optional)
 
 
 def _unreachable(daemon: str, path: str, fault: OSError) -> Refused:
     if isinstance(fault, PermissionError):
-        return refused(
-            "client.not-permitted",
-            f"this user may not talk to the {daemon}",
-            f"{path}: {fault.strerror}",
-            "run as root, or join the group haclient",
-            exit_code=EXIT_DISCONNECTED,
-        )
+        what, remedy = f"this user may not talk to the {daemon}", "run as root, or join the group haclient"
+        return refused("client.not-permitted", what, f"{path}: {fault.strerror}", remedy, exit_code=EXIT_DISCONNECTED)
 
     unit = "standfast-engine" if daemon.startswith("engine") else "standfast"
     remedy = f"systemctl start {unit}, or `standfast node` in the foreground; then: journalctl -u {unit}"
     if not os.path.exists(CONFIG_FILE):  # just installed: there is nothing to start yet
         remedy = f"{CONFIG_FILE} is missing: crm cluster init begins a cluster, crm cluster join takes this host into one"
-    return refused(
-        "client.not-running",
-        f"the cluster is not running on this node: nothing answers at {path}",
-        fault.strerror or str(fault),
-        remedy,
-        exit_code=EXIT_DISCONNECTED,
-    )
+    what = f"the cluster is not running on this node: nothing answers at {path}"
+    return refused("client.not-running", what, fault.strerror or str(fault), remedy, exit_code=EXIT_DISCONNECTED)
 
 
-def _slow(verb: str, timeout_s: float) -> Refused:
-    return refused(
-        "client.timeout",
-        f"no answer to {verb} within {timeout_s:g} s",
-        "the daemon is busy or hung; whether the request took effect is unknown",
-        "look with crm status before repeating it",
-        exit_code=EXIT_TIMEOUT,
-    )
-
-
-def _cut(verb: str) -> Refused:
-    return refused(
-        "client.cut",
-        f"the daemon closed the connection during {verb}",
-        "it stopped or was restarted; whether the request took effect is unknown",
-        "look with crm status before repeating it",
-        exit_code=EXIT_DISCONNECTED,
-    )
+def _unanswered(code: str, what: str, exit_code: int) -> Refused:
+    cause = "the daemon is busy or hung" if exit_code == EXIT_TIMEOUT else "it stopped or was restarted"
+    why = f"{cause}; whether the request took effect is unknown"
+    return refused(code, what, why, "look with crm status before repeating it", exit_code=exit_code)

@@ -31,7 +31,6 @@ class Answer(NamedTuple):
 
 
 def installed() -> list[str]:
-    """The names of all agents."""
     try:
         found = {name for name in os.listdir(SBIN) if name.startswith("fence_")}
     except OSError:
@@ -55,14 +54,12 @@ def ask(agent: str, action: str, parameters: Mapping[str, str], timeout_s: float
 def check(agent: str, parameters: Mapping[str, str], timeout_s: float = TIMEOUT_S) -> Answer:
     """Have an agent check parameters (`validate-all`); those that the cluster itself reads (pcmk_*) are not the agent's."""
     own = {name: value for name, value in parameters.items() if not name.startswith("pcmk_") and name != "provides"}
-    target = parameters.get("pcmk_host_argument") or _target_parameter(ask(agent, "metadata", {}, timeout_s).stdout)
+    if not (target := parameters.get("pcmk_host_argument")):
+        metadata = ask(agent, "metadata", {}, timeout_s).stdout
+        target = next((name for name in ("port", "plug") if f'<parameter name="{name}"' in metadata), "")
     if target and target != "none":
         own.setdefault(target, TARGET)
     return ask(agent, "validate-all", own, timeout_s)
-
-
-def _target_parameter(metadata: str) -> str:
-    return next((name for name in ("port", "plug") if f'<parameter name="{name}"' in metadata), "")
 
 
 def _path(agent: str) -> str:

@@ -25,7 +25,6 @@ class Record(NamedTuple):
 
 
 def read_history(call: Callable[..., dict[str, Any]], since_us: int = 0, limit: int = ENTRIES_MAX) -> tuple[Entry, ...]:
-    """The entries of `read_record`."""
     return read_record(call, since_us, limit).entries
 
 

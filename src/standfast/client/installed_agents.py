@@ -63,7 +63,6 @@ HERE = Places(fence_dirs=(str(Path(sys.executable).parent), *Places().fence_dirs
 
 
 def classes() -> tuple[str, ...]:
-    """The standards of agents, sorted."""
     return tuple(sorted(standard.value for standard in AgentClass))
 
 
@@ -113,9 +112,8 @@ def resolve(text: str, places: Places = HERE) -> Agent:
     found = providers(name, places) if name and len(parts) <= 2 else ()
     for provider in (*(p for p in _PREFERRED_PROVIDERS if p in found), *found):
         return Agent(AgentClass.OCF, provider, name)
-    raise Refused(
-        error("agents.unknown", f"there is no agent {text!r} on this host", remedy="see `crm ra list ocf`, or name it in full")
-    )
+    what = f"there is no agent {text!r} on this host"
+    raise Refused(error("agents.unknown", what, remedy="see `crm ra list ocf`, or name it in full"))
 
 
 def metadata(agent: Agent, deadline_s: float = DEADLINE_S, places: Places = HERE, *, native: bool = True) -> bytes:
@@ -138,7 +136,8 @@ def metadata(agent: Agent, deadline_s: float = DEADLINE_S, places: Places = HERE
             path = _in_folders(agent, places.fence_dirs, agent_names.agent_in_place_of(agent.type))
             if agent.type == agent_names.SBD_PLUGIN:
                 return _packaged("standfast.fencing", "external_sbd.xml")
-            return _run(agent, (path, "-o", "metadata"), dict(agent_environment.base_environment(_settings())), deadline_s)
+            environment = agent_environment.base_environment(agent_environment.Settings(os.uname().nodename))
+            return _run(agent, (path, "-o", "metadata"), dict(environment), deadline_s)
         case AgentClass.LSB:
             return _of_script(agent, _in_folders(agent, (places.init_dir,), agent.type))
         case AgentClass.SYSTEMD:
@@ -166,20 +165,12 @@ def describe(agent: Agent, deadline_s: float = DEADLINE_S, places: Places = HERE
         raise Refused(error("agents.metadata", f"the meta-data of {agent} cannot be read", str(bad), remedy)) from bad
 
 
-# ---- files ----------------------------------------------------------------------------------------------------------
-
-
 def _standard(name: str) -> AgentClass:
     try:
         return AgentClass(name)
     except ValueError:
-        raise Refused(
-            error("agents.class", f"there is no class {name!r} of agents", remedy=f"one of {', '.join(classes())}")
-        ) from None
-
-
-def _settings() -> agent_environment.Settings:
-    return agent_environment.Settings(os.uname().nodename)
+        what = f"there is no class {name!r} of agents"
+        raise Refused(error("agents.class", what, remedy=f"one of {', '.join(classes())}")) from None
 
 
 def _sorted(names: Iterable[str]) -> tuple[str, ...]:
@@ -243,28 +234,18 @@ def _made(agent: Agent, short: str, long: str, actions: tuple[str, ...], timeout
     ).encode()
 
 
-# ---- running --------------------------------------------------------------------------------------------------------
-
-
 def _run(agent: Agent, argv: tuple[str, ...], values: dict[str, str], deadline_s: float) -> bytes:
     """What the program printed. Raises Refused; its whole group is ended when it takes too long or prints too much."""
     try:
-        process = subprocess.Popen(
-            argv,
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.DEVNULL,
-            env=values,
-            cwd="/",
-            start_new_session=True,
-        )
+        pipe, nothing = subprocess.PIPE, subprocess.DEVNULL
+        process = subprocess.Popen(argv, stdin=nothing, stdout=pipe, stderr=nothing, env=values, cwd="/", start_new_session=True)
     except (FileNotFoundError, NotADirectoryError):
         raise _not_here(agent) from None
     except OSError as failed:
         raise Refused(error("agents.start", f"{agent} cannot be run", str(failed), f"look at {argv[0]}")) from failed
 
     try:
-        printed = _read(agent, process, time.monotonic() + deadline_s, deadline_s)
+        printed = _read(agent, process, deadline_s)
     except Refused:
         with contextlib.suppress(ProcessLookupError):
             os.killpg(process.pid, signal.SIGKILL)
@@ -281,8 +262,9 @@ def _run(agent: Agent, argv: tuple[str, ...], values: dict[str, str], deadline_s
     return printed
 
 
-def _read(agent: Agent, process: subprocess.Popen[bytes], until: float, deadline_s: float) -> bytes:
+def _read(agent: Agent, process: subprocess.Popen[bytes], deadline_s: float) -> bytes:
     """Standard output until the process ends or closes it. Raises Refused."""
+    until = time.monotonic() + deadline_s
     assert process.stdout is not None
     os.set_blocking(process.stdout.fileno(), False)
     printed = bytearray()

@@ -1,8 +1,4 @@
-"""Where the daemons of this host keep their files, and which CIB a command works on.
-
-Where this host's daemons have their files: by the variables that they follow, or the usual places.
-
-Which CIB a command works on: the running cluster's, unless the environment names a file or a draft.
+"""Where this host's daemons keep their files, and which CIB a command works on: by default the running cluster's.
 
 `CIB_shadow=NAME` is a draft (a "shadow CIB") in the file `shadow.NAME`, made by `crm_shadow` or `crm cib new`; `CIB_file=PATH` is
 any file. As in Pacemaker's tools a draft has precedence. A draft whose file is missing is an error, never the running cluster.
@@ -19,9 +15,6 @@ WAITING_FILE = "waiting"
 STATE_DIR = os.environ.get("STANDFAST_STATE_DIR", "/var/lib/standfast")
 
 
-# ---- cib source ------------------------------------------------------------------------------------------------------
-
-
 CIB_FILE = "CIB_file"
 CIB_SHADOW = "CIB_shadow"
 SHADOW_FOLDER = "CIB_shadow_dir"
@@ -36,7 +29,6 @@ def chosen_file() -> str:
 
 
 def shadow_folder() -> str:
-    """The folder that holds this user's drafts."""
     named = os.environ.get(SHADOW_FOLDER, "")
     if named or os.geteuid() == 0 or os.environ.get("USER") == "hacluster":
         return named or SYSTEM_FOLDER
@@ -44,5 +36,4 @@ def shadow_folder() -> str:
 
 
 def shadow_path(name: str) -> str:
-    """The file of a draft."""
     return os.path.join(shadow_folder(), f"shadow.{name}")

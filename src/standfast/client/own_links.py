@@ -5,7 +5,7 @@ Cheap to import, and while all is well: the file and the interfaces are read whe
 
 from __future__ import annotations
 
-from standfast.client.local_files import chosen_file
+from standfast.client.local_files import RUN_DIR, WAITING_FILE, chosen_file
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -33,7 +33,6 @@ def _awaited() -> Report | None:
     import json
 
     from standfast.base.report import error
-    from standfast.client.local_files import RUN_DIR, WAITING_FILE
 
     try:
         with open(f"{RUN_DIR}/{WAITING_FILE}", encoding="utf-8") as file:

@@ -1,10 +1,6 @@
-"""The command `sbd` on this host, and what is wrong with SBD.
+"""The command `sbd` on this host, ours or ClusterLabs': reads and creates disk headers, and finds faults in the SBD setup.
 
-The command `sbd` on this host, ours or ClusterLabs': the disks' headers, and new ones.
-
-A disk that hangs holds up nobody here: after a while the answer is that there is none.
-
-What is wrong with SBD as the configuration uses it and this host has it: settings, disks, watcher, times.
+Every call has a deadline, so a disk that hangs is reported as not answering and blocks no caller.
 """
 
 from __future__ import annotations
@@ -19,7 +15,7 @@ from typing import TYPE_CHECKING
 from standfast.base.exit_codes import EXIT_NOT_INSTALLED
 from standfast.base.primitive_settings import agent_of, fencing_devices
 from standfast.base.report import Refused, Report, error
-from standfast.compat.sbd_times import Disk
+from standfast.compat.sbd_times import Disk, check_times, disks_in_use
 
 if TYPE_CHECKING:
     from lxml.etree import _Element as Element
@@ -34,7 +30,7 @@ _TIME = re.compile(r"^Timeout \((\w+)\)\s*: (\d+)", re.MULTILINE)
 _UUID = re.compile(r"^UUID\s*: (\S+)", re.MULTILINE)
 
 
-def read_disks(paths: Sequence[str]) -> tuple[Disk, ...]:
+def _read_disks(paths: Sequence[str]) -> tuple[Disk, ...]:
     """The times of each disk, or why there are none. Raises Refused where there is no `sbd`."""
     return tuple(_read(path) for path in paths)
 
@@ -86,9 +82,6 @@ def _run(words: Sequence[str], patience_s: float) -> str:
     return str(out)
 
 
-# ---- sbd faults ------------------------------------------------------------------------------------------------------
-
-
 def sbd_faults(root: Element, *, has_third_vote: bool) -> tuple[Report, ...]:
     """Reports about a `cib` or its `configuration`; none where that does not use SBD."""
     if not any("sbd" in agent_of(device)[2] for device in fencing_devices(root)) and not any(
@@ -96,14 +89,13 @@ def sbd_faults(root: Element, *, has_third_vote: bool) -> tuple[Report, ...]:
     ):
         return ()
     from standfast.client.sbd_host import read_settings
-    from standfast.compat.sbd_times import Disk, check_times, disks_in_use
 
     try:
         settings = read_settings()
         paths = disks_in_use(root, settings)
         # Who may not read the disks does not hear that they cannot be read.
         hidden = [path for path in paths if os.path.exists(path) and not os.access(path, os.R_OK | os.W_OK)]
-        disks = (*read_disks([path for path in paths if path not in hidden]), *(Disk(path) for path in hidden))
+        disks = (*_read_disks([path for path in paths if path not in hidden]), *(Disk(path) for path in hidden))
     except Refused as refused:
         return refused.reports
     return check_times(root, settings, disks, has_third_vote=has_third_vote, real_path=os.path.realpath)

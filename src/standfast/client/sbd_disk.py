@@ -57,14 +57,10 @@ class SbdDisk:
         self.close()
 
     def close(self) -> None:
-        """Nothing more is read or written."""
         os.close(self._handle)
         self._sector.close()
 
-    # ---- sectors ---------------------------------------------------------------------------------------------------
-
     def read(self, sector: int) -> bytes:
-        """One sector."""
         if os.preadv(self._handle, [self._sector], sector * self.sector_bytes) != self.sector_bytes:
             raise OSError(errno.EIO, "the disk ends before this sector")
         return self._sector[:]
@@ -81,8 +77,6 @@ class SbdDisk:
         self._sector[:] = data
         if os.pwritev(self._handle, [self._sector], sector * self.sector_bytes) != self.sector_bytes:
             raise OSError(errno.EIO, "the disk took half a sector")
-
-    # ---- what they mean --------------------------------------------------------------------------------------------
 
     def header(self) -> Header:
         """The times that count on this disk."""
@@ -105,7 +99,6 @@ class SbdDisk:
                 yield slot, name
 
     def slot_of(self, node: str) -> int | None:
-        """The node's slot, None when it has none."""
         return next((slot for slot, name in self.slots() if same_node(name, node)), None)
 
     def allocate(self, node: str, tell: Callable[[str], None] = lambda _: None) -> int:
@@ -123,7 +116,6 @@ class SbdDisk:
         return mine
 
     def mailbox(self, slot: int) -> Mailbox:
-        """What lies in a slot's mailbox."""
         return parse_mailbox(self.read(mailbox_sector(slot)))
 
     def clear(self, slot: int) -> None:

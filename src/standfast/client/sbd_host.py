@@ -32,7 +32,7 @@ def read_settings() -> SbdSettings:
     return parse_sbd_settings(text, str(file or FILES[0]))
 
 
-class Seen(NamedTuple):
+class WatcherState(NamedTuple):
     """Whether a watcher runs here. `resets_in_s`: when the cluster vouches for this host no more, it is down after so many
     seconds; 0 where a disk may vouch for it, too, or the watcher does not hear from the cluster."""
 
@@ -40,22 +40,21 @@ class Seen(NamedTuple):
     resets_in_s: int = 0
 
 
-def look_for_watcher() -> Seen:
+def look_for_watcher() -> WatcherState:
     """The watcher of this host: ours, or ClusterLabs', which without a disk goes by a Pacemaker and a Corosync alone."""
     try:
         settings = read_settings()
     except Refused:
-        return Seen()
+        return WatcherState()
     name = watcher(settings.pid_file)
     guards = name == OURS and settings.asks_cluster and settings.watchdog_device and not settings.devices
     if not guards or _is_newer(settings_file(), settings.pid_file):
-        return Seen(bool(name))
+        return WatcherState(bool(name))
     dump_s = settings.crashdump_timeout_s if settings.action == "crashdump" else 0
-    return Seen(is_there=True, resets_in_s=2 * settings.watchdog_timeout_s + dump_s)
+    return WatcherState(is_there=True, resets_in_s=2 * settings.watchdog_timeout_s + dump_s)
 
 
 def is_watched() -> bool:
-    """Whether a watcher runs here."""
     return look_for_watcher().is_there
 
 

@@ -26,7 +26,7 @@ class SecretChanged(SecretMissing):
     """The value does not fit its checksum."""
 
 
-def secret_path(folder: Path, owner: str, name: str) -> Path:
+def _secret_path(folder: Path, owner: str, name: str) -> Path:
     """The file with the value. Raises SecretMissing for names that lead elsewhere."""
     if any(part in {"", ".", ".."} or "/" in part for part in (owner, name)):
         raise SecretMissing(f"the secret {name} of {owner!r} cannot be looked for")
@@ -35,7 +35,7 @@ def secret_path(folder: Path, owner: str, name: str) -> Path:
 
 def read_secret(folder: Path, owner: str, name: str) -> str:
     """The value. Raises SecretMissing."""
-    path = secret_path(folder, owner, name)
+    path = _secret_path(folder, owner, name)
     try:
         with path.open("rb") as stream, _checksum(path).open("rb") as checksum:
             data, digest = stream.read(SECRET_BYTES_MAX).rstrip(), checksum.read(100).strip()
@@ -48,7 +48,7 @@ def read_secret(folder: Path, owner: str, name: str) -> str:
 
 def write_secret(folder: Path, owner: str, name: str, value: str) -> tuple[Path, ...]:
     """Store a value for root alone, and give the files that were written. Raises OSError."""
-    path = secret_path(folder, owner, name)
+    path = _secret_path(folder, owner, name)
     path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     data = value.encode(errors="surrogateescape")
     written = (path, data + b"\n"), (_checksum(path), _digest(data.rstrip()) + b"\n")
@@ -62,7 +62,7 @@ def write_secret(folder: Path, owner: str, name: str, value: str) -> tuple[Path,
 
 def delete_secret(folder: Path, owner: str, name: str) -> tuple[Path, ...]:
     """Delete a value, if there is one, and give the files that it was in."""
-    path = secret_path(folder, owner, name)
+    path = _secret_path(folder, owner, name)
     files = (path, _checksum(path))
     for file in files:
         file.unlink(missing_ok=True)

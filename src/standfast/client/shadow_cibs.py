@@ -30,7 +30,6 @@ class Cluster(Protocol):
 
 
 def names() -> list[str]:
-    """The drafts that exist."""
     try:
         found = os.listdir(shadow_folder())
     except FileNotFoundError:
@@ -182,7 +181,6 @@ def difference(name: str, cluster: Cluster) -> str:
 
 
 def missing(name: str) -> Refused:
-    """The report about a draft that does not exist."""
     what = f"Could not access shadow instance '{name}': No such file or directory"
     return Refused(error("shadow.missing", what, "", f"crm_shadow --create {name}"), exit_code=EXIT_NO_SUCH)
 

@@ -1,15 +1,9 @@
-"""The web page as the tools know it: its address, its certificate, and how users log in.
+"""The web page as the tools know it: its address, its self-signed certificate, and both ends of logging in.
 
-Where the page is served: a host, or an address of it, and a port.
+Users compare the certificate's fingerprint once, and the browser remembers it. A CA's certificate may replace it in that file.
 
-A certificate for the page that no authority has signed: who opens the page compares its fingerprint once.
-
-Browsers remember it. A certificate of an authority that they know takes its place in the same file.
-
-Logging in to the page: a user makes connections to the daemons and hands them to standfast-web, which answers with a ticket.
-
-Both ends are here. The page has no rights of its own: it can do what those may who have handed it a connection (SCM_RIGHTS,
-unix(7)). One message goes each way, over a socket that keeps their bounds.
+To log in, a user connects to the daemons and hands the connections to standfast-web (SCM_RIGHTS, unix(7)), which answers with a
+ticket. The page has no rights of its own, only those of these connections. One message goes each way, over SOCK_SEQPACKET.
 """
 
 from __future__ import annotations
@@ -23,7 +17,6 @@ import re
 import socket
 from collections.abc import Sequence
 from datetime import datetime, timedelta
-from ipaddress import ip_address
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -40,6 +33,16 @@ PORT = 7630
 """Where Hawk was, the page that crmsh's users know."""
 _HOST = re.compile(r"[\w.-]*|\[?[0-9A-Fa-f:.]+(%\w+)?\]?")
 
+CERTIFICATE_DAYS = 3650
+GROUP = "standfast-web"
+
+Json = dict[str, Any]
+SOCKET = "log-in.sock"
+MESSAGE_BYTES_MAX = 4096
+DAEMONS = ("manager", "engine")
+ANSWER_S = 10.0
+TICKET, STATUS = "ticket", "status"
+
 
 def address_of(text: str) -> tuple[str, int]:
     """Host and port of `[HOST][:PORT]`; an IPv6 address with a port stands in brackets. Raises Refused."""
@@ -52,18 +55,10 @@ def address_of(text: str) -> tuple[str, int]:
 
 
 def is_loopback(host: str) -> bool:
-    """Whether only this host can reach it."""
     try:
         return ipaddress.ip_address(host).is_loopback
     except ValueError:
         return host == "localhost"
-
-
-# ---- web certificate -------------------------------------------------------------------------------------------------
-
-
-DAYS = 3650
-GROUP = "standfast-web"
 
 
 def make_certificate(path: Path, names: Sequence[str], now: datetime) -> None:
@@ -82,7 +77,7 @@ def make_certificate(path: Path, names: Sequence[str], now: datetime) -> None:
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
         .not_valid_before(now - timedelta(days=1))
-        .not_valid_after(now + timedelta(days=DAYS))
+        .not_valid_after(now + timedelta(days=CERTIFICATE_DAYS))
         .add_extension(x509.SubjectAlternativeName([_general_name(item) for item in names]), critical=False)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .sign(key, hashes.SHA256())
@@ -100,20 +95,9 @@ def _general_name(text: str) -> x509.GeneralName:
     from cryptography import x509
 
     try:
-        return x509.IPAddress(ip_address(text))
+        return x509.IPAddress(ipaddress.ip_address(text))
     except ValueError:
         return x509.DNSName(text)
-
-
-# ---- web log in ------------------------------------------------------------------------------------------------------
-
-
-Json = dict[str, Any]
-SOCKET = "log-in.sock"
-MESSAGE_BYTES_MAX = 4096
-DAEMONS = ("manager", "engine")
-ANSWER_S = 10.0
-TICKET, STATUS = "ticket", "status"
 
 
 def socket_folder() -> str:
@@ -143,9 +127,8 @@ def _ask(wanted: str) -> Json:
             answer: Json = json.loads(page.recv(MESSAGE_BYTES_MAX))
     except (OSError, ValueError) as fault:
         why = f"{os.path.join(socket_folder(), SOCKET)}: {fault}"
-        raise Refused(
-            error("web.off", "the page of this node is off", why, "crm web enable"), exit_code=EXIT_DISCONNECTED
-        ) from None
+        what = "the page of this node is off"
+        raise Refused(error("web.off", what, why, "crm web enable"), exit_code=EXIT_DISCONNECTED) from None
     finally:
         for handle in handles:
             os.close(handle)

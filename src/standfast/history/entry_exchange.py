@@ -1,10 +1,6 @@
 """Members send each other missing entries: new ones within seconds, those of a network partition after it.
 
-Each member sends up to which number it has the entries of each node (`Holdings`). Of those that have the most of a node's entries
-the first by id sends them (`Part`) to the one with least, a part at a time, until all have the same. All messages are in total
-order, so that all members have the same data and no two send the same entries.
 Owns: who sends what when. Does not own: the entries (the caller reads and writes them), the transport.
-Invariants (`check`): one part at most is under way from here; what others have is known of members of the view only.
 """
 
 from __future__ import annotations
@@ -78,7 +74,12 @@ def decode(payload: bytes) -> Message | None:
 
 
 class EntryExchange:
-    """See the module. `wanted` gives what to read from the store and send; `heard` takes received messages."""
+    """Each member broadcasts up to which number it has the entries of each node (`Holdings`). Of the members that have the most,
+    the first by id sends them (`Part`), a part at a time, until all have the same. Messages are in total order, so all members
+    have the same data and no two send the same entries.
+
+    Invariants: at most one part is under way from here; holdings are known only of members of the view.
+    """
 
     def __init__(self, local: NodeId, highest: Mapping[str, int]) -> None:
         """`highest` is what this node's store has."""
@@ -92,7 +93,6 @@ class EntryExchange:
         self._under_way_us: int | None = None
 
     def check(self) -> None:
-        """Assert the class's invariants."""
         assert set(self._others) <= set(self._members) - {self.local}, "holdings of a node that is not there"
 
     def view_installed(self, now_us: int, members: tuple[NodeId, ...]) -> None:
@@ -122,7 +122,6 @@ class EntryExchange:
         )
 
     def written(self, node: str, number: int) -> None:
-        """Record that an entry was stored here."""
         self.highest[node] = max(number, self.highest.get(node, 0))
 
     def step(self, now_us: int) -> Holdings | tuple[str, int] | None:

@@ -1,27 +1,13 @@
-"""Failovers and outages, worked out from the entries of all members.
+"""Failovers, outages and their metrics, worked out from the stored entries of all members, oldest first.
 
-Failovers from the history: the list, the details of one, and the seconds that each address was not served.
-
-The input is the stored entries of all members, oldest first. Owns: the calculation. Does not own: the text
-(history_text.py).
-
-What the entries of all members together say, and no member could know alone: where a resource was served when nodes did not
-hear each other, and since when it is served nowhere.
-
-A member that hears another no more measures a takeover; where only the way between the two was cut, the other one went on and
-nobody waited. When the cut heals, one of them gives way, which is a move that nobody has ordered. And nobody waits for a resource
-that is not configured.
-Owns: the walk over the entries. Does not own: what a member can measure by itself (history_observer.py), text (history_text.py).
-
-Metrics from the history: how long the last failover of each resource took, and how long each address was not served.
-
-They depend on the history alone, so that they are the same on every member, and after any restart.
+The results depend on the history alone, so they are the same on every member and after any restart. Does not own: what a member
+can measure by itself (history_observer.py), the text (history_text.py).
 """
 
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import field, replace
 from typing import Any
 
@@ -32,6 +18,20 @@ from standfast.history.history_entries import FAILED, GIVEN_UP, HEALED, LOST, MO
 
 BEFORE_US, AFTER_US = 10 * US_PER_S, 10 * US_PER_S
 """Events within this time before an outage, and after its end, are shown with it."""
+
+_FENCED_OFF = ("off", "reboot")
+AT_ONCE_US = 5 * US_PER_S
+"""A node that is cut off gives its addresses up within this time; clocks of members may differ by as much."""
+
+DAYS = (1, 30)
+SHOWN_US = 600 * US_PER_S
+"""How long a failover is told also after another one: both may happen between two scrapes."""
+
+Line = tuple[str, str, dict[str, str], float]
+"""Name without its prefix, help, labels, value."""
+
+
+_CHANGES = {"view": "members", "taken": "services", "released": "services", "configuration": "configuration"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +58,6 @@ class Failover:
         return f"{self.entry.node}:{self.entry.number}"
 
     def as_json(self) -> dict[str, Any]:
-        """For `-o json` and the exporter."""
         facts = {name: value for name, value in self.entry.facts.items() if name not in ("from", "resource")}
         who = {"number": self.number, "id": self.id, "at_us": self.entry.at_us}
         return {**who, "resource": self.resource, "from": self.source, "to": self.target, **facts}
@@ -66,27 +65,18 @@ class Failover:
 
 def failovers(entries: Iterable[Entry] | ServedWhere) -> tuple[Failover, ...]:
     """All that a node has measured, and what follows from the entries of all, oldest first."""
-    found = [entry for entry in served_where(entries).entries if entry.kind == "taken" and _is_measured(entry)]
+    found = [entry for entry in served_where(entries).entries if entry.kind == "taken" and _is_measured(entry.facts)]
     return tuple(_failover(entry, len(found) - place) for place, entry in enumerate(found))
 
 
-def _is_measured(entry: Entry) -> bool:
-    facts = entry.facts
+def _is_measured(facts: Mapping[str, Any]) -> bool:
     return isinstance(facts.get("unserved_ms"), int | float) and all(isinstance(facts.get(n), str) for n in ("from", "resource"))
 
 
 def _failover(entry: Entry, number: int) -> Failover:
     facts = entry.facts
-    return Failover(
-        number,
-        entry,
-        facts["resource"],
-        str(facts.get("address", "")),
-        str(facts.get("cause", "")),
-        facts["from"],
-        entry.node,
-        float(facts["unserved_ms"]),
-    )
+    address, cause = str(facts.get("address", "")), str(facts.get("cause", ""))
+    return Failover(number, entry, facts["resource"], address, cause, facts["from"], entry.node, float(facts["unserved_ms"]))
 
 
 def find(found: Sequence[Failover], word: str) -> Failover | None:
@@ -121,7 +111,6 @@ class Unserved:
         return 100 * (1 - min(self.span_s, self.planned_s + self.unplanned_s) / self.span_s) if self.span_s > 0 else 100.0
 
     def as_json(self) -> dict[str, Any]:
-        """For `-o json`."""
         causes = [{"cause": cause, "count": count, "seconds": round(seconds, 3)} for cause, count, seconds in self.causes]
         return {
             "resource": self.resource,
@@ -162,14 +151,6 @@ def unserved(given: Sequence[Entry] | ServedWhere, since_us: int, until_us: int)
     return tuple(result)
 
 
-# ---- served where ----------------------------------------------------------------------------------------------------
-
-
-OFF = ("off", "reboot")
-AT_ONCE_US = 5 * US_PER_S
-"""A node that is cut off gives its addresses up within this time; clocks of members may differ by as much."""
-
-
 @dataclass(slots=True)
 class Served:
     """One resource: on which nodes it is up, by their own word; who was told of last; the end, where it is up nowhere.
@@ -192,11 +173,14 @@ def served_where(entries: Iterable[Entry] | ServedWhere) -> ServedWhere:
 
 
 class ServedWhere:
-    """See the module. `entries` are those given, corrected, with the moves that follow from them; `resources` is how each stands
-    after them."""
+    """What no member could know alone: where a resource was served during a partition, and since when it is served nowhere.
+
+    A member that stops hearing another measures a takeover. If only the network was cut, the other kept serving and no client
+    waited. When the cut heals one of them gives way, which is a move that nobody ordered. A resource that is not configured has
+    no outage. `entries` are the given ones, corrected, with the moves that follow from them; `resources` is the state after them.
+    """
 
     def __init__(self, entries: Sequence[Entry]) -> None:
-        """Oldest first."""
         self._losses: dict[tuple[str, str], list[int]] = {}  # when a node lost another one
         self._ends: dict[tuple[str, str], list[int]] = {}  # when a node gave a resource up
         for entry in entries:
@@ -232,7 +216,7 @@ class ServedWhere:
                 if name in self.resources:
                     self.resources[name], self._removed[name] = Served(), None
                     self._lost.pop(name, None)
-        elif entry.kind == "fencing" and entry.facts.get("state") == "success" and entry.facts.get("operation") in OFF:
+        elif entry.kind == "fencing" and entry.facts.get("state") == "success" and entry.facts.get("operation") in _FENCED_OFF:
             for each in self.resources.values():
                 if str(entry.facts.get("node")) in each.on:
                     each.fenced = str(entry.facts.get("node"))
@@ -252,7 +236,7 @@ class ServedWhere:
         if other := lost or next(iter(others), ""):
             served.is_double = True
             more = {"from": other, "cause": PARTED, "unserved_ms": 0.0, "basis": f"{other} went on serving it"}
-            entry = replace(entry, facts={**_without_figures(facts), **more})
+            entry = replace(entry, facts={name: value for name, value in facts.items() if name != "phases"} | more)
         else:
             if source is None and served.ended is not None and not served.on and not served.is_clone:
                 is_merge = abs(served.ended.at_us - self._merged_us) < AT_ONCE_US
@@ -319,15 +303,8 @@ def _given_up(entry: Entry, served: Served) -> Iterator[Entry]:
     elif served.on and served.is_double and served.told == entry.node:
         served.told, served.is_double = next(iter(served.on)), False
         basis = "both nodes had served it while they did not hear each other"
-        facts = {
-            "resource": entry.facts["resource"],
-            "address": served.address,
-            "from": entry.node,
-            "cause": HEALED,
-            "unserved_ms": 0.0,
-            "basis": basis,
-        }
-        yield Entry(served.told, entry.number, entry.at_us, "taken", facts)
+        what = {"resource": entry.facts["resource"], "address": served.address, "from": entry.node}
+        yield Entry(served.told, entry.number, entry.at_us, "taken", what | {"cause": HEALED, "unserved_ms": 0.0, "basis": basis})
 
 
 def _continued(entry: Entry, ended: Entry, cause: str, fenced: str) -> Entry:
@@ -344,33 +321,13 @@ def _continued(entry: Entry, ended: Entry, cause: str, fenced: str) -> Entry:
     return replace(entry, facts={**entry.facts, **more})
 
 
-def _without_figures(facts: Any) -> dict[str, Any]:
-    return {name: value for name, value in facts.items() if name != "phases"}
-
-
-# ---- history metrics -------------------------------------------------------------------------------------------------
-
-
-DAYS = (1, 30)
-SHOWN_US = 600 * US_PER_S
-"""How long a failover is told also after another one: both may happen between two scrapes."""
-
-Line = tuple[str, str, dict[str, str], float]
-"""Name without its prefix, help, labels, value."""
-
-
-_CHANGES = {"view": "members", "taken": "services", "released": "services", "configuration": "configuration"}
-
-
-def _change(entry: Entry) -> str:
-    """What has changed, "" for an entry that tells of no change."""
-    return "configuration" if entry.facts.get("code") == "config.changed" else _CHANGES.get(entry.kind, "")
-
-
 def history_lines(given: Sequence[Entry] | ServedWhere, now_us: int) -> Iterator[Line]:
-    """Gauges, grouped by name."""
+    """Gauges, grouped by name: the last change, the last failover of each resource, how long each address was not served."""
     where = served_where(given)
-    changed_us = {change: entry.at_us for entry in where.entries if (change := _change(entry))}
+    changed_us: dict[str, int] = {}
+    for entry in where.entries:
+        if change := "configuration" if entry.facts.get("code") == "config.changed" else _CHANGES.get(entry.kind):
+            changed_us[change] = entry.at_us
     for change, at_us in changed_us.items():
         yield "last_change_seconds", "Seconds since the last change", {"of": change}, max(0, now_us - at_us) / US_PER_S
     found = list(failovers(where))

@@ -1,6 +1,4 @@
-"""Entries of the history, outages, and summaries of changes.
-
-One entry of the history, its form as JSON and in the store.
+"""Entries of the history: their form in JSON and in the store, the facts of a takeover, the summary of a change.
 
 Each node numbers its own entries; `(node, number)` names an entry on every member. Numbers grow, even after the store was
 lost: they start from the clock. Kinds and their facts (all optional for a reader, which may also find kinds of later releases):
@@ -19,17 +17,6 @@ lost: they start from the clock. Kinds and their facts (all optional for a reade
 | ended | reason |
 
 `on` is the remote node where that was; the entry is that of the member with the connection to it.
-
-How long a resource was not served, measured by the node that takes over.
-
-Owns: the instants of one takeover, from the last sign of the old holder to the service on the new one. All are of this host's
-monotonic clock. Does not own: the use of the result (history_observer.py).
-An outage begins with the earliest of: the last sign of life of the node that was lost, a failed operation, the order to stop.
-
-A short summary of a change of the configuration: `ha-vip: target-role=Stopped (was Started)`.
-
-The operations are those of a request of the local API (api/api_protocol.py, cib.apply), compared with the document before them.
-Values of secrets are left out.
 """
 
 from __future__ import annotations
@@ -65,10 +52,36 @@ SELECT = (
 FILE = "history.sqlite"
 """Its name in the state folder."""
 
+LOST, FAILED, MOVED, CHECKED, PARTED, HEALED = "node-lost", "failed", "moved", "check-failed", "parted", "healed"
+"""Causes of an outage. CHECKED: it was moved because a check failed. The last two are no outages, and seen only when the entries
+of all members are there (failover_list.py)."""
+
+GIVEN_UP = ("ip.lost", "ip.suspended")
+"""Reports with which the address keeper lets go of an address."""
+
+BASIS = {
+    LOST: "from the last sign of life of {node} to the service here",
+    FAILED: "from the failure that was noticed on {node} to the service here; it may have begun before it was noticed",
+    MOVED: "from the order to stop on {node} to the service here",
+    CHECKED: "from the order to stop on {node} to the service here; what the check asks for may have been missing before",
+}
+
+TEXTS_MAX = 12
+XML_CHARS_MAX = 64 * 1024
+"""Of anything larger only the place is given, so that the summary causes no delay."""
+WHOLE = ("", "cib", "configuration")
+CONTAINERS = (
+    *("configuration", "crm_config", "nodes", "resources", "constraints"),
+    *("rsc_defaults", "op_defaults", "fencing-topology", "alerts", "acls", "tags"),
+)
+PROPERTIES = ("cluster_property_set", "meta_attributes")
+_REMOVED = re.compile(r"\w+ (\S+) was removed")
+_ID = re.compile(r"(\w+)\[@id\s*=\s*[\"']([^\"']+)[\"']\]")
+
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """See the module. `at_us` is the node's wall clock, in microseconds since 1970."""
+    """`at_us` is the node's wall clock, in microseconds since 1970."""
 
     node: str
     number: int
@@ -102,10 +115,7 @@ def row_of(entry: Entry) -> Row:
 
 def entry_of(data: Mapping[str, Any]) -> Entry:
     """The entry in a JSON object of the API. Raises Malformed."""
-    facts = data.get("facts")
-    if not isinstance(facts, dict):
-        raise Malformed("facts", "an object is needed")
-    return _checked(data.get("node"), data.get("number"), data.get("at_us"), data.get("kind"), facts)
+    return _checked(data.get("node"), data.get("number"), data.get("at_us"), data.get("kind"), data.get("facts"))
 
 
 def entry_of_row(row: Sequence[Any]) -> Entry:
@@ -116,12 +126,12 @@ def entry_of_row(row: Sequence[Any]) -> Entry:
         facts = json.loads(row[4])
     except (ValueError, RecursionError) as bad:
         raise Malformed("facts", str(bad)) from None
-    if not isinstance(facts, dict):
-        raise Malformed("facts", "an object is needed")
     return _checked(row[0], row[1], row[2], row[3], facts)
 
 
-def _checked(node: Any, number: Any, at_us: Any, kind: Any, facts: dict[str, Any]) -> Entry:
+def _checked(node: Any, number: Any, at_us: Any, kind: Any, facts: Any) -> Entry:
+    if not isinstance(facts, dict):
+        raise Malformed("facts", "an object is needed")
     texts = isinstance(node, str) and isinstance(kind, str) and 0 < len(node) < 256 and 0 < len(kind) < 64
     numbers = isinstance(number, int) and isinstance(at_us, int) and 0 < number < 2**62 and 0 <= at_us < 2**62
     if not (texts and numbers):
@@ -138,27 +148,10 @@ def _compact(value: Any) -> str:
     return json.dumps(value, separators=(",", ":"), ensure_ascii=False)
 
 
-# ---- outages ---------------------------------------------------------------------------------------------------------
-
-
-LOST, FAILED, MOVED, CHECKED, PARTED, HEALED = "node-lost", "failed", "moved", "check-failed", "parted", "healed"
-"""Causes of an outage. CHECKED: it was moved because a check failed. The last two are no outages, and seen only when the entries
-of all members are there (failover_list.py)."""
-
-GIVEN_UP = ("ip.lost", "ip.suspended")
-"""Reports with which the address keeper lets go of an address."""
-
-BASIS = {
-    LOST: "from the last sign of life of {node} to the service here",
-    FAILED: "from the failure that was noticed on {node} to the service here; it may have begun before it was noticed",
-    MOVED: "from the order to stop on {node} to the service here",
-    CHECKED: "from the order to stop on {node} to the service here; what the check asks for may have been missing before",
-}
-
-
 @dataclass(frozen=True, slots=True)
 class Outage:
-    """The end of a service: time, cause and node. `check` tells of one that failed there at that time."""
+    """The end of a service: the earliest of a lost node's last sign of life, a failed operation, and the order to stop. `check`
+    tells of a check that failed on that node at that time."""
 
     began_us: int
     cause: str
@@ -177,8 +170,8 @@ class Signs:
 
 @dataclass(frozen=True, slots=True)
 class Takeover:
-    """The instants of one start on this node; 0 is unknown. `served_us`: its agent has ended, or the kernel has the address, and
-    the cluster was told."""
+    """The instants of one start on this node, by its monotonic clock; 0 is unknown. `served_us`: its agent has ended, or the
+    kernel has the address, and the cluster was told."""
 
     resource: str
     address: str
@@ -232,33 +225,9 @@ def _ms(us: int) -> float:
     return round(max(0, us) / US_PER_MS, 1)
 
 
-# ---- change summary --------------------------------------------------------------------------------------------------
-
-
-TEXTS_MAX = 12
-XML_CHARS_MAX = 64 * 1024
-"""Of anything larger only the place is given, so that the summary causes no delay."""
-WHOLE = ("", "cib", "configuration")
-CONTAINERS = (
-    "resources",
-    "constraints",
-    "crm_config",
-    "nodes",
-    "rsc_defaults",
-    "op_defaults",
-    "configuration",
-    "fencing-topology",
-    "alerts",
-    "acls",
-    "tags",
-)
-PROPERTIES = ("cluster_property_set", "meta_attributes")
-_REMOVED = re.compile(r"\w+ (\S+) was removed")
-_ID = re.compile(r"(\w+)\[@id\s*=\s*[\"']([^\"']+)[\"']\]")
-
-
 def summary(operations: Sequence[Any], root: etree._Element) -> list[str]:
-    """Texts about the operations that change the configuration; `root` is the document before."""
+    """What the operations of a `cib.apply` change, without secrets: `ha-vip: target-role=Stopped (was Started)`. `root` is the
+    document before them."""
     told = [operation for operation in operations[:TEXTS_MAX] if isinstance(operation, dict)]
     written = [element for operation in told if (element := _parsed(str(operation.get("xml") or ""))) is not None]
     kept = {str(item.get("id")) for element in written for item in element.iter() if item.get("id")}
@@ -302,7 +271,7 @@ def _told(operation: Mapping[str, Any], root: etree._Element, kept: Collection[s
             yield from (f"{_name(item)} was removed" for item in gone)
         for item in element if element.tag in CONTAINERS else [element]:
             if isinstance(item.tag, str):
-                yield from _difference(*_without_known_members(item, root), is_whole=kind == "replace")
+                yield from _difference(item, root, is_whole=kind == "replace")
 
 
 def _setting_removed(ident: str, root: etree._Element) -> Iterator[str]:
@@ -336,20 +305,13 @@ def _before(item: etree._Element, root: etree._Element) -> etree._Element | None
     return found[0] if isinstance(found, list) and found and isinstance(found[0], etree._Element) else None  # noqa: SLF001
 
 
-def _without_known_members(
-    item: etree._Element, root: etree._Element
-) -> tuple[etree._Element, etree._Element | None, tuple[str, ...]]:
-    """An object, what it was before, and the names of those in it that are as old as the cluster: of a new group they say all."""
+def _difference(item: etree._Element, root: etree._Element, *, is_whole: bool) -> Iterator[str]:
     before = _before(item, root)
     members = [child for child in item.iterchildren("primitive", "group") if before is None and _before(child, root) is not None]
-    for child in members:
+    for child in members:  # of a new group's members that existed before, the names say all
         item.remove(child)
-    return item, before, tuple(child.get("id", "") for child in members)
-
-
-def _difference(item: etree._Element, before: etree._Element | None, members: Sequence[str], *, is_whole: bool) -> Iterator[str]:
     new, old = _values(item), _values(before) if before is not None else {}
-    changed = [f"with {' and '.join(members)}"] if members else []
+    changed = [f"with {' and '.join(child.get('id', '') for child in members)}"] if members else []
     changed += [_pair(name, value, old.get(name)) for name, value in new.items() if old.get(name) != value]
     removed = [f"without {name}" for name in old if name not in new] if is_whole else []
     label = "" if item.tag in PROPERTIES else _name(item if before is None else before)  # a node's name may stand there alone

@@ -1,10 +1,7 @@
 """Turns a manager's events into entries of the history.
 
-Owns: what gets an entry, and which member writes it: each node for its own actions; for events that all see (fencing) the first
-member of the view. Does not own: times of other nodes, the store.
-Invariants (`check`): all stored state is bounded; a report that repeats is written once a minute.
-
-A resource's data in the CIB: its address, and where it was running, also on lost nodes, whose status is kept.
+Each node records its own actions. Events that all members see (fencing) are recorded by the first member of the view.
+Does not own: the times of other nodes, the store.
 """
 
 from __future__ import annotations
@@ -28,62 +25,6 @@ if TYPE_CHECKING:
 
 PROBE = "monitor"
 TELLING = ("start", "stop", "promote", "demote", "migrate_to", "migrate_from", PROBE)
-
-
-@dataclass(frozen=True, slots=True)
-class Service:
-    """`address` is that of a failover IP, else ""; `active_on` are nodes where the last finished operation left it running.
-    `against` has (node, why) for those where a check that it follows does not succeed."""
-
-    address: str = ""
-    active_on: tuple[str, ...] = ()
-    against: tuple[tuple[str, str], ...] = ()
-
-
-def service_of(root: etree._Element, resource: str) -> Service:
-    """The resource of this id, in this document."""
-    active_on = tuple(
-        next(record.iterancestors("node_state")).get("uname", "")
-        for record in _found(root, "status/node_state/lrm/lrm_resources/lrm_resource[@id=$id]", resource)
-        if _is_running(record)
-    )
-    return Service(_address(root, resource), active_on, tuple(node_attributes.checks_against(root, resource).items()))
-
-
-def addresses_of(root: etree._Element) -> dict[str, str]:
-    """The address of each failover IP, by the id of its resource."""
-    found = root.iterfind("configuration/resources//primitive")
-    return {primitive.get("id", ""): _address_in(primitive) for primitive in found if agent_of(primitive)[2] in ADDRESS_AGENTS}
-
-
-def _address(root: etree._Element, resource: str) -> str:
-    for primitive in _found(root, "configuration/resources//primitive[@id=$id]", resource):
-        if agent_of(primitive)[2] in ADDRESS_AGENTS:
-            return _address_in(primitive)
-    return ""
-
-
-def _address_in(primitive: etree._Element) -> str:
-    parameters = parameters_of(primitive)
-    return parameters.get("ip") or parameters.get("ipv6addr") or ""
-
-
-def _found(root: etree._Element, path: str, resource: str) -> Sequence[etree._Element]:
-    """By XPath, which looks through a thousand resources in C."""
-    found: Any = root.xpath(path, id=resource)
-    return tuple(found)
-
-
-def _is_running(record: etree._Element) -> bool:
-    ended = [op for op in record.iterfind("lrm_rsc_op") if op.get("operation") in TELLING and op.get("op-status") != "-1"]
-    last = max(ended, key=lambda op: int(op.get("call-id") or 0), default=None)
-    if last is None or last.get("operation") in ("stop", "migrate_to"):
-        return False
-    return last.get("rc-code") in ("0", "8", "190", "191") or last.get("operation") != PROBE
-
-
-# ---- history observer ------------------------------------------------------------------------------------------------
-
 
 Json = Mapping[str, Any]
 
@@ -115,6 +56,50 @@ _NUMBERS = re.compile(r"\d+")
 
 
 @dataclass(frozen=True, slots=True)
+class Service:
+    """`address` is that of a failover IP, else ""; `active_on` are nodes where the last finished operation left it running.
+    `against` has (node, why) for those where a check that it follows does not succeed."""
+
+    address: str = ""
+    active_on: tuple[str, ...] = ()
+    against: tuple[tuple[str, str], ...] = ()
+
+
+def service_of(root: etree._Element, resource: str) -> Service:
+    """What a CIB says of a resource. The status of lost nodes is kept, so they count among `active_on`."""
+    records = _found(root, "status/node_state/lrm/lrm_resources/lrm_resource[@id=$id]", resource)
+    active_on = tuple(next(record.iterancestors("node_state")).get("uname", "") for record in records if _is_running(record))
+    primitives = _found(root, "configuration/resources//primitive[@id=$id]", resource)
+    address = next((_address_in(primitive) for primitive in primitives if agent_of(primitive)[2] in ADDRESS_AGENTS), "")
+    return Service(address, active_on, tuple(node_attributes.checks_against(root, resource).items()))
+
+
+def addresses_of(root: etree._Element) -> dict[str, str]:
+    """The address of each failover IP, by the id of its resource."""
+    found = root.iterfind("configuration/resources//primitive")
+    return {primitive.get("id", ""): _address_in(primitive) for primitive in found if agent_of(primitive)[2] in ADDRESS_AGENTS}
+
+
+def _address_in(primitive: etree._Element) -> str:
+    parameters = parameters_of(primitive)
+    return parameters.get("ip") or parameters.get("ipv6addr") or ""
+
+
+def _found(root: etree._Element, path: str, resource: str) -> Sequence[etree._Element]:
+    """By XPath, which looks through a thousand resources in C."""
+    found: Any = root.xpath(path, id=resource)
+    return tuple(found)
+
+
+def _is_running(record: etree._Element) -> bool:
+    ended = [op for op in record.iterfind("lrm_rsc_op") if op.get("operation") in TELLING and op.get("op-status") != "-1"]
+    last = max(ended, key=lambda op: int(op.get("call-id") or 0), default=None)
+    if last is None or last.get("operation") in ("stop", "migrate_to"):
+        return False
+    return last.get("rc-code") in ("0", "8", "190", "191") or last.get("operation") != PROBE
+
+
+@dataclass(frozen=True, slots=True)
 class Draft:
     """A new entry. `about` are nodes whose last signs of life it contains (`facts`)."""
 
@@ -134,10 +119,12 @@ class Draft:
 
 
 class HistoryObserver:
-    """See the module. Each method takes the instant of this host's monotonic clock, and gives the entries to write."""
+    """Each method takes the time of this host's monotonic clock, and returns the entries to write. `local` is this node's name.
+
+    Invariants: all stored state is bounded; a report that repeats is written once a minute.
+    """
 
     def __init__(self, local: str) -> None:
-        """`local` is this node's name."""
         self.local = local
         self._members: tuple[str, ...] = ()
         self._lost: dict[str, int] = {}
@@ -156,7 +143,6 @@ class HistoryObserver:
         return self._members[:1] == (self.local,)
 
     def check(self) -> None:
-        """Assert the class's invariants."""
         for known in (self._recoveries, self._outages, self._asked, self._sources, self._outputs, self._told):
             assert len(known) <= REMEMBERED_MAX, "more is remembered than is allowed"
 
@@ -185,7 +171,7 @@ class HistoryObserver:
             case "action":
                 return self._ended(now_us, event, service)
             case "fencing" if self.is_first:
-                return (Draft("fencing", _without(event, "kind")),)
+                return (Draft("fencing", _facts(event)),)
         return ()
 
     def reported(self, now_us: int, report: Report) -> tuple[Draft, ...]:
@@ -209,8 +195,6 @@ class HistoryObserver:
         """What an agent printed before it failed."""
         _remember(self._outputs, (resource, operation), shortened(output.strip()))
 
-    # ---- what is seen --------------------------------------------------------------------------------------------
-
     def _view(self, now_us: int, event: Json) -> tuple[Draft, ...]:
         self._members = tuple(event["members"])
         self._view_us = now_us
@@ -221,7 +205,7 @@ class HistoryObserver:
             self._lost.pop(node, None)
         if 2 * len([node for node in event["joined"] if node != self.local]) >= len(self._members):
             self._outages.clear()  # this node was separated: the others have the entries of that time
-        return (Draft("view", _without(event, "kind"), left, seen_us=now_us),)
+        return (Draft("view", _facts(event), left, seen_us=now_us),)
 
     def _begun(self, now_us: int, event: Json, service: Service) -> None:
         resource, node = event["resource"], event["node"]
@@ -350,5 +334,5 @@ def _reason(event: Json) -> dict[str, str]:
     return {"reason": shortened(event["reason"])} if event.get("reason") else {}
 
 
-def _without(event: Json, name: str) -> dict[str, Any]:
-    return {key: value for key, value in event.items() if key != name}
+def _facts(event: Json) -> Json:
+    return {key: value for key, value in event.items() if key != "kind"}

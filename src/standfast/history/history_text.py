@@ -38,7 +38,6 @@ def not_served(ms: float) -> str:
 
 
 def outage(ms: float) -> str:
-    """How long a service was missing, in words."""
     return f"not served for {duration(ms)}" if ms else "served all along"
 
 
@@ -76,7 +75,7 @@ def _view(node: str, facts: Facts) -> str:
 
 
 def _taken(node: str, facts: Facts) -> str:
-    resource = _named(facts)
+    resource = f"{facts['resource']} ({facts['address']})" if facts.get("address") else facts["resource"]
     if "from" not in facts:
         return f"{resource} was started on {node}"
 
@@ -108,22 +107,18 @@ def _taken(node: str, facts: Facts) -> str:
     return f"{resource} was moved from {source} to {node}{how}"
 
 
-def _released(node: str, facts: Facts) -> str:
-    return f"{facts['resource']} was stopped on {node}"
-
-
 def _failed(node: str, facts: Facts) -> str:
     reason = facts.get("reason") or f"exit code {facts['rc']}"
     if SUSPENDED in reason:
         return f"{node} does not serve {facts['resource']} for now: {reason} (it comes back by itself when the network does)"
+    failed = f"{facts['operation']} of {facts['resource']} failed on {node}: {reason}"
     if IN_USE in reason:  # and says itself that it needs nobody's help
-        return f"{facts['operation']} of {facts['resource']} failed on {node}: {reason}"
+        return failed
     lines = [line for line in facts.get("output", "").splitlines() if line.removeprefix("ocf-exit-reason:") != reason]
     output = f"; its agent said: {' / '.join(lines[-3:])}" if lines else ""
     if is_connected_again(reason, facts["rc"]):
-        return f"{facts['operation']} of {facts['resource']} failed on {node}: {reason} (members look for the host, and connect)"
-    remedy = f" (when it is mended: crm resource cleanup {facts['resource']})"
-    return f"{facts['operation']} of {facts['resource']} failed on {node}: {reason}{output}{remedy}"
+        return f"{failed} (members look for the host, and connect)"
+    return f"{failed}{output} (when it is mended: crm resource cleanup {facts['resource']})"
 
 
 def _fencing(_node: str, facts: Facts) -> str:
@@ -150,25 +145,17 @@ def _begun(node: str, facts: Facts) -> str:
     return f"the manager of {node} was started (release {facts['release']})"
 
 
-def _ended(node: str, facts: Facts) -> str:
-    return f"the manager of {node} ended: {facts['reason']}"
-
-
-def _report(node: str, facts: Facts) -> str:
-    return f"{node}: {facts['text']}"
-
-
 _SENTENCES: dict[str, Callable[[str, Facts], str]] = {
     "view": _view,
     "taken": _taken,
-    "released": _released,
+    "released": lambda node, facts: f"{facts['resource']} was stopped on {node}",
     "failed": _failed,
     "fencing": _fencing,
     "configuration": _configuration,
     "order": _order,
-    "report": _report,
+    "report": lambda node, facts: f"{node}: {facts['text']}",
     "begun": _begun,
-    "ended": _ended,
+    "ended": lambda node, facts: f"the manager of {node} ended: {facts['reason']}",
 }
 
 
@@ -250,7 +237,6 @@ def with_names(text: str, names: Mapping[Any, str]) -> str:
 
 
 def events_text(entries: Iterable[Entry], clock: Clock) -> str:
-    """One line for each entry."""
     return "\n".join(f"{clock(entry.at_us)}  {sentence(entry)}" for entry in entries)
 
 
@@ -292,7 +278,6 @@ PHASES = {
 
 
 def unserved_text(found: Sequence[Unserved]) -> str:
-    """Availability of each address."""
     rows = [("ADDRESS", "SERVED", "NOT SERVED", "OF IT PLANNED", "CAUSES")]
     for item in found:
         causes = ", ".join(f"{count} x {CAUSES.get(cause, cause)} {duration(s * 1000)}" for cause, count, s in item.causes)
@@ -306,10 +291,5 @@ def unserved_text(found: Sequence[Unserved]) -> str:
 
 
 def table(rows: Sequence[Sequence[str]]) -> str:
-    """Rows with aligned columns."""
     widths = [max(len(row[place]) for row in rows) for place in range(len(rows[0]))]
     return "\n".join("  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip() for row in rows)
-
-
-def _named(facts: Facts) -> str:
-    return f"{facts['resource']} ({facts['address']})" if facts.get("address") else str(facts["resource"])

@@ -1,9 +1,4 @@
-"""What an agent is asked by hand: whether parameters make sense, to act past the cluster, which timeouts it advises.
-
-`configure rsctest`: let agents start and stop resources on one node after another, before the cluster does it first.
-
-Only what the cluster leaves alone meanwhile is tested. Other nodes test for themselves, by ssh, with the committed configuration.
-"""
+"""Agents run by hand, past the cluster: to validate parameters, for one action, for their advised timeouts, for `rsctest`."""
 
 from __future__ import annotations
 
@@ -12,6 +7,7 @@ from collections.abc import Mapping, Sequence
 
 from lxml import etree
 
+from standfast.agents.ip import ipaddr2_parameters
 from standfast.base.agent_names import CHECK, FAILOVER_IP, NATIVE_AGENTS
 from standfast.base.cib_values import is_true, parse_ms
 from standfast.base.report import Refused, error
@@ -22,6 +18,7 @@ from standfast.shell.agent_lookup import describe
 from standfast.shell.command_context import CommandContext
 from standfast.shell.command_table import usage_refused
 from standfast.shell.editing.configuration_attributes import META, get, resource
+from standfast.shell.editing.resource_inspection import is_promotable
 from standfast.shell.hosts.other_nodes import run_everywhere
 from standfast.shell.shell_output import Output
 
@@ -42,6 +39,8 @@ _RESULTS = {
 }
 """OCF's exit codes (Resource Agent API 1.1)."""
 
+_NOT_RUNNING = 7
+
 
 def agent_name(element: etree._Element) -> str:
     """`class:provider:type` of a primitive."""
@@ -61,7 +60,6 @@ def validate(output: Output, name: str, agent: str, parameters: Mapping[str, str
     """Ask an agent whether its parameters make sense on this host."""
     if (native := tuple(agent.split(":"))) in NATIVE_AGENTS:
         from standfast.agents.check import health_checks
-        from standfast.agents.ip import ipaddr2_parameters
 
         if native == FAILOVER_IP:
             ipaddr2_parameters.parse(tuple(parameters.items()))
@@ -84,14 +82,12 @@ def give_advised_timeouts(configuration: Configuration, name: str) -> None:
     """Set the timeouts of a primitive's operations to those that its agent advises. Raises Refused."""
     element = primitive(configuration, name)
     kind, provider, agent_type = (element.get(part) or "" for part in ("class", "provider", "type"))
-    top = top_of(resource(configuration, name))
-    is_promotable = top.tag == "master" or is_true(get(top, META, "promotable") or "")
-    if not set_advised_timeouts(resource(configuration, name), describe(kind, provider, agent_type), is_promotable=is_promotable):
+    agent = describe(kind, provider, agent_type)
+    if not set_advised_timeouts(resource(configuration, name), agent, is_promotable=is_promotable(resource(configuration, name))):
         raise Refused(error("shell.no-advice", f"{agent_name(element)} advises no timeouts", "", f"crm ra info {agent_type}"))
 
 
 def run(output: Output, name: str, agent: str, action: str, parameters: Mapping[str, str], timeout_s: float) -> bool:
-    """Run an action and say how it ended."""
     from standfast.client.agent_action import run_action
 
     output.out.flush()
@@ -104,19 +100,13 @@ def run(output: Output, name: str, agent: str, action: str, parameters: Mapping[
     return False
 
 
-# ---- try resources ---------------------------------------------------------------------------------------------------
-
-
-USAGE = "rsctest RSC... [NODE...]"
-_NOT_RUNNING = 7
-
-
 def try_resources(session: CommandContext, configuration: Configuration, words: Sequence[str], *, is_committed: bool) -> bool:
-    """Test primitives in this order, each with those before it running. Raises Refused when that is not safe."""
+    """Start and stop primitives on one node after another, each with those before it running. Other nodes test by ssh, with the
+    committed configuration. Raises Refused unless the cluster leaves the resources alone meanwhile."""
     nodes = [word for word in words if word in configuration.node_names()]
     names = _primitives(configuration, [word for word in words if word not in nodes])
     if not names:
-        raise usage_refused(USAGE, "Expected at least one resource")
+        raise usage_refused("rsctest RSC... [NODE...]", "Expected at least one resource")
 
     _refuse_managed(session, names)
     host = os.uname().nodename
@@ -178,33 +168,25 @@ def _test_here(session: CommandContext, configuration: Configuration, names: Seq
         output.out.flush()
         code = run_action(name, agent_name(element), "monitor", parameters_of(element), TIMEOUT_S)
         if code != _NOT_RUNNING:
-            output.say(
-                error(
-                    "test.not-stopped",
-                    f"{name} is not cleanly stopped here",
-                    f"its monitor ended with {code}, not {_NOT_RUNNING}",
-                )
-            )
+            why = f"its monitor ended with {code}, not {_NOT_RUNNING}"
+            output.say(error("test.not-stopped", f"{name} is not cleanly stopped here", why))
             return False
     is_good = True
-    begun: list[str] = []
+    begun: list[tuple[str, bool]] = []
     for name in names:
-        begun.append(name)
         item = configuration.find_resource(name)
-        is_promotable = item is not None and is_true(get(top_of(item), META, "promotable") or "")
-        actions = ("start", "promote") if is_promotable else ("start", "monitor")
-        if not all(_done(output, configuration, name, action) for action in actions):
+        promotes = item is not None and is_true(get(top_of(item), META, "promotable") or "")
+        begun.append((name, promotes))
+        if not all(_succeeds(output, configuration, name, action) for action in ("start", "promote" if promotes else "monitor")):
             is_good = False
             break
-    for name in reversed(begun):
-        item = configuration.find_resource(name)
-        if item is not None and is_true(get(top_of(item), META, "promotable") or ""):
-            is_good = _done(output, configuration, name, "demote") and is_good
-        is_good = _done(output, configuration, name, "stop") and is_good
+    for name, promotes in reversed(begun):
+        for action in ("demote", "stop") if promotes else ("stop",):
+            is_good = _succeeds(output, configuration, name, action) and is_good
     return is_good
 
 
-def _done(output: Output, configuration: Configuration, name: str, action: str) -> bool:
+def _succeeds(output: Output, configuration: Configuration, name: str, action: str) -> bool:
     """An action that takes too long has failed, like any other: what was started must still be stopped."""
     try:
         return act(output, configuration, name, action)

@@ -43,11 +43,15 @@ def describe(standard: str, provider: str, agent_type: str) -> AgentMetadata:
     return parse(resources.files(package).joinpath("metadata.xml").read_bytes())
 
 
-def parameters(name: str) -> tuple[Parameter, ...]:
-    """Those of the agent `[CLASS:[PROVIDER:]]TYPE`; none when it is not here."""
+def agent_named(name: str) -> AgentMetadata | None:
+    """`agents` for `[CLASS:[PROVIDER:]]TYPE`."""
     from standfast.compat.crm.parse_objects import split_agent
 
-    metadata = agents(*split_agent(name, providers))
+    return agents(*split_agent(name, providers))
+
+
+def parameters(name: str) -> tuple[Parameter, ...]:
+    metadata = agent_named(name)
     return metadata.parameters if metadata is not None else ()
 
 
@@ -76,15 +80,13 @@ def nearest_agent(name: str) -> str:
 
 
 def installed(standard: str, provider: str, agent_type: str) -> AgentMetadata:
-    """What an agent installed on this host says of itself. Raises Refused."""
-    from standfast.client import installed_agents as lookup
+    from standfast.client import installed_agents
 
-    agent = lookup.resolve(":".join(part for part in (standard, provider, agent_type) if part))
-    return lookup.describe(agent)
+    agent = installed_agents.resolve(":".join(part for part in (standard, provider, agent_type) if part))
+    return installed_agents.describe(agent)
 
 
 def installed_providers(agent_type: str) -> tuple[str, ...]:
-    """The providers that have installed an OCF agent of a type on this host."""
-    from standfast.client import installed_agents as lookup
+    from standfast.client import installed_agents
 
-    return lookup.providers(agent_type)
+    return installed_agents.providers(agent_type)

@@ -1,4 +1,4 @@
-"""What the commands of the shell work with: streams, the cluster, options, the configuration that is being edited.
+"""What the commands of the shell work with: streams, the cluster, options, the configuration that is being edited, other tools.
 
 Owns: changing the live CIB, and waiting for the cluster. Does not own: levels and lines (shell_session.py).
 """
@@ -6,6 +6,7 @@ Owns: changing the live CIB, and waiting for the cluster. Does not own: levels a
 from __future__ import annotations
 
 import json
+import sys
 import time
 from collections.abc import Callable
 from dataclasses import field
@@ -70,67 +71,48 @@ class CommandContext:
         """The status that somebody changed to see what would follow."""
 
     def write_json(self, value: Any) -> None:
-        """A value as JSON, for `-o json`."""
         self.output.write(json.dumps(value, indent=2, ensure_ascii=False))
 
-    def change(self, alter: Callable[[Configuration], None], *, follows: bool = False) -> bool:
+    def change(self, alter: Callable[[Configuration], object], *, follows: bool = False) -> bool:
         """Change the live configuration: `alter` is given a copy of it. When somebody else was faster, it is asked again.
 
         With -w (or `follows`, for commands that people watch), waits until the cluster is at rest.
         """
         from standfast.compat.crm.configuration_changes import operations
 
-        progress = self._progress(follows=follows)
-        try:
+        def apply() -> None:
             for attempt in range(1, ATTEMPTS_MAX + 1):
                 before = self.cluster.configuration()
                 after = before.copy()
                 alter(after)
-                steps = operations(before, after)
-                if not steps:
-                    break
                 try:
-                    self.cluster.apply(steps, before.version, is_forced=self.options.is_forced)
+                    if steps := operations(before, after):
+                        self.cluster.apply(steps, before.version, is_forced=self.options.is_forced)
                     break
                 except Refused as refused:
                     if refused.exit_code != EXIT_OLD or attempt == ATTEMPTS_MAX:
                         raise
-            return self._rest(follows=follows)
-        finally:
-            if progress is not None:
-                progress()
 
-    def follow(self, act: Callable[[], None], *, follows: bool) -> bool:
+        return self.follow(apply, follows=follows)
+
+    def follow(self, act: Callable[[], object], *, follows: bool = False) -> bool:
         """Do something and wait as `change` does."""
-        progress = self._progress(follows=follows)
-        try:
-            act()
-            return self._rest(follows=follows)
-        finally:
-            if progress is not None:
-                progress()
-
-    def is_watched(self, *, follows: bool) -> bool:
-        """Whether a change is waited for: with -w always, else when somebody watches a command worth watching."""
-        return self.options.waits or (follows and self.output.is_interactive)
-
-    def _progress(self, *, follows: bool) -> Callable[[], None] | None:
         if not self.is_watched(follows=follows):
-            return None
-        from standfast.shell.wait_for_cluster import Progress
+            act()
+            return not (follows and self._lacks_fencing())
+        from standfast.shell.wait_for_cluster import Progress, wait_for_rest
 
         progress = Progress(self.cluster, self.output)
         progress.start()
-        return progress.stop
+        try:
+            act()
+            return not (follows and self._lacks_fencing()) and wait_for_rest(self.cluster, self.output)
+        finally:
+            progress.stop()
 
-    def _rest(self, *, follows: bool) -> bool:
-        if follows and self._lacks_fencing():
-            return False
-        if not self.is_watched(follows=follows):
-            return True
-        from standfast.shell.wait_for_cluster import wait_for_rest
-
-        return wait_for_rest(self.cluster, self.output)
+    def is_watched(self, *, follows: bool) -> bool:
+        """Whether a change is waited for: with -w always, otherwise when somebody watches a command worth watching."""
+        return self.options.waits or (follows and self.output.is_interactive)
 
     def _lacks_fencing(self) -> bool:
         """Say so where a change is written and the cluster does nothing about it: it waits for a fencing device."""
@@ -143,3 +125,18 @@ class CommandContext:
         remedy = "configure a device (crm ra list stonith), or: crm configure property stonith-enabled=false"
         self.output.say(error("shell.no-fence-device", what, why, remedy))
         return True
+
+
+def module_of(name: str) -> str:
+    """Where `crm_resource`, `corosync_cfgtool`, ... are."""
+    return f"standfast.tools.{'corosync' if name.startswith('corosync') else 'pacemaker'}.{name}"
+
+
+def run_tool(name: str, *arguments: str) -> int:
+    """Run a tool of this package and return its exit code. It gets a process of its own, because a tool owns its streams and
+    its exit."""
+    import subprocess
+
+    code = f"import sys, {module_of(name)} as tool; sys.argv[0] = {name!r}; sys.exit(tool.main())"
+    sys.stdout.flush()
+    return subprocess.call([sys.executable, "-c", code, *arguments])

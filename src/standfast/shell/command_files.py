@@ -7,16 +7,15 @@ out, and the first command that fails ends the run; nothing is committed then.
 
 from __future__ import annotations
 
-import os
-import stat
 import sys
 from collections.abc import Iterator
+from dataclasses import replace
 
 from standfast.base.exit_codes import EXIT_DISCONNECTED
-from standfast.base.report import Refused, Report, error
+from standfast.base.report import Refused, Report
 from standfast.base.text_input import read_text
 from standfast.compat.crm.lexer import Statement, each_statement, statements
-from standfast.shell.shell_output import Output
+from standfast.shell.shell_output import Output, unreadable
 from standfast.shell.shell_session import LEVELS, Session
 
 
@@ -29,25 +28,10 @@ def read_file(name: str) -> bytes:
             return file.read()
     except OSError as fault:
         remedy = f"curl -sf {name} | crm ... -" if name.startswith(("http://", "https://")) else ""
-        raise Refused(error("shell.file", f"{name} cannot be read", fault.strerror or str(fault), remedy)) from fault
-
-
-def write_file(name: str, text: str, *, is_secret: bool) -> None:
-    """Write a text. One that holds passwords is not for everybody, even if the file was. Raises Refused."""
-    try:
-        with open(
-            os.open(name, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600 if is_secret else 0o666), "w", encoding="utf-8"
-        ) as file:
-            found = os.fstat(file.fileno())
-            if is_secret and stat.S_ISREG(found.st_mode) and found.st_mode & 0o007:
-                os.fchmod(file.fileno(), stat.S_IMODE(found.st_mode) & ~0o007)
-            file.write(text)
-    except OSError as fault:
-        raise Refused(error("shell.file", f"{name} cannot be written", fault.strerror or str(fault))) from fault
+        raise unreadable(name, fault, remedy) from fault
 
 
 def source_name(name: str) -> str:
-    """What positions in a file are given under."""
     return "stdin" if name == "-" else name
 
 
@@ -90,7 +74,7 @@ def run_text_strictly(session: Session, text: str, source: str) -> bool:
     """The same, but the first failure ends it and drops what was not committed. Raises Refused for syntax errors, nothing done
     yet."""
     found = statements(text, source)
-    refuse_syntax(session.here.name, found)
+    _refuse_syntax(session.here.name, found)
     for statement in found:
         if not session.run_statement(statement):
             session.output.info(f"stopped at {statement.where}")
@@ -102,7 +86,7 @@ def run_text_strictly(session: Session, text: str, source: str) -> bool:
     return session.end()
 
 
-def refuse_syntax(level: str, found: tuple[Statement, ...]) -> None:
+def _refuse_syntax(level: str, found: tuple[Statement, ...]) -> None:
     """Parse every statement of the configuration; all that is wrong is refused together."""
     from standfast.compat.crm.statement_parser import parse
     from standfast.shell.agent_lookup import providers
@@ -119,8 +103,6 @@ def refuse_syntax(level: str, found: tuple[Statement, ...]) -> None:
 
 def _definitions(level: str, found: tuple[Statement, ...]) -> Iterator[Statement]:
     """The statements that define something, as far as the levels can be followed by their words."""
-    from dataclasses import replace
-
     from standfast.compat.crm.statement_parser import keyword_named
 
     for statement in found:

@@ -1,25 +1,14 @@
-"""The commands of the shell as a table, and the words that they share.
+"""Levels and commands as a table, how a word finds its command, and the arguments that many commands share.
 
-Levels and commands as a table: each command says its name, aliases, usage and what completes its arguments.
-
-Owns: finding a command by a word. A unique beginning is accepted, and said; not for commands that stop or remove something:
-those must be spelt out.
-
-Commands of crmsh 4 and 5 that this shell has not, by level, and what does their work here. Whoever types one is told.
-
-Shortened commands that were unambiguous in a release or are in crmsh, and that commands of a later one begin with as well.
-
-Whoever typed `crm s` or wrote `crm re status` into a script goes on getting what he got (tests/unit/shell/short_forms.txt has all
-that each release accepted). A new command that shares its beginning with an older one needs a line here.
-
-Words that mean the same in many commands: `-o json`, `force`, lifetimes.
+A unique prefix of a command is accepted, and the user is told. Commands that stop or remove something must be spelt out.
 """
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable, Mapping, Sequence
 from difflib import get_close_matches
-from typing import TYPE_CHECKING, Any, ClassVar
+from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple
 
 from standfast.base.dataclass import dataclass
 from standfast.base.report import Refused, Report, Severity, error
@@ -27,6 +16,8 @@ from standfast.base.report import Refused, Report, Severity, error
 if TYPE_CHECKING:
     from standfast.compat.crm.lexer import Statement
     from standfast.shell.command_context import CommandContext
+    from standfast.shell.running_cluster import Cluster
+    from standfast.shell.shell_output import Output
 
 
 _SITES = "crm site ticket grant|revoke TICKET on each site; Debian's booth decides between sites by itself (docs/two-sites.md)"
@@ -62,10 +53,7 @@ COMMANDS_ELSEWHERE: Mapping[str, Mapping[str, str]] = {
         "-print": "crm script json show",
     },
 }
-"""By names with dashes; a command of the same name in a level goes before."""
-
-
-# ---- short forms -----------------------------------------------------------------------------------------------------
+"""Commands of crmsh 4 and 5 that this shell lacks, by level, and what to use instead. A command of that name has precedence."""
 
 
 SHORT_FORMS: dict[str, dict[str, str]] = {
@@ -76,10 +64,11 @@ SHORT_FORMS: dict[str, dict[str, str]] = {
     "history": {"r": "resource", "re": "resource"} | {"transitions"[:length]: "transitions" for length in range(1, 10)},
     "node": {"stat": "status-attr", "statu": "status-attr"},
 }
-"""By level: a form, and the command or keyword that it stands for."""
+"""By level: prefixes that a release or crmsh accepted and that are ambiguous now, with the command or keyword they stand for.
+tests/unit/shell/short_forms.txt has all that each release accepted. A new command that shares a prefix needs a line here."""
 
 
-# ---- command table ---------------------------------------------------------------------------------------------------
+FORMS = ("json", "text", "xml")
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,6 +78,25 @@ class Call:
     name: str
     words: tuple[str, ...]
     statement: Statement | None = None
+
+
+class Arity(NamedTuple):
+    """How many words a command takes. `what` names them in the refusal: "Expected a node"."""
+
+    least: int = 0
+    most: int = sys.maxsize
+    what: str = ""
+
+
+def one(what: str = "") -> Arity:
+    return Arity(1, 1, what)
+
+
+def some(what: str = "") -> Arity:
+    return Arity(1, what=what)
+
+
+_ANY = Arity()
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,10 +112,10 @@ class Command:
     level: str = ""
     is_destructive: bool = False
     method: str = ""
+    takes: Arity = _ANY
 
     @property
     def names(self) -> tuple[str, ...]:
-        """The name and all others."""
         return (self.name, *self.aliases)
 
 
@@ -121,12 +129,13 @@ def command(
     name: str = "",
     completes: Sequence[str] = (),
     destructive: bool = False,
+    takes: Arity = _ANY,
 ) -> Callable[[Method], Method]:
     """Mark a method of a Level as a command: `do_move` is `move`, `_` in its name stands for `-` unless `name` is given."""
 
     def mark(method: Method) -> Method:
         own = name or method.__name__.removeprefix("do_").replace("_", "-")
-        entry = Command(own, usage, summary, aliases, tuple(completes), "", destructive, method.__name__)
+        entry = Command(own, usage, summary, aliases, tuple(completes), "", destructive, method.__name__, takes)
         method.command = entry  # type: ignore[attr-defined]
         return method
 
@@ -144,7 +153,6 @@ class Level:
     """Words that define something here, each with a line about it."""
 
     def __init_subclass__(cls) -> None:
-        """Collects the commands of the class."""
         entries = [getattr(member, "command", None) for member in vars(cls).values()]
         own = {entry.name: entry for entry in entries if isinstance(entry, Command)}
         for level, summary in cls.levels:
@@ -153,13 +161,24 @@ class Level:
         cls.table = {**_COMMON, **own}
 
     @staticmethod
-    def page(word: str, names: Sequence[str] = ()) -> str:
-        """What `help` says of a keyword, or of the options `names` that it takes; an empty text for what is none."""
-        assert word or names
+    def page(_word: str, _names: Sequence[str] = (), /) -> str:
+        """What `help` says of a keyword, or of the options that it takes; an empty text for what is none."""
         return ""
 
     def __init__(self, session: CommandContext) -> None:
         self.session = session
+
+    @property
+    def output(self) -> Output:
+        return self.session.output
+
+    @property
+    def cluster(self) -> Cluster:
+        return self.session.cluster
+
+    @property
+    def is_forced(self) -> bool:
+        return self.session.options.is_forced
 
     def find(self, word: str) -> tuple[Command, Report | None]:
         """The command that `word` names, and what to say when it is not its full name. Raises Refused with the nearest ones."""
@@ -180,9 +199,8 @@ class Level:
             return found[0], _accepted(word, found[0])
         if found:
             why = "it could be more than one" if len(found) > 1 else "what stops or removes something must be spelt out"
-            raise Refused(
-                error("shell.ambiguous", "No such command", why, f"did you mean {_either([e.name for e in found])}?", place)
-            )
+            remedy = f"did you mean {' or '.join(entry.name for entry in found)}?"
+            raise Refused(error("shell.ambiguous", "No such command", why, remedy, place))
 
         begun = [name for name in elsewhere if wanted and name.startswith(wanted)]
         if begun:
@@ -200,8 +218,9 @@ class Level:
             or [name for name in everything if _is_within(wanted, name)][:3]
             or get_close_matches(wanted, everything, n=3)
         )
-        near = [everything[name] for name in found_near]
-        remedy = f"did you mean {_either(near)}?" if near else "help lists the commands"
+        remedy = (
+            f"did you mean {' or '.join(everything[name] for name in found_near)}?" if found_near else "help lists the commands"
+        )
         raise Refused(error("shell.unknown", "No such command", "", remedy, place))
 
     def run(self, entry: Command, call: Call) -> bool:
@@ -209,6 +228,8 @@ class Level:
         refused: who writes `health node-b` does not mean this host."""
         if call.words and " " not in entry.usage:
             raise usage_refused(entry.usage, f"{entry.name} takes no arguments")
+        if not entry.takes.least <= len(call.words) <= entry.takes.most:
+            raise usage_refused(entry.usage, entry.takes.what and f"Expected {entry.takes.what}")
         method: Callable[[Call], bool] = getattr(self, entry.method)
         return method(call)
 
@@ -239,12 +260,7 @@ def _is_within(word: str, name: str) -> bool:
     return len(word) > 1 and word[0] == name[0] and all(letter in letters for letter in word)
 
 
-def _either(names: Sequence[str]) -> str:
-    return " or ".join(names)
-
-
 def usage_refused(entry_usage: str, what: str = "") -> Refused:
-    """The refusal of a call that does not fit its usage."""
     return Refused(error("shell.usage", what or "that is not how it is used", "", f"usage: {entry_usage}"))
 
 
@@ -258,23 +274,15 @@ _COMMON: dict[str, Command] = {
 """Commands of every level; shell_session.py carries them out."""
 
 
-# ---- common arguments ------------------------------------------------------------------------------------------------
-
-
-FORMS = ("json", "text", "xml")
-
-
 def without_output(words: Sequence[str]) -> tuple[list[str], str]:
     """The words without `-o FORM` / `--output FORM` / `--output=FORM`, and the form ("" when none is named)."""
     left: list[str] = []
     form = ""
-    skip = False
-    for index, word in enumerate(words):
-        following = words[index + 1] if index + 1 < len(words) else ""
-        if skip:
-            skip = False
-        elif word in ("-o", "--output") and following in FORMS:
-            form, skip = following, True
+    rest = list(words)
+    while rest:
+        word = rest.pop(0)
+        if word in ("-o", "--output") and rest and rest[0] in FORMS:
+            form = rest.pop(0)
         elif word.startswith("--output=") and word.removeprefix("--output=") in FORMS:
             form = word.removeprefix("--output=")
         else:

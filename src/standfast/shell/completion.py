@@ -8,12 +8,14 @@ import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from standfast.base.report import Refused
+from standfast.client.shadow_cibs import names
 from standfast.compat.crm.configuration import Configuration
-from standfast.compat.crm.option_names import OPERATION_ATTRIBUTES, PROPERTIES, RESOURCE_META, Option
+from standfast.compat.crm.option_names import OPERATION_ATTRIBUTES, RESOURCE_META, Option
 from standfast.compat.crm.statement_parser import keyword_named
 from standfast.shell.agent_lookup import parameter_line, parameters
-from standfast.shell.command_table import Command, Level
+from standfast.shell.command_table import Level
 from standfast.shell.help_topics import HELP_TOPICS
+from standfast.shell.keyword_pages import OPTIONS_OF_SET, option_line
 from standfast.shell.preferences import PREFERENCES, places
 from standfast.shell.shell_session import LEVELS, Session
 from standfast.shell.supposed_status import NODE_STATES, OPERATIONS, RESULTS, TICKET_VERBS
@@ -30,7 +32,6 @@ _PARTS = {
     "node": ("attributes", "utilization"),
     "location": ("rule", "role=", "resource-discovery="),
 }
-_OPTIONS = {"property": PROPERTIES, "rsc_defaults": RESOURCE_META, "op_defaults": OPERATION_ATTRIBUTES}
 _OPERATIONS = ("monitor", "start", "stop", "promote", "demote", "notify")
 _FIXED: dict[str, Iterable[str]] = {
     "none": (),
@@ -87,7 +88,8 @@ class Completer:
             except Refused:
                 return []
             if not entry.level and begun.startswith("-"):
-                return _matching(_options_of(level, words[0], entry), begun)
+                named = re.findall(r"(?<![\w-])--?[A-Za-z][\w-]*", level.page(words[0]) or entry.usage)  # in its help
+                return _matching(named, begun)
             if not entry.level:
                 return _matching(self._arguments(level, words, begun), begun)
             level, words = self._session.level(entry.level), words[1:]
@@ -96,7 +98,6 @@ class Completer:
 
     def about(self, text: str) -> str:
         """What there is to say about the option that `text` ends with, `NAME=`; an empty text when it ends otherwise."""
-        from standfast.shell.keyword_pages import option_line
 
         words = _split(text)
         if not text.endswith("=") or len(words) < 2:
@@ -104,7 +105,7 @@ class Completer:
         name = words.pop().removesuffix("=")
         words = words[words.index("configure") + 1 :] if "configure" in words else words
         keyword = keyword_named(words[0]) if words else ""
-        options = _OPTIONS.get(keyword)
+        options = OPTIONS_OF_SET.get(keyword)
         if keyword in ("primitive", "rsc_template") and len(words) > 2:
             section = _section(words)
             options = {"meta": RESOURCE_META, "op": OPERATION_ATTRIBUTES}.get(section)
@@ -133,13 +134,16 @@ class Completer:
         if kind == "preference_value":
             return next((place.choices for name, place in {**PREFERENCES, **places()}.items() if name in words[:2]), ())
         if kind in ("decision", "transition"):
-            return _decisions(("log", "save") if kind == "transition" and len(words) == 1 else ("live",))
-        if kind in ("draft", "draft_or_live"):
-            from standfast.client.shadow_cibs import names
+            from standfast.shell.past_decisions import Decisions
 
+            further = ("log", "save") if kind == "transition" and len(words) == 1 else ("live",)
+            return (*(path.name.removesuffix(".bz2") for path in Decisions().files), *further)
+        if kind in ("draft", "draft_or_live"):
             return (*names(), *(("live",) if kind != "draft" else ()))
         if kind == "corosync_path":
-            return _paths_of_corosync()
+            from standfast.config.known_keys import SECTIONS
+
+            return [f"{section}.{name}" for section, keys in SECTIONS.items() if section for name in keys]
         if kind in ("script", "script_parameter", "form"):
             return _of_scripts(kind, words, self._session.options.script_folders)
         if kind == "resource":
@@ -172,8 +176,8 @@ class Completer:
     def _statement(self, words: Sequence[str], begun: str) -> Iterable[str]:
         """Inside a statement of the grammar."""
         keyword = keyword_named(words[0])
-        if keyword in _OPTIONS:
-            return _options(_OPTIONS[keyword], begun)
+        if keyword in OPTIONS_OF_SET:
+            return _options(OPTIONS_OF_SET[keyword], begun)
         if keyword in ("primitive", "rsc_template") and len(words) == 2:
             return self._agents("agent", words)
         if keyword in ("primitive", "rsc_template") and len(words) > 2:
@@ -213,26 +217,6 @@ class Completer:
             except Refused:
                 self._configuration = None
         return self._configuration
-
-
-def _options_of(level: Level, word: str, entry: Command) -> Iterable[str]:
-    """Those that the help of a command names."""
-    text = level.page(word) or entry.usage
-    return re.findall(r"(?<![\w-])--?[A-Za-z][\w-]*", text)
-
-
-def _decisions(further: Iterable[str]) -> Iterable[str]:
-    """Those that this node kept, by name."""
-    from standfast.shell.past_decisions import Decisions
-
-    return (*(path.name.removesuffix(".bz2") for path in Decisions().files), *further)
-
-
-def _paths_of_corosync() -> Iterable[str]:
-    """Every key that corosync.conf may have, by its path."""
-    from standfast.config.known_keys import SECTIONS
-
-    return [f"{section}.{name}" for section, keys in SECTIONS.items() if section for name in keys]
 
 
 def _of_scripts(kind: str, words: Sequence[str], folders: str) -> Iterable[str]:

@@ -23,7 +23,6 @@ DISPLAYS = ("plain", "color", "color-always", "uppercase")
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Run crm; gives the exit code."""
     arguments = list(sys.argv[1:] if argv is None else argv)
     if arguments[:1] == ["--compgen"]:
         return _complete(arguments[1:])
@@ -101,10 +100,8 @@ def read_options(arguments: Sequence[str]) -> tuple[dict[str, str], list[str]]:
 
 def _check_values(given: dict[str, str]) -> None:
     if given.get("history", "live") != "live":
-        what, remedy = (
-            f"{given['history'][:200]} cannot be looked into by -H",
-            "crm history transition FILE; crm history show FILE",
-        )
+        what = f"{given['history'][:200]} cannot be looked into by -H"
+        remedy = "crm history transition FILE; crm history show FILE"
         raise Refused(error("shell.option", what, "crm history reads the record of the nodes", remedy), exit_code=64)
     if given.get("display", "plain") not in DISPLAYS:
         raise Refused(error("shell.option", f"unknown display {given['display']!r}", "", ", ".join(DISPLAYS)), exit_code=64)
@@ -121,27 +118,26 @@ def _run(given: dict[str, str], words: list[str]) -> int:
         return 64
 
     session = _session(given, preferences, reads_commands="file" in given or (not sys.stdin.isatty() and not words))
-    if given.get("cib", "live") not in ("", "live"):
-        from standfast.shell.levels.cib import use_draft
+    try:
+        if given.get("cib", "live") not in ("", "live"):
+            from standfast.shell.levels.cib import use_draft
 
-        try:
             use_draft(session, given["cib"])
-        except Refused as refused:
-            session.output.say_all(refused.reports)
-            return refused.exit_code
+        if "file" in given:
+            return _run_text(session, words, given["file"], is_strict="strict" in given)
+        exit_code = _run_words(session, words) if words else None
+        if exit_code is not None:
+            return exit_code
+        if not sys.stdin.isatty():
+            session.output.is_interactive = False
+            return _run_text(session, [], "-", is_strict="strict" in given)
+    except Refused as refused:
+        session.output.say_all(refused.reports)
+        return refused.exit_code
 
-    if "file" in given:
-        return _run_text(session, words, given["file"], is_strict="strict" in given)
-    exit_code = _run_words(session, words) if words else None
-    if exit_code is not None:
-        return exit_code
+    from standfast.shell.prompt import interact
 
-    if sys.stdin.isatty():
-        from standfast.shell.prompt import interact
-
-        return interact(session)
-    session.output.is_interactive = False
-    return _run_text(session, [], "-", is_strict="strict" in given)
+    return interact(session)
 
 
 def _session(given: dict[str, str], preferences: Preferences, *, reads_commands: bool) -> Session:
@@ -162,37 +158,24 @@ def _session(given: dict[str, str], preferences: Preferences, *, reads_commands:
 
 def _run_words(session: Session, words: list[str]) -> int | None:
     """`crm [LEVEL...] COMMAND` gives an exit code, `crm LEVEL...` mostly None: more is to come there."""
-    try:
-        left = session.enter(words, is_told=False)
-    except Refused as refused:
-        session.output.say_all(refused.reports)
-        return refused.exit_code
+    left = session.enter(words, is_told=False)
     del session.stack[1:]
-    if left:
-        return _exit_code(session, session.run_words(words))
-
     is_good = session.run_words(words)
-    if not is_good:
+    if left or not is_good:
         return _exit_code(session, is_good)
     shows_all = session.here.name in ("history", "conflicts") and not (sys.stdin.isatty() and sys.stdout.isatty())
-    return _exit_code(session, is_good) if shows_all else None
+    return 0 if shows_all else None
 
 
 def _run_text(session: Session, words: list[str], name: str, *, is_strict: bool) -> int:
     """The commands of a file, standing on the level that `words` name."""
     from standfast.shell.command_files import read_commands, run_text, run_text_strictly, source_name
 
-    try:
-        left = session.enter(words)
-        if left:
-            session.output.say(error("shell.usage", f"-f takes no command: {' '.join(left)}", "", "crm [-f FILE] [LEVEL]"))
-            return 64
-        run = run_text_strictly if is_strict else run_text
-        is_good = run(session, read_commands(name, session.output), source_name(name))
-    except Refused as refused:
-        session.output.say_all(refused.reports)
-        return refused.exit_code
-    return _exit_code(session, is_good)
+    if left := session.enter(words):
+        session.output.say(error("shell.usage", f"-f takes no command: {' '.join(left)}", "", "crm [-f FILE] [LEVEL]"))
+        return 64
+    run = run_text_strictly if is_strict else run_text
+    return _exit_code(session, run(session, read_commands(name, session.output), source_name(name)))
 
 
 def _exit_code(session: Session, is_good: bool) -> int:

@@ -1,7 +1,4 @@
-"""What `help` says of things that are no command: `help RuleExpressions`, under the names that crmsh has for them.
-
-The texts of `help`: made from the tables of commands, so that they cannot tell of what is not there.
-"""
+"""The texts of `help`: topics under crmsh's names (`help RuleExpressions`), and pages made from the tables of commands."""
 
 from __future__ import annotations
 
@@ -9,6 +6,10 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from standfast.shell.command_table import Command, Level
+
+ROOT_TEXT = """This is crm, the shell of Standfast. Levels and commands may be shortened to what is unique.
+Nothing that is typed in configure takes effect before `commit`.
+"""
 
 
 class HelpTopic(NamedTuple):
@@ -151,14 +152,6 @@ def topic_text(name: str, commands: Sequence[tuple[str, str]]) -> str:
     return "\n".join(lines)
 
 
-# ---- help text -------------------------------------------------------------------------------------------------------
-
-
-ROOT_TEXT = """This is crm, the shell of Standfast. Levels and commands may be shortened to what is unique.
-Nothing that is typed in configure takes effect before `commit`.
-"""
-
-
 def level_help(level: Level) -> str:
     """Levels, commands and keywords with a line each."""
     entries = sorted(level.table.values(), key=lambda entry: entry.name)
@@ -202,13 +195,8 @@ def levels_with(word: str, names: Iterable[str], level_named: Callable[[str], Le
 
 def commands_of_all(names: Iterable[str], level_named: Callable[[str], Level]) -> list[tuple[str, str]]:
     """Every command with its level, and a line about it; without those that all levels have."""
-    levels = [(name, level_named(name)) for name in names]
-    return [
-        (f"{name} {entry.name}".strip(), entry.summary)
-        for name, level in levels
-        for entry in level.table.values()
-        if entry.method and entry.name != "define"
-    ]
+    entries = [(name, entry) for name in names for entry in level_named(name).table.values()]
+    return [(f"{name} {entry.name}".strip(), entry.summary) for name, entry in entries if entry.method and entry.name != "define"]
 
 
 def pages_elsewhere(word: str, names: Iterable[str], level_named: Callable[[str], Level]) -> str:
@@ -224,7 +212,6 @@ def pages_elsewhere(word: str, names: Iterable[str], level_named: Callable[[str]
 
 
 def command_help(entry: Command) -> str:
-    """How one command is used."""
     lines = [entry.summary, "", "usage: " + entry.usage.replace("\n", "\n       ")]
     if entry.aliases:
         lines.append(f"also:  {', '.join(entry.aliases)}")

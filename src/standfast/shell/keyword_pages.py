@@ -161,7 +161,7 @@ KEYWORD_PAGES: Mapping[str, KeywordPage] = {
 }
 """By the full word; other names lead here too."""
 
-_OPTIONS: Mapping[str, Mapping[str, Option]] = {
+OPTIONS_OF_SET: Mapping[str, Mapping[str, Option]] = {
     "property": PROPERTIES,
     "rsc_defaults": RESOURCE_META,
     "op_defaults": OPERATION_ATTRIBUTES,
@@ -174,7 +174,7 @@ def keyword_page(word: str, names: Sequence[str] = ()) -> str:
     page = KEYWORD_PAGES.get(name)
     if page is None:
         return ""
-    options = _OPTIONS.get(name, {})
+    options = OPTIONS_OF_SET.get(name, {})
     asked = [option_line(each, options[each]) for each in names if each in options]
     if asked:
         return "\n".join(asked)

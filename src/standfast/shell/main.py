@@ -12,7 +12,6 @@ OBJECTS_UNCOLLECTED = 100_000
 
 
 def main(argv: list[str] | tuple[str, ...] | None = None) -> int:
-    """Run crm; gives the exit code."""
     if argv is None:
         answer_at_once()
         gc.set_threshold(OBJECTS_UNCOLLECTED)

@@ -1,9 +1,6 @@
-"""Questions about the past: decisions that this node has kept, and times as people type them.
+"""The decisions that the coordinator kept on this node (runtime/manager/scheduler_process.py), and times as people type them.
 
-Past decisions, as the coordinator kept them on this node (runtime/manager/scheduler_process.py): which one was in effect at a
-time, and since when an element has been in the configuration.
-
-Times as people type them: `crm history --since`, `crm resource why --at`, `crm report -f`, `crm_report --from`.
+Serves `crm history transitions`, `transition`, `show` and `diff`, and `crm resource why --at`. Passwords are masked.
 """
 
 from __future__ import annotations
@@ -11,6 +8,8 @@ from __future__ import annotations
 import bz2
 import contextlib
 import re
+import time
+from collections.abc import Callable, Sequence
 from datetime import date, datetime, timedelta
 from datetime import time as clock_time
 from pathlib import Path
@@ -24,9 +23,24 @@ from standfast.compat.date_text import MONTHS
 if TYPE_CHECKING:
     from lxml import etree
 
+    from standfast.shell.command_context import CommandContext
+
 
 DOCUMENT_BYTES_MAX = 256 * 1024 * 1024
 LOOKED_AT_MAX = 500
+
+DAYS = ("monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday")
+_AGO = re.compile(r"-?(\d+) ?(s|m|min|minute|h|hour|d|day|w|week|month)s?(?: ago)?$")
+_UNITS_S = {"s": 1, "m": 60, "h": 3600, "d": 86_400, "w": 7 * 86_400, "month": 30 * 86_400}
+_CLOCK = re.compile(r"(?<![\d:.-])(\d{1,2})(?::(\d\d)(?::(\d\d)(?:\.\d+)?)?(?: ?([ap])m)?| ?([ap])m)(?![\d:])")
+_NUMERIC_DAY = re.compile(r"(\d{4})[-/](\d{1,2})[-/](\d{1,2})t?$")
+_EPOCH_DIGITS = 9
+"""Fewer would be a moment of the seventies."""
+
+SHOWN = 20
+LIVE = "live"
+_NUMBER = re.compile(r"-(\d+)\.bz2$")
+_RANGE = re.compile(r"(\d+)(?::(\d+))?$")
 
 
 class Decisions:
@@ -39,43 +53,34 @@ class Decisions:
             found = [(path.stat().st_mtime_ns, path) for path in self.folder.glob("pe-*.bz2")]
         except OSError:
             found = []
-        self._files = [path for _, path in sorted(found)]
+        self.files = tuple(path for _, path in sorted(found))
         self._read: dict[Path, bytes] = {}
-
-    @property
-    def files(self) -> tuple[Path, ...]:
-        """The kept files, oldest first."""
-        return tuple(self._files)
-
-    def read(self, path: Path) -> bytes:
-        """What a file holds. Raises Refused."""
-        return self._document(path)
 
     def at(self, second: int) -> tuple[Path, bytes]:
         """The newest document planned at or before `second`. Raises Refused (105) when there is none."""
-        older = [path for path in self._files if int(path.stat().st_mtime) <= second]
+        older = [path for path in self.files if int(path.stat().st_mtime) <= second]
         if not older:
             what = f"no decision of that time or before is kept in {self.folder}"
             why = "each node keeps only what it decided itself while it was the coordinator"
             remedy = "ask on the node that was the coordinator then"
             raise Refused(error("why.no-decision", what, why, remedy), exit_code=EXIT_NO_SUCH)
-        return older[-1], self._document(older[-1])
+        return older[-1], self.read(older[-1])
 
     def since(self, element_id: str, until: int) -> int | None:
         """From when on (a wall-clock second) an element of that id has been in every document up to `until`; None when the newest
         does not have it, when the oldest that is looked at has it already, or when they cannot be read."""
         mark = f'id="{element_id}"'.encode()
         first: Path | None = None
-        for path in reversed([path for path in self._files if int(path.stat().st_mtime) <= until][-LOOKED_AT_MAX:]):
+        for path in reversed([path for path in self.files if int(path.stat().st_mtime) <= until][-LOOKED_AT_MAX:]):
             try:
-                if mark not in self._document(path):
+                if mark not in self.read(path):
                     return None if first is None else int(first.stat().st_mtime)
             except Refused:
                 return None
             first = path
         return None
 
-    def _document(self, path: Path) -> bytes:
+    def read(self, path: Path) -> bytes:
         if path not in self._read:
             try:
                 with bz2.open(path) as file:
@@ -94,18 +99,6 @@ def parse(document: bytes, name: str) -> etree._Element:
         return etree.fromstring(document, etree.XMLParser(resolve_entities=False, no_network=True, huge_tree=False))
     except etree.XMLSyntaxError as fault:
         raise Refused(error("why.unreadable", f"{name} is not a CIB", str(fault.msg))) from fault
-
-
-# ---- typed time ------------------------------------------------------------------------------------------------------
-
-
-DAYS = ("monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday")
-_AGO = re.compile(r"-?(\d+) ?(s|m|min|minute|h|hour|d|day|w|week|month)s?(?: ago)?$")
-_UNITS_S = {"s": 1, "m": 60, "h": 3600, "d": 86_400, "w": 7 * 86_400, "month": 30 * 86_400}
-_CLOCK = re.compile(r"(?<![\d:.-])(\d{1,2})(?::(\d\d)(?::(\d\d)(?:\.\d+)?)?(?: ?([ap])m)?| ?([ap])m)(?![\d:])")
-_NUMERIC_DAY = re.compile(r"(\d{4})[-/](\d{1,2})[-/](\d{1,2})t?$")
-_EPOCH_DIGITS = 9
-"""Fewer would be a moment of the seventies."""
 
 
 def parse_time(text: str, now_s: int) -> int:
@@ -176,3 +169,92 @@ def _named_month(words: list[str], today: date) -> date:
         return date(numbers[1] + 2000 * (numbers[1] < 100), month, numbers[0])
     this_year = date(today.year, month, numbers[0])
     return this_year if this_year <= today else date(today.year - 1, month, numbers[0])
+
+
+def transitions_text(since_s: int, clock: Callable[[int], str], numbers: Sequence[str] = ()) -> str:
+    """A line a decision: when, the file, and how to look into it. `numbers`: of these alone, 12 or 10:15. Raises Refused."""
+    found = [(int(path.stat().st_mtime), path) for path in Decisions().files if path.exists()]
+    if numbers:
+        wanted = [_span(word) for word in numbers]
+        chosen = [(at_s, path) for at_s, path in found if any(low <= _number(path) <= high for low, high in wanted)]
+    else:
+        chosen = [item for item in found if item[0] >= since_s] if since_s else found[-SHOWN:]
+    return "\n".join(f"{clock(at_s)}  {path.name.removesuffix('.bz2')}  {path}" for at_s, path in chosen)
+
+
+def _span(word: str) -> tuple[int, int]:
+    match = _RANGE.match(word)
+    if match is None:
+        raise Refused(error("shell.usage", f"{word!r} is no number of a decision", "", "12, or 10:15 for several"), exit_code=64)
+    return int(match[1]), int(match[2] or match[1])
+
+
+def _number(path: Path) -> int:
+    match = _NUMBER.search(path.name)
+    return int(match[1]) if match else -1
+
+
+def is_decision(word: str) -> bool:
+    """Whether a word can only mean a decision, and no number of something else."""
+    return word == LIVE or word.startswith("pe-") or "/" in word
+
+
+def kept_file(word: str) -> Path:
+    """By path, name (pe-input-12, with or without .bz2) or number; 0 and "" are the last, -1 the one before. Raises Refused."""
+    files = Decisions().files
+    if re.fullmatch(r"0|-\d+|", word) and int(word or 0) - 1 >= -len(files):
+        return files[int(word or 0) - 1]
+    names = {word, f"{word.removesuffix('.bz2')}.bz2"}
+    for path in [Path(word), *reversed(files)]:
+        if (path.name in names or str(path) == word or str(_number(path)) == word) and path.is_file():
+            return path
+    what = f"no decision {word} is kept here" if word else "no decision is kept here"
+    raise Refused(error("shell.no-decision", what, "", "crm history transitions"), exit_code=EXIT_NO_SUCH)
+
+
+def document_at(session: CommandContext, word: str) -> etree._Element:
+    """The whole CIB of a decision, or with `live` the one of now."""
+    if word == LIVE:
+        return session.cluster.cib()
+    path = kept_file(word)
+    return parse(Decisions(path.parent).read(path), str(path))
+
+
+def configuration_at(session: CommandContext, word: str) -> str:
+    """What was configured, in crm's grammar."""
+    from standfast.compat.crm.configuration import Configuration
+    from standfast.compat.crm.configuration_text import OBSCURED_BY_DEFAULT, show
+
+    root = document_at(session, word)
+    for status in root.findall("status"):
+        root.remove(status)
+    return show(Configuration(root, ""), None, OBSCURED_BY_DEFAULT)
+
+
+def status_at(session: CommandContext, word: str) -> str:
+    """Where everything was before the decision, as crm_simulate -x shows it."""
+    from standfast.compat.simulation_text import Asked, Injections, run, text
+
+    now_s = int(session.now_s())
+    asked = Asked(Injections(), plan=False, run=False, is_saved=False)
+    return text(run(document_at(session, word), asked, now_s, time.localtime(now_s).tm_gmtoff), asked)
+
+
+def difference(session: CommandContext, first: str, second: str, *, of_status: bool = False) -> str:
+    """Lines of the configuration, or of the status, that differ, as diff -u shows them. Raises Refused."""
+    import difflib
+
+    text_at = status_at if of_status else configuration_at
+    before, after = (text_at(session, word).splitlines() for word in (first, second))
+    return "\n".join(difflib.unified_diff(before, after, first, second, lineterm="", n=0))
+
+
+def log_at(word: str, now_s: int) -> list[str]:
+    """Lines of this node's log from a decision to the next one. Raises Refused."""
+    from standfast.shell.hosts.node_services import log_lines, since
+
+    path = kept_file(word)
+    at_s = int(path.stat().st_mtime)
+    later = [int(other.stat().st_mtime) for other in Decisions().files if other.exists() and other.stat().st_mtime > at_s + 1]
+    lines = log_lines(at_s, now_s)
+    return lines[: len(lines) - len(since(lines, min(later), now_s))] if later else lines

@@ -1,9 +1,6 @@
-"""What `crm` is told by its options and by the user's own files.
+"""What `crm` is told by its own options and by crmsh's files: /etc/crm/crm.conf, then ~/.config/crm/crm.conf.
 
-What a person prefers, in crmsh's own files: /etc/crm/crm.conf, then ~/.config/crm/crm.conf. What this shell does not follow is
-kept as it is, so that both shells can share a file.
-
-The options of `crm` itself, which stand before its first word.
+Settings that this shell does not follow are kept as they are, so that both shells can share a file.
 """
 
 from __future__ import annotations
@@ -16,153 +13,11 @@ from typing import NamedTuple
 
 from standfast.base.cib_values import FALSE, TRUE, is_true
 from standfast.base.report import Refused, error
+from standfast.shell.shell_output import unwritable
 
 SYSTEM_FILE = "/etc/crm/crm.conf"
 _YES_NO = ("yes", "no")
 _SECTIONS = ("core", "color", "path", "report", "doc")
-
-
-class Preference(NamedTuple):
-    """`section` and `key` are its place in the file. Without `effect` this shell has no use for it."""
-
-    section: str
-    key: str
-    default: str
-    choices: tuple[str, ...] = ()
-    effect: str = ""
-
-
-PREFERENCES: Mapping[str, Preference] = {
-    "editor": Preference("core", "editor", "vi", (), "what edit opens, unless VISUAL or EDITOR is set"),
-    "pager": Preference("core", "pager", "less", (), "what shows long texts, unless PAGER is set"),
-    "wait": Preference("core", "wait", "no", _YES_NO, "wait until the cluster has done what was asked, as crm -w does"),
-    "force": Preference("core", "force", "no", _YES_NO, "do it over errors and without questions, as crm -F does"),
-    "output": Preference("color", "style", "color", ("plain", "color", "color-always", "uppercase"), "colours of messages"),
-    "user": Preference("core", "user", ""),
-    "skill-level": Preference("core", "skill_level", "expert", ("operator", "administrator", "expert")),
-    "sort-elements": Preference("core", "sort_elements", "yes", _YES_NO),
-    "check-frequency": Preference("core", "check_frequency", "always", ("always", "on-verify", "never")),
-    "check-mode": Preference("core", "check_mode", "strict", ("strict", "relaxed")),
-    "add-quotes": Preference("core", "add_quotes", "yes", _YES_NO),
-    "manage-children": Preference("core", "manage_children", "ask", ("ask", "never", "always")),
-    "colorscheme": Preference("color", "colorscheme", ""),
-}
-
-
-OF_CRMSH: Mapping[str, tuple[str, ...]] = {
-    "core": (
-        *("debug", "dot", "dotty", "ignore_missing_metadata", "lock_timeout", "no_generating_ssh_key", "no_ssh"),
-        *("obscure_pattern", "OCF_1_1_SUPPORT", "ptest", "report_tool_options"),
-    ),
-    "path": (
-        *(
-            "cache",
-            "crm_config",
-            "crm_daemon_dir",
-            "crm_daemon_user",
-            "crm_dtd_dir",
-            "hawk_wizards",
-            "hb_delnode",
-            "heartbeat_dir",
-        ),
-        *("nagios_plugins", "ocf_root", "pe_state_dir", "sharedir"),
-    ),
-    "color": (
-        *("attr_name", "attr_value", "error", "help_block", "help_header", "help_keyword", "help_topic", "id_reference"),
-        *("identifier", "info", "keyword", "ok", "resource_reference", "score", "ticket", "warn"),
-    ),
-    "report": (
-        *("collect_extra_logs", "compress", "from_time", "remove_exist_dest", "sanitize_rule", "single_node", "speed_up"),
-        "verbosity",
-    ),
-}
-"""What only crmsh goes by, by section. It is kept in the same file, so that a script can set it from either shell."""
-
-
-def places() -> dict[str, Preference]:
-    """The preferences by their place in the file: core.wait."""
-    return {f"{place.section}.{place.key}": place for place in PREFERENCES.values()}
-
-
-def user_file() -> str:
-    """Where the person's own preferences are."""
-    folder = os.environ.get("XDG_CONFIG_HOME") or os.path.expanduser("~/.config")
-    return os.path.join(folder, "crm", "crm.conf")
-
-
-class Preferences:
-    """The values of both files. Invariant: only the person's own file is ever written."""
-
-    def __init__(self, for_this_run: Sequence[str] = ()) -> None:
-        """Reads both; what cannot be read counts as empty. `for_this_run` are SECTION.NAME=VALUE and go before both files. Raises
-        Refused for one that is none."""
-        self._system = _read(SYSTEM_FILE)
-        self._own = _read(user_file())
-        self._now = configparser.ConfigParser(interpolation=None)
-        known = {**places(), **PREFERENCES}
-        for text in for_this_run:
-            name, _, value = text.partition("=")
-            place = known.get(name)
-            if place is None and name.partition(".")[0] in _SECTIONS:
-                continue  # something of crmsh's that this shell has no use for
-            if place is None or not is_choice(place, value):
-                remedy = f"one of {', '.join(place.choices)}" if place else "crm options show lists them"
-                raise Refused(error("shell.preference", f"-o {text} is not understood", "", remedy))
-            self._now.read_dict({place.section: {place.key: value}})
-
-    def get(self, name: str) -> str:
-        """The value that counts."""
-        place = PREFERENCES[name]
-        for file in (self._now, self._own, self._system):
-            if file.has_option(place.section, place.key):
-                return file.get(place.section, place.key)
-        return place.default
-
-    def is_set(self, name: str) -> bool:
-        """Whether a switch is on."""
-        return is_true(self.get(name))
-
-    def set(self, name: str, value: str) -> None:
-        """Choose a value and keep it in the person's file. Raises Refused for one that it cannot have."""
-        place = PREFERENCES[name]
-        if not is_choice(place, value):
-            raise Refused(error("shell.preference", f"{name} cannot be {value!r}", "", f"one of {', '.join(place.choices)}"))
-        self.keep(place.section, place.key, value)
-
-    def keep(self, section: str, key: str, value: str) -> None:
-        """Write a value into the person's file as it is. Raises Refused."""
-        if not self._own.has_section(section):
-            self._own.add_section(section)
-        self._own.set(section, key, value)
-        path = user_file()
-        try:
-            os.makedirs(os.path.dirname(path), exist_ok=True)
-            with open(path, "w", encoding="utf-8") as file:
-                self._own.write(file)
-        except OSError as fault:
-            raise Refused(error("shell.file", f"{path} cannot be written", fault.strerror or str(fault))) from fault
-
-    def reset(self) -> None:
-        """Forget the person's own choices."""
-        with contextlib.suppress(FileNotFoundError):
-            os.unlink(user_file())
-        self._own = _read(user_file())
-
-
-def is_choice(place: Preference, value: str) -> bool:
-    """Whether a preference can have this value; a switch takes every word for yes and no: true, on, 1."""
-    return not place.choices or value in place.choices or (place.choices == _YES_NO and value.lower() in (*TRUE, *FALSE))
-
-
-def _read(path: str) -> configparser.ConfigParser:
-    found = configparser.ConfigParser(interpolation=None, strict=False)
-    with contextlib.suppress(OSError, configparser.Error, UnicodeDecodeError):
-        found.read(path, encoding="utf-8")
-    return found
-
-
-# ---- command line options --------------------------------------------------------------------------------------------
-
 
 USAGE = """usage: crm [OPTIONS] [LEVEL...] [COMMAND ARGUMENTS]
 
@@ -214,6 +69,132 @@ VALUES = {
     "--history": "history",
     "-X": "profile",
 }
+
+
+class Preference(NamedTuple):
+    """`section` and `key` are its place in the file. Without `effect` this shell has no use for it."""
+
+    section: str
+    key: str
+    default: str
+    choices: tuple[str, ...] = ()
+    effect: str = ""
+
+
+PREFERENCES: Mapping[str, Preference] = {
+    "editor": Preference("core", "editor", "vi", (), "what edit opens, unless VISUAL or EDITOR is set"),
+    "pager": Preference("core", "pager", "less", (), "what shows long texts, unless PAGER is set"),
+    "wait": Preference("core", "wait", "no", _YES_NO, "wait until the cluster has done what was asked, as crm -w does"),
+    "force": Preference("core", "force", "no", _YES_NO, "do it over errors and without questions, as crm -F does"),
+    "output": Preference("color", "style", "color", ("plain", "color", "color-always", "uppercase"), "colours of messages"),
+    "user": Preference("core", "user", ""),
+    "skill-level": Preference("core", "skill_level", "expert", ("operator", "administrator", "expert")),
+    "sort-elements": Preference("core", "sort_elements", "yes", _YES_NO),
+    "check-frequency": Preference("core", "check_frequency", "always", ("always", "on-verify", "never")),
+    "check-mode": Preference("core", "check_mode", "strict", ("strict", "relaxed")),
+    "add-quotes": Preference("core", "add_quotes", "yes", _YES_NO),
+    "manage-children": Preference("core", "manage_children", "ask", ("ask", "never", "always")),
+    "colorscheme": Preference("color", "colorscheme", ""),
+}
+
+
+OF_CRMSH: Mapping[str, tuple[str, ...]] = {
+    "core": (
+        *("debug", "dot", "dotty", "ignore_missing_metadata", "lock_timeout", "no_generating_ssh_key", "no_ssh"),
+        *("obscure_pattern", "OCF_1_1_SUPPORT", "ptest", "report_tool_options"),
+    ),
+    "path": (
+        *("cache", "crm_config", "crm_daemon_dir", "crm_daemon_user", "crm_dtd_dir", "hawk_wizards", "hb_delnode"),
+        *("heartbeat_dir", "nagios_plugins", "ocf_root", "pe_state_dir", "sharedir"),
+    ),
+    "color": (
+        *("attr_name", "attr_value", "error", "help_block", "help_header", "help_keyword", "help_topic", "id_reference"),
+        *("identifier", "info", "keyword", "ok", "resource_reference", "score", "ticket", "warn"),
+    ),
+    "report": (
+        *("collect_extra_logs", "compress", "from_time", "remove_exist_dest", "sanitize_rule", "single_node", "speed_up"),
+        "verbosity",
+    ),
+}
+"""What only crmsh goes by, by section. It is kept in the same file, so that a script can set it from either shell."""
+
+
+def places() -> dict[str, Preference]:
+    """The preferences by their place in the file: core.wait."""
+    return {f"{place.section}.{place.key}": place for place in PREFERENCES.values()}
+
+
+def user_file() -> str:
+    folder = os.environ.get("XDG_CONFIG_HOME") or os.path.expanduser("~/.config")
+    return os.path.join(folder, "crm", "crm.conf")
+
+
+class Preferences:
+    """The values of both files. Invariant: only the person's own file is ever written."""
+
+    def __init__(self, for_this_run: Sequence[str] = ()) -> None:
+        """Reads both; what cannot be read counts as empty. `for_this_run` are SECTION.NAME=VALUE and go before both files. Raises
+        Refused for one that is none."""
+        self._system = _read(SYSTEM_FILE)
+        self._own = _read(user_file())
+        self._now = configparser.ConfigParser(interpolation=None)
+        known = {**places(), **PREFERENCES}
+        for text in for_this_run:
+            name, _, value = text.partition("=")
+            place = known.get(name)
+            if place is None and name.partition(".")[0] in _SECTIONS:
+                continue  # something of crmsh's that this shell has no use for
+            if place is None or not _is_choice(place, value):
+                remedy = f"one of {', '.join(place.choices)}" if place else "crm options show lists them"
+                raise Refused(error("shell.preference", f"-o {text} is not understood", "", remedy))
+            self._now.read_dict({place.section: {place.key: value}})
+
+    def get(self, name: str) -> str:
+        place = PREFERENCES[name]
+        for file in (self._now, self._own, self._system):
+            if file.has_option(place.section, place.key):
+                return file.get(place.section, place.key)
+        return place.default
+
+    def is_set(self, name: str) -> bool:
+        return is_true(self.get(name))
+
+    def set(self, name: str, value: str) -> None:
+        """Choose a value and keep it in the person's file. Raises Refused for one that it cannot have."""
+        place = PREFERENCES[name]
+        if not _is_choice(place, value):
+            raise Refused(error("shell.preference", f"{name} cannot be {value!r}", "", f"one of {', '.join(place.choices)}"))
+        self.keep(place.section, place.key, value)
+
+    def keep(self, section: str, key: str, value: str) -> None:
+        """Write a value into the person's file as it is. Raises Refused."""
+        if not self._own.has_section(section):
+            self._own.add_section(section)
+        self._own.set(section, key, value)
+        path = user_file()
+        try:
+            os.makedirs(os.path.dirname(path), exist_ok=True)
+            with open(path, "w", encoding="utf-8") as file:
+                self._own.write(file)
+        except OSError as fault:
+            raise unwritable(path, fault) from fault
+
+    def reset(self) -> None:
+        with contextlib.suppress(FileNotFoundError):
+            os.unlink(user_file())
+        self._own = _read(user_file())
+
+
+def _is_choice(place: Preference, value: str) -> bool:
+    """Whether a preference can have this value; a switch takes every word for yes and no: true, on, 1."""
+    return not place.choices or value in place.choices or (place.choices == _YES_NO and value.lower() in (*TRUE, *FALSE))
+
+
+def _read(path: str) -> configparser.ConfigParser:
+    found = configparser.ConfigParser(interpolation=None, strict=False)
+    with contextlib.suppress(OSError, configparser.Error, UnicodeDecodeError):
+        found.read(path, encoding="utf-8")
+    return found
 
 
 def past_options(words: Sequence[str]) -> list[str]:

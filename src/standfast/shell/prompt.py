@@ -32,9 +32,7 @@ class _Completer(Completer):
         self._words = words
         self._write = write
 
-    def get_completions(self, document: Document, complete_event: CompleteEvent) -> Iterator[Completion]:
-        """Candidates for the word before the cursor."""
-        assert complete_event is not None
+    def get_completions(self, document: Document, complete_event: CompleteEvent) -> Iterator[Completion]:  # noqa: ARG002
         text = document.text_before_cursor
         begun = "" if not text or text[-1].isspace() else text.split()[-1]
         about = self._words.about(text)
@@ -62,7 +60,7 @@ def interact(session: Session) -> int:
             _end(session)
             continue
         run_line(session, text)
-        keep_edits(session)
+        _keep_edits(session)
     return 0
 
 
@@ -76,7 +74,7 @@ def _end(session: Session) -> None:
         session.output.progress("")
 
 
-def keep_edits(session: Session) -> None:
+def _keep_edits(session: Session) -> None:
     """Write down what was edited and not committed, for the case that the terminal or the host goes away."""
     edit = session.edit
     if edit is not None and edit.has_changes:

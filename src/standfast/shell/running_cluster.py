@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 from standfast.base.cib_values import is_true
 from standfast.base.report import Report
 from standfast.base.unknown_names import no_such_resource
-from standfast.client.local_files import chosen_file
+from standfast.client.local_files import CIB_FILE, chosen_file
 
 if TYPE_CHECKING:
     from lxml import etree
@@ -27,26 +27,21 @@ ATTEMPTS_MAX = 8
 class ManagerConnection(Protocol):
     """What is used of client.daemon_connection.Connection."""
 
-    def call(self, verb: str, **arguments: Any) -> Json:
-        """One request, one reply."""
-
-    def stream(self, verb: str, **arguments: Any) -> Iterator[Json]:
-        """One request, many replies."""
-
-    def close(self) -> None:
-        """Hang up."""
+    def call(self, verb: str, **arguments: Any) -> Json: ...
+    def stream(self, verb: str, **arguments: Any) -> Iterator[Json]: ...
+    def close(self) -> None: ...
 
 
 Connect = Callable[[float], ManagerConnection]
 """Opens a connection to the manager whose answers take at most so many seconds. Raises Refused (102) when nobody answers."""
 
 
-def connect_to_manager(timeout_s: float) -> ManagerConnection:
+def _connect_to_manager(timeout_s: float) -> ManagerConnection:
     """The running one, or the file that CIB_file or CIB_shadow names."""
-    from standfast.client.cib_file import CibFile, named
+    from standfast.client.cib_file import CibFile
 
-    if named():
-        return CibFile(named())
+    if path := chosen_file():
+        return CibFile(path)
     from standfast.client.daemon_connection import Connection
 
     return Connection("manager", timeout_s=timeout_s)
@@ -56,7 +51,6 @@ def connect_past_drafts(timeout_s: float) -> ManagerConnection:
     """The same, though a draft is in use: for what compares the two, or makes the draft the cluster's configuration."""
     from standfast.client.cib_file import CibFile
     from standfast.client.daemon_connection import Connection
-    from standfast.client.local_files import CIB_FILE
 
     path = os.environ.get(CIB_FILE, "")
     return CibFile(path) if path else Connection("manager", timeout_s=timeout_s)
@@ -65,7 +59,7 @@ def connect_past_drafts(timeout_s: float) -> ManagerConnection:
 class Cluster:
     """One connection for each call, so that a daemon that was restarted meanwhile does not matter."""
 
-    def __init__(self, connect: Connect = connect_to_manager) -> None:
+    def __init__(self, connect: Connect = _connect_to_manager) -> None:
         self._connect = connect
         self.remark: Callable[[Iterable[Report]], None] = lambda _reports: None
         """Told what a good reply has to say beside its answer."""
@@ -109,7 +103,7 @@ class Cluster:
 
     def apply(self, operations: Sequence[Mapping[str, object]], base_version: str = "", *, is_forced: bool = False) -> str:
         """Change the CIB, all or nothing; gives the new version. With `base_version`, only if the configuration is still that."""
-        arguments: Json = {"operations": [dict(operation) for operation in operations], "client": "crm", "user": user_name()}
+        arguments: Json = {"operations": [dict(operation) for operation in operations], "client": "crm", "user": _user_name()}
         if base_version:
             arguments["base_version"] = base_version
         if is_forced:
@@ -148,12 +142,8 @@ class Cluster:
         found = (item for item in self.resources() if item["active"] and not item["managed"])
         return frozenset(str(item["id"]).partition(":")[0] for item in found)
 
-    def nodes_of(self, resource: str) -> tuple[str, ...]:
-        """Where a resource is active, each node once. Raises Refused (105) when there is no such resource."""
-        return tuple(self.places_of(resource))
-
     def places_of(self, resource: str) -> dict[str, bool]:
-        """The same, each with whether it is promoted there."""
+        """Where a resource is active, and whether it is promoted there. Raises Refused (105) when there is no such resource."""
         found = [item for item in self.resources() if str(item["id"]).partition(":")[0] == resource or item["id"] == resource]
         if not found:
             raise no_such_resource("shell.no-resource", resource, [str(item["id"]) for item in self.resources()])
@@ -180,8 +170,7 @@ def _flat(resources: Sequence[Json]) -> Iterator[Json]:
         yield from _flat(item.get("children") or ())
 
 
-def user_name() -> str:
-    """Who runs the shell."""
+def _user_name() -> str:
     try:
         return pwd.getpwuid(os.geteuid()).pw_name
     except KeyError:

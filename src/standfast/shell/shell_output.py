@@ -1,17 +1,15 @@
-"""What the shell says: answers on stdout, messages on stderr, questions. Colour only on a terminal, and not with NO_COLOR.
-
-Colours of the texts that people read on a terminal: configurations and the status. The text between them stays as it is.
-"""
+"""What the shell says: answers on stdout, messages on stderr, questions. Colour only on a terminal, and not with NO_COLOR."""
 
 from __future__ import annotations
 
 import os
 import re
+import stat
 import sys
 from collections.abc import Callable, Iterable, Mapping
 from typing import TextIO
 
-from standfast.base.report import Report, Severity
+from standfast.base.report import Refused, Report, Severity, error
 
 _LABELS = {
     Severity.DEBUG: ("DEBUG", "2"),
@@ -21,6 +19,19 @@ _LABELS = {
     Severity.ERROR: ("ERROR", "31"),
     Severity.CRITICAL: ("ERROR", "31"),
 }
+
+GREEN, YELLOW, RED, CYAN, PLAIN = "\x1b[32m", "\x1b[33m", "\x1b[31m", "\x1b[36m", "\x1b[0m"
+
+_HEAD = re.compile(r"^(\w+)( [^\s=]+(?=\s|$))?", re.MULTILINE)
+_PART = re.compile(
+    r"^(\t+)(params|meta|utilization|attributes|operations|op_params|op_meta|op \S+|rule|network|storage|primitive|select|to)\b",
+    re.MULTILINE,
+)
+_STATES = (
+    (RED, re.compile(r"\b(OFFLINE|UNCLEAN|FAILED|Timed Out|LOST|WITHOUT quorum|blocked)\b")),
+    (YELLOW, re.compile(r"\b(standby|maintenance|unmanaged|pending|disabled|DISABLED|BLOCKED|Stopped|Starting|Stopping)\b")),
+    (GREEN, re.compile(r"\b(Online|Started|Promoted|Unpromoted|with quorum)\b")),
+)
 
 
 class Output:
@@ -62,26 +73,28 @@ class Output:
         self.err.flush()
 
     def say_all(self, reports: Iterable[Report], place: str = "") -> None:
-        """Several reports, in their order."""
         for report in reports:
             self.say(report, place)
 
     def info(self, text: str) -> None:
-        """An INFO line."""
         self.say(Report("shell.info", Severity.INFO, text))
 
     def warn(self, text: str, remedy: str = "") -> None:
-        """A WARNING line."""
         self.say(Report("shell.warning", Severity.WARNING, text, "", remedy))
 
     def progress(self, text: str) -> None:
-        """A line of progress on stderr."""
         self.err.write(text + "\n")
         self.err.flush()
 
     def ask(self, question: str) -> bool:
         """A yes or no of the person; no when there is nobody to ask, or no answer."""
         return self.answer(question) is True
+
+    def agrees(self, question: str, subject: str, remedy: str, what: str = "nobody is there to agree") -> bool:
+        """As `ask`, for what must not be skipped silently: raises Refused when there is nobody to ask."""
+        if not self.is_interactive:
+            raise Refused(error(f"{subject}.not-agreed", what, "", remedy))
+        return self.ask(question)
 
     def answer(self, question: str) -> bool | None:
         """As `ask`, but None for no answer: nobody is there, or the terminal is gone."""
@@ -97,21 +110,25 @@ class Output:
         return None
 
 
-# ---- text colours ----------------------------------------------------------------------------------------------------
+def unreadable(path: str, fault: OSError, remedy: str = "") -> Refused:
+    return Refused(error("shell.file", f"{path} cannot be read", fault.strerror or str(fault), remedy))
 
 
-GREEN, YELLOW, RED, CYAN, PLAIN = "\x1b[32m", "\x1b[33m", "\x1b[31m", "\x1b[36m", "\x1b[0m"
+def unwritable(path: str, fault: OSError, remedy: str = "") -> Refused:
+    return Refused(error("shell.file", f"{path} cannot be written", fault.strerror or str(fault), remedy))
 
-_HEAD = re.compile(r"^(\w+)( [^\s=]+(?=\s|$))?", re.MULTILINE)
-_PART = re.compile(
-    r"^(\t+)(params|meta|utilization|attributes|operations|op_params|op_meta|op \S+|rule|network|storage|primitive|select|to)\b",
-    re.MULTILINE,
-)
-_STATES = (
-    (RED, re.compile(r"\b(OFFLINE|UNCLEAN|FAILED|Timed Out|LOST|WITHOUT quorum|blocked)\b")),
-    (YELLOW, re.compile(r"\b(standby|maintenance|unmanaged|pending|disabled|DISABLED|BLOCKED|Stopped|Starting|Stopping)\b")),
-    (GREEN, re.compile(r"\b(Online|Started|Promoted|Unpromoted|with quorum)\b")),
-)
+
+def write_file(name: str, text: str, *, is_secret: bool) -> None:
+    """Write a text. One that holds passwords is not for everybody, even if the file was. Raises Refused."""
+    try:
+        handle = os.open(name, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600 if is_secret else 0o666)
+        with open(handle, "w", encoding="utf-8") as file:
+            found = os.fstat(file.fileno())
+            if is_secret and stat.S_ISREG(found.st_mode) and found.st_mode & 0o007:
+                os.fchmod(file.fileno(), stat.S_IMODE(found.st_mode) & ~0o007)
+            file.write(text)
+    except OSError as fault:
+        raise unwritable(name, fault) from fault
 
 
 def coloured_configuration(text: str) -> str:

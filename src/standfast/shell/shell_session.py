@@ -1,7 +1,6 @@
-"""One run of the shell: where one stands, what is being edited, and how a line or a list of words is carried out.
+"""One run of the shell: the stack of levels, and how a line or a list of words is carried out.
 
-Owns: the stack of levels. Does not own: the commands (levels/), what they work with (command_context.py), reading lines
-(main.py, prompt.py). Invariant: the stack is never empty, and its bottom is the root level.
+Does not own: the commands (levels/), what they work with (command_context.py), reading lines (command_files.py, prompt.py).
 """
 
 from __future__ import annotations
@@ -10,6 +9,7 @@ import importlib
 import os
 import time
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from standfast.base.report import Refused, Report
@@ -56,7 +56,7 @@ INSIDE = {"template": "configure", "assist": "configure"}
 
 
 class Session(CommandContext):
-    """One run of the shell."""
+    """Invariant: the stack is never empty, and its bottom is the root level."""
 
     def __init__(
         self,
@@ -65,14 +65,11 @@ class Session(CommandContext):
         options: Options | None = None,
         now_s: Callable[[], float] = time.time,
     ) -> None:
-        """`now_s` is the wall clock, for lifetimes and the dates of the status."""
         super().__init__(output, cluster, options, now_s)
         self.has_ended = False
         self.exit_code = 0
         self._made: dict[str, Level] = {}
         self.stack: list[Level] = [self.level("")]
-
-    # ---- where one stands --------------------------------------------------------------------------------------------
 
     def level(self, name: str) -> Level:
         """The level of that name, made on first use."""
@@ -84,7 +81,6 @@ class Session(CommandContext):
 
     @property
     def here(self) -> Level:
-        """The level one stands on."""
         return self.stack[-1]
 
     @property
@@ -103,13 +99,11 @@ class Session(CommandContext):
 
     def end(self) -> bool:
         """Leave the shell, level by level; the answers to open questions are taken on the way."""
-        while len(self.stack) > 1:
-            if not self.up():
-                return False
-        self.has_ended = True
-        return True
+        self.has_ended = self._to_root()
+        return self.has_ended
 
-    # ---- carrying out ------------------------------------------------------------------------------------------------
+    def _to_root(self) -> bool:
+        return all(self.up() for _ in self.stack[1:])
 
     def run_statement(self, statement: Statement) -> bool:
         """One line of a prompt or file, which stays on the level that it leads to."""
@@ -167,14 +161,14 @@ class Session(CommandContext):
             if notice is not None:
                 self.output.say(notice)
             if len(left) > 1 and left[-1] in ("--help", "-h"):  # wherever it stands, nothing is to be carried out
-                is_good = self.do_help(Call("help", (left[0],)))
+                is_good = self._help(Call("help", (left[0],)))
                 del self.stack[depth:]
                 return is_good
             entered = self.stack[depth:]
             self.is_one_line = bool(entered)
             self.is_whole_run = statement is None
             is_good = self._run(entry, Call(left[0], tuple(left[1:]), _rest_of(statement, len(left))))
-            if entry.name in _MOVES and not entry.method:
+            if entry.name in ("up", "cd", "quit") and not entry.method:
                 return is_good
             while is_good and len(self.stack) > depth:
                 is_good = self.up()
@@ -190,27 +184,31 @@ class Session(CommandContext):
         return is_good
 
     def _run(self, entry: Command, call: Call) -> bool:
-        builtin = _BUILTINS.get(entry.name)
-        if builtin is not None and not entry.method:
-            return builtin(self, call)
-        return self.here.run(entry, call)
+        if entry.method:
+            return self.here.run(entry, call)
+        match entry.name:  # the commands of every level
+            case "help":
+                return self._help(call)
+            case "cd":
+                return self._cd(call)
+            case "ls":
+                self.output.write("\n".join(sorted(self.here.table)))
+                return True
+        return self.up() if entry.name == "up" else self.end()
 
     def _fail(self, refused: Refused, words: Sequence[str], where: str) -> None:
         """Say why, under the name of the command: `ERROR: resource.move: ...`; `where` is its line in a file."""
         self.exit_code = refused.exit_code
-        place = self.here.name
         names = {name for entry in self.here.table.values() for name in entry.names}
         command = next((word for word in words if word in names), "")
-        place = ".".join(part for part in (place, command) if part)
+        place = ".".join(part for part in (self.here.name, command) if part)
         for report in map(explained, refused.reports):
             if where and not report.where:
                 report = report._replace(where=where)  # noqa: PLW2901 - the same report, with its place
             is_placed = bool(report.where) and (not command or report.where.startswith(place))
             self.output.say(report, "" if is_placed else place)
 
-    # ---- commands of every level -------------------------------------------------------------------------------------
-
-    def do_help(self, call: Call) -> bool:
+    def _help(self, call: Call) -> bool:
         """The table of this level, or one entry of it; what this level does not know is looked for on the others."""
         from standfast.shell.help_topics import commands_of_all, level_help, pages_elsewhere, topic_help, topic_named, topic_text
 
@@ -228,27 +226,18 @@ class Session(CommandContext):
         self.output.write(text)
         return True
 
-    def do_ls(self, _call: Call) -> bool:
-        """The names only."""
-        self.output.write("\n".join(sorted(self.here.table)))
-        return True
-
-    def do_cd(self, call: Call) -> bool:
+    def _cd(self, call: Call) -> bool:
         """`cd configure` (from anywhere), `cd ../node`, `cd ..`, `cd` (to the root)."""
         path = call.words[0] if call.words else "/"
-        if path.startswith("/"):
-            while len(self.stack) > 1:
-                if not self.up():
-                    return False
+        if path.startswith("/") and not self._to_root():
+            return False
         for part in [part for part in path.split("/") if part]:
             if part == "..":
                 if not self.up():
                     return False
                 continue
-            if part in LEVELS and part not in self.here.table:  # as if it were typed from the root
-                while len(self.stack) > 1:
-                    if not self.up():
-                        return False
+            if part in LEVELS and part not in self.here.table and not self._to_root():  # as if it were typed from the root
+                return False
             entry, _ = self.find(part)
             if not entry.level:
                 self.output.warn(f"{part} is a command, not a level")
@@ -256,30 +245,9 @@ class Session(CommandContext):
             self.step_into(entry.level)
         return True
 
-    def do_up(self, _call: Call) -> bool:
-        """To the level above."""
-        return self.up()
-
-    def do_quit(self, _call: Call) -> bool:
-        """Out."""
-        return self.end()
-
 
 def _rest_of(statement: Statement | None, count: int) -> Statement | None:
     """The last `count` tokens of a statement as a statement of their own."""
     if statement is None or count == len(statement.tokens):
         return statement
-    from dataclasses import replace
-
     return replace(statement, tokens=statement.tokens[-count:])
-
-
-_MOVES = ("up", "cd", "quit")
-
-_BUILTINS: dict[str, Callable[[Session, Call], bool]] = {
-    "help": Session.do_help,
-    "ls": Session.do_ls,
-    "cd": Session.do_cd,
-    "up": Session.do_up,
-    "quit": Session.do_quit,
-}

@@ -8,13 +8,13 @@ import time
 from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING
 
+from lxml import etree
+
 from standfast.base.report import Report, Severity
 from standfast.shell.command_table import usage_refused
 from standfast.shell.editing import dot_pictures
 
 if TYPE_CHECKING:
-    from lxml import etree
-
     from standfast.compat.crm.configuration import Configuration
     from standfast.shell.command_context import CommandContext
 
@@ -46,8 +46,7 @@ def simulate(session: CommandContext, cib: etree._Element, words: Sequence[str],
     for line in complaints(found):
         session.output.warn(line)
     if "nograph" not in words:
-        program = dot_pictures.viewer()
-        if program:
+        if program := dot_pictures.viewer():
             dot_pictures.show(dot_text(found), program, session.output, "transition graph")
         elif session.output.is_interactive:
             session.output.info("a window and graphviz's xdot would show the transition graph")
@@ -89,9 +88,8 @@ def ignored_resources(
 def scores(session: CommandContext) -> str:
     """The scores of the live cluster (or of CIB_file), and utilization where there is any, as `crm_simulate -sUQ` has them."""
     from standfast.compat.simulation_text import Asked, Injections, Wanted, run, text
-    from standfast.shell.why_and_what_if import document
 
-    cib = document(session)
+    cib = session.cluster.cib()
     has_utilization = cib.find("configuration//utilization") is not None
     asked = Asked(Injections(), run=False, is_saved=False, wanted=Wanted(scores=True, utilization=has_utilization, quiet=True))
     return text(run(cib, asked, *_now(session)), asked)
@@ -110,8 +108,6 @@ def laid_over(cib: etree._Element, configuration: Configuration) -> etree._Eleme
 
 def _as_cib(configuration: Configuration) -> etree._Element:
     """A quorate cluster without any history."""
-    from lxml import etree
-
     versions = {"admin_epoch": "0", "epoch": "0", "num_updates": "0"}
     root = etree.Element("cib")
     named = configuration.root.items() if configuration.root.tag == "cib" else []

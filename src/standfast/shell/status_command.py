@@ -2,20 +2,23 @@
 
 from __future__ import annotations
 
+import json
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
+from standfast.api.status_json import situation_from_json
 from standfast.base.report import Refused, error
 from standfast.base.unknown_names import did_you_mean
 from standfast.client.daemon_connection import engine_status
 from standfast.client.local_files import chosen_file
 from standfast.client.own_links import faults_behind
 from standfast.compat import status_text
-from standfast.compat.fault_reports import fault_reports, journal_reports, node_names
+from standfast.compat.fault_reports import SET_THEM, clocks_apart, fault_reports, journal_reports, node_names, taking_long
 from standfast.compat.status_text_parts import ALL, View
 from standfast.shell.command_table import without, without_output
+from standfast.shell.shell_output import coloured_status
 
 if TYPE_CHECKING:
     from standfast.shell.command_context import CommandContext
@@ -97,8 +100,6 @@ def _apart(words: Sequence[str]) -> list[str]:
 def _coloured(session: CommandContext, text: str, form: str) -> str:
     if form in ("json", "xml") or not session.output.colours_answers:
         return text
-    from standfast.shell.shell_output import coloured_status
-
     return coloured_status(text)
 
 
@@ -108,8 +109,6 @@ Render = Callable[[Json], tuple[str, bool]]
 def _renderer(wanted: Sequence[str], form: str) -> Render:
     """What makes a text, and whether all is well, of a reply."""
     if form == "json":
-        import json
-
         return lambda reply: (json.dumps({k: v for k, v in reply.items() if k not in ("id", "ok")}, indent=2), True)
     if form == "xml":
         from standfast.compat.status_xml import render_xml
@@ -132,10 +131,8 @@ def _with_engine(session: CommandContext, render: Render) -> Render:
     original's lines.)"""
 
     def summary(reply: Json) -> tuple[str, bool]:
-        from standfast.api.status_json import situation_from_json
         from standfast.compat.cluster_findings import lacking, remarks
         from standfast.compat.corosync_text import device_sentence
-        from standfast.compat.fault_reports import SET_THEM, clocks_apart, taking_long
 
         engine, situation = engine_status(), situation_from_json(reply["situation"])
         device = engine.get("device")

@@ -18,6 +18,7 @@ from standfast.base.report import Refused, error
 from standfast.client import shadow_cibs
 from standfast.client.local_files import CIB_FILE, CIB_SHADOW
 from standfast.shell.command_context import CommandContext, SupposedStatus
+from standfast.shell.shell_output import unreadable, write_file
 
 if TYPE_CHECKING:
     from lxml import etree
@@ -85,10 +86,7 @@ def document(session: CommandContext) -> etree._Element:
 
 def load(session: CommandContext, origin: str) -> None:
     """Take the status of the cluster (which forgets all that was supposed), of a draft or of a file. Raises Refused."""
-    if origin in (LIVE, origin_in_use()):
-        session.supposed = None
-        return
-    session.supposed = SupposedStatus(origin, read(origin))
+    session.supposed = None if origin in (LIVE, origin_in_use()) else SupposedStatus(origin, read(origin))
 
 
 def read(origin: str) -> etree._Element:
@@ -101,7 +99,7 @@ def read(origin: str) -> etree._Element:
     try:
         data = shadow_cibs.read(origin.removeprefix(DRAFT)).encode() if origin.startswith(DRAFT) else read_xml_file(origin)
     except OSError as fault:
-        raise Refused(error("shell.file", f"{origin} cannot be read", fault.strerror or str(fault))) from fault
+        raise unreadable(origin, fault) from fault
     parser = etree.XMLParser(remove_blank_text=True, resolve_entities=False, no_network=True, huge_tree=True)
     try:
         root = etree.fromstring(read_xml(data, origin)[0], parser)
@@ -128,15 +126,8 @@ def save(found: SupposedStatus, target: str, configuration: etree._Element | Non
 
     if is_draft:
         shadow_cibs.write(target.removeprefix(DRAFT), cib_text(root), replace=True)
-        return
-    try:
-        with open(target, "w", encoding="utf-8") as file:
-            file.write(cib_text(root))
-    except OSError as fault:
-        raise Refused(error("shell.file", f"{target} cannot be written", fault.strerror or str(fault))) from fault
-
-
-# ---- events ---------------------------------------------------------------------------------------------------------------
+    else:
+        write_file(target, cib_text(root), is_secret=False)
 
 
 def suppose(session: CommandContext, change: str, **events: Any) -> SupposedStatus:

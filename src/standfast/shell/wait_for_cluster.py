@@ -17,8 +17,6 @@ from standfast.shell.running_cluster import WAIT_S_MAX, Cluster
 from standfast.shell.shell_output import Output
 
 Json = dict[str, Any]
-
-
 _PROBED = {0: "running", 7: "not running", 8: "promoted"}
 
 
@@ -39,7 +37,6 @@ class Progress:
         self._over = threading.Event()
         self._end: Callable[[], None] | None = None
         self._thread: threading.Thread | None = None
-        self.actions = 0
 
     def start(self) -> None:
         """Begin to listen; silently nothing when there is no stream of events."""
@@ -68,9 +65,7 @@ class Progress:
         with contextlib.suppress(Refused, OSError, ValueError):
             for event in stream:
                 self._note(event)
-                line = line_of(event)
-                if line:
-                    self.actions += 1
+                if line := line_of(event):
                     self._output.progress(line)
 
     def _note(self, event: Json) -> None:

@@ -1,8 +1,6 @@
 """`crm resource why`, `crm what-if`, `commit --plan`: questions to the scheduler about a copy of the cluster. Nothing is touched.
 
 The scheduler is a pure function, so the questions are answered here, on the CIB that the manager (or CIB_file) gives.
-
-Questions to the scheduler about a copy of the cluster: why, and what if. Nothing real is touched.
 """
 
 from __future__ import annotations
@@ -14,7 +12,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 from standfast.base.primitive_settings import fencing_devices
-from standfast.client.cib_file import named
+from standfast.client.local_files import chosen_file
 from standfast.shell.past_decisions import Decisions, parse, parse_time
 
 if TYPE_CHECKING:
@@ -29,11 +27,6 @@ if TYPE_CHECKING:
 Json = dict[str, Any]
 
 
-def document(session: CommandContext) -> etree._Element:
-    """The whole CIB: CIB_file's, where it is set, else the running cluster's."""
-    return session.cluster.cib()
-
-
 def clock_of(now_s: int) -> Callable[[int], str]:
     """Instants in local time: the time alone for today, else with the date."""
     today = datetime.fromtimestamp(now_s).astimezone().date()
@@ -46,7 +39,6 @@ def clock_of(now_s: int) -> Callable[[int], str]:
 
 
 def why(session: CommandContext, name: str, at: str = "", *, is_full: bool = False, is_json: bool = False) -> bool:
-    """Explain a resource, now or at a past decision."""
     from standfast.scheduler.explain.explain_resource import explain
 
     now_s = int(session.now_s())
@@ -60,7 +52,7 @@ def why(session: CommandContext, name: str, at: str = "", *, is_full: bool = Fal
         when_s = int(root.get("execution-date") or path.stat().st_mtime)
         head = f"As decided at {clock(when_s)} ({path.name}):"
     else:
-        root = document(session)
+        root = session.cluster.cib()
     question = replace(_question(root, when_s), clock=clock, since=lambda element_id: decisions.since(element_id, when_s))
     found = explain(question, name)
     if is_json:
@@ -80,7 +72,7 @@ def _fencing(session: CommandContext, root: etree._Element) -> list[str]:
     """What keeps everything waiting where a lost node is not fenced yet: how its last fencing went."""
     from standfast.compat.status_sections import newest, sentence
 
-    if named() or not fencing_devices(root):
+    if chosen_file() or not fencing_devices(root):
         return []
     status = session.cluster.status()
     unclean = [node["name"] for node in status["situation"]["nodes"] if node["unclean"]]
@@ -129,11 +121,7 @@ def _as_json(explanation: Explanation) -> Json:
     return {"sentence": explanation.sentence(), **plain}
 
 
-# ---- what if ------------------------------------------------------------------------------------------------------------
-
-
 def what_if_node(session: CommandContext, name: str, event: str, *, is_json: bool = False) -> bool:
-    """`what-if node NAME EVENT`."""
     from standfast.scheduler.explain.what_if import suppose_node
 
     question = question_of_now(session)
@@ -141,7 +129,6 @@ def what_if_node(session: CommandContext, name: str, event: str, *, is_json: boo
 
 
 def what_if_resource(session: CommandContext, name: str, task: str, *, is_json: bool = False) -> bool:
-    """`what-if resource NAME fails TASK`."""
     from standfast.scheduler.explain.what_if import suppose_failure
 
     question = question_of_now(session)
@@ -182,9 +169,8 @@ def confirms_off(session: CommandContext, name: str) -> bool:
 
 
 def question_of_now(session: CommandContext) -> Question:
-    """The cluster as it is, for questions to the scheduler."""
     now_s = int(session.now_s())
-    return replace(_question(document(session), now_s), clock=clock_of(now_s))
+    return replace(_question(session.cluster.cib(), now_s), clock=clock_of(now_s))
 
 
 def _question(root: etree._Element, when_s: int) -> Question:

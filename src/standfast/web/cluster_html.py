@@ -1,8 +1,6 @@
 """The first page: a ClusterView as HTML, in sections that the stream of events replaces one by one.
 
-The list of services: what needs attention first, groups and long lists folded, a search, and what can be done with each.
-
-The search and the folding work without a script: the one is a form, the other is the browser's own.
+The list of services starts with what needs attention, and folds groups and long lists. Search and folding need no script.
 """
 
 from __future__ import annotations
@@ -13,7 +11,7 @@ from standfast.base.dataclass import dataclass
 from standfast.base.report import Refused
 from standfast.compat.cluster_findings import Finding
 from standfast.history.history_text import CAUSES, not_served
-from standfast.web.cluster_view import BAD, GOOD, TONES, ClusterView, Node, Service, Stopped, Trouble
+from standfast.web.cluster_view import BAD, GOOD, TONES, ClusterView, NodeView, ServiceView, Stopped, Trouble
 from standfast.web.page_frame import (
     MARKS,
     Action,
@@ -21,18 +19,25 @@ from standfast.web.page_frame import (
     Html,
     action_of_command,
     address,
+    aside,
+    button_link,
     command,
     element,
+    event_list,
     joined,
     section,
     state,
     table,
     to_preview,
+    ways,
 )
 
 COLUMNS = ("services", "failovers"), ("nodes", "events")
 STARTED_MAX, TROUBLES_MAX = 3, 10
 """So many have a button of their own; so many are not folded."""
+
+MANY = 15
+"""With more lines than this the list has a search, and what runs as it should is folded."""
 
 
 def sections(view: ClusterView, searched: str = "") -> dict[str, Html]:
@@ -40,7 +45,7 @@ def sections(view: ClusterView, searched: str = "") -> dict[str, Html]:
     return {
         "state": _state(view),
         "troubles": _troubles(view),
-        "services": service_list(view.services, searched),
+        "services": _service_list(view.services, searched),
         "nodes": _nodes(view),
         "failovers": _failovers(view),
         "events": _events(view),
@@ -54,19 +59,18 @@ def title(view: ClusterView) -> str:
 
 def columns(view: ClusterView, searched: str = "") -> Html:
     """The parts as the page has them: two columns below the state, where there is room."""
-    parts = sections(view) | {"services": services_part(view.services, searched)}
+    parts = sections(view) | {"services": _services_part(view.services, searched)}
     left, right = (element("div", *(parts[name] for name in names), class_="column") for names in COLUMNS)
     return joined([parts["state"], parts["troubles"], left, right])
 
 
 def node_link(name: str) -> Html:
-    """To the page of a node."""
     return element("a", name, href=address("node", name))
 
 
 def _state(view: ClusterView) -> Html:
     apart = element("p", view.apart, class_="notice") if view.apart else None
-    told = element("p", f"As {view.here} knows it, {view.as_of}.", class_="aside")
+    told = aside(f"As {view.here} knows it, {view.as_of}.")
     head = element("h1", state(view.headline, view.tone))
     # Where something is wrong, that comes first: what is stopped on purpose has its buttons in the list of services.
     purpose = _also_stopped(view.stopped) if view.tone == BAD else _stopped(view.stopped)
@@ -89,12 +93,11 @@ def _stopped(found: Sequence[Stopped]) -> Html | None:
 
 
 def _also_stopped(found: Sequence[Stopped]) -> Html | None:
-    """The same in one line."""
     if not found:
         return None
     names = joined(joined([", " if number else "", resource_link(each.id)]) for number, each in enumerate(found[:STARTED_MAX]))
     more = f" and {len(found) - STARTED_MAX} more" if len(found) > STARTED_MAX else ""
-    return element("p", "Stopped on purpose: ", names, more, class_="aside")
+    return aside("Stopped on purpose: ", names, more)
 
 
 def unknown_state(refused: Refused) -> Html:
@@ -119,16 +122,16 @@ def _troubles(view: ClusterView) -> Html:
 def _trouble(trouble: Trouble) -> Html:
     finding = trouble.finding
     when = element("span", f" {trouble.at}", class_="aside") if trouble.at else None
-    what = element("div", element("p", finding.what, when), element("p", "What to do: ", finding.remedy, class_="aside"))
-    ways = [*_ways(finding)]
-    return element("li", what, element("div", *ways, class_="ways") if ways else None)
+    what = element("div", element("p", finding.what, when), aside("What to do: ", finding.remedy))
+    buttons = [*_ways(finding)]
+    return element("li", what, ways(*buttons) if buttons else None)
 
 
 def _ways(finding: Finding) -> Iterator[Html]:
     """The buttons that do what the remedy says."""
     if finding.resource:
         name = finding.resource.partition(":")[0]
-        yield element("a", "Why?", href=address("resource", name), class_="button")
+        yield button_link("Why?", address("resource", name))
         if finding.at_s:
             yield to_preview(Action("cleanup", name), "Clean up …")
     elif (action := action_of_command(finding.remedy)) is not None:
@@ -137,16 +140,16 @@ def _ways(finding: Finding) -> Iterator[Html]:
 
 def _nodes(view: ClusterView) -> Html:
     rows = table(("Name", "State", "Runs", "Links"), map(_node, view.nodes))
-    whole = None if view.in_maintenance else element("div", to_preview(Action("maintain-all")), class_="ways")
+    whole = None if view.in_maintenance else ways(to_preview(Action("maintain-all")))
     return section("nodes", "Nodes", rows, whole)
 
 
-def _node(node: Node) -> tuple[Content, ...]:
+def _node(node: NodeView) -> tuple[Content, ...]:
     links = joined(_links(node)) if node.links else "not known"
     return node_link(node.name), state(node.state, node.tone), str(node.running), links
 
 
-def _links(node: Node) -> Iterator[Content]:
+def _links(node: NodeView) -> Iterator[Content]:
     for number, (end, is_up) in enumerate(node.links):
         yield element("br") if number else None
         if node.is_here:
@@ -161,16 +164,16 @@ def _failovers(view: ClusterView) -> Html:
     if not view.has_record:
         return element("section", id="failovers", hidden=True)
     if not view.failovers:
-        return section("failovers", "Last failovers", element("p", "None is recorded.", class_="aside"))
+        return section("failovers", "Last failovers", aside("None is recorded."))
     rows = [
         (
-            element("a", past.at, href=address("failover", past.failover.id)),
-            past.failover.resource,
-            CAUSES.get(past.failover.cause, past.failover.cause),
-            not_served(past.failover.unserved_ms),
-            f"{past.failover.source} → {past.failover.target}",
+            element("a", when, href=address("failover", failover.id)),
+            failover.resource,
+            CAUSES.get(failover.cause, failover.cause),
+            not_served(failover.unserved_ms),
+            f"{failover.source} → {failover.target}",
         )
-        for past in view.failovers
+        for when, failover in view.failovers
     ]
     return section("failovers", "Last failovers", table(("When", "What", "Cause", "Not served", "From, to"), rows))
 
@@ -178,23 +181,15 @@ def _failovers(view: ClusterView) -> Html:
 def _events(view: ClusterView) -> Html:
     if not view.events:
         return element("section", id="events", hidden=True)
-    lines = [element("li", element("span", when, class_="aside"), " ", text) for when, text in view.events]
-    return section("events", "What happened last", element("ul", *lines, class_="events"))
-
-
-# ---- service html ----------------------------------------------------------------------------------------------------
-
-
-MANY = 15
-"""With more lines than this the list has a search, and what runs as it should is folded."""
+    return section("events", "What happened last", event_list(view.events))
 
 
 @dataclass(frozen=True, slots=True)
 class Line:
     """A resource that stands for itself, or a group with its members."""
 
-    top: Service
-    members: tuple[Service, ...]
+    top: ServiceView
+    members: tuple[ServiceView, ...]
 
     @property
     def tone(self) -> str:
@@ -210,11 +205,10 @@ class Line:
 
 
 def resource_link(name: str) -> Html:
-    """To the page of a resource."""
     return element("a", name, href=address("resource", name))
 
 
-def actions_of(service: Service) -> Iterator[Action]:
+def actions_of(service: ServiceView) -> Iterator[Action]:
     """Start or stop, and the end of a move or ban. A member that its group keeps stopped is started with its group."""
     if service.held:
         yield Action("clear", service.id)
@@ -224,20 +218,14 @@ def actions_of(service: Service) -> Iterator[Action]:
         yield Action("stop", service.id)
 
 
-def services_part(services: Sequence[Service], searched: str = "") -> Html:
+def _services_part(services: Sequence[ServiceView], searched: str = "") -> Html:
     """Heading, search and list. The stream of events replaces the list alone, so that nobody is interrupted while he types."""
-    is_long = len(services) > MANY or bool(searched)
-    return element(
-        "section",
-        element("h2", "Services"),
-        _search(searched) if is_long else None,
-        service_list(services, searched),
-        element("p", element("a", "Add a resource or constraint …", href="/configure", class_="button")),
-        class_="services",
-    )
+    search = _search(searched) if len(services) > MANY or searched else None
+    add = element("p", button_link("Add a resource or constraint …", "/configure"))
+    return element("section", element("h2", "Services"), search, _service_list(services, searched), add, class_="services")
 
 
-def service_list(services: Sequence[Service], searched: str = "") -> Html:
+def _service_list(services: Sequence[ServiceView], searched: str = "") -> Html:
     """The list; with `searched` only what has this word in its name, address, agent, state or nodes."""
     if not services:
         return element("div", element("p", "Nothing is configured yet: ", command("crm configure")), id="services")
@@ -252,21 +240,16 @@ def service_list(services: Sequence[Service], searched: str = "") -> Html:
     bad = sorted((line for line in lines if line.tone != GOOD), key=lambda line: -TONES.index(line.tone))
     good = [line for line in lines if line.tone == GOOD]
     calm = f"{len(good)} {'runs as it' if len(good) == 1 else 'run as they'} should"
-    return element(
-        "div",
-        _list(bad[:MANY]),
-        _folded("more", f"{len(bad) - MANY} more that need a look", bad[MANY:]),
-        _folded("calm", calm, good),
-        id="services",
-    )
+    more = _folded("more", f"{len(bad) - MANY} more that need a look", bad[MANY:])
+    return element("div", _list(bad[:MANY]), more, _folded("calm", calm, good), id="services")
 
 
 def _folded(ident: str, title: str, lines: Sequence[Line]) -> Html | None:
     return element("details", element("summary", title), _list(lines), id=ident, class_="rest") if lines else None
 
 
-def _lines(services: Sequence[Service]) -> list[Line]:
-    found: list[tuple[Service, list[Service]]] = []
+def _lines(services: Sequence[ServiceView]) -> list[Line]:
+    found: list[tuple[ServiceView, list[ServiceView]]] = []
     for service in services:
         if service.depth:
             found[-1][1].append(service)
@@ -289,12 +272,12 @@ def _line(line: Line, *, is_open: bool) -> Html:
     return element("li", fold)
 
 
-def _row(service: Service) -> Html:
+def _row(service: ServiceView) -> Html:
     """What it is and how it is, and beside that what can be done with it."""
     return element("span", _facts(service), _service_ways(service), class_="row")
 
 
-def _facts(service: Service) -> Html:
+def _facts(service: ServiceView) -> Html:
     held = element("span", service.held, class_="aside") if service.held else None
     parts: list[Content] = [
         element("span", resource_link(service.id), class_="who"),
@@ -305,12 +288,12 @@ def _facts(service: Service) -> Html:
     return element("span", *(joined([" ", part]) for part in parts if part is not None), class_="facts")
 
 
-def _text(service: Service) -> str:
+def _text(service: ServiceView) -> str:
     """What a search looks at: what `_facts` shows."""
     return " ".join((service.id, service.what, service.state, service.held))
 
 
-def _service_ways(service: Service) -> Html:
+def _service_ways(service: ServiceView) -> Html:
     short = {"clear": "Clear …", "start": "Start …", "stop": "Stop …"}
     offered = [action for action in actions_of(service) if not (service.should_run and action.name == "stop")]
     links = [to_preview(action, short[action.name], described=action.label) for action in offered]
@@ -321,17 +304,9 @@ def _service_ways(service: Service) -> Html:
 
 
 def _search(searched: str) -> Html:
-    field = element(
-        "input",
-        type="search",
-        name="find",
-        id="find",
-        value=searched,
-        placeholder="name, address, node, stopped …",
-        autocapitalize="none",
-        spellcheck="false",
-        autocomplete="off",
-    )
+    as_typed = {"autocapitalize": "none", "spellcheck": "false", "autocomplete": "off"}
+    hint = "name, address, node, stopped …"
+    field = element("input", type="search", name="find", id="find", value=searched, placeholder=hint, **as_typed)
     label = element("label", "Find", for_="find")
     button = element("button", "Find", class_="quiet")
     return element("form", label, field, button, element("output", id="found"), role="search", action="/", class_="find")

@@ -1,11 +1,7 @@
 """What the page shows of the cluster, as plain values: made of the replies of the local API, without a clock and without IO.
 
-Owns: the choice, the order, the words for a state. Does not own: HTML (cluster_html.py), the sentences of the record (history/),
-what is wrong (compat/cluster_findings.py), nor resources.
-
-What the page shows of each resource: where it runs, as what, whether that is as it should be.
-
-Owns: the words and the tone of a resource's state. Does not own: HTML (cluster_html.py), why it is so (scheduler/explain/).
+Owns: the choice, the order, the words and the tone of a state. Does not own: HTML (cluster_html.py), the sentences of the record
+(history/), what is wrong (compat/cluster_findings.py), why a resource is where it is (scheduler/explain/).
 """
 
 from __future__ import annotations
@@ -36,9 +32,15 @@ if TYPE_CHECKING:
 Json = Mapping[str, Any]
 FAILOVERS_MAX, EVENTS_MAX = 8, 10
 
+GOOD, OFF, NOTE, BAD = "good", "off", "note", "bad"
+"""How a state is marked, from the best to the worst; its words say the same. OFF: so because somebody wants it."""
+TONES = (GOOD, OFF, NOTE, BAD)
+_CONTAINERS = ("group", "clone", "bundle")
+_ROLES = ("Promoted", "Started", "Unpromoted")
+
 
 @dataclass(frozen=True, slots=True)
-class Node:
+class NodeView:
     """A node. `links` are (address, whether something comes over it), as the node sees them that serves the page."""
 
     name: str
@@ -69,14 +71,6 @@ class Stopped:
 
 
 @dataclass(frozen=True, slots=True)
-class Past:
-    """A failover, and when it was."""
-
-    failover: Failover
-    at: str
-
-
-@dataclass(frozen=True, slots=True)
 class ClusterView:
     """All that the first page shows. `apart` says why what is shown of other nodes may be old, "" while this node hears them."""
 
@@ -88,9 +82,9 @@ class ClusterView:
     apart: str
     stopped: tuple[Stopped, ...]
     troubles: tuple[Trouble, ...]
-    services: tuple[Service, ...]
-    nodes: tuple[Node, ...]
-    failovers: tuple[Past, ...]
+    services: tuple[ServiceView, ...]
+    nodes: tuple[NodeView, ...]
+    failovers: tuple[tuple[str, Failover], ...]
     events: tuple[tuple[str, str], ...]
     """(when, sentence), the newest first."""
     in_maintenance: bool
@@ -112,7 +106,7 @@ def view_of(sources: Sources, clock: Clock) -> ClusterView:
     """The view. Raises Malformed for a status that is none."""
     status = sources.status
     situation = situation_from_json(status["situation"])
-    services = services_in(situation, sources.cib)
+    services = _services_in(situation, sources.cib)
     found = [*findings(status, situation, sources.engine, lambda: sources.cib)]
     troubles = tuple(Trouble(finding, clock(finding.at_s * US_PER_S) if finding.at_s else "") for finding in found)
     entries = sources.entries or ()
@@ -128,14 +122,14 @@ def view_of(sources: Sources, clock: Clock) -> ClusterView:
         troubles=troubles,
         services=services,
         nodes=tuple(_node(node, status, sources.engine) for node in sorted_nodes(situation)),
-        failovers=tuple(Past(item, clock(item.entry.at_us)) for item in failovers(entries)[: -FAILOVERS_MAX - 1 : -1]),
+        failovers=tuple((clock(item.entry.at_us), item) for item in failovers(entries)[: -FAILOVERS_MAX - 1 : -1]),
         events=tuple((clock(entry.at_us), sentence(entry)) for entry in told_once(entries)[: -EVENTS_MAX - 1 : -1]),
         in_maintenance=cluster_option(situation, "maintenance-mode") == "true",
         has_record=sources.entries is not None,
     )
 
 
-def _headline(services: Sequence[Service], found: int, here: str, *, is_alone: bool) -> str:
+def _headline(services: Sequence[ServiceView], found: int, here: str, *, is_alone: bool) -> str:
     """What somebody wants to know who was woken up: whether everything is served."""
     down = [service.id for service in services if service.should_run]
     if down:
@@ -159,13 +153,13 @@ def _named(names: Sequence[str]) -> str:
     return listed(names) if len(names) <= NAMED_MAX else f"{len(names)} services"
 
 
-def _tone(services: Sequence[Service], *, has_troubles: bool) -> str:
+def _tone(services: Sequence[ServiceView], *, has_troubles: bool) -> str:
     if any(service.should_run or service.is_suspended or service.wrong_role for service in services):
         return BAD
     return NOTE if has_troubles else OFF if any(service.is_held_back for service in services) else GOOD
 
 
-def _stopped(services: Sequence[Service], entries: Sequence[Entry], clock: Clock) -> tuple[Stopped, ...]:
+def _stopped(services: Sequence[ServiceView], entries: Sequence[Entry], clock: Clock) -> tuple[Stopped, ...]:
     """With who did it: the last change of the resource's target role."""
     by = {}
     for entry in entries:
@@ -200,13 +194,13 @@ def _heard(engine: Json | None) -> set[str]:
     return {str(peer["node"]) for peer in peers if any(is_up for _, is_up in peer["links"])} | {*returning(engine)}
 
 
-def _node(node: NodeStatus, status: Json, engine: Json | None) -> Node:
+def _node(node: NodeStatus, status: Json, engine: Json | None) -> NodeView:
     peer = next((peer for peer in (engine or {}).get("peers", ()) if str(peer["node"]) == node.id), None)
     state = node_state(node)
     tone = BAD if node.unclean or not node.online else NOTE if state != "online" or node.health != "green" else GOOD
     if node.health != "green":
         state += f", health {node.health}"
-    return Node(
+    return NodeView(
         name=node.name,
         state=state,
         tone=tone,
@@ -217,18 +211,8 @@ def _node(node: NodeStatus, status: Json, engine: Json | None) -> Node:
     )
 
 
-# ---- service view ----------------------------------------------------------------------------------------------------
-
-
-GOOD, OFF, NOTE, BAD = "good", "off", "note", "bad"
-"""How a state is marked, from the best to the worst; its words say the same. OFF: so because somebody wants it."""
-TONES = (GOOD, OFF, NOTE, BAD)
-_CONTAINERS = ("group", "clone", "bundle")
-_ROLES = ("Promoted", "Started", "Unpromoted")
-
-
 @dataclass(frozen=True, slots=True)
-class Service:
+class ServiceView:
     """A resource, or a group, clone or bundle. Members of a group stand below it (`depth`). `held`: what a person's move or ban
     has left, which counts until it is cleared. `should_run`: it does not, and nobody has stopped it. `is_held_back`: its own
     target role keeps it stopped or unpromoted, `is_disabled`: its own or its group's. `is_suspended`: it counts as started on a
@@ -258,13 +242,13 @@ class Configured:
     lacks: Mapping[str, str]
 
 
-def services_in(situation: Situation, root: etree._Element) -> tuple[Service, ...]:
+def _services_in(situation: Situation, root: etree._Element) -> tuple[ServiceView, ...]:
     """All resources in the order of the configuration; below a group its members."""
     configured = Configured(addresses_of(root), _held(root), {lack.resource: lack.what for lack in lacks(situation)})
     return tuple(service for top in situation.resources for service in _services(top, situation, configured))
 
 
-def _services(top: ResourceStatus, situation: Situation, configured: Configured) -> Iterator[Service]:
+def _services(top: ResourceStatus, situation: Situation, configured: Configured) -> Iterator[ServiceView]:
     if top.kind != "group":
         yield _service(top, situation, configured)
         return
@@ -273,7 +257,7 @@ def _services(top: ResourceStatus, situation: Situation, configured: Configured)
     nodes = _nodes_of(top)
     state = f"{'Started' if is_fully_active(top) else 'Partly started' if nodes else 'Stopped'}{_on(nodes)}"
     is_off = is_disabled(top)
-    yield Service(
+    yield ServiceView(
         top.id,
         "group",
         f"{state} on purpose" if is_off and not nodes else state,
@@ -287,9 +271,9 @@ def _services(top: ResourceStatus, situation: Situation, configured: Configured)
     yield from members
 
 
-def _after_stopped(members: Sequence[Service]) -> list[Service]:
+def _after_stopped(members: Sequence[ServiceView]) -> list[ServiceView]:
     """The members of a group, where one that is stopped on purpose keeps those after it from running."""
-    out: list[Service] = []
+    out: list[ServiceView] = []
     stopped = ""
     for member in members:
         waits = bool(stopped) and not (member.nodes or member.should_run or member.is_disabled)
@@ -301,14 +285,14 @@ def _after_stopped(members: Sequence[Service]) -> list[Service]:
 
 def _service(
     resource: ResourceStatus, situation: Situation, configured: Configured, group: ResourceStatus | None = None
-) -> Service:
+) -> ServiceView:
     nodes, found = _nodes_of(resource), leaves([resource])
     is_suspended = any(suspended_on(leaf.id, situation) for leaf in found)
     is_off = any(map(is_disabled, (resource, *found)))
     marks = _marks(resource)
     lack = configured.lacks.get(resource.id, "")
     state = f"Not served{_on(nodes)}: suspended" if is_suspended else _state(resource, marks, is_off=is_off)
-    return Service(
+    return ServiceView(
         resource.id,
         configured.addresses.get(resource.id) or (resource.kind if resource.kind in _CONTAINERS else resource.agent),
         state,

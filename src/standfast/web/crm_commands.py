@@ -6,7 +6,6 @@ Everything here blocks and belongs into a thread. The page shows the command; th
 from __future__ import annotations
 
 import io
-import time
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any
 
@@ -14,12 +13,12 @@ from lxml import etree
 
 from standfast.base.dataclass import dataclass
 from standfast.base.report import Refused, error
+from standfast.cib.element_lookup import parts
 from standfast.client.cib_file import CibFile
 from standfast.compat.crm import configuration_changes, configuration_edit, grammar_tables
 from standfast.compat.crm.lexer import statements
 from standfast.compat.crm.statement_parser import keyword_named
 from standfast.shell.agent_lookup import agents, providers
-from standfast.shell.command_context import Options
 from standfast.shell.editing.configure_session import EditState
 from standfast.shell.running_cluster import Cluster, ManagerConnection
 from standfast.shell.shell_output import Output
@@ -46,10 +45,8 @@ class Committed:
 
 def run(connection: ManagerConnection, words: Sequence[str]) -> tuple[bool, str]:
     """Carry a command out: whether it went well, and what it said."""
-    said = io.StringIO()
-    output = Output(said, said, is_interactive=False, environment={"NO_COLOR": "1"})
-    is_good = Session(output, Cluster(lambda _timeout_s: connection), Options()).run_words(words)
-    return is_good, said.getvalue().strip()
+    session, said = _session(connection)
+    return session.run_words(words), said.getvalue().strip()
 
 
 def configure(connection: ManagerConnection, text: str) -> tuple[Committed | None, str]:
@@ -66,9 +63,7 @@ def configure(connection: ManagerConnection, text: str) -> tuple[Committed | Non
 
     if not found:
         raise Refused(error("web.definition", "nothing was typed", "", "primitive NAME AGENT NAME=VALUE..."))
-    said = io.StringIO()
-    output = Output(said, said, is_interactive=False, environment={"NO_COLOR": "1"})
-    session = Session(output, Cluster(lambda _timeout_s: connection), Options())
+    session, said = _session(connection)
     session.step_into("configure")
     agents.cache_clear()  # this process lives on while agents are installed
     providers.cache_clear()
@@ -110,7 +105,7 @@ def words_after(connection: ManagerConnection, line: str) -> tuple[list[str], st
         ), ""
     if keyword_named(first) in ("", "xml"):
         return [], ""
-    completer = Completer(_asking(connection))
+    completer = Completer(_session(connection)[0])
     found = [word for word in completer.complete(f"configure {line.lstrip()}") if not line.endswith(f" {word}")]
     return found[:WORDS_MAX], completer.about(line)
 
@@ -133,8 +128,8 @@ def preview(connection: ManagerConnection, words: Sequence[str]) -> Forecast:
 def _on_a_copy(connection: ManagerConnection, work: Callable[[ManagerConnection], tuple[bool, str]]) -> tuple[Forecast, str]:
     from standfast.scheduler.explain.what_if import Supposition, forecast
 
-    question = question_of_now(_asking(connection))
-    copy = Draft(etree.tostring(question.root))
+    question = question_of_now(_session(connection)[0])
+    copy = CibCopy(etree.tostring(question.root))
     is_good, said = work(copy)
     if not is_good:
         raise Refused(error("web.refused", "the command would be refused", said.removeprefix("ERROR: ")))
@@ -145,14 +140,14 @@ def why(connection: ManagerConnection, resource: str) -> tuple[Explanation, ...]
     """Why it runs where it does, or nowhere. Raises Refused."""
     from standfast.scheduler.explain.explain_resource import explain
 
-    return tuple(explain(question_of_now(_asking(connection)), resource))
+    return tuple(explain(question_of_now(_session(connection)[0]), resource))
 
 
 def what_if_node(connection: ManagerConnection, node: str, event: str) -> Forecast:
     """What the cluster would do if something happened to a node. Raises Refused."""
     from standfast.scheduler.explain.what_if import forecast, suppose_node
 
-    question = question_of_now(_asking(connection))
+    question = question_of_now(_session(connection)[0])
     return forecast(question, suppose_node(question, node, event))
 
 
@@ -160,16 +155,18 @@ def what_if_failure(connection: ManagerConnection, resource: str) -> Forecast:
     """What the cluster would do if a monitor found that a resource does not run any more. Raises Refused."""
     from standfast.scheduler.explain.what_if import forecast, suppose_failure
 
-    question = question_of_now(_asking(connection))
+    question = question_of_now(_session(connection)[0])
     return forecast(question, suppose_failure(question, resource, "monitor"))
 
 
-def _asking(connection: ManagerConnection) -> Session:
-    nowhere = io.StringIO()
-    return Session(Output(nowhere, nowhere, is_interactive=False), Cluster(lambda _timeout_s: connection), Options(), time.time)
+def _session(connection: ManagerConnection) -> tuple[Session, io.StringIO]:
+    """A shell on this connection, and the buffer that gets all it says."""
+    said = io.StringIO()
+    output = Output(said, said, is_interactive=False, environment={"NO_COLOR": "1"})
+    return Session(output, Cluster(lambda _timeout_s: connection)), said
 
 
-class Draft(CibFile):
+class CibCopy(CibFile):
     """A copy of the CIB in memory in place of the running cluster."""
 
     def __init__(self, data: bytes) -> None:
@@ -180,7 +177,6 @@ class Draft(CibFile):
         """As CibFile; failures can be cleaned up, too. What a user may change is checked when he does it."""
         if verb != "resource.cleanup":
             return super().call(verb, **{name: value for name, value in arguments.items() if name != "user"})
-        from standfast.cib.element_lookup import parts
         from standfast.scheduler.explain.suggested_changes import forgotten
 
         root = self.root()
@@ -191,7 +187,6 @@ class Draft(CibFile):
         return {"cleaned": [[name, ""] for name in names]}
 
     def replace(self, data: bytes) -> None:
-        """Another document."""
         self._data = data
 
     def _bytes(self) -> bytes:

@@ -1,7 +1,4 @@
-"""The pages behind the first one: a resource, a node, a failover, the preview of an action, log-in, refusals.
-
-Resources and constraints that somebody types in crm's own syntax: the form, its preview, how to take them back.
-"""
+"""The pages behind the first one: a resource, a node, a failover, previews, log-in, refusals, and definitions in crm's syntax."""
 
 from __future__ import annotations
 
@@ -22,15 +19,19 @@ from standfast.web.page_frame import (
     Visitor,
     action_of_command,
     address,
+    aside,
+    button_link,
     command,
     confirm,
     element,
+    event_list,
+    form,
     joined,
     section,
     state,
     table,
     to_preview,
-    token_field,
+    ways,
 )
 
 if TYPE_CHECKING:
@@ -42,6 +43,14 @@ if TYPE_CHECKING:
 NODE_EVENTS = {"down": "it is lost without a word", "leaves": "it leaves in good order"}
 """What one may ask of a node on the page; the rest are actions, whose previews say the same."""
 
+EXAMPLES = (
+    "primitive vip2 IPaddr2 ip=192.0.2.10 op monitor interval=10s",
+    "group shop vip2 apache",
+    "location shop-first shop 100: NODE",
+    "colocation web-with-db inf: web db",
+    "order db-then-web db web",
+)
+
 
 def resource_page(
     view: ClusterView, name: str, reasons: Sequence[Explanation], about: Iterable[tuple[str, str]], supposed: Forecast | None
@@ -49,7 +58,7 @@ def resource_page(
     """Where it is, why, what can be done with it, what happened to it. `about` is (when, sentence), the newest first."""
     found = [service for service in view.services if service.id == name]
     now = [element("p", state(service.state, service.tone), f" · {service.what}") for service in found]
-    now += [element("p", service.held, class_="aside") for service in found if service.held]
+    now += [aside(service.held) for service in found if service.held]
 
     nodes = {node for service in found for node in service.nodes}
     moves = [Action("move", name, node.name) for node in view.nodes if node.name not in nodes and node.state == "online"]
@@ -60,22 +69,16 @@ def resource_page(
     has_failed = any(trouble.finding.resource.partition(":")[0] == name and trouble.finding.at_s for trouble in view.troubles)
     others = [Action("cleanup", name)] if has_failed else []
     others.append(Action("release" if any(service.in_maintenance for service in found) else "maintain", name))
-    lines = [element("li", element("span", when, class_="aside"), " ", text) for when, text in about]
-
-    return joined(
-        [
-            element("section", element("h1", name), *now),
-            section("why", "Why", *(_reason(reason) for reason in reasons)),
-            section("actions", "What to do", element("div", *map(to_preview, (*own, *moves, *others)), class_="ways")),
-            section(
-                "if",
-                "What would happen",
-                element("a", "What if it fails?", href=f"{address('resource', name, event='fails')}#if", class_="button"),
-                forecast_part(supposed) if supposed is not None else None,
-            ),
-            section("past", "What happened to it", element("ul", *lines, class_="events")) if lines else None,
-        ]
-    )
+    past = list(about)
+    asked = button_link("What if it fails?", f"{address('resource', name, event='fails')}#if")
+    parts = [
+        element("section", element("h1", name), *now),
+        section("why", "Why", *map(_reason, reasons)),
+        section("actions", "What to do", ways(*map(to_preview, (*own, *moves, *others)))),
+        section("if", "What would happen", asked, _forecast_part(supposed) if supposed is not None else None),
+        section("past", "What happened to it", event_list(past)) if past else None,
+    ]
+    return joined(parts)
 
 
 def _reason(reason: Explanation) -> Html:
@@ -110,52 +113,36 @@ def node_page(view: ClusterView, name: str, supposed: Forecast | None) -> Html:
     is_maintained = any("maintenance" in node.state for node in found)
     actions = [Action("online" if is_standby else "standby", node=name)]
     actions += [Action("release-node" if is_maintained else "maintain-node", node=name)] if is_online or is_maintained else []
-    asked = [
-        element("a", f"What if {words}?", href=f"{address('node', name, event=key)}#if", class_="button")
-        for key, words in NODE_EVENTS.items()
+    asked = [button_link(f"What if {words}?", f"{address('node', name, event=key)}#if") for key, words in NODE_EVENTS.items()]
+    parts = [
+        element("section", element("h1", name), *(element("p", state(node.state, node.tone)) for node in found)),
+        section("runs", "What runs there", element("p", names if runs else "Nothing.")),
+        section("actions", "What to do", ways(*map(to_preview, actions))),
+        section("if", "What would happen", ways(*asked), _forecast_part(supposed) if supposed is not None else None),
     ]
-    answer = forecast_part(supposed) if supposed is not None else None
-    return joined(
-        [
-            element("section", element("h1", name), *(element("p", state(node.state, node.tone)) for node in found)),
-            section("runs", "What runs there", element("p", names if runs else "Nothing.")),
-            section("actions", "What to do", element("div", *map(to_preview, actions), class_="ways")),
-            section("if", "What would happen", element("div", *asked, class_="ways"), answer),
-        ]
-    )
+    return joined(parts)
 
 
-def forecast_part(plan: Forecast) -> Html:
+def _forecast_part(plan: Forecast) -> Html:
     """Its lines; what would run nowhere stands out."""
     lines = [line.strip() for line in plan.lines()]
     return element("div", *(element("p", state(line, BAD) if line in plan.lost else line) for line in lines), class_="forecast")
 
 
 def failover_page(failover: Failover, story: Sequence[Entry], clock: Clock) -> Html:
-    """One failover as a timeline."""
     phases = [(str(name), float(ms)) for name, ms in failover.entry.facts.get("phases", ())]
     rows = [(name, duration(ms), PHASES.get(name, "")) for name, ms in phases]
     basis = failover.entry.facts.get("basis")
-    measured = element("p", f"Measured by {failover.target}, {basis}.", class_="aside") if basis else None
-    lines = [element("li", element("span", clock(entry.at_us), class_="aside"), " ", sentence(entry)) for entry in story]
-    return joined(
-        [
-            element(
-                "section",
-                element("h1", f"{resource_name(failover)}: {outage(failover.unserved_ms)}"),
-                element("p", f"{clock(failover.entry.at_us)} · {sentence(failover.entry)}"),
-            ),
-            section("phases", "Where the time went", _bar(phases), table(("Phase", "Took", "What"), rows), measured)
-            if rows
-            else None,
-            section("story", "What all nodes saw around it", element("ul", *lines, class_="events")),
-        ]
-    )
-
-
-def resource_name(failover: Failover) -> str:
-    """With its address, where it has one."""
-    return f"{failover.resource} {failover.address}".strip()
+    measured = aside(f"Measured by {failover.target}, {basis}.") if basis else None
+    head = element("h1", f"{f'{failover.resource} {failover.address}'.strip()}: {outage(failover.unserved_ms)}")
+    parts = [
+        element("section", head, element("p", f"{clock(failover.entry.at_us)} · {sentence(failover.entry)}")),
+        section("phases", "Where the time went", _bar(phases), table(("Phase", "Took", "What"), rows), measured)
+        if rows
+        else None,
+        section("story", "What all nodes saw around it", event_list((clock(entry.at_us), sentence(entry)) for entry in story)),
+    ]
+    return joined(parts)
 
 
 def _bar(phases: Sequence[tuple[str, float]]) -> Html:
@@ -179,21 +166,20 @@ def preview_page(action: Action, visitor: Visitor, plan: Forecast) -> Html:
         element("h1", action.label),
         element("p", "The same as ", command(action.command)),
         element("h2", "What will happen"),
-        forecast_part(plan),
+        _forecast_part(plan),
         element("p", state(stays, NOTE)) if stays else None,
-        element("div", confirm(action, visitor), element("a", "Leave it", href="/", class_="button quiet"), class_="ways"),
+        ways(confirm(action, visitor), element("a", "Leave it", href="/", class_="button quiet")),
     )
 
 
 def done_page(action: Action, said: str, *, is_good: bool) -> Html:
-    """What the command said."""
     target = resource_link(action.resource) if action.resource else node_link(action.node) if action.node else None
     return element(
         "section",
         element("h1", state("Done" if is_good else "That did not work", "good" if is_good else BAD)),
         element("p", command(action.command)),
         element("pre", said) if said else None,
-        element("p", element("a", "The cluster", href="/", class_="button"), " ", target),
+        element("p", button_link("The cluster", "/"), " ", target),
     )
 
 
@@ -220,35 +206,16 @@ def log_in_page(note: str = "") -> Html:
 
 
 def refusal_page(refused: Refused) -> Html:
-    """What a command would say: what, why, what to do."""
-    return element("section", reports_part(refused), element("p", element("a", "The cluster", href="/", class_="button")))
+    return element("section", _reports_part(refused), element("p", button_link("The cluster", "/")))
 
 
-def reports_part(refused: Refused) -> Html:
-    """Each of its reports."""
-    return joined(_report(report.what, report.why, report.remedy) for report in refused.reports)
-
-
-def _report(what: str, why: str, remedy: str) -> Html:
-    return joined(
-        [
-            element("p", state(what, BAD)),
-            element("p", why) if why else None,
-            element("p", "What to do: ", remedy, class_="aside") if remedy else None,
-        ]
-    )
-
-
-# ---- typed html ------------------------------------------------------------------------------------------------------
-
-
-EXAMPLES = (
-    "primitive vip2 IPaddr2 ip=192.0.2.10 op monitor interval=10s",
-    "group shop vip2 apache",
-    "location shop-first shop 100: NODE",
-    "colocation web-with-db inf: web db",
-    "order db-then-web db web",
-)
+def _reports_part(refused: Refused) -> Html:
+    parts: list[Content] = []
+    for report in refused.reports:
+        parts.append(element("p", state(report.what, BAD)))
+        parts.append(element("p", report.why) if report.why else None)
+        parts.append(aside("What to do: ", report.remedy) if report.remedy else None)
+    return joined(parts)
 
 
 def form_page(visitor: Visitor, text: str = "", refused: Refused | None = None, last: Committed | None = None) -> Html:
@@ -258,17 +225,15 @@ def form_page(visitor: Visitor, text: str = "", refused: Refused | None = None, 
         "section",
         *((element("h2", "Committed last"), element("pre", last.text), _undo_button(visitor, last)) if last is not None else ()),
         element("h1", "Add a resource or constraint"),
-        reports_part(refused) if refused is not None else None,
+        _reports_part(refused) if refused is not None else None,
         element("p", "As after ", command("crm configure"), ", one on a line. First you see what would happen."),
-        element(
-            "form",
-            token_field(visitor),
+        form(
+            visitor,
+            "/configure",
             element("label", "Definitions", for_="text"),
             element("textarea", text, id="text", name="text", rows="6", spellcheck="false", autocapitalize="none"),
             element("div", id="words", class_="ways", aria_label="What can follow"),
-            element("div", element("button", "Preview …"), class_="ways"),
-            method="post",
-            action="/configure",
+            ways(element("button", "Preview …")),
         ),
         element("details", element("summary", "Examples"), element("ul", *examples), open=not text),
     )
@@ -276,28 +241,20 @@ def form_page(visitor: Visitor, text: str = "", refused: Refused | None = None, 
 
 def typed_preview(visitor: Visitor, text: str, plan: Forecast, said: str) -> Html:
     """What would come of it, and the button that commits it."""
+    commit = element("button", "Commit", name="step", value="commit")
+    edit = element("button", "Change it", name="step", value="edit", class_="quiet")
     return element(
         "section",
         element("h1", "Add this?"),
         element("pre", text),
         element("pre", said, class_="notice") if said else None,
         element("h2", "What will happen"),
-        forecast_part(plan),
-        element(
-            "form",
-            token_field(visitor),
-            element("input", type="hidden", name="text", value=text),
-            element("button", "Commit", name="step", value="commit"),
-            element("button", "Change it", name="step", value="edit", class_="quiet"),
-            method="post",
-            action="/configure",
-            class_="ways",
-        ),
+        _forecast_part(plan),
+        form(visitor, "/configure", element("input", type="hidden", name="text", value=text), commit, edit, class_="ways"),
     )
 
 
 def typed_failed(text: str, said: str) -> Html:
-    """Why nothing was committed."""
     return element("section", element("h1", state("That did not work", BAD)), element("pre", text), element("pre", said))
 
 
@@ -308,26 +265,19 @@ def typed_done(visitor: Visitor, committed: Committed, said: str) -> Html:
         element("h1", state("Done", GOOD)),
         element("pre", committed.text),
         element("pre", said) if said else None,
-        element("div", element("a", "The cluster", href="/", class_="button"), _undo_button(visitor, committed), class_="ways"),
+        ways(button_link("The cluster", "/"), _undo_button(visitor, committed)),
     )
 
 
 def undone(committed: Committed) -> Html:
-    """What was taken back."""
     return element(
         "section",
         element("h1", state("Taken back", GOOD)),
         element("pre", committed.text),
         element("p", "The configuration is as it was before; what has started is stopped."),
-        element("p", element("a", "The cluster", href="/", class_="button")),
+        element("p", button_link("The cluster", "/")),
     )
 
 
 def _undo_button(visitor: Visitor, committed: Committed) -> Html:
-    return element(
-        "form",
-        token_field(visitor),
-        element("button", "Undo", name="version", value=committed.after.version, class_="quiet"),
-        method="post",
-        action="/undo",
-    )
+    return form(visitor, "/undo", element("button", "Undo", name="version", value=committed.after.version, class_="quiet"))

@@ -1,17 +1,4 @@
-"""A user's live view of the cluster, and the connections that it is read by.
-
-The first page as it changes, for the browsers of one user.
-
-Owns: when the daemons are asked again. While nobody listens nothing is asked; between events only which links carry something.
-A user whom the cluster's access rules restrict gets no events: for him the state is asked for every POLL_S.
-
-A connection to a daemon that a user has made and handed over: what is asked over it is asked with that user's rights.
-
-The kernel tells the daemon who made a connection (SO_PEERCRED, unix(7)), whoever uses it later. Several requests may be under way
-at a time (api/api_protocol.py).
-
-Asks the daemons for what the page shows, with one user's rights, and keeps what need not be asked for again.
-"""
+"""A user's live view of the cluster: his connections to the daemons, what is read over them, and when it is read again."""
 
 from __future__ import annotations
 
@@ -42,9 +29,26 @@ CALL_S_MAX = 30.0
 CALLS_MAX = 32
 Json = dict[str, Any]
 
+ENTRIES_MAX = 1000
+LATE_US = 600 * US_PER_S
+"""After a cut, entries of other members come so late at most, or are seen when the page is opened anew."""
+SHOWN_MS = 5000
+"""A countdown on the page goes in steps of this size."""
+
+GATHER_S, GATHER_S_MAX = 0.03, 2.0
+"""Events come in bursts: so long the first waits for the others."""
+SETTLE_S, LINKS_S, POLL_S = 1.0, 5.0, 2.0
+"""The record has its entry a moment after the event: the state is asked for once more."""
+ALIVE_S = 15.0
+"""A browser that hears nothing for longer than this says so (page.js)."""
+LISTENERS_MAX = 8
+_UNIMPORTANT = ("hello", "report", "action")
+"""Events after which nothing else is shown. The end of an action is followed by a change of the CIB."""
+
 
 class UserConnection:
-    """See the module. `ended` is set when the daemon has hung up."""
+    """A connection to a daemon that a user has made and handed over. The kernel tells the daemon who made it (SO_PEERCRED,
+    unix(7)), so every request has that user's rights. Several may be under way at a time. `ended`: the daemon has hung up."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._writer = writer
@@ -56,7 +60,6 @@ class UserConnection:
 
     @classmethod
     async def over(cls, connection: socket.socket) -> UserConnection:
-        """On a connection that exists."""
         return cls(*await asyncio.open_unix_connection(sock=connection, limit=LINE_BYTES_MAX))
 
     async def call(self, verb: str, **arguments: Any) -> Json:
@@ -82,7 +85,6 @@ class UserConnection:
             raise
 
     def close(self) -> None:
-        """Hang up."""
         self._reading.cancel()
         self._end()
 
@@ -155,18 +157,8 @@ def _hung_up() -> Refused:
     return Refused(error("web.hung-up", what, "", remedy), exit_code=EXIT_DISCONNECTED)
 
 
-# ---- cluster reader --------------------------------------------------------------------------------------------------
-
-
-ENTRIES_MAX = 1000
-LATE_US = 600 * US_PER_S
-"""After a cut, entries of other members come so late at most, or are seen when the page is opened anew."""
-SHOWN_MS = 5000
-"""A countdown on the page goes in steps of this size."""
-
-
 class ClusterReader:
-    """See the module. `engine` is None where Corosync or etcd is the cluster layer."""
+    """Asks the daemons for what the page shows, and caches it. `engine` is None if Corosync or etcd is the cluster layer."""
 
     def __init__(self, manager: UserConnection, engine: UserConnection | None) -> None:
         self.manager = manager
@@ -189,9 +181,8 @@ class ClusterReader:
             view = view_of(Sources(status, cib, engine, entries if self._may_read_record else None), self.clock)
         except Malformed as bad:
             what = "the manager's answer is not understood"
-            raise Refused(
-                error("web.status", what, str(bad), "is standfast-web of the same release? systemctl restart it")
-            ) from bad
+            remedy = "is standfast-web of the same release? systemctl restart it"
+            raise Refused(error("web.status", what, str(bad), remedy)) from bad
         self.cluster = view.cluster
         return view
 
@@ -253,20 +244,6 @@ def links_of(engine: Json | None) -> tuple[object, ...]:
     )
 
 
-# ---- live view -------------------------------------------------------------------------------------------------------
-
-
-GATHER_S, GATHER_S_MAX = 0.03, 2.0
-"""Events come in bursts: so long the first waits for the others."""
-SETTLE_S, LINKS_S, POLL_S = 1.0, 5.0, 2.0
-"""The record has its entry a moment after the event: the state is asked for once more."""
-ALIVE_S = 15.0
-"""A browser that hears nothing for longer than this says so (page.js)."""
-LISTENERS_MAX = 8
-_UNIMPORTANT = ("hello", "report", "action")
-"""Events after which nothing else is shown. The end of an action is followed by a change of the CIB."""
-
-
 def gather_s(took_s: float) -> float:
     """How long to wait after an event when the last state took so long to get. The process that works it out also plans a
     failover: it is left alone two thirds of the time, however large the cluster is."""
@@ -274,7 +251,8 @@ def gather_s(took_s: float) -> float:
 
 
 class LiveView:
-    """See the module."""
+    """The first page as it changes, for the browsers of one user. Nothing is asked while nobody listens, and between events only
+    the links are. A user whom the ACLs restrict gets no events, so his state is polled every POLL_S."""
 
     def __init__(self, reader: ClusterReader) -> None:
         self._reader = reader
@@ -316,9 +294,12 @@ class LiveView:
             news.set()
 
     async def _refresh(self) -> None:
-        """While somebody listens."""
         if self._has_events is None:
-            await self._follow()
+            try:
+                await self._reader.manager.follow("events", self._happened)
+                self._has_events = True
+            except Refused:
+                self._has_events = False
         is_settled = False
         self._changed.set()
         while self._listeners and not self._reader.manager.ended.is_set():
@@ -346,14 +327,6 @@ class LiveView:
         await asyncio.sleep(gather_s(self._took_s))
         self._changed.clear()
         return True
-
-    async def _follow(self) -> None:
-        try:
-            await self._reader.manager.follow("events", self._happened)
-        except Refused:
-            self._has_events = False
-        else:
-            self._has_events = True
 
     def _happened(self, event: dict[str, Any]) -> None:
         if event.get("kind") not in _UNIMPORTANT:

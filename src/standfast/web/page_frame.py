@@ -1,13 +1,8 @@
-"""The frame of every page, its elements, and the actions that it offers.
+"""The frame of every page, the elements that pages share, and the actions that they offer.
 
-The frame of every page, and the elements that pages share. Small functions from values to HTML.
-
-What can be done on the page: each action is a command of `crm`, and nothing else is ever run.
-
-A form names the action, a resource and a node; the words of the command are made here. Names follow a grammar, so that none can
-be taken for an option.
-
-HTML in which text stays text: what is not made by `element` or `joined` is escaped when it is put into an element.
+Text stays text: whatever `element` or `joined` did not make is escaped when it is put into an element.
+Each action is a command of `crm`, and nothing else is ever run. A form names only the action, a resource and a node. Names
+follow a grammar, so that none can be taken for an option.
 """
 
 from __future__ import annotations
@@ -23,6 +18,28 @@ from standfast.base.report import Refused, error
 MARKS = {"good": "●", "off": "◯", "note": "▲", "bad": "■"}
 """A shape for each kind of state, beside its words and its colour."""
 
+_NAME = re.compile(r"\w[\w.:@-]{0,254}\Z")
+
+ACTIONS: dict[str, tuple[str, str]] = {
+    "start": ("resource start RSC", "Start RSC"),
+    "stop": ("resource stop RSC", "Stop RSC"),
+    "move": ("resource move RSC NODE", "Move RSC to NODE"),
+    "clear": ("resource clear RSC", "Let RSC run anywhere again"),
+    "cleanup": ("resource cleanup RSC", "Clean up failures of RSC"),
+    "maintain": ("maintenance on RSC", "Put RSC into maintenance"),
+    "release": ("maintenance off RSC", "Take RSC out of maintenance"),
+    "delete": ("configure delete RSC", "Delete RSC"),
+    "standby": ("node standby NODE", "Put NODE into standby"),
+    "online": ("node online NODE", "Take NODE out of standby"),
+    "maintain-node": ("node maintenance NODE", "Put NODE into maintenance"),
+    "release-node": ("node ready NODE", "Take NODE out of maintenance"),
+    "maintain-all": ("maintenance on", "Put the cluster into maintenance"),
+    "release-all": ("maintenance off", "Take the cluster out of maintenance"),
+}
+"""By its name in forms: the command, and what the button says. RSC and NODE stand for a resource and a node."""
+
+_VOID = frozenset({"br", "input", "link", "meta"})
+
 
 @dataclass(frozen=True, slots=True)
 class Visitor:
@@ -34,7 +51,6 @@ class Visitor:
 
 
 def page(title: str, visitor: Visitor, *content: Content, is_live: bool = False) -> Html:
-    """A whole document."""
     head = element(
         "head",
         element("meta", charset="utf-8"),
@@ -45,7 +61,7 @@ def page(title: str, visitor: Visitor, *content: Content, is_live: bool = False)
         element("script", src="/page.js", defer=True),
         element("noscript", element("meta", http_equiv="refresh", content="10")) if is_live else None,
     )
-    away = element("form", token_field(visitor), element("button", "Log out", class_="quiet"), method="post", action="/logout")
+    away = form(visitor, "/logout", element("button", "Log out", class_="quiet"))
     who = element("div", element("span", visitor.user), away, class_="who") if visitor.user else None
     name = element("a", visitor.cluster or "Standfast", href="/", class_="name")
     body = element(
@@ -69,7 +85,6 @@ def state(text: str, tone: str) -> Html:
 
 
 def command(text: str) -> Html:
-    """Something to type."""
     return element("code", text)
 
 
@@ -79,7 +94,7 @@ def address(*parts: str, **query: str) -> str:
     return f"{path}?{urlencode(query)}" if query else path
 
 
-def table(heads: Sequence[str], rows: Iterable[Sequence[Content]], *, class_: str = "") -> Html:
+def table(heads: Sequence[str], rows: Iterable[Sequence[Content]]) -> Html:
     """A table whose cells know their column's name: on a phone they stand below each other, each with its name."""
     top = element("thead", element("tr", *(element("th", head, scope="col") for head in heads)))
     body = [
@@ -90,7 +105,7 @@ def table(heads: Sequence[str], rows: Iterable[Sequence[Content]], *, class_: st
         )
         for row in rows
     ]
-    return element("table", top, element("tbody", *body), class_=class_)
+    return element("table", top, element("tbody", *body))
 
 
 def to_preview(action: Action, label: str = "", described: str = "") -> Html:
@@ -102,36 +117,31 @@ def to_preview(action: Action, label: str = "", described: str = "") -> Html:
 def confirm(action: Action, visitor: Visitor) -> Html:
     """The button that carries an action out."""
     hidden = [element("input", type="hidden", name=name, value=value) for name, value in action.fields.items() if value]
-    return element("form", token_field(visitor), *hidden, element("button", action.label), method="post", action="/do")
+    return form(visitor, "/do", *hidden, element("button", action.label))
 
 
-def token_field(visitor: Visitor) -> Html:
-    """What shows that a form is of our own page."""
-    return element("input", type="hidden", name="token", value=visitor.token)
+def form(visitor: Visitor, path: str, *content: Content, class_: str = "") -> Html:
+    """A form to post, with the token that shows it is from our own page."""
+    token = element("input", type="hidden", name="token", value=visitor.token)
+    return element("form", token, *content, method="post", action=path, class_=class_)
 
 
-# ---- page actions ----------------------------------------------------------------------------------------------------
+def button_link(label: str, href: str) -> Html:
+    return element("a", label, href=href, class_="button")
 
 
-_NAME = re.compile(r"\w[\w.:@-]{0,254}\Z")
+def ways(*buttons: Content) -> Html:
+    return element("div", *buttons, class_="ways")
 
-ACTIONS: dict[str, tuple[str, str]] = {
-    "start": ("resource start RSC", "Start RSC"),
-    "stop": ("resource stop RSC", "Stop RSC"),
-    "move": ("resource move RSC NODE", "Move RSC to NODE"),
-    "clear": ("resource clear RSC", "Let RSC run anywhere again"),
-    "cleanup": ("resource cleanup RSC", "Clean up failures of RSC"),
-    "maintain": ("maintenance on RSC", "Put RSC into maintenance"),
-    "release": ("maintenance off RSC", "Take RSC out of maintenance"),
-    "delete": ("configure delete RSC", "Delete RSC"),
-    "standby": ("node standby NODE", "Put NODE into standby"),
-    "online": ("node online NODE", "Take NODE out of standby"),
-    "maintain-node": ("node maintenance NODE", "Put NODE into maintenance"),
-    "release-node": ("node ready NODE", "Take NODE out of maintenance"),
-    "maintain-all": ("maintenance on", "Put the cluster into maintenance"),
-    "release-all": ("maintenance off", "Take the cluster out of maintenance"),
-}
-"""By its name in forms: the command, and what the button says. RSC and NODE stand for a resource and a node."""
+
+def aside(*content: Content) -> Html:
+    return element("p", *content, class_="aside")
+
+
+def event_list(events: Iterable[tuple[str, str]]) -> Html:
+    """Of (when, sentence)."""
+    lines = (element("li", element("span", when, class_="aside"), " ", text) for when, text in events)
+    return element("ul", *lines, class_="events")
 
 
 @dataclass(frozen=True, slots=True)
@@ -149,12 +159,10 @@ class Action:
 
     @property
     def command(self) -> str:
-        """What a person would type."""
         return f"crm {' '.join(self.words)}"
 
     @property
     def label(self) -> str:
-        """What its button says."""
         return " ".join(self._filled(ACTIONS[self.name][1]))
 
     @property
@@ -176,9 +184,8 @@ def action_of(fields: Mapping[str, str]) -> Action:
     resource, node = (fields.get(field, "") if word in needed else "" for field, word in (("resource", "RSC"), ("node", "NODE")))
     for word, given in (("RSC", resource), ("NODE", node)):
         if word in needed and not _NAME.match(given):
-            raise Refused(
-                error("web.name", f"{given!r} is no name of a resource or node", "", "go back, and choose one of the page")
-            )
+            what = f"{given!r} is no name of a resource or node"
+            raise Refused(error("web.name", what, "", "go back, and choose one of the page"))
     return Action(name, resource, node)
 
 
@@ -191,12 +198,6 @@ def action_of_command(command: str) -> Action | None:
             names = dict(zip(parts, words, strict=True))
             return Action(name, names.get("RSC", ""), names.get("NODE", ""))
     return None
-
-
-# ---- html elements ---------------------------------------------------------------------------------------------------
-
-
-_VOID = frozenset({"br", "input", "link", "meta"})
 
 
 class Html(str):
@@ -220,7 +221,6 @@ def element(tag: str, *content: Content, **attributes: Attribute) -> Html:
 
 
 def joined(parts: Iterable[Content]) -> Html:
-    """Parts one after the other."""
     return Html("".join(part if isinstance(part, Html) else escape(part) for part in parts if part is not None))
 
 

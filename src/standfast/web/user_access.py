@@ -1,13 +1,4 @@
-"""Who is logged in to the page, and what each user has.
-
-What one logged-in user has: the connections that he handed over, his view of the cluster, and room for his commands.
-
-Tickets and sessions: who is logged in to the page. Time is an argument, and so is chance.
-
-A ticket stands for the connections to the daemons that a user has handed over (`Access`); it can be redeemed once, within
-TICKET_S. Then it is a session, with a secret for the cookie and another for the forms. An access that nobody can use any more is
-dropped. Invariant: an access is held by one ticket or one session.
-"""
+"""Who is logged in to the page, and what each user has: his connections, his view of the cluster, and room for his commands."""
 
 from __future__ import annotations
 
@@ -17,7 +8,7 @@ import math
 import socket
 from collections.abc import Callable, Mapping
 from hashlib import sha256
-from typing import Generic, TypeVar
+from typing import Concatenate, Generic, ParamSpec, TypeVar
 
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import Entropy
@@ -27,10 +18,18 @@ from standfast.web.live_view import ClusterReader, LiveView, ThreadConnection, U
 
 WAITING_MAX = 4
 T = TypeVar("T")
+P = ParamSpec("P")
+
+TICKET_S, SESSION_S = 300.0, 24 * 3600.0
+TICKETS_MAX, SESSIONS_MAX = 16, 32
+TICKET_BYTES = 10
+"""A ticket of 80 random bits is typed in half a minute, and cannot be guessed within its time at any rate."""
+
+Access = TypeVar("Access")
 
 
 class UserAccess:
-    """See the module."""
+    """What one logged-in user has."""
 
     def __init__(self, user: str, manager: UserConnection, engine: UserConnection | None) -> None:
         self.user = user
@@ -59,7 +58,7 @@ class UserAccess:
         """The manager has hung up: a new one would not know whose this is."""
         return self.reader.manager.ended.is_set()
 
-    async def command(self, work: Callable[[ThreadConnection], T]) -> T:
+    async def command(self, work: Callable[Concatenate[ThreadConnection, P], T], *arguments: P.args, **named: P.kwargs) -> T:
         """Run something of the shell in a thread, one at a time. Raises Refused."""
         if self._waiting >= WAITING_MAX:
             raise Refused(error("web.busy", f"{WAITING_MAX} commands are waiting already", "", "try again in a moment"))
@@ -67,30 +66,18 @@ class UserAccess:
         try:
             async with self._commands:
                 connection = ThreadConnection(self.reader.manager, asyncio.get_running_loop(), self.user)
-                return await asyncio.to_thread(work, connection)
+                return await asyncio.to_thread(work, connection, *arguments, **named)
         finally:
             self._waiting -= 1
 
     def close(self) -> None:
-        """Hang up."""
         for connection in self._connections:
             connection.close()
         self.live.wake()
 
 
-# ---- logins ----------------------------------------------------------------------------------------------------------
-
-
-TICKET_S, SESSION_S = 300.0, 24 * 3600.0
-TICKETS_MAX, SESSIONS_MAX = 16, 32
-TICKET_BYTES = 10
-"""A ticket of 80 random bits is typed in half a minute, and cannot be guessed within its time at any rate."""
-
-Access = TypeVar("Access")
-
-
 @dataclass(frozen=True, slots=True)
-class Session(Generic[Access]):
+class Login(Generic[Access]):
     """One log-in. `token` goes into every form; `until_s` is when it ends."""
 
     access: Access
@@ -99,14 +86,19 @@ class Session(Generic[Access]):
 
 
 class Logins(Generic[Access]):
-    """See the module. Secrets are kept as their digests only."""
+    """Tickets and sessions. Time and chance are arguments, and secrets are kept only as digests.
+
+    A ticket stands for the connections that a user has handed over (`Access`), and can be redeemed once, within TICKET_S. It then
+    becomes a session, with one secret for the cookie and another for the forms. An access that nobody can use is dropped.
+    Invariant: an access is held by one ticket or one session.
+    """
 
     def __init__(self, entropy: Entropy, drop: Callable[[Access], None]) -> None:
         """`drop` is called with each access that nobody can use any more."""
         self._entropy = entropy
         self._drop = drop
         self._tickets: dict[bytes, tuple[float, Access]] = {}
-        self._sessions: dict[bytes, Session[Access]] = {}
+        self._sessions: dict[bytes, Login[Access]] = {}
 
     def issue(self, now_s: float, access: Access) -> str:
         """A new ticket, to be typed or followed: `k7dq-2mfa-9xtu-w3pb`."""
@@ -124,13 +116,12 @@ class Logins(Generic[Access]):
         if found is None:
             return None
         cookie = self._entropy(32).hex()
-        self._sessions[_digest(cookie)] = Session(found[1], self._entropy(16).hex(), now_s + SESSION_S)
+        self._sessions[_digest(cookie)] = Login(found[1], self._entropy(16).hex(), now_s + SESSION_S)
         while len(self._sessions) > SESSIONS_MAX:
             self._drop(self._sessions.pop(next(iter(self._sessions))).access)
         return cookie
 
-    def find(self, now_s: float, cookie: str) -> Session[Access] | None:
-        """The session of a cookie."""
+    def find(self, now_s: float, cookie: str) -> Login[Access] | None:
         session = self._sessions.get(_digest(cookie))
         return session if session is not None and session.until_s > now_s else None
 
@@ -139,24 +130,20 @@ class Logins(Generic[Access]):
         return tuple(session.access for session in self._sessions.values())
 
     def end(self, cookie: str) -> None:
-        """Log out."""
         session = self._sessions.pop(_digest(cookie), None)
         if session is not None:
             self._drop(session.access)
 
     def close(self) -> None:
-        """The page is served no more."""
         self.expire(math.inf)
 
     def expire(self, now_s: float) -> None:
-        """Drop what is too old."""
         for key in [key for key, (until_s, _) in self._tickets.items() if until_s <= now_s]:
             self._drop(self._tickets.pop(key)[1])
         for key in [key for key, session in self._sessions.items() if session.until_s <= now_s]:
             self._drop(self._sessions.pop(key).access)
 
     def check(self) -> None:
-        """The invariant."""
         held = [id(access) for _, access in self._tickets.values()] + [id(session.access) for session in self._sessions.values()]
         assert len(held) == len(set(held))
 

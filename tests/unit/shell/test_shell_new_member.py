@@ -16,7 +16,7 @@ from standfast.shell.command_context import CommandContext
 from standfast.shell.crmsh_options import InitWords
 from standfast.shell.hosts import cluster_members, create_cluster, node_services, own_networks
 from standfast.shell.hosts.create_cluster import FirstAddress, followed_check
-from standfast.shell.hosts.other_nodes import Done
+from standfast.shell.hosts.other_nodes import NodeResult
 from standfast.shell.levels import corosync as level_corosync
 from standfast.shell.running_cluster import Cluster
 from standfast.shell.shell_output import Output
@@ -185,9 +185,9 @@ def test_hosts_are_added_by_ssh_with_a_token_that_no_list_of_processes_shows(
             assert (verb, arguments["count"]) == ("engine.invite", 1)
             return {"token": next(made)}
 
-    def run(*call: object, typed: bytes) -> list[Done]:
+    def run(*call: object, typed: bytes) -> list[NodeResult]:
         asked.append((*call, typed))
-        return [Done("b", 0, b"", "")] if typed == b"one\n" else [Done("c", 1, b"", "ERROR: it belongs to a cluster")]
+        return [NodeResult("b", 0, b"", "")] if typed == b"one\n" else [NodeResult("c", 1, b"", "ERROR: it belongs to a cluster")]
 
     monkeypatch.setattr(cluster_members, "refuse_bare_host", lambda: None)
     monkeypatch.setattr(cluster_members, "Connection", lambda _name: Engine())
@@ -199,15 +199,15 @@ def test_hosts_are_added_by_ssh_with_a_token_that_no_list_of_processes_shows(
 def test_a_member_is_asked_for_a_token_by_ssh(session: CommandContext, monkeypatch: pytest.MonkeyPatch) -> None:
     asked: list[tuple[object, ...]] = []
 
-    def run(*call: object) -> list[Done]:
+    def run(*call: object) -> list[NodeResult]:
         asked.append(call)
-        return [Done("node1", 0, b'{"token": "no such token"}', "")]
+        return [NodeResult("node1", 0, b'{"token": "no such token"}', "")]
 
     monkeypatch.setattr(cluster_members, "run_everywhere", run)
     with pytest.raises(Refused, match="token"):
         cluster_members.join(session, "", "node1", is_replacing=False)
     assert asked == [(("node1",), "", "crm -o json cluster invite")]
-    monkeypatch.setattr(cluster_members, "run_everywhere", lambda *_: [Done("node1", 255, b"", "no route to host")])
+    monkeypatch.setattr(cluster_members, "run_everywhere", lambda *_: [NodeResult("node1", 255, b"", "no route to host")])
     with pytest.raises(Refused, match=r"no route to host \(type crm cluster invite on node1"):
         cluster_members.join(session, "", "node1", is_replacing=False)
 

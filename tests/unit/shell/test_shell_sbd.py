@@ -21,7 +21,7 @@ from standfast.executor.agent_metadata import AgentMetadata, Parameter
 from standfast.runtime.local_host import MARKER
 from standfast.shell.editing.configuration_attributes import put_property
 from standfast.shell.hosts import sbd_setup
-from standfast.shell.hosts.other_nodes import Done
+from standfast.shell.hosts.other_nodes import NodeResult
 
 if TYPE_CHECKING:
     from tests.unit.shell.shell_rig import INSTALLED, Shell
@@ -64,13 +64,13 @@ class World:
         self.done.append(f"create {path}")
         self.disks[path] = dict(times)
 
-    def run(self, nodes: Sequence[str], _local: str, script: str) -> list[Done]:
+    def run(self, nodes: Sequence[str], _local: str, script: str) -> list[NodeResult]:
         if script == sbd_setup.READ_FILE:
             files = [(node, self.other_file if node == "test-node-2" else self.file) for node in nodes]
-            return [Done(node, 0, f"{file}\n{file.read_text()}".encode(), "") for node, file in files]
+            return [NodeResult(node, 0, f"{file}\n{file.read_text()}".encode(), "") for node, file in files]
         if script.startswith("printf"):
             self.done.append(f"write on {' '.join(nodes)}")
-            return [Done(node, subprocess.call(["sh", "-c", script]), b"", "") for node in nodes]
+            return [NodeResult(node, subprocess.call(["sh", "-c", script]), b"", "") for node in nodes]
         self.survives_hangup = signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
         if script == sbd_setup.STOP and self.is_interrupted:
             raise KeyboardInterrupt
@@ -82,7 +82,7 @@ class World:
             lost[self.broken] = "sbd does not run: journalctl -u sbd may say why"
             self.broken = "" if self.starts_again else self.broken
         lost |= {self.lacking: "it is not there"} if script.startswith("[ -e /dev/watchdog7") else {}
-        return [Done(n, 255, b"", lost[n]) if n in lost else Done(n, 0, b"/dev/watchdog\nMon\n", "") for n in nodes]
+        return [NodeResult(n, 255, b"", lost[n]) if n in lost else NodeResult(n, 0, b"/dev/watchdog\nMon\n", "") for n in nodes]
 
     def option(self, name: str) -> str | None:
         return next((pair.get("value") for pair in self.root.iterfind(f".//crm_config//nvpair[@name='{name}']")), None)

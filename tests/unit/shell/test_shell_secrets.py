@@ -11,7 +11,7 @@ from standfast.base.report import Refused
 from standfast.client.secret_files import read_secret
 from standfast.shell.editing import resource_secrets
 from standfast.shell.editing.resource_secrets import ResourceSecrets
-from standfast.shell.hosts.other_nodes import Done
+from standfast.shell.hosts.other_nodes import NodeResult
 
 if TYPE_CHECKING:
     from tests.unit.shell.shell_rig import SESSION, Shell
@@ -26,11 +26,11 @@ def elsewhere(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """What was done on other nodes."""
     done: list[str] = []
 
-    def run(nodes: tuple[str, ...], _: str, command: str) -> list[Done]:
+    def run(nodes: tuple[str, ...], _: str, command: str) -> list[NodeResult]:
         done.extend(f"{node}: {command}" for node in nodes)
-        return [Done(node, 0, b"", "") for node in nodes]
+        return [NodeResult(node, 0, b"", "") for node in nodes]
 
-    def copy(nodes: tuple[str, ...], path: str) -> list[Done]:
+    def copy(nodes: tuple[str, ...], path: str) -> list[NodeResult]:
         return run(nodes, "", f"copy {Path(path).name}")
 
     monkeypatch.setattr(resource_secrets, "run_everywhere", run)
@@ -100,7 +100,9 @@ def test_a_value_that_was_changed_by_hand_is_not_shown(shell: Shell, elsewhere: 
 
 
 def test_a_node_that_was_not_reached_is_named(shell: Shell, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    monkeypatch.setattr(resource_secrets, "run_everywhere", lambda nodes, *_: [Done(nodes[0], 255, b"", "no route to host")])
+    monkeypatch.setattr(
+        resource_secrets, "run_everywhere", lambda nodes, *_: [NodeResult(nodes[0], 255, b"", "no route to host")]
+    )
     ResourceSecrets(shell.session, tmp_path).set("ha-vip", "password", "hush")
     said = shell.session.output.err.getvalue()  # type: ignore[union-attr]
     assert "test-node-2 does not have the secret yet: no route to host (later, here: cibsecret sync)" in said
@@ -114,7 +116,9 @@ def test_nothing_becomes_a_secret_that_a_node_with_release_0_2_0_would_lack(
     known = {"nodes": [{"node": "test-node-2", "release": "any", "level": level}]}
     shell.manager.verb_releases = lambda _: known  # type: ignore[attr-defined]
     monkeypatch.setattr(resource_secrets, "engine_status", lambda: {"level": 2})
-    monkeypatch.setattr(resource_secrets, "run_everywhere", lambda nodes, *_: [Done(nodes[0], 255, b"", "no route to host")])
+    monkeypatch.setattr(
+        resource_secrets, "run_everywhere", lambda nodes, *_: [NodeResult(nodes[0], 255, b"", "no route to host")]
+    )
     if is_refused:
         with pytest.raises(Refused, match="would be blocked"):
             ResourceSecrets(shell.session, tmp_path).set("ha-vip", "password", "hush")

@@ -7,8 +7,8 @@ from importlib.util import find_spec
 from pathlib import Path
 
 from standfast.shell import levels
+from standfast.shell.command_context import module_of
 from standfast.shell.levels.corosync import _TOOLS
-from standfast.shell.tool_process import module_of
 
 
 def test_the_tools_are_there() -> None:

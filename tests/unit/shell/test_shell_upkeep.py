@@ -14,7 +14,7 @@ from standfast.base.releases import NEWEST
 from standfast.executor.agent_metadata import Action, AgentMetadata
 from standfast.shell import agent_by_hand
 from standfast.shell.hosts import all_nodes, other_nodes
-from standfast.shell.hosts.other_nodes import Done
+from standfast.shell.hosts.other_nodes import NodeResult
 from standfast.shell.levels import cluster as level_cluster
 from standfast.shell.levels import corosync as level_corosync
 from standfast.shell.shell_output import Output
@@ -173,9 +173,9 @@ def test_services_are_started_where_it_was_said(conf: Path, monkeypatch: pytest.
     assert conf.exists()
     asked: list[tuple[tuple[str, ...], str]] = []
 
-    def run_everywhere(nodes: tuple[str, ...], _local: str, command: str) -> list[Done]:
+    def run_everywhere(nodes: tuple[str, ...], _local: str, command: str) -> list[NodeResult]:
         asked.append((nodes, command))
-        return [Done(node, int(node == "test-node-2" and "restart" in command), b"", "") for node in nodes]
+        return [NodeResult(node, int(node == "test-node-2" and "restart" in command), b"", "") for node in nodes]
 
     monkeypatch.setattr(all_nodes, "run_everywhere", run_everywhere)
     assert Shell().run("cluster", "stop", "test-node-2")[0]
@@ -282,9 +282,9 @@ def test_an_edit_that_went_wrong_changes_nothing(conf: Path, monkeypatch: pytest
 def test_the_server_of_the_third_vote_is_asked_by_ssh(conf: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     asked = []
 
-    def run(*call: object) -> list[Done]:
+    def run(*call: object) -> list[NodeResult]:
         asked.append(call)
-        return [Done("192.0.2.9", 0, b"Cluster one\n", "")]
+        return [NodeResult("192.0.2.9", 0, b"Cluster one\n", "")]
 
     monkeypatch.setattr(level_corosync, "run_everywhere", run)
     assert "names no server for a third vote" in corosync("status", "qnetd")[2]
@@ -333,13 +333,13 @@ def commands(conf: Path, monkeypatch: pytest.MonkeyPatch) -> list[str]:
     assert conf.exists()
     found: list[str] = []
 
-    def run(nodes: Sequence[str], _local: str, command: str) -> list[Done]:
+    def run(nodes: Sequence[str], _local: str, command: str) -> list[NodeResult]:
         found.append(command)
-        return [Done(node, 0, b"", "") for node in nodes]
+        return [NodeResult(node, 0, b"", "") for node in nodes]
 
-    def copy(nodes: Sequence[str], path: str) -> list[Done]:
+    def copy(nodes: Sequence[str], path: str) -> list[NodeResult]:
         found.append(f"copy {Path(path).name} to {' '.join(nodes)}")
-        return [Done(node, 0, b"", "") for node in nodes]
+        return [NodeResult(node, 0, b"", "") for node in nodes]
 
     monkeypatch.setattr(all_nodes, "run_everywhere", run)
     monkeypatch.setattr(all_nodes, "copy_everywhere", copy)
@@ -367,7 +367,7 @@ def test_another_name_for_the_cluster_needs_all_nodes_to_stop(
 def test_a_cluster_keeps_its_name_while_a_node_cannot_be_reached(
     conf: Path, commands: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(all_nodes, "run_everywhere", lambda nodes, *_: [Done(nodes[1], 255, b"", "no route to host")])
+    monkeypatch.setattr(all_nodes, "run_everywhere", lambda nodes, *_: [NodeResult(nodes[1], 255, b"", "no route to host")])
     good, _, err = Shell(is_forced=True).run("cluster", "rename", "berlin")
     assert not good
     assert "test-node-2 cannot be reached by ssh" in err

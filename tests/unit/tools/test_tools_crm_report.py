@@ -10,7 +10,7 @@ import pytest
 
 from standfast.shell.crmsh_options import words_for_crm_report
 from standfast.shell.hosts import other_nodes
-from standfast.shell.hosts.other_nodes import Done
+from standfast.shell.hosts.other_nodes import NodeResult
 from standfast.tools.pacemaker import crm_report
 from standfast.tools.pacemaker.crm_report import SECRETS, _unpack, masked
 
@@ -78,9 +78,9 @@ def test_options_that_are_repeated_all_count(tmp_path: Path, capsys: pytest.Capt
 def test_other_nodes_are_asked_for_the_same(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     asked = []
 
-    def run(nodes: list[str], _local: str, command: str) -> list[Done]:
+    def run(nodes: list[str], _local: str, command: str) -> list[NodeResult]:
         asked.append((nodes, command))
-        return [Done(node, 255, b"", "no route") for node in nodes]
+        return [NodeResult(node, 255, b"", "no route") for node in nodes]
 
     monkeypatch.setattr(other_nodes, "run_everywhere", run)
     monkeypatch.setattr(other_nodes, "chosen_nodes", lambda _cluster, names: (tuple(names), "a"))

@@ -21,7 +21,7 @@ from standfast.client import web_page
 from standfast.runtime.api_server import Caller, LineServer, failure, success
 from standfast.scheduler.plan import schedule
 from standfast.scheduler.simulate import execute
-from standfast.web.crm_commands import Draft
+from standfast.web.crm_commands import CibCopy
 
 Json = dict[str, Any]
 T = TypeVar("T")
@@ -44,7 +44,7 @@ class StoredCluster:
     """The daemons' answers. `denied` are verbs that the access rules keep from the user."""
 
     def __init__(self, cib: str = CIB) -> None:
-        self.draft = Draft(cib.encode())
+        self.draft = CibCopy(cib.encode())
         self.entries: list[Json] = []
         self.on_their_way: list[str] = []
         self.denied: set[str] = set()

@@ -12,7 +12,7 @@ import pytest
 
 from standfast.shell.editing.configuration_faults import host_addresses
 from standfast.web import crm_commands
-from standfast.web.crm_commands import Draft
+from standfast.web.crm_commands import CibCopy
 
 if TYPE_CHECKING:
     from tests.unit.web.page_rig import CIB, PageRig
@@ -82,7 +82,7 @@ def test_undo_after_changes_of_others(page: PageRig) -> None:
     assert (status, "changed by somebody else meanwhile: cib-bootstrap-options" in words(answer)) == (409, True), words(answer)
 
 
-class Busy(Draft):
+class Busy(CibCopy):
     """Somebody else is faster than the first commit."""
 
     def call(self, verb: str, **arguments: Any) -> dict[str, Any]:

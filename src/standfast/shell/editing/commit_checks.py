@@ -1,19 +1,8 @@
-"""Resources that a commit would leave running, and rules that would ban them everywhere.
+"""What a commit does to running resources: those whose definition goes, and those that a new rule would ban everywhere.
 
-Resources that run while their definition goes: stopped first where the cluster manages them, and named where it does not.
-
-The cluster stops what runs and is not configured any more. What it leaves alone (maintenance) runs on until it manages it again,
-and stops then, also when only its name has changed. A failover IP alone goes on under another name.
-Does not own: which deletions are refused (compat/crm/configuration_edit.py).
-
-Rules that forbid a resource wherever an attribute is missing, while no node has that attribute yet.
-
-    location l vip rule -inf: not_defined pingd or pingd lte 0
-
-Committed together with the agent that sets the attribute, such a rule stops the resource everywhere until the agent has run: as
-in Pacemaker, for as long as its dampening takes there. The shell says so before it happens.
-
-Owns: which resources stop for it, and what to type. Does not own: what a rule means to the scheduler (scheduler/rules.py).
+The cluster stops what runs and is no longer configured. A resource in maintenance keeps running until it is managed again and
+stops then, even if it was only renamed. Only a failover IP keeps running under another name.
+Does not own: which deletions are refused (compat/crm/configuration_edit.py), what a rule means (scheduler/rules.py).
 """
 
 from __future__ import annotations
@@ -33,6 +22,8 @@ if TYPE_CHECKING:
     from standfast.compat.crm.configuration import Configuration, Object
     from standfast.shell.command_context import CommandContext
     from standfast.shell.editing.configure_session import EditState
+
+FORBIDDEN = ("-INFINITY", "-inf")
 
 
 def running_with(session: CommandContext, edit: EditState, names: Sequence[str]) -> frozenset[str]:
@@ -103,38 +94,25 @@ def name_left_running(session: CommandContext, gone: Mapping[str, Object]) -> No
         session.output.say(warning("crm.left-running", what, why, remedy), "configure")
 
 
-# ---- missing attributes ----------------------------------------------------------------------------------------------
-
-
-FORBIDDEN = ("-INFINITY", "-inf")
-
-
 def is_borne(session: CommandContext, edit: EditState) -> bool:
-    """Say what stops until an attribute is there; whoever sits there is asked whether to go on."""
-    if not any(list(_required(item.element)) for item in _locations(edit.now, edit.changed_ids)):
+    """Warn of rules such as `-inf: not_defined pingd` while no node has the attribute, and ask whether to commit. Committed with
+    the agent that sets the attribute, such a rule stops the resource everywhere until the agent has run, as in Pacemaker."""
+    changed = edit.changed_ids
+    locations = [item for item in edit.now.objects() if item.ident in changed and item.keyword == "location"]
+    if not any(list(_required(item.element)) for item in locations):
         return True  # and the cluster need not be asked
-    said = stopped_for(edit.now, edit.changed_ids, session.cluster.running(), session.cluster.cib())
-    session.output.say_all(said, "configure")
-    return not (said and session.output.is_interactive) or session.output.ask("Do you still want to commit")
-
-
-def stopped_for(
-    now: Configuration, changed: Collection[str], running: Collection[str], cib: etree._Element
-) -> tuple[Report, ...]:
-    """What stops when these changes are committed; `cib` is the cluster's as it is."""
+    running, cib = session.cluster.running(), session.cluster.cib()
     present = {pair.get("name") for pair in cib.iterfind("configuration/nodes/node/instance_attributes/nvpair")}
     present |= {pair.get("name") for pair in cib.iterfind("status/node_state/transient_attributes/instance_attributes/nvpair")}
-    return tuple(
+    said = [
         _report(item.ident, item.element.get("rsc") or "", attribute)
-        for item in _locations(now, changed)
-        if _runs(now, item.element.get("rsc"), running)
+        for item in locations
+        if _runs(edit.now, item.element.get("rsc"), running)
         for attribute in _required(item.element)
         if attribute not in present
-    )
-
-
-def _locations(now: Configuration, changed: Collection[str]) -> list[Object]:
-    return [item for item in now.objects() if item.ident in changed and item.keyword == "location"]
+    ]
+    session.output.say_all(said, "configure")
+    return not (said and session.output.is_interactive) or session.output.ask("Do you still want to commit")
 
 
 def _required(location: etree._Element) -> Iterator[str]:

@@ -1,12 +1,4 @@
-"""What is wrong with a configuration on this host, addresses that belong to a host among it.
-
-What is wrong with a configuration on this host, and what a change makes wrong: told before anything is sent.
-
-Which addresses belong to a host for good: those of corosync.conf, those of the nodes' names in /etc/hosts, and the first
-address of each interface here. No resource may manage one of them, because stopping it would take the host off the network.
-
-The first address only: a failover IP that is up on this host is a further one of its interface.
-"""
+"""What is wrong with a configuration on this host, and what a change makes wrong: reported before anything is sent."""
 
 from __future__ import annotations
 
@@ -14,6 +6,7 @@ import contextlib
 import ipaddress
 import os
 from collections.abc import Collection, Iterable, Iterator
+from functools import partial
 
 from standfast.base.report import Refused, Report, Severity
 from standfast.base.text_input import read_text
@@ -24,20 +17,16 @@ from standfast.compat.sbd_times import unguarded
 from standfast.shell.agent_lookup import agents
 from standfast.shell.command_context import CommandContext
 from standfast.shell.hosts.own_networks import first_addresses
-from standfast.shell.levels.corosync import has_third_vote, is_two_node
+from standfast.shell.levels.corosync import configured_cluster, has_third_vote, is_two_node
+
+HOSTS = "/etc/hosts"
+HOSTS_BYTES_MAX = 1 << 20
 
 
 def faults(configuration: Configuration, only: Collection[str] | None = None) -> tuple[Report, ...]:
     """All findings about objects of these ids, or about all."""
-    names = configuration.node_names()
-    found = check(
-        configuration,
-        agents,
-        only,
-        is_two_node=is_two_node,
-        host_addresses=lambda: host_addresses(names),
-        is_watched=is_watched,
-    )
+    addresses = partial(host_addresses, configuration.node_names())
+    found = check(configuration, agents, only, is_two_node=is_two_node, host_addresses=addresses, is_watched=is_watched)
     options = [item.ident for item in configuration.objects() if item.keyword == "property"]
     if only is not None and not set(options) & set(only):
         return found
@@ -68,15 +57,9 @@ def refuse_new_faults(session: CommandContext, before: Configuration, after: Con
     session.output.say_all(new)
 
 
-# ---- host addresses --------------------------------------------------------------------------------------------------
-
-
-HOSTS = "/etc/hosts"
-HOSTS_BYTES_MAX = 1 << 20
-
-
 def host_addresses(node_names: Iterable[str]) -> dict[str, str]:
-    """Address -> name of its host."""
+    """Address -> name of its host. No resource may manage one of these: stopping it would take the host off the network. Of each
+    interface here only the first address counts, because a failover IP that is up is a further one."""
     here = os.uname().nodename.partition(".")[0]
     found = dict.fromkeys((str(each.ip) for each in first_addresses()), here)
     found |= dict(_of_hosts_file({name.lower(): name for name in node_names}))
@@ -99,8 +82,6 @@ def _of_hosts_file(nodes: dict[str, str]) -> Iterator[tuple[str, str]]:
 
 
 def _of_corosync_conf() -> Iterator[tuple[str, str]]:
-    from standfast.shell.levels.corosync import configured_cluster
-
     try:
         config = configured_cluster()
     except (OSError, Refused):

@@ -1,13 +1,4 @@
-"""Configurations in files and on the terminal.
-
-Configurations in files, as crm texts or as XML: what `load` and `edit` read, and the editor.
-
-The configuration as `crm configure show` prints it.
-
-Objects of the configuration as plain values, for `-o json`.
-
-`configure upgrade`: a live configuration of an old schema becomes one of today's.
-"""
+"""A configuration as crm text, XML or JSON: what `load`, `edit` and `filter` read, what `show` prints, and `upgrade`."""
 
 from __future__ import annotations
 
@@ -36,6 +27,10 @@ from standfast.shell.preferences import Preferences
 from standfast.shell.shell_output import Output, coloured_configuration
 
 FILTER_S_MAX = 60
+
+Json = dict[str, Any]
+
+_SETS = {"instance_attributes": "params", "meta_attributes": "meta", "utilization": "utilization"}
 
 
 def definitions_of_file(name: str, output: Output, *, is_xml: bool | None = None) -> tuple[Definition, ...]:
@@ -111,9 +106,6 @@ def filtered(text: str, program: str) -> str:
     return read_text(done.stdout, "filter")[0]
 
 
-# ---- show configuration ----------------------------------------------------------------------------------------------
-
-
 def write_configuration(
     output: Output, configuration: Configuration, objects: Sequence[Object], hidden: Sequence[str], *, is_whole: bool
 ) -> None:
@@ -129,20 +121,11 @@ def write_configuration(
     output.write(coloured_configuration(text) if output.colours_answers else text)
 
 
-# ---- json view -------------------------------------------------------------------------------------------------------
-
-
-Json = dict[str, Any]
-
-_SETS = {"instance_attributes": "params", "meta_attributes": "meta", "utilization": "utilization"}
-
-
 def object_json(item: Object, text: str, hidden: Sequence[str] = ()) -> Json:
     """Type, id, the attributes of the element, its sets of name/value pairs, operations, members; and its statement."""
     element = item.element
     value: Json = {"type": item.keyword, "id": item.ident}
-    attributes = {str(name): str(found) for name, found in element.attrib.items() if name != "id"}
-    if attributes:
+    if attributes := {str(name): str(found) for name, found in element.attrib.items() if name != "id"}:
         value["attributes"] = attributes
     if element.tag == "cluster_property_set" or item.keyword in ("rsc_defaults", "op_defaults"):
         value["values"] = _pairs(element, hidden)
@@ -153,33 +136,24 @@ def object_json(item: Object, text: str, hidden: Sequence[str] = ()) -> Json:
                 key: pair for pairs in found for key, pair in pairs.items()
             }
 
-    operations = [{str(n): str(v) for n, v in op.attrib.items() if n != "id"} for op in element.iterfind("operations/op")]
-    if operations:
-        value["operations"] = operations
-    members = [child.get("id") for child in element.iterchildren("primitive", "group")]
-    if members:
-        value["members"] = members
-    rules = [rule.get("id") for rule in element.iterchildren("rule")]
-    if rules:
-        value["rules"] = rules
-    value["text"] = text
-    return value
+    lists = {
+        "operations": [{str(n): str(v) for n, v in op.attrib.items() if n != "id"} for op in element.iterfind("operations/op")],
+        "members": [child.get("id") for child in element.iterchildren("primitive", "group")],
+        "rules": [rule.get("id") for rule in element.iterchildren("rule")],
+    }
+    return value | {name: items for name, items in lists.items() if items} | {"text": text}
 
 
 def _pairs(element: etree._Element, hidden: Sequence[str]) -> dict[str, str]:
-    return {
-        pair.get("name") or pair.get("id-ref") or "": OBSCURED
-        if any(fnmatch.fnmatchcase(pair.get("name") or "", glob) for glob in hidden)
-        else pair.get("value") or ""
-        for pair in element.iterchildren("nvpair")
-    }
-
-
-# ---- schema commands -------------------------------------------------------------------------------------------------
+    found = {}
+    for pair in element.iterchildren("nvpair"):
+        is_hidden = any(fnmatch.fnmatchcase(pair.get("name") or "", glob) for glob in hidden)
+        found[pair.get("name") or pair.get("id-ref") or ""] = OBSCURED if is_hidden else pair.get("value") or ""
+    return found
 
 
 def upgrade(session: CommandContext) -> None:
-    """Replace it by its upgraded self, unless its schema is new enough. Raises Refused."""
+    """Replace the live configuration by one of today's schema, unless its own is new enough. Raises Refused."""
     root = session.cluster.cib()
     new = of_present_schema(root)
     if isinstance(new, Report):

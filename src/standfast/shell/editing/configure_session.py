@@ -1,9 +1,7 @@
-"""What is being edited in `configure`: the configuration as it was read and as it is now. Committing lays the difference over
-whatever the cluster has by then, and refuses when somebody else changed the same objects.
+"""What is being edited in `configure`, the small edits `set` and `modgroup`, and edits that were never committed.
 
-Edits of `crm configure` that were never committed, in a file of the user: offered again after a crash or a lost terminal.
-
-One file for each shell that runs. Owns: the files, and the question whether somebody wants them again.
+A commit lays the difference over whatever the cluster has by then, and is refused if somebody else changed the same objects.
+Each running shell keeps its uncommitted edits in a file of its own, so they are offered again after a crash or a lost terminal.
 """
 
 from __future__ import annotations
@@ -16,13 +14,21 @@ from functools import partial
 
 from lxml import etree
 
-from standfast.base.report import Refused, Report
-from standfast.client.cib_file import named
-from standfast.compat.crm import configuration_changes, configuration_edit
-from standfast.compat.crm.configuration import Configuration, WorkingCopy
-from standfast.compat.crm.statement_parser import Definition
+from standfast.base.report import Refused, Report, error
+from standfast.client.local_files import chosen_file
+from standfast.compat.crm import configuration_changes, configuration_edit, configuration_text
+from standfast.compat.crm.configuration import Configuration, Object, WorkingCopy
+from standfast.compat.crm.grammar_tables import OP_ATTRIBUTES
+from standfast.compat.crm.missing_protection import CHECK_LEVEL
+from standfast.compat.crm.statement_parser import Definition, parse_text
+from standfast.shell.agent_lookup import providers
+from standfast.shell.command_table import usage_refused
+from standfast.shell.editing.configuration_attributes import PARAM, get, put
 from standfast.shell.running_cluster import Cluster
 from standfast.shell.shell_output import Output
+
+PREFIX = "unsaved-edits-"
+FILES_MAX = 100
 
 
 class EditState:
@@ -40,7 +46,7 @@ class EditState:
     def now(self) -> Configuration:
         """The configuration with all edits. Whoever changes it sets a changed copy."""
         if self._waiting and self._has_grown:
-            self._add_waiting()
+            self.add_waiting()
         return self._now if self._now is not None else self.base
 
     @now.setter
@@ -64,7 +70,7 @@ class EditState:
         error of it: without a constraint that was asked for, resources would run where they must not."""
         self._waiting.append(definition)
 
-    def _add_waiting(self) -> tuple[Report, ...]:
+    def add_waiting(self) -> tuple[Report, ...]:
         """Carry out what waited for resources that are there by now; gives why the others cannot be."""
         reports: list[Report] = []
         is_done = False
@@ -82,18 +88,11 @@ class EditState:
         return tuple(reports)
 
     @property
-    def missing(self) -> tuple[Report, ...]:
-        """An error for each statement that names a resource which nothing has defined."""
-        return self._add_waiting()
-
-    @property
     def has_changes(self) -> bool:
-        """Whether anything is to be committed."""
         return bool(self._waiting) or (self._was_edited and bool(configuration_changes.differences(self.base, self.now)))
 
     @property
     def changed_ids(self) -> frozenset[str]:
-        """Ids of the objects that were added or changed."""
         return configuration_changes.changed_ids(self.base, self.now)
 
     def commit(self, cluster: Cluster, *, is_forced: bool = False) -> str:
@@ -101,26 +100,14 @@ class EditState:
         committed = configuration_changes.commit(
             self.base, self.now, partial(cluster.apply, is_forced=is_forced), cluster.configuration
         )
-        self._begin_with(committed)
-        return committed.version
-
-    def _begin_with(self, committed: Configuration) -> None:
-        """Nothing is edited any more."""
         committed.drop_index()
-        self.base, self._now, self._draft, self._was_edited = committed, None, None, False
-        self._waiting = []
+        self.base, self._now, self._draft, self._was_edited, self._waiting = committed, None, None, False, []
+        return committed.version
 
     def replace(self, changed: tuple[Configuration, Sequence[Report]]) -> Sequence[Report]:
         """Take over what an edit made; gives its notices."""
         self.now = changed[0]
         return changed[1]
-
-
-# ---- unsaved edits ---------------------------------------------------------------------------------------------------
-
-
-PREFIX = "unsaved-edits-"
-FILES_MAX = 100
 
 
 def edits_folder() -> str:
@@ -131,7 +118,7 @@ def edits_folder() -> str:
 
 def write_edits(base: Configuration, now: Configuration) -> None:
     """Keep both, so that a later commit can still tell what others changed. Where nothing can be written, nothing is kept."""
-    root = etree.Element("edits", {"cluster": named(), "version": base.version})
+    root = etree.Element("edits", {"cluster": chosen_file(), "version": base.version})
     for configuration in (base, now):
         root.append(configuration.copy().root)
     path = _own_path()
@@ -149,30 +136,19 @@ def forget_edits(path: str = "") -> None:
         os.unlink(path or _own_path())
 
 
-def edits_taken_up(output: Output) -> tuple[Configuration, Configuration] | None:
-    """What another run of the shell could not commit before it ended (what the cluster had, what was made of it), if the person
-    wants it again."""
-    found = find()
-    if found is None:
-        return None
-    path, when, base, now = found
-    answer = output.answer(f"Edits of {when} were never committed. Do you want to go on with them")
-    if answer is not None:
-        forget_edits(path)
-    return (base, now) if answer else None
-
-
-def find() -> tuple[str, str, Configuration, Configuration] | None:
-    """The newest edits that a shell left behind which runs no more: path, when, what the cluster had, what was made of it."""
+def edits_taken_up(output: Output) -> EditState | None:
+    """The newest edits that a shell left behind when it ended, if the user wants them again."""
     for path in sorted(_left_behind(), key=os.path.getmtime, reverse=True)[:FILES_MAX]:
         try:
             root = etree.parse(path, etree.XMLParser(resolve_entities=False, no_network=True, huge_tree=True)).getroot()
         except (OSError, etree.XMLSyntaxError):
             continue
-        if root.get("cluster") == named() and len(root) == 2:
+        if root.get("cluster") == chosen_file() and len(root) == 2:
             when = time.strftime("%Y-%m-%d %H:%M", time.localtime(os.path.getmtime(path)))
-            base, now = (Configuration(child, root.get("version") or "") for child in root)
-            return path, when, base, now
+            answer = output.answer(f"Edits of {when} were never committed. Do you want to go on with them")
+            if answer is not None:
+                forget_edits(path)
+            return EditState(*(Configuration(child, root.get("version") or "") for child in root)) if answer else None
     return None
 
 
@@ -185,8 +161,74 @@ def _left_behind() -> list[str]:
         names = [name for name in os.listdir(edits_folder()) if name.startswith(PREFIX) and name.endswith(".xml")]
     except OSError:
         return []
-    return [os.path.join(edits_folder(), name) for name in names if not _runs(name.removeprefix(PREFIX).removesuffix(".xml"))]
+    pids = {name: name.removeprefix(PREFIX).removesuffix(".xml") for name in names}
+    return [
+        os.path.join(edits_folder(), name) for name, pid in pids.items() if pid.isdigit() and not os.path.exists(f"/proc/{pid}")
+    ]
 
 
-def _runs(pid: str) -> bool:
-    return not pid.isdigit() or os.path.exists(f"/proc/{pid}")
+def set_value(configuration: Configuration, path: str, value: str) -> None:
+    """Set the value that `ID.[OP.][INTERVAL.]NAME` names. It has to exist, except for OCF_CHECK_LEVEL. Raises Refused for a path
+    that names no value, or several."""
+    item, steps = _named(configuration, path)
+    if len(steps) == 1:
+        pairs = [pair for pair in item.element.iter("nvpair") if pair.get("name") == steps[0]]
+        _only(pairs, path, item).set("value", value)
+        return
+    operations = [op for op in item.element.iter("op") if op.get("name") == steps[0]]
+    operation = _only([op for op in operations if len(steps) == 2 or op.get("interval") == steps[1]], path, item)
+    name = steps[-1]
+    if name in OP_ATTRIBUTES:
+        operation.set(name, value)
+    elif name == CHECK_LEVEL or get(operation, PARAM, name) is not None:
+        put(configuration, operation, PARAM, name, value)
+    else:
+        _only([], path, item)
+
+
+def _named(configuration: Configuration, path: str) -> tuple[Object, list[str]]:
+    """The object and what follows its id, which may have dots itself."""
+    words = path.split(".")
+    for length in range(len(words) - 1, 0, -1):
+        found = configuration.find_any(".".join(words[:length]))
+        if found is not None:
+            return found, words[length:]
+    if configuration.find_any(path) is not None:
+        raise Refused(error("crm.no-value", f"{path} is an object, not one of its values", "", f"set {path}.NAME VALUE"))
+    raise configuration_text.no_such_object(configuration, words[0])
+
+
+def _only(found: list[etree._Element], path: str, item: Object) -> etree._Element:
+    if len(found) == 1:
+        return found[0]
+    why = f"there are {len(found)}" if found else "there is none"
+    raise Refused(error("crm.no-value", f"{path} does not name one value", why, f"crm configure show {item.ident}"))
+
+
+def changed_group(configuration: Configuration, words: Sequence[str]) -> Definition:
+    """The group's own statement with other members, so that everything that holds for it is checked. Raises Refused."""
+    if len(words) not in (3, 5) or words[1] not in ("add", "remove") or (len(words) == 5 and words[3] not in ("after", "before")):
+        raise usage_refused("modgroup GROUP add ID [after ID|before ID] | modgroup GROUP remove ID")
+    found = configuration.find(words[0])
+    if found is None or found.keyword != "group":
+        raise Refused(error("crm.no-group", f"there is no group {words[0]}"))
+
+    members = [child.get("id") or "" for child in found.element.iterchildren("primitive")]
+    reference = words[4] if len(words) == 5 else ""
+    named = (reference, words[2] if words[1] == "remove" else "")
+    absent = next((name for name in named if name and name not in members), "")
+    if absent:
+        what = f"{absent} is not a member of {words[0]}"
+        raise Refused(error("crm.no-member", what, "", f"its members: {', '.join(members)}"))
+
+    if words[1] == "remove":
+        members.remove(words[2])
+    else:
+        members.insert(members.index(reference) + (words[3] == "after") if reference else len(members), words[2])
+
+    text = configuration_text.show(configuration, [found], providers=providers)
+    first, _, rest = text.partition(" \\\n")
+    old = first.split()[2:]
+    head = " ".join(["group", words[0], *members, *old[len([name for name in old if "=" not in name]) :]])
+    (definition,) = parse_text(head + (f" \\\n{rest}" if rest else ""), "modgroup", providers)
+    return definition

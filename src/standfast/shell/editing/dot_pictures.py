@@ -1,10 +1,7 @@
-"""Pictures of dot(1): saved, rendered, or shown in a window where there is one.
+"""The configuration as a graph for dot(1), in crmsh's colours; graphs are saved, rendered, or shown in a window.
 
-The configuration as a graph for dot(1): nodes on top, resources below, groups as frames, constraints as edges.
-
-Owns: content and style of the graph (crmsh's colours, which people know). Does not own: rendering it.
-An order is an arrow, a location a dashed line with its score, a colocation a dotted line; location rules are drawn when they
-name one node, other rules are not.
+Nodes are on top, resources below, and groups are frames. An order is an arrow, a location a dashed line with its score, and a
+colocation a dotted line. A location rule is drawn only if it names one node.
 """
 
 from __future__ import annotations
@@ -21,20 +18,25 @@ from lxml import etree
 from standfast.base.report import Refused, error
 from standfast.compat.crm.configuration import Configuration
 from standfast.shell.command_table import usage_refused
-from standfast.shell.shell_output import Output
+from standfast.shell.shell_output import Output, write_file
 
 GRAPH_USAGE = "graph [dot [FILE [IMAGE_FORMAT]]]"
 VIEWERS = ("xdot", "dotty")
 RENDER_S_MAX = 60
 
-
-def save(text: str, path: str) -> None:
-    """Write the text of a picture. Raises Refused."""
-    try:
-        with open(path, "w", encoding="utf-8") as file:
-            file.write(text)
-    except OSError as fault:
-        raise Refused(error("shell.file", f"{path} cannot be written", fault.strerror or str(fault))) from fault
+Attributes = Mapping[str, str]
+_FONT = {"fontname": "Helvetica", "fontsize": "11"}
+_NODE = {"shape": "box", "style": "bold", "color": "#7ac142"}
+_PRIMITIVE = {"shape": "box", "style": "rounded,filled", "fillcolor": "#e4e5e6", "color": "#b9b9b9"}
+_TEMPLATE = {**_PRIMITIVE, "style": "rounded,filled,dashed", "fillcolor": "#ffd457"}
+_FENCING = {"style": "dashed"}
+_FRAME = {**_FONT, "color": "#00aeef", "labelloc": "b", "labeljust": "r"}
+_OF_CLONE = {"clone": "#ec008c", "master": "#f8981d", "bundle": "#00aeef"}
+_LOCATION = {"style": "dashed", "dir": "none"}
+_COLOCATION = {"style": "dotted", "dir": "none", "constraint": "false", "color": "#888888"}
+_FROM_TEMPLATE = {"style": "dotted", "dir": "back", "arrowtail": "open", "color": "#b9b9b9"}
+_BREAK = "\n"
+_MEMBERS = ("primitive", "group", "clone", "master")
 
 
 def render(text: str, path: str, form: str) -> None:
@@ -79,37 +81,19 @@ def configuration_graph(configuration: Configuration, words: Sequence[str], outp
     text = draw(configuration)
     if path == "-" and form == "dot":
         output.write(text)
+    elif path and form == "dot":
+        write_file(path, text, is_secret=False)
     elif path:
-        save(text, path) if form == "dot" else render(text, path, form)
-    else:
-        program = viewer()
-        if not program:
-            why = "it needs a window, and xdot or dotty"
-            raise Refused(error("shell.graphviz", "the picture cannot be shown here", why, "crm configure graph dot FILE"))
+        render(text, path, form)
+    elif program := viewer():
         show(text, program, output, "configuration graph")
+    else:
+        why = "it needs a window, and xdot or dotty"
+        raise Refused(error("shell.graphviz", "the picture cannot be shown here", why, "crm configure graph dot FILE"))
     return True
 
 
-# ---- configuration graph ---------------------------------------------------------------------------------------------
-
-
-Attributes = Mapping[str, str]
-_FONT = {"fontname": "Helvetica", "fontsize": "11"}
-_NODE = {"shape": "box", "style": "bold", "color": "#7ac142"}
-_PRIMITIVE = {"shape": "box", "style": "rounded,filled", "fillcolor": "#e4e5e6", "color": "#b9b9b9"}
-_TEMPLATE = {**_PRIMITIVE, "style": "rounded,filled,dashed", "fillcolor": "#ffd457"}
-_FENCING = {"style": "dashed"}
-_FRAME = {**_FONT, "color": "#00aeef", "labelloc": "b", "labeljust": "r"}
-_OF_CLONE = {"clone": "#ec008c", "master": "#f8981d", "bundle": "#00aeef"}
-_LOCATION = {"style": "dashed", "dir": "none"}
-_COLOCATION = {"style": "dotted", "dir": "none", "constraint": "false", "color": "#888888"}
-_FROM_TEMPLATE = {"style": "dotted", "dir": "back", "arrowtail": "open", "color": "#b9b9b9"}
-_BREAK = "\n"
-_MEMBERS = ("primitive", "group", "clone", "master")
-
-
 def draw(configuration: Configuration) -> str:
-    """The text of a dot file."""
     root = configuration.configuration
     lines = ["digraph G {", f"\tgraph [{_text({**_FONT, 'compound': 'true'})}];", f"\tnode [{_text(_FONT)}];"]
     lines.append(f"\tedge [{_text(_FONT)}];")
@@ -134,9 +118,6 @@ def _text(attributes: Attributes) -> str:
     return ", ".join(f"{name}={_quoted(value)}" for name, value in attributes.items())
 
 
-# ---- resources ----------------------------------------------------------------------------------------------------------
-
-
 def _resource(configuration: Configuration, element: etree._Element, outer: str = "") -> Iterator[str]:
     """One resource; `outer` is the kind of clone that it is in."""
     ident = element.get("id", "")
@@ -147,9 +128,7 @@ def _resource(configuration: Configuration, element: etree._Element, outer: str 
         frame = {"label": f"{outer}:{ident}" if outer else ident, **_FRAME, "color": _OF_CLONE.get(outer, _FRAME["color"])}
         yield f"subgraph {_quoted('cluster_' + ident)} {{"
         yield f"\tgraph [{_text(frame)}];"
-        for member in members:
-            for line in _resource(configuration, member):
-                yield f"\t{line}"
+        yield from (f"\t{line}" for member in members for line in _resource(configuration, member))
         if len(members) > 1 and element.get("ordered", "true") == "true":
             yield "\t" + " -> ".join(_quoted(member.get("id", "")) for member in members) + ";"
         yield "}"
@@ -174,9 +153,6 @@ def _primitive(configuration: Configuration, element: etree._Element, outer: str
     yield f"{_quoted(ident)} [{_text({'label': f'{title}{_BREAK}{agent}', **look})}];"
     if template:
         yield f"{_quoted(template)} -> {_quoted(ident)} [{_text(_FROM_TEMPLATE)}];"
-
-
-# ---- constraints --------------------------------------------------------------------------------------------------------
 
 
 def _constraint(configuration: Configuration, element: etree._Element) -> Iterator[str]:

@@ -1,19 +1,10 @@
-"""`crm resource constraints` and `trace`: what binds a resource, and what its agent does step by step.
-
-`crm resource constraints`: what binds a resource, in the words of crm_resource -a (2.1.5), the last written first.
-
-A rule is printed as it is written where crm_resource prints the nodes that it holds for: which those are is the scheduler's to
-say. Orders and tickets, which crm_resource leaves out, follow as statements. Pure.
-
-`resource trace` and `untrace`: the parameter trace_ra of operations, which makes agents write down each step.
-
-Pure: changes a Configuration that it may change.
-"""
+"""`crm resource constraints`, `trace` and `untrace`: what binds a resource, and whether its agent logs each step."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
+from itertools import pairwise
 
 from lxml import etree
 
@@ -25,9 +16,15 @@ from standfast.compat.crm.configuration_check import ALWAYS, PROMOTABLE
 from standfast.compat.crm.format_objects import Style, rule, statement
 from standfast.shell.editing.configuration_attributes import META, PARAM, free_id, get, put, remove, resource
 
+TRACE_FOLDER = "/var/lib/heartbeat/trace_ra"
+"""Where ocf-shellfuncs writes them unless trace_dir says otherwise."""
+
+SWITCH, FOLDER = "trace_ra", "trace_dir"
+
 
 def constraint_lines(configuration: Configuration, name: str) -> Iterator[str]:
-    """The lines for one resource; none when nothing binds it."""
+    """In the words of crm_resource -a (2.1.5), the last written first. A rule is printed as written, where crm_resource prints
+    the nodes it holds for: those are the scheduler's to say. Orders and tickets, which it leaves out, follow as statements."""
     found = configuration.constraints()[::-1]
     locations = [line for item in found if item.keyword == "location" for line in _location(item.element, name)]
     if locations:
@@ -76,25 +73,13 @@ def _pairs(element: etree._Element) -> Iterator[tuple[str, str, str, str]]:
     for found in element.iterchildren("resource_set"):
         members = [reference.get("id") or "" for reference in found.iterchildren("resource_ref")]
         if (found.get("sequential") or "true") == "true":
-            for one, other in zip(members[1:], members, strict=False):
-                yield one, other, score, found.get("id") or ""
-        for one in earlier:
-            for other in members:
-                yield one, other, score, ident
+            yield from ((one, other, score, found.get("id") or "") for other, one in pairwise(members))
+        yield from ((one, other, score, ident) for one in earlier for other in members)
         earlier = members
 
 
-# ---- traced operations -----------------------------------------------------------------------------------------------
-
-
-TRACE_FOLDER = "/var/lib/heartbeat/trace_ra"
-"""Where ocf-shellfuncs writes them unless trace_dir says otherwise."""
-
-SWITCH, FOLDER = "trace_ra", "trace_dir"
-
-
 @dataclass(frozen=True, slots=True)
-class Wanted:
+class TracedOperations:
     """Which operations of a resource: all when `operation` is empty, of every interval when `interval` is."""
 
     resource: str
@@ -103,7 +88,7 @@ class Wanted:
     folder: str = ""
 
 
-def read_words(words: Sequence[str]) -> Wanted | None:
+def read_words(words: Sequence[str]) -> TracedOperations | None:
     """RSC [OPERATION] [INTERVAL] [DIR], as crmsh takes them; None when it is not that."""
     if not words:
         return None
@@ -119,15 +104,15 @@ def read_words(words: Sequence[str]) -> Wanted | None:
             return None
     if operation == "probe":
         operation, interval = "monitor", interval or "0"
-    return Wanted(words[0], operation, interval, folder) if operation or not interval else None
+    return TracedOperations(words[0], operation, interval, folder) if operation or not interval else None
 
 
-def trace(configuration: Configuration, wanted: Wanted) -> None:
+def trace(configuration: Configuration, wanted: TracedOperations) -> None:
     """Switch it on. Operations that are not configured are added, but for monitors: those would then run. Raises Refused."""
     element = _traceable(configuration, wanted.resource)
     found = list(_operations(element, wanted))
     known = len(found)
-    names = [wanted.operation] if wanted.operation else [*ALWAYS, *(PROMOTABLE if _is_promotable(element) else ())]
+    names = [wanted.operation] if wanted.operation else [*ALWAYS, *(PROMOTABLE if is_promotable(element) else ())]
     for name in names:
         is_probe = name == "monitor" and wanted.interval and parse_ms(wanted.interval) == 0
         if any(op.get("name") == name for op in found):
@@ -145,7 +130,7 @@ def trace(configuration: Configuration, wanted: Wanted) -> None:
             put(configuration, op, PARAM, FOLDER, wanted.folder)
 
 
-def untrace(configuration: Configuration, wanted: Wanted) -> bool:
+def untrace(configuration: Configuration, wanted: TracedOperations) -> bool:
     """Switch it off; operations that were added for it alone go too. False when nothing was traced."""
     found = [op for op in _operations(_traceable(configuration, wanted.resource), wanted) if get(op, PARAM, SWITCH) is not None]
     for op in found:
@@ -169,7 +154,7 @@ def _traceable(configuration: Configuration, name: str) -> etree._Element:
     return element
 
 
-def _operations(element: etree._Element, wanted: Wanted) -> Iterator[etree._Element]:
+def _operations(element: etree._Element, wanted: TracedOperations) -> Iterator[etree._Element]:
     for op in element.iterfind("operations/op"):
         if wanted.operation not in ("", op.get("name")):
             continue
@@ -186,6 +171,7 @@ def _new_operation(configuration: Configuration, element: etree._Element, name: 
     )
 
 
-def _is_promotable(element: etree._Element) -> bool:
+def is_promotable(element: etree._Element) -> bool:
+    """Whether a resource is a promotable clone, or inside one."""
     top = top_of(element)
     return top.tag == "master" or is_true(get(top, META, "promotable") or "")

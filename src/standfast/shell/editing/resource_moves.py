@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 PROMOTED = "promoted"
 
 
-class Wish(NamedTuple):
+class _MoveWords(NamedTuple):
     """The words of `RSC [NODE] [LIFETIME] [force]`: the resource as it was typed, and what moves with it."""
 
     typed: str
@@ -37,7 +37,7 @@ def move(session: CommandContext, words: Sequence[str], usage: str) -> bool:
     """To a node, or off where it is. Says that the constraint stays, and how to be rid of it."""
     configuration = session.cluster.configuration()
     wish = _read(session, configuration, words, usage)
-    left = _nodes_left(session, wish.resource)
+    left = constraints.nodes_left(session.cluster.places_of(wish.resource))
     if not wish.node:
         return _ban(session, wish, left)
 
@@ -52,9 +52,8 @@ def move(session: CommandContext, words: Sequence[str], usage: str) -> bool:
 
 
 def ban(session: CommandContext, words: Sequence[str], usage: str) -> bool:
-    """Off a node, or off the only one where it is."""
     wish = _read(session, session.cluster.configuration(), words, usage)
-    return _ban(session, wish, [wish.node] if wish.node else _nodes_left(session, wish.resource))
+    return _ban(session, wish, [wish.node] if wish.node else constraints.nodes_left(session.cluster.places_of(wish.resource)))
 
 
 def clear(session: CommandContext, words: Sequence[str], usage: str) -> bool:
@@ -86,10 +85,7 @@ def movable(configuration: Configuration, name: str) -> str:
     return (outer if outer.tag in ("clone", "master", "bundle") else element).get("id") or name
 
 
-# ---- what was asked for -------------------------------------------------------------------------------------------------
-
-
-def _read(session: CommandContext, configuration: Configuration, words: Sequence[str], usage: str) -> Wish:
+def _read(session: CommandContext, configuration: Configuration, words: Sequence[str], usage: str) -> _MoveWords:
     words, is_forced = without(words, "force", "--force")
     if not 1 <= len(words) <= 3:
         raise usage_refused(usage, "Expected a resource" if not words else "")
@@ -104,14 +100,10 @@ def _read(session: CommandContext, configuration: Configuration, words: Sequence
     until = end_of_lifetime(lifetime, int(session.now_s()), may_be_date=True) if lifetime else ""
     if until:
         session.output.write(f"Migration will take effect until: {until}")
-    return Wish(typed, resource, node, until, is_forced or session.options.is_forced)
+    return _MoveWords(typed, resource, node, until, is_forced or session.options.is_forced)
 
 
-def _nodes_left(session: CommandContext, resource: str) -> list[str]:
-    return constraints.nodes_left(session.cluster.places_of(resource))
-
-
-def _warn_of_absence(session: CommandContext, wish: Wish) -> None:
+def _warn_of_absence(session: CommandContext, wish: _MoveWords) -> None:
     """A node that cannot run it now draws it later, when nobody thinks of the move any more."""
     nodes = session.cluster.status()["situation"]["nodes"]
     node = next((node for node in nodes if node["name"] == wish.node), None)
@@ -123,21 +115,22 @@ def _warn_of_absence(session: CommandContext, wish: Wish) -> None:
     )
 
 
-def _changes_a_move(configuration: Configuration, wish: Wish) -> bool:
+def _changes_a_move(configuration: Configuration, wish: _MoveWords) -> bool:
     """Whether an earlier move draws it to another node, or ends some time: then a move to where it runs changes something."""
     found = constraints.placed(configuration.section("constraints"))
     return any(item.is_move and item.is_of(wish.resource) and (item.node != wish.node or item.end) for item in found)
 
 
-# ---- the change ---------------------------------------------------------------------------------------------------------
-
-
-def _ban(session: CommandContext, wish: Wish, nodes: Sequence[str]) -> bool:
+def _ban(session: CommandContext, wish: _MoveWords, nodes: Sequence[str]) -> bool:
     if len(nodes) != 1:
         what = f"Resource '{wish.typed}' not moved: active in {len(nodes)} locations."
         raise Refused(error("shell.no-place", what, "", f"name a node: crm resource ban {wish.typed} NODE"))
     done = _place(session, Placement(wish.resource, off=nodes[0], until=wish.until))
-    return done and _has_left(session, wish.resource)
+    if done and session.is_watched(follows=True):
+        role, found = _role_and_nodes(session, wish.resource)
+        if found:  # that it runs nowhere was said already
+            session.output.info(f"{wish.resource} is {role} on {', '.join(found)}")
+    return done
 
 
 def _place(session: CommandContext, placement: Placement) -> bool:
@@ -199,15 +192,6 @@ def _has_arrived(session: CommandContext, resource: str, node: str) -> bool:
     where = f"it is {f'{role} ' if role == PROMOTED else ''}on {', '.join(nodes)}" if nodes else "it is not running"
     session.output.say(error("shell.not-moved", f"{resource} did not move to {node}", where, "crm status; crm resource scores"))
     return False
-
-
-def _has_left(session: CommandContext, resource: str) -> bool:
-    """After a ban that was waited for: say where the resource is now. That it runs nowhere was told."""
-    if session.is_watched(follows=True):
-        role, nodes = _role_and_nodes(session, resource)
-        if nodes:
-            session.output.info(f"{resource} is {role} on {', '.join(nodes)}")
-    return True
 
 
 def _role_and_nodes(session: CommandContext, resource: str) -> tuple[str, list[str]]:

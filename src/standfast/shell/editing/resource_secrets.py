@@ -17,10 +17,10 @@ from standfast.client.daemon_connection import engine_status
 from standfast.client.secret_files import FOLDER, MARK, SecretChanged, SecretMissing, delete_secret, read_secret, write_secret
 from standfast.shell.command_context import CommandContext
 from standfast.shell.editing import configuration_attributes as attributes
-from standfast.shell.hosts.other_nodes import Done, copy_everywhere, run_everywhere
+from standfast.shell.hosts.other_nodes import NodeResult, copy_everywhere, run_everywhere
 
 if TYPE_CHECKING:
-    from standfast.compat.crm.configuration import Configuration
+    pass
 
 STOPS_LEVEL = 3
 """From this level on a host stops a resource although it lacks its secret."""
@@ -40,9 +40,8 @@ class ResourceSecrets:
         present = self._in_cib(owner, name)
         if present not in (None, MARK, value):
             what = f"{name} of {owner} has another value in the configuration"
-            raise Refused(
-                error("secret.other-value", what, "", f"crm resource secret {owner} stash {name}"), exit_code=EXIT_CONFIG
-            )
+            remedy = f"crm resource secret {owner} stash {name}"
+            raise Refused(error("secret.other-value", what, "", remedy), exit_code=EXIT_CONFIG)
         self._store(owner, name, value, is_new=present != MARK)
         self._put(owner, name, MARK)
 
@@ -78,7 +77,7 @@ class ResourceSecrets:
         """Take the parameter out of the CIB, and delete the files."""
         self._in_cib(owner, name)
         if self._uses_cib:
-            self._session.change(lambda cib: _remove(cib, owner, name))
+            self._session.change(lambda cib: attributes.remove(attributes.resource(cib, owner), attributes.PARAM, name))
         self._forget(owner, name)
 
     def sync(self) -> bool:
@@ -93,11 +92,8 @@ class ResourceSecrets:
         return attributes.get(attributes.resource(self._session.cluster.configuration(), owner), attributes.PARAM, name)
 
     def _put(self, owner: str, name: str, value: str) -> None:
-        def alter(cib: Configuration) -> None:
-            attributes.put(cib, attributes.resource(cib, owner), attributes.PARAM, name, value)
-
         if self._uses_cib:
-            self._session.change(alter)
+            self._session.change(lambda cib: attributes.put(cib, attributes.resource(cib, owner), attributes.PARAM, name, value))
 
     def _store(self, owner: str, name: str, value: str, *, is_new: bool) -> None:
         """The value on all nodes. Raises Refused where a node would block the resource without it."""
@@ -133,7 +129,7 @@ class ResourceSecrets:
     def _copy(self, files: Sequence[Path]) -> tuple[str, ...]:
         """Copy them to the other nodes, and name those that lack them afterwards."""
 
-        def copy(nodes: tuple[str, ...]) -> list[Done]:
+        def copy(nodes: tuple[str, ...]) -> list[NodeResult]:
             folders = " ".join(shlex.quote(str(folder)) for folder in dict.fromkeys(file.parent for file in files))
             found = run_everywhere(nodes, "", f"umask 077; mkdir -p {folders}")
             reached = [done.node for done in found if not done.code]
@@ -141,7 +137,7 @@ class ResourceSecrets:
 
         return self._on_others(copy, "does not have the secret yet") if files else ()
 
-    def _on_others(self, work: Callable[[tuple[str, ...]], list[Done]], otherwise: str) -> tuple[str, ...]:
+    def _on_others(self, work: Callable[[tuple[str, ...]], list[NodeResult]], otherwise: str) -> tuple[str, ...]:
         """Do something on all other nodes, and say and return where it was not done."""
         status = self._session.cluster.status()
         others = [
@@ -178,10 +174,6 @@ def carry_out(session: CommandContext, verb: str, words: Sequence[str], *, uses_
             raise Refused(error("secret.usage", what, "", "cibsecret --help"), exit_code=EXIT_USAGE)
 
     return True
-
-
-def _remove(cib: Configuration, owner: str, name: str) -> None:
-    attributes.remove(attributes.resource(cib, owner), attributes.PARAM, name)
 
 
 def _nothing(what: str) -> Refused:

@@ -1,10 +1,7 @@
-"""Cluster scripts: where they are, and how they are carried out.
+"""Cluster scripts: where they are found (--scriptdir, the user's own, those that come with this shell), and how they run.
 
-Carry out what a cluster script says: its parts of the configuration, and commands of crm.
-
-What is to be done to the hosts themselves (packages, services, files) is named, not done: the person decides whether to go on.
-
-Where cluster scripts are: those of crm's --scriptdir, the person's own, and the ones that come with this shell.
+A script's configuration and its crm commands are carried out. Steps on the hosts themselves (packages, services, files) are only
+listed, and the user decides whether to continue.
 """
 
 from __future__ import annotations
@@ -12,25 +9,26 @@ from __future__ import annotations
 import importlib
 import os
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any
 
 from standfast.base.exit_codes import EXIT_DISCONNECTED
 from standfast.base.report import Refused, Report, Severity, error
 from standfast.compat.crm import configuration_edit as editing
 from standfast.compat.crm.cluster_script import INCLUDES_DEEP_MAX, Script, read_script
+from standfast.compat.crm.configuration_changes import changed_ids
 from standfast.compat.crm.grammar_tables import SET_KEYWORDS
-from standfast.compat.crm.parse_objects import split_agent
 from standfast.compat.crm.script_actions import Step
 from standfast.compat.crm.statement_parser import Definition, parse_text
-from standfast.shell.agent_lookup import agents, providers
+from standfast.shell.agent_lookup import agent_named, providers
 from standfast.shell.command_context import CommandContext
 from standfast.shell.command_files import run_text
 from standfast.shell.levels.configure import ConfigureLevel
 from standfast.shell.preferences import user_file
+from standfast.shell.shell_output import unreadable
 from standfast.shell.shell_session import Session
 
 if TYPE_CHECKING:
-    from standfast.compat.crm.configuration_check import Metadata
+    pass
 
 
 CARRIED_OUT = ("cib", "crm")
@@ -43,9 +41,12 @@ TITLES = {
     "copy": "Copy a file",
 }
 
+BYTES_MAX = 1024 * 1024
+OWN = os.path.join(os.path.dirname(__file__), "scripts")
+MAIN = "main.yml"
+
 
 def title(step: Step) -> str:
-    """What a step is called."""
     return step.shortdesc or TITLES.get(step.kind, f"Run {step.kind}")
 
 
@@ -74,24 +75,24 @@ def run(session: CommandContext, steps: Sequence[Step], name: str) -> bool:
     by_hand = [step for step in steps if step.kind not in CARRIED_OUT]
     if len(by_hand) == len(steps):
         what = f"nothing of {name} is done here"
-        raise Refused(
-            error("script.hosts", what, "it is about hosts, not about the cluster's configuration", "by ssh on each node")
-        )
+        why = "it is about hosts, not about the cluster's configuration"
+        raise Refused(error("script.hosts", what, why, "by ssh on each node"))
 
     for step in by_hand:
         what = f"not carried out: {title(step)}: {' '.join(step.text.split())}"
         session.output.say(Report("script.by-hand", Severity.WARNING, what, "", "do it on each node, before the resource starts"))
 
     if by_hand and not session.options.is_forced and not session.output.ask("Do you want to configure the cluster all the same"):
-        raise Refused(
-            error("script.by-hand", "nothing was configured", "of what has to be done by hand", "when it is done, crm -F")
-        )
+        why = "of what has to be done by hand"
+        raise Refused(error("script.by-hand", "nothing was configured", why, "when it is done, crm -F"))
 
     for step in steps:
         if step.kind == "cib" and not _configure(session, step.text, name):
             return False
-        if step.kind == "crm" and not run_text(_another(session), step.text, name):
-            return False
+        if step.kind == "crm":
+            from_root = Session(session.output, session.cluster, session.options, session.now_s)
+            if not run_text(from_root, step.text, name):
+                return False
 
     return True
 
@@ -118,27 +119,12 @@ def take_in(
     changed = editing.load(before, definitions, editing.Method.UPDATE)
     after = changed[0]
     named = [item.ident for item in definitions if item.keyword not in (*SET_KEYWORDS, "node")]
-    from standfast.compat.crm.configuration_changes import changed_ids
-
     different = changed_ids(before, after)
     taken = [ident for ident in named if ident in different and before.find(ident) is not None]
     if taken and not is_forced:
         what = f"{', '.join(taken)} exists already and would be changed"
         raise Refused(error("script.taken", what, "", remedy))
     level.session.output.say_all(level.edit.replace(changed))
-
-
-def _another(session: CommandContext) -> Session:
-    """A shell of its own for commands that a script has, which start at the root."""
-    return Session(session.output, session.cluster, session.options, cast("Session", session).now_s)
-
-
-# ---- script files ----------------------------------------------------------------------------------------------------
-
-
-BYTES_MAX = 1024 * 1024
-OWN = os.path.join(os.path.dirname(__file__), "scripts")
-MAIN = "main.yml"
 
 
 class ScriptFiles:
@@ -154,19 +140,15 @@ class ScriptFiles:
         self._loaded: dict[str, Script] = {}
 
     def names(self) -> list[str]:
-        """All names."""
         return sorted(self._paths)
 
-    def load(self, name: str) -> Script:
-        """A script by its name, a beginning that is unique, or its file. Raises Refused."""
-        return self._load(name, ())
-
-    def _load(self, name: str, inside: Sequence[str]) -> Script:
+    def load(self, name: str, inside: Sequence[str] = ()) -> Script:
+        """A script by its name, a unique prefix, or its file. `inside` are the files that include it. Raises Refused."""
         path, name = self._place(name)
         if path in inside or len(inside) > INCLUDES_DEEP_MAX:
             raise Refused(error("script.circle", f"the script {name} includes itself", " -> ".join((*inside, path))))
         if path not in self._loaded:
-            self._loaded[path] = read_script(name, _yaml(path), lambda found: self._load(found, (*inside, path)), _describe)
+            self._loaded[path] = read_script(name, _yaml(path), lambda found: self.load(found, (*inside, path)), agent_named)
         return self._loaded[path]
 
     def _place(self, name: str) -> tuple[str, str]:
@@ -194,13 +176,12 @@ def _found_in(folder: str) -> list[tuple[str, str]]:
 
 
 def _yaml(path: str) -> Any:
-    """What a file of YAML holds. Raises Refused."""
     yaml: Any = importlib.import_module("yaml")
     try:
         with open(path, "rb") as file:
             data = file.read(BYTES_MAX + 1)
     except OSError as fault:
-        raise Refused(error("shell.file", f"{path} cannot be read", fault.strerror or str(fault))) from fault
+        raise unreadable(path, fault) from fault
     if len(data) > BYTES_MAX:
         raise Refused(error("script.size", f"{path} is longer than {BYTES_MAX} bytes"))
     try:
@@ -209,7 +190,3 @@ def _yaml(path: str) -> Any:
         mark = getattr(fault, "problem_mark", None)
         where = f"{path}:{mark.line + 1}:{mark.column + 1}" if mark is not None else path
         raise Refused(error("script.yaml", "this is no YAML", str(getattr(fault, "problem", "") or ""), "", where)) from fault
-
-
-def _describe(agent: str) -> Metadata | None:
-    return agents(*split_agent(agent, providers))

@@ -1,19 +1,4 @@
-"""`crm cluster` for all nodes: start, stop, rename, releases, health.
-
-`cluster start`, `stop`, `restart`, `enable`, `disable` on other nodes than this host: by ssh, with the same command there.
-
-`crm cluster rename`: another name for the whole cluster. Its keys depend on the name, so all nodes stop and start for it.
-
-`crm cluster upgrade`: which release each node runs, and which level the cluster speaks (base/releases.py).
-
-`crm cluster health`: everything that a look at the cluster can find wrong, in one answer.
-
-Whether this host's disk has room for what its node must remember. Owns: the limit. Does not own: what is written there.
-
-Whether this host's databases have room for what they write down before each change. Owns: the limit.
-
-A server without it ends, and its agent says something else: PostgreSQL's, that its data may be inconsistent.
-"""
+"""`crm cluster` for all nodes: start and stop by ssh, `rename`, `upgrade` (see base/releases.py), and `health`."""
 
 from __future__ import annotations
 
@@ -34,18 +19,29 @@ from standfast.compat.cluster_findings import Finding, findings
 from standfast.compat.corosync_text import device_sentence
 from standfast.compat.crm.configuration_check import check
 from standfast.config.corosync_conf_edit import set_value
+from standfast.shell.agent_lookup import agents
 from standfast.shell.command_context import CommandContext
-from standfast.shell.hosts import other_nodes
 from standfast.shell.hosts.other_nodes import chosen_nodes, copy_everywhere, is_engine_running, run_everywhere, tell
-from standfast.shell.levels.corosync import configured_cluster, corosync_conf, parse_text, store
+from standfast.shell.levels.corosync import configured_cluster, corosync_conf, has_third_vote, is_two_node, parse_text, store
 
 ALL, NOW = "--all", "--now"
+
+Json = dict[str, Any]
+ROW = "{:<24} {:<10} {}"
+
+FREE_BYTES_MIN = 1 << 20
+
+DATABASE_BYTES_MIN = 16 << 20
+"""PostgreSQL's write-ahead log grows by files of this size."""
+
+_FOLDERS = {"pgsql": ("pgdata", "/var/lib/pgsql/data"), "mysql": ("datadir", "/var/lib/mysql")}
+"""Agent -> its parameter with the folder of the data, and what that is where it is not set."""
 
 
 def carry_out(session: CommandContext, verb: str, words: Sequence[str]) -> bool:
     """On the nodes that `words` name, or with --all on every node of corosync.conf: the cluster need not run. Restarts go from
     node to node and end at the first that fails, so that what runs can move."""
-    known, local = configured_names()
+    known, local = _configured_names()
     names = [word for word in words if word not in (ALL, NOW)]
     for name in names:
         if name not in known:
@@ -53,11 +49,11 @@ def carry_out(session: CommandContext, verb: str, words: Sequence[str]) -> bool:
     nodes = tuple(known) if ALL in words else tuple(dict.fromkeys(names))
     command = f"crm cluster {verb}{f' {NOW}' if NOW in words else ''}"
     if verb != "restart":
-        return other_nodes.tell(session, run_everywhere(nodes, local, command))
-    return all(other_nodes.tell(session, run_everywhere((node,), local, command)) for node in nodes)
+        return tell(session, run_everywhere(nodes, local, command))
+    return all(tell(session, run_everywhere((node,), local, command)) for node in nodes)
 
 
-def configured_names() -> tuple[list[str], str]:
+def _configured_names() -> tuple[list[str], str]:
     """The nodes of corosync.conf by name, and which of them this host is."""
     try:
         nodes = configured_cluster().nodelist
@@ -72,12 +68,9 @@ def configured_names() -> tuple[list[str], str]:
     return names, host if host in names else host.partition(".")[0]
 
 
-# ---- rename cluster --------------------------------------------------------------------------------------------------
-
-
 def rename(session: CommandContext, name: str) -> bool:
-    """On all nodes, or, where one of them cannot be reached, on none. Where the cluster is down, this may have broken off before:
-    then the remaining steps are taken."""
+    """On all nodes or, if one is unreachable, on none. The keys depend on the name, so all nodes stop and start. If the cluster
+    is down, an earlier attempt may have broken off, and the remaining steps are taken."""
     text = corosync_conf()
     new = set_value(text, "totem.cluster_name", name)
     config = parse_text(new)
@@ -87,18 +80,15 @@ def rename(session: CommandContext, name: str) -> bool:
         raise Refused(error("cluster.renamed", f"the cluster is called {name} already", "", remedy))
     if config.quorum.device is not None:
         remedy = "take quorum.device out first (crm corosync edit), and set it up anew for the new name"
-        raise Refused(
-            error("cluster.renamed", "the quorum device knows the cluster by its name", "so does its certificate", remedy)
-        )
+        what = "the quorum device knows the cluster by its name"
+        raise Refused(error("cluster.renamed", what, "so does its certificate", remedy))
 
-    nodes, local = chosen_nodes(session.cluster, ()) if is_up else configured_names()
+    nodes, local = chosen_nodes(session.cluster, ()) if is_up else _configured_names()
     if not tell(session, [done for done in run_everywhere(nodes, local, "true") if done.code]):
         raise Refused(error("cluster.renamed", "nothing was changed", "a node with the old name could not talk to the others"))
 
     session.output.write(f"Every service stops on {', '.join(nodes)}, and starts again in the cluster {name}.")
-    if not session.options.is_forced and not session.output.ask("Go on"):
-        if not session.output.is_interactive:
-            raise Refused(error("cluster.not-agreed", "nobody is there to agree", "", f"crm -F cluster rename {name}"))
+    if not session.options.is_forced and not session.output.agrees("Go on", "cluster", f"crm -F cluster rename {name}"):
         return False
     if not tell(session, run_everywhere(nodes, local, "crm cluster stop")):
         remedy = "mend that, then crm cluster start --all, and try again"
@@ -112,18 +102,11 @@ def rename(session: CommandContext, name: str) -> bool:
     return tell(session, run_everywhere(nodes, local, "crm cluster start"))
 
 
-# ---- cluster releases ------------------------------------------------------------------------------------------------
-
-
-Json = dict[str, Any]
-ROW = "{:<24} {:<10} {}"
-
-
-def show(session: CommandContext) -> bool:
+def show_releases(session: CommandContext) -> bool:
     """A line for each node, then what is waited for; False where a node is refused."""
     answer = session.cluster.call("releases")
     engine = engine_status()
-    nodes = [Node(each, engine) for each in answer["nodes"]]
+    nodes = [_NodeRelease(each, engine) for each in answer["nodes"]]
     level = int(engine.get("level") or answer["level"])
     reports = tuple(_reports(nodes, level))
     if session.options.wants_json:
@@ -139,7 +122,7 @@ def show(session: CommandContext) -> bool:
     return all(report.severity is not Severity.WARNING for report in reports)
 
 
-class Node:
+class _NodeRelease:
     """One node, as the managers and this host's engine know it."""
 
     def __init__(self, manager: Json, engine: Json) -> None:
@@ -155,7 +138,7 @@ class Node:
         return "refused" if 0 < self._engine_level < level else "away"
 
 
-def _reports(nodes: list[Node], level: int) -> Iterator[Report]:
+def _reports(nodes: list[_NodeRelease], level: int) -> Iterator[Report]:
     refused = [node.name for node in nodes if node.state(level) == "refused"]
     if refused:
         what = f"{', '.join(refused)}: refused, because the release there does not know level {level}"
@@ -172,18 +155,12 @@ def _reports(nodes: list[Node], level: int) -> Iterator[Report]:
         yield notice("upgrade.soon", f"{speaks} until all nodes meet in one view", f"all know level {NEWEST}")
 
 
-# ---- cluster health --------------------------------------------------------------------------------------------------
-
-
 def health(session: CommandContext) -> bool:
     """Say what is wrong, with what to do about it; True when nothing is."""
     from standfast.api.status_json import situation_from_json
-    from standfast.client.daemon_connection import engine_status
     from standfast.client.host_interfaces import own_link_faults
     from standfast.client.sbd_command import sbd_faults
     from standfast.client.sbd_host import is_watched
-    from standfast.shell.agent_lookup import agents
-    from standfast.shell.levels.corosync import has_third_vote, is_two_node
 
     status = session.cluster.status()
     situation = situation_from_json(status["situation"])
@@ -210,12 +187,6 @@ def health(session: CommandContext) -> bool:
     return True
 
 
-# ---- state disk ------------------------------------------------------------------------------------------------------
-
-
-FREE_BYTES_MIN = 1 << 20
-
-
 def state_disk_faults(folder: str = STATE_DIR) -> tuple[Report, ...]:
     """A full disk, which the log may have no room to tell of. Nothing where no node has run."""
     try:
@@ -228,18 +199,9 @@ def state_disk_faults(folder: str = STATE_DIR) -> tuple[Report, ...]:
     return (error("health.disk-full", f"the disk under {folder} is full", why, f"free space: df {folder}"),)
 
 
-# ---- data disks ------------------------------------------------------------------------------------------------------
-
-
-DATABASE_BYTES_MIN = 16 << 20
-"""PostgreSQL's write-ahead log grows by files of this size."""
-
-_FOLDERS = {"pgsql": ("pgdata", "/var/lib/pgsql/data"), "mysql": ("datadir", "/var/lib/mysql")}
-"""Agent -> its parameter with the folder of the data, and what that is where it is not set."""
-
-
 def data_disk_faults(configuration: Element) -> Iterator[Report]:
-    """The full disks below the databases of a configuration, each once."""
+    """The full disks below the databases of a configuration, each once. A server without room ends, and its agent reports
+    something else: PostgreSQL's says that the data may be inconsistent."""
     told: set[int] = set()
     for primitive in configuration.iterfind(".//primitive"):
         parameter, default = _FOLDERS.get(agent_of(primitive)[2], ("", ""))

@@ -1,22 +1,8 @@
-"""Hosts join the cluster and leave it.
+"""Hosts join the cluster and leave it: `crm cluster join`, `add`, `invite`, `remove`, and the setup of a bare host.
 
-A bare host becomes a node: what is there already, the files of the cluster layer, the start of the daemons.
-
-Owns: never to write over what somebody may need, and how far a set-up got that broke off. Does not own: where the key and the
-configuration come from (create_cluster.py, cluster_members.py).
-
-Typed again, a command finishes what was half done. Until a manager has run here there is nothing to lose, and all steps are taken
-anew. From then on none is taken back: what is left to do is done. MARKER tells that from a cluster that somebody relies on.
-
-`crm cluster join`: a bare host becomes a node of the cluster that a token was made by.
-
-Owns: where the token comes from, the socket, this host's own id. Does not own: what is said (joining/join_exchange.py).
-
-`crm cluster add` and `cluster init --node`: other hosts join by ssh, without anybody typing there.
-
-`crm cluster invite`: a token by which other hosts join.
-
-`crm cluster remove`: a node leaves for good, and the others go on without counting it.
+Nothing that somebody may need is overwritten. A command that is typed again finishes what was half done. Until a manager has run
+here there is nothing to lose, so all steps are repeated. After that no step is taken back, and only the remaining ones are done.
+MARKER tells such a host from a cluster that somebody relies on. Does not own: the messages (joining/join_exchange.py).
 """
 
 from __future__ import annotations
@@ -33,7 +19,7 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from standfast.base.report import Refused, Report, error
+from standfast.base.report import Refused, error
 from standfast.client.daemon_connection import Connection
 from standfast.client.local_files import CONFIG_FILE, STATE_DIR
 from standfast.compat.crm.configuration_check import split_brain
@@ -49,6 +35,7 @@ from standfast.shell.hosts.node_services import UNITS, change_unit, run_systemct
 from standfast.shell.hosts.other_nodes import replace_everywhere, run_everywhere
 from standfast.shell.hosts.own_networks import own_networks
 from standfast.shell.levels.corosync import configured_cluster, corosync_conf, id_of, is_two_node, parse_text, refuse_bare_host
+from standfast.shell.shell_output import unreadable, unwritable
 from standfast.shell.wait_for_cluster import wait_for_rest
 
 MARKER = "setup-unfinished"
@@ -127,8 +114,7 @@ def set_up(session: CommandContext, corosync_conf: str, authkey: bytes) -> None:
         os.makedirs(STATE_DIR, mode=0o750, exist_ok=True)
         Path(STATE_DIR, MARKER).touch()
     except OSError as fault:
-        why = fault.strerror or str(fault)
-        raise Refused(error("shell.file", f"{fault.filename} cannot be written", why, "this takes root: sudo")) from fault
+        raise unwritable(fault.filename, fault, "this takes root: sudo") from fault
     start(session)
 
 
@@ -192,16 +178,11 @@ def _wait(session: CommandContext) -> None:
             if session.cluster.status()["local_state"] == "active":
                 return
         time.sleep(0.1)
-    raise Refused(_not_started())
-
-
-def _not_started() -> Report:
     what = f"the files are written, but this host did not take part in the cluster within {START_S_MAX:g} s"
-    return error("cluster.not-started", what, node_services.last_words(), "crm corosync log; crm cluster status")
+    raise Refused(error("cluster.not-started", what, node_services.last_words(), "crm corosync log; crm cluster status"))
 
 
 def host_name() -> str:
-    """The node's name: `uname -n`."""
     return os.uname().nodename
 
 
@@ -241,11 +222,11 @@ def _takes_part(session: CommandContext) -> bool:
     finished()
     nodes = [str(node["name"]) for node in session.cluster.status()["situation"]["nodes"] if node["online"]]
     session.output.write(f"{host_name()} takes part. Online: {', '.join(sorted(nodes))}.")
-    warn_of_split_brain(session)
+    _warn_of_split_brain(session)
     return True
 
 
-def warn_of_split_brain(session: CommandContext) -> None:
+def _warn_of_split_brain(session: CommandContext) -> None:
     """Once, when a pair comes into being."""
     if is_two_node() and (risk := split_brain(session.cluster.configuration().root)):
         session.output.say(risk)
@@ -268,7 +249,7 @@ def _typed(file: str) -> str:
             with open(file, encoding="utf-8", errors="replace") as source:
                 return source.read(TOKEN_BYTES_MAX)
         except OSError as fault:
-            raise Refused(error("shell.file", f"{file} cannot be read", fault.strerror or str(fault))) from fault
+            raise unreadable(file, fault) from fault
     if sys.stdin.isatty():
         with contextlib.suppress(EOFError):
             return getpass.getpass("Token (crm cluster invite on a member prints one): ")
@@ -297,8 +278,7 @@ def _host_id() -> bytes:
         with open(os.open(HOST_ID, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW, 0o600), "w", encoding="ascii") as file:
             file.write(made.hex() + "\n")
     except OSError as fault:
-        why = fault.strerror or str(fault)
-        raise Refused(error("shell.file", f"{HOST_ID} cannot be written", why, "this takes root: sudo")) from fault
+        raise unwritable(HOST_ID, fault, "this takes root: sudo") from fault
     return made
 
 
@@ -333,9 +313,6 @@ def _now_us() -> int:
     return time.monotonic_ns() // 1000
 
 
-# ---- add hosts -------------------------------------------------------------------------------------------------------
-
-
 def add_hosts(session: CommandContext, hosts: Sequence[str]) -> bool:
     """One after the other, each with a token of its own. It comes by standard input: no list of processes shows it."""
     refuse_bare_host()
@@ -353,15 +330,11 @@ def add_hosts(session: CommandContext, hosts: Sequence[str]) -> bool:
             are_in = False
         else:
             session.output.write(f"{host} has joined.")
-            warn_of_split_brain(session)  # what was said there is not shown here
+            _warn_of_split_brain(session)  # what was said there is not shown here
     return are_in
 
 
-# ---- invite hosts ----------------------------------------------------------------------------------------------------
-
-
 def invite(session: CommandContext, count: int = 1, ttl_s: int = TTL_S) -> bool:
-    """Make one, and say what to do with it."""
     refuse_bare_host()
     with Connection("engine") as engine:
         answer = engine.call("engine.invite", count=count, ttl_s=ttl_s)

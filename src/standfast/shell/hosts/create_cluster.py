@@ -1,7 +1,4 @@
-"""`crm cluster init`: from a bare host to a cluster of one node, its failover IP, and a token for the next host.
-
-An address that goes where a check succeeds: what `crm cluster init --check` and `--follow` configure.
-"""
+"""`crm cluster init`: from a bare host to a cluster of one node with its failover IP, which may follow a check."""
 
 from __future__ import annotations
 
@@ -9,7 +6,6 @@ import contextlib
 import ipaddress
 import os
 import re
-import socket
 import time
 from collections.abc import Mapping, Sequence
 
@@ -18,9 +14,12 @@ from standfast.base.cib_values import parse_ms
 from standfast.base.dataclass import dataclass
 from standfast.base.report import Refused, error
 from standfast.client.local_files import CONFIG_FILE
+from standfast.compat.crm import configuration_edit as editing
 from standfast.compat.crm.format_objects import pair
+from standfast.compat.crm.statement_parser import parse_text
 from standfast.config.authkey_check import KEY_BYTES_DEFAULT
 from standfast.config.cluster_config import KEYFILE, LINKS_MAX
+from standfast.shell.agent_lookup import providers
 from standfast.shell.command_context import CommandContext
 from standfast.shell.hosts import cluster_members
 from standfast.shell.hosts.own_networks import Interface, address_of, cluster_address, own_networks
@@ -62,6 +61,23 @@ rsc_defaults resource-stickiness=1000
 """
 FAILOVER_IP = "primitive ha-vip IPaddr2 params ip={address} cidr_netmask={prefix} op monitor interval=10s\n"
 
+PATRONI = {"patroni": "http://127.0.0.1:8008/primary", "patroni-replica": "http://127.0.0.1:8008/replica"}
+"""What Patroni answers with 200 where the leader is, and where a replica is that follows it, else with 503 (its
+docs/rest_api.rst)."""
+
+ABOVE_STICKINESS = 100_000
+"""So an address leaves a host whose check fails for one where it succeeds; where it fails everywhere, it stays."""
+
+OPTIONS = ("--interval", "--fall", "--rise", "--timeout")
+"""Options of `crm cluster init` that say how a check is asked; `--strict` is a flag."""
+INTERVAL, PATRONIS_INTERVAL = "2s", "500ms"
+
+CONFIGURATION = """\
+primitive {name} ocf:standfast:check params {params} op monitor interval={interval} timeout=20s
+clone {name}-everywhere {name}
+location {address}-where-{name} {address} rule {rule}
+"""
+
 
 @dataclass(frozen=True, slots=True)
 class FirstAddress:
@@ -99,9 +115,7 @@ def create(session: CommandContext, first: FirstAddress, links: Sequence[str], c
     name, write = cluster_members.host_name(), session.output.write
     places = " and ".join(str(each.ip) for each in own)
     write(f"{name} ({places}) becomes the first node of the cluster {cluster}" + (f", with {wanted}" if wanted else "") + ".")
-    if not is_agreed and not session.output.ask("Go on"):
-        if not session.output.is_interactive:
-            raise Refused(error("cluster.not-agreed", "nobody is there to agree", "", "crm cluster init --yes"))
+    if not is_agreed and not session.output.agrees("Go on", "cluster", "crm cluster init --yes"):
         return False
 
     cluster_members.set_up(session, first_file(cluster, name, own), os.urandom(KEY_BYTES_DEFAULT))
@@ -131,7 +145,6 @@ def _has_never_run() -> bool:
 
 
 def first_file(cluster: str, name: str, links: Sequence[Interface]) -> str:
-    """The corosync.conf of a cluster of one node."""
     addresses = "\n".join(f"    ring{number}_addr: {each.ip}" for number, each in enumerate(links))
     return COROSYNC_CONF.format(cluster=cluster, addresses=addresses, name=name, log=cluster_members.LOG_FILE)
 
@@ -170,10 +183,8 @@ def _failover_ip(text: str) -> Interface | None:
 
 def _configure(session: CommandContext, vip: Interface | None, followed: FollowedCheck | None) -> None:
     """Fencing is off, since there is no device yet: else nothing would start. What is configured already stays as it is."""
-    from standfast.compat.crm import configuration_edit as editing
-    from standfast.compat.crm.statement_parser import parse_text
+    from standfast.client.host_interfaces import has_address
     from standfast.compat.sbd_times import options_of
-    from standfast.shell.agent_lookup import providers
     from standfast.shell.editing.configure_session import EditState
 
     edit = EditState(session.cluster.configuration())
@@ -188,40 +199,11 @@ def _configure(session: CommandContext, vip: Interface | None, followed: Followe
         return
     until_s = time.monotonic() + ADDRESS_S_MAX
     while time.monotonic() < until_s:
-        if _is_here(str(vip.ip)):
+        if has_address(str(vip.ip)):
             session.output.write(f"{vip.ip} is served here.")
             return
         time.sleep(0.05)
     session.output.warn(f"{vip.ip} is configured, but not up after {ADDRESS_S_MAX:g} s", "crm status; crm resource why ha-vip")
-
-
-def _is_here(address: str) -> bool:
-    family = socket.AF_INET6 if ":" in address else socket.AF_INET
-    with socket.socket(family, socket.SOCK_DGRAM) as endpoint, contextlib.suppress(OSError):
-        endpoint.bind((address, 0))
-        return True
-    return False
-
-
-# ---- followed checks -------------------------------------------------------------------------------------------------
-
-
-PATRONI = {"patroni": "http://127.0.0.1:8008/primary", "patroni-replica": "http://127.0.0.1:8008/replica"}
-"""What Patroni answers with 200 where the leader is, and where a replica is that follows it, else with 503 (its
-docs/rest_api.rst)."""
-
-ABOVE_STICKINESS = 100_000
-"""So an address leaves a host whose check fails for one where it succeeds; where it fails everywhere, it stays."""
-
-OPTIONS = ("--interval", "--fall", "--rise", "--timeout")
-"""Options of `crm cluster init` that say how a check is asked; `--strict` is a flag."""
-INTERVAL, PATRONIS_INTERVAL = "2s", "500ms"
-
-CONFIGURATION = """\
-primitive {name} ocf:standfast:check params {params} op monitor interval={interval} timeout=20s
-clone {name}-everywhere {name}
-location {address}-where-{name} {address} rule {rule}
-"""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,15 +1,7 @@
-"""The services of a node: with systemd, without it, and their log.
-
-The services of a node, as systemd knows them.
-
-A node on a host without systemd, such as a container: `standfast node` in the background, found again by its process id.
-
-The log of this node's cluster services, from the file that corosync.conf names; for `crm history log` and `crm report`.
-"""
+"""The services of a node and their log. Without systemd, as in a container, `standfast node` runs in the background."""
 
 from __future__ import annotations
 
-import contextlib
 import os
 import re
 import signal
@@ -20,9 +12,9 @@ from datetime import datetime, timedelta
 from pathlib import Path
 
 from standfast.base.report import Refused, error
-from standfast.client.daemon_connection import Connection
 from standfast.client.local_files import RUN_DIR
 from standfast.compat.date_text import MONTHS
+from standfast.shell.hosts.other_nodes import is_engine_running
 from standfast.shell.levels.corosync import configured_cluster
 
 UNITS = ("standfast-engine.service", "standfast.service")
@@ -33,6 +25,19 @@ UNITS_ON = {"embedded": UNITS, "corosync": ("corosync.service", "standfast.servi
 
 SBD = "sbd.service"
 """Where it is enabled, the manager requires it."""
+
+STOP_S_MAX = 120.0
+"""So long somebody at a prompt waits; the node goes on stopping."""
+
+START_S_MAX = 10.0
+WAITING_S = 1.0
+"""How long a node without an address may take to end for another reason."""
+
+_ERROR = re.compile(r".{15} (?:error|crit|alert|emerg)\w* +\[(?!LOG )[^]]*\] (.*)")
+"""A line of the log. A log that cannot be written ends no node."""
+
+LOG_BYTES_MAX = 32 * 1024 * 1024
+_DATE = re.compile(r"([A-Z][a-z]{2}) +(\d{1,2}) (\d\d):(\d\d):(\d\d)")
 
 
 def run_systemctl(verb: str, unit: str = "", *, is_quiet: bool = False) -> tuple[int, str]:
@@ -63,20 +68,6 @@ def change_unit(verb: str, unit: str) -> None:
             remedy = "journalctl -u sbd says why; crm cluster health sbd. Then type this again"
             raise Refused(error("shell.systemd", what, f"{SBD} is to guard this host, and does not start", remedy))
         raise Refused(error("shell.systemd", what, why, f"journalctl -u {unit}"))
-
-
-# ---- background node -------------------------------------------------------------------------------------------------
-
-
-STOP_S_MAX = 120.0
-"""So long somebody at a prompt waits; the node goes on stopping."""
-
-START_S_MAX = 10.0
-WAITING_S = 1.0
-"""How long a node without an address may take to end for another reason."""
-
-_ERROR = re.compile(r".{15} (?:error|crit|alert|emerg)\w* +\[(?!LOG )[^]]*\] (.*)")
-"""A line of the log. A log that cannot be written ends no node."""
 
 
 def has_systemd() -> bool:
@@ -111,16 +102,10 @@ def start_in_background() -> None:
 
     is_waiting = any(fault.code == NO_ADDRESS for fault in own_link_faults())
     until_s = time.monotonic() + (WAITING_S if is_waiting else START_S_MAX)
-    while time.monotonic() < until_s and not (_pid() and _answers()):
+    while time.monotonic() < until_s and not (_pid() and is_engine_running()):
         if os.waitpid(pid, os.WNOHANG)[0]:
             raise Refused(error("shell.start", "the node has ended again", last_words()))
         time.sleep(0.01)
-
-
-def _answers() -> bool:
-    with contextlib.suppress(Refused), Connection("engine"):
-        return True
-    return False
 
 
 def stop_in_background() -> None:
@@ -167,13 +152,6 @@ def _log() -> Path:
     return Path(RUN_DIR, "node.log")
 
 
-# ---- node log --------------------------------------------------------------------------------------------------------
-
-
-BYTES_MAX = 32 * 1024 * 1024
-_DATE = re.compile(r"([A-Z][a-z]{2}) +(\d{1,2}) (\d\d):(\d\d):(\d\d)")
-
-
 def log_lines(since_s: int, now_s: int) -> list[str]:
     """Lines since an instant, of the end of the file. Raises Refused where there is no file to read."""
     target = configured_cluster().logging.target
@@ -183,12 +161,11 @@ def log_lines(since_s: int, now_s: int) -> list[str]:
     try:
         with open(target.logfile, "rb") as file:
             size = file.seek(0, 2)
-            file.seek(max(0, size - BYTES_MAX))
-            lines = file.read(BYTES_MAX).decode(errors="replace").splitlines()
+            file.seek(max(0, size - LOG_BYTES_MAX))
+            lines = file.read(LOG_BYTES_MAX).decode(errors="replace").splitlines()
     except OSError as fault:
-        raise Refused(
-            error("shell.no-log", f"{target.logfile} cannot be read", fault.strerror or str(fault), "as root")
-        ) from fault
+        why = fault.strerror or str(fault)
+        raise Refused(error("shell.no-log", f"{target.logfile} cannot be read", why, "as root")) from fault
     return since(lines, since_s, now_s)
 
 

@@ -1,11 +1,6 @@
-"""Other nodes, by ssh: commands, and files that all nodes share.
+"""Commands and files on the other nodes, and corosync.conf, which is replaced on every member or on none.
 
-Commands and files on the other nodes, by ssh: with the keys and names that the person who runs `crm` has. Never asks for a
-password, and no node can hold up the others.
-
-One file on several nodes: `cluster copy`, `cluster diff`, `corosync push`, `corosync diff`.
-
-corosync.conf as one file of all nodes: replaced on every member, or on none.
+ssh uses the keys and host names of the user who runs `crm`. It never asks for a password, and no node can hold up the others.
 """
 
 from __future__ import annotations
@@ -19,7 +14,7 @@ from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import NamedTuple
 
-from standfast.base.exit_codes import EXIT_DISCONNECTED, EXIT_TIMEOUT
+from standfast.base.exit_codes import EXIT_TIMEOUT
 from standfast.base.report import Refused, Report, Severity, error
 from standfast.base.unknown_names import no_such_node
 from standfast.client.daemon_connection import Connection
@@ -31,8 +26,10 @@ COMMAND_S_MAX = 600
 AT_ONCE_MAX = 16
 _SSH = ("ssh", "-o", "BatchMode=yes", "-o", f"ConnectTimeout={CONNECT_S}")
 
+_SHOWN = ("config.reloaded", "config.restart-needed", "config.not-written")
 
-class Done(NamedTuple):
+
+class NodeResult(NamedTuple):
     """What became of a command on a node."""
 
     node: str
@@ -53,40 +50,32 @@ def chosen_nodes(cluster: Cluster, names: Sequence[str], *, without_local: bool 
     return tuple(name for name in found if not (without_local and name == local)), local
 
 
-def run_everywhere(nodes: Sequence[str], local: str, command: str, typed: bytes = b"") -> list[Done]:
+def run_everywhere(nodes: Sequence[str], local: str, command: str, typed: bytes = b"") -> list[NodeResult]:
     """A shell command on each node at the same time; on this host without ssh. `typed` is its standard input."""
-
-    def one(node: str) -> Done:
-        return _run(node, ("sh", "-c", command) if node == local else (*_SSH, "--", node, command), typed)
-
-    return _each(nodes, one)
+    return _each(nodes, lambda node: _run(node, ("sh", "-c", command) if node == local else (*_SSH, "--", node, command), typed))
 
 
-def copy_everywhere(nodes: Sequence[str], path: str) -> list[Done]:
+def copy_everywhere(nodes: Sequence[str], path: str) -> list[NodeResult]:
     """A file of this host to the same place on each node."""
     return _each(nodes, lambda node: _run(node, ("scp", "-p", "-q", *_SSH[1:], "--", path, f"{node}:{path}")))
 
 
-def _each(nodes: Sequence[str], one: Callable[[str], Done]) -> list[Done]:
+def _each(nodes: Sequence[str], one: Callable[[str], NodeResult]) -> list[NodeResult]:
     with ThreadPoolExecutor(AT_ONCE_MAX) as pool:
         return list(pool.map(one, nodes))
 
 
-def _run(node: str, argv: Sequence[str], typed: bytes = b"") -> Done:
+def _run(node: str, argv: Sequence[str], typed: bytes = b"") -> NodeResult:
     try:
         done = subprocess.run(argv, check=False, capture_output=True, input=typed, timeout=COMMAND_S_MAX)
     except FileNotFoundError:
         raise Refused(error("shell.ssh", f"{argv[0]} is not installed here", "", "apt-get install openssh-client")) from None
     except subprocess.TimeoutExpired:
-        return Done(node, EXIT_TIMEOUT, b"", f"it took longer than {COMMAND_S_MAX} s")
-    return Done(node, done.returncode, done.stdout, done.stderr.decode(errors="replace").strip())
-
-
-# ---- file on nodes ---------------------------------------------------------------------------------------------------
+        return NodeResult(node, EXIT_TIMEOUT, b"", f"it took longer than {COMMAND_S_MAX} s")
+    return NodeResult(node, done.returncode, done.stdout, done.stderr.decode(errors="replace").strip())
 
 
 def copy_file(session: CommandContext, path: str, names: Sequence[str]) -> bool:
-    """From this host to other nodes."""
     if not os.path.isfile(path):
         raise Refused(error("shell.file", f"there is no file {path} here"))
     nodes, _ = chosen_nodes(session.cluster, names, without_local=True)
@@ -120,7 +109,7 @@ def compare(session: CommandContext, path: str, files: Mapping[str, bytes], *, w
         session.output.info(f"{path} is the same on {', '.join(texts)}")
 
 
-def tell(session: CommandContext, found: Sequence[Done]) -> bool:
+def tell(session: CommandContext, found: Sequence[NodeResult]) -> bool:
     """What was printed on each node, under its name; False when it failed somewhere."""
     for done in found:
         if done.code:
@@ -130,12 +119,6 @@ def tell(session: CommandContext, found: Sequence[Done]) -> bool:
         else:
             session.output.write(f"OK: [{done.node}]\n{done.out.decode(errors='replace')}")
     return not any(done.code for done in found)
-
-
-# ---- common configuration --------------------------------------------------------------------------------------------
-
-
-_SHOWN = ("config.reloaded", "config.restart-needed", "config.not-written")
 
 
 def replace_everywhere(session: CommandContext, text: str, confirm_s: int = 0) -> None:
@@ -175,8 +158,6 @@ def is_engine_running() -> bool:
     """Whether there is a cluster to agree with: without one, a change is this host's alone."""
     try:
         Connection("engine").close()
-    except Refused as refused:
-        if refused.exit_code != EXIT_DISCONNECTED:
-            raise
+    except Refused:
         return False
     return True

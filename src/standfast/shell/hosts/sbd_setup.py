@@ -1,16 +1,10 @@
-"""SBD in the whole cluster: disks, settings, watchers.
+"""SBD in the whole cluster: the disks, each host's settings and watcher (by ssh), and the cluster's fencing device.
 
-`crm cluster init sbd`, `crm sbd configure`, `device` and `purge`: disks, the hosts' file, the watchers, the cluster's device.
+A disk that has a header keeps it, and with it what other hosts have written there. systemd starts a watcher with the cluster's
+services and refuses to start it alone; without systemd it is started here.
 
-A disk that has a header keeps it, and with it what other hosts have written there.
-
-The watchers (`sbd`) of the cluster's hosts: started, stopped, looked at; on other hosts by ssh.
-
-systemd starts a watcher with the cluster's services, and refuses to do so alone; without systemd it is started here.
-
-What SBD's watchers go by changes only while none runs; when one does not start with what is new, all is as it was before.
-
-Meanwhile the cluster is in maintenance mode: it starts, stops and fences nothing, and what runs goes on.
+Settings change only while no watcher runs, and are taken back if one does not start with them. Meanwhile the cluster is in
+maintenance mode: it starts, stops and fences nothing, and services keep running.
 """
 
 from __future__ import annotations
@@ -26,6 +20,8 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import NamedTuple
 
+from lxml import etree
+
 from standfast.base.agent_names import DISKS, PLUGIN_DISKS
 from standfast.base.cib_values import is_true
 from standfast.base.report import Refused, Report, error, notice
@@ -40,7 +36,7 @@ from standfast.config.service_defaults import DEVICES_MAX, read_environment, set
 from standfast.shell.command_context import CommandContext
 from standfast.shell.editing.configuration_attributes import PARAM, get, put, put_property, remove, resource
 from standfast.shell.editing.configure_session import EditState
-from standfast.shell.hosts.other_nodes import Done, chosen_nodes, run_everywhere
+from standfast.shell.hosts.other_nodes import NodeResult, chosen_nodes, run_everywhere
 from standfast.shell.levels.corosync import has_third_vote
 from standfast.shell.running_cluster import Cluster
 
@@ -54,6 +50,54 @@ KNOWN_S = 15.0
 """So long a host may take to say that its watchdog resets it."""
 OF_SOFTDOG = ("/dev/watchdog", "/dev/watchdog0")
 """The devices that come with the kernel's module, where there is no other."""
+
+SOFTWARE_WATCHDOG = "softdog"
+_FILE = "file=/etc/default/sbd; [ -e $file ] || file=/etc/sysconfig/sbd"
+_SETTINGS = f"{_FILE}; set -a; [ ! -e $file ] || . $file; set +a"
+_RUNS = f"pid=$(cat /run/sbd.pid 2>/dev/null) && grep -qx -e {OURS} -e {THEIRS} /proc/$((pid))/comm 2>/dev/null"
+_START = """%s
+watchdog=${SBD_WATCHDOG_DEV:-/dev/watchdog}
+if [ ! -e "$watchdog" ]; then
+  modprobe %s 2>/dev/null && echo %s >/etc/modules-load.d/watchdog.conf
+  for _ in 1 2 3 4 5; do [ -e "$watchdog" ] && break; sleep 0.2; done
+  [ -e "$watchdog" ] || { echo "there is no watchdog $watchdog, and the module %s gives none" >&2; exit 1; }
+fi
+if [ -d /run/systemd/system ]; then
+  systemctl --quiet enable sbd.service || exit 1
+  [ -e /run/standfast/node-started ] || exit 0 # runtime/local_host.py: the cluster is stopped here
+  systemctl start standfast.service
+else
+  { %s; } || sbd $SBD_OPTS -p /run/sbd.pid watch </dev/null >/dev/null
+fi
+for _ in 1 2 3 4 5 6 7 8 9 10; do { %s; } && exit 0; sleep 0.5; done
+echo "sbd does not run: journalctl -u sbd may say why" >&2; exit 1
+"""
+STOP = f"""
+{{ {_RUNS}; }} || exit 0
+kill -TERM "$((pid))"
+for _ in $(seq 100); do kill -0 "$((pid))" 2>/dev/null || exit 0; sleep 0.1; done
+echo "sbd has not ended" >&2; exit 1
+"""
+"""An orderly end disarms the watchdog."""
+RETIRE = f"""[ ! -d /run/systemd/system ] || systemctl --quiet disable sbd.service
+{_FILE}; [ ! -e $file ] || mv $file $file.bak
+"""
+READ_FILE = f"""{_FILE}; [ -e $file ] || file=/etc/default/sbd
+echo $file; [ ! -e $file ] || cat $file
+"""
+"""Prints where the host's file is, or would be, and its text."""
+LOOK = f"""{_SETTINGS}
+watchdog=${{SBD_WATCHDOG_DEV:-/dev/watchdog}}
+[ -e "$watchdog" ] || watchdog="$watchdog, which is not there"
+echo "$watchdog"
+{{ {_RUNS}; }} && ps -o lstart= -p "$((pid))"
+exit 0
+"""
+"""Prints the watchdog, and since when the watcher runs, where it does."""
+
+MAINTENANCE = "maintenance-mode"
+MARKER = "sbd-change-unfinished"
+"""In STATE_DIR while the cluster is in maintenance mode because of a change. If that was killed, the next one ends it."""
 
 
 def set_up(session: CommandContext, disks: Sequence[str], watchdog: str, *, is_agreed: bool) -> bool:
@@ -167,9 +211,12 @@ def prepare_disks(session: CommandContext, disks: Sequence[str], *, is_agreed: b
                 raise Refused(error("sbd.disk-in-use", what, "", "lsblk says by what; SBD needs a disk of its own")) from None
             bare.append(path)
 
-    if bare and not is_agreed and not session.output.ask(f"All data on {' and '.join(bare)} will be lost. Go on"):
-        if not session.output.is_interactive:
-            raise Refused(error("sbd.not-agreed", f"all data on {' and '.join(bare)} would be lost", "", "add --yes"))
+    lost = f"data on {' and '.join(bare)}"
+    if (
+        bare
+        and not is_agreed
+        and not session.output.agrees(f"All {lost} will be lost. Go on", "sbd", "add --yes", f"all {lost} would be lost")
+    ):
         return False
 
     for path in bare:
@@ -225,8 +272,6 @@ def change_file(hosts: Hosts, values: Callable[[Mapping[str, str]], Mapping[str,
 def configure(configuration: Configuration, msgwait_s: int, names: Sequence[str]) -> None:
     """The cluster's device, unless there is one, and the options that belong to it. Of two hosts one has a head start: else both
     fence each other after a cut."""
-    from lxml import etree
-
     if not devices_of(configuration.root):
         resources = configuration.section("resources")
         primitive = etree.SubElement(resources, "primitive", {"id": DEVICE, "class": "stonith", "type": "fence_sbd"})
@@ -242,54 +287,6 @@ def configure(configuration: Configuration, msgwait_s: int, names: Sequence[str]
         put_property(configuration, "stonith-watchdog-timeout", "0")
     if fencing_s(msgwait_s) > DEFAULT_TIMEOUT_S:
         put_property(configuration, "stonith-timeout", str(fencing_s(msgwait_s)))
-
-
-# ---- sbd service -----------------------------------------------------------------------------------------------------
-
-
-SOFTWARE_WATCHDOG = "softdog"
-_FILE = "file=/etc/default/sbd; [ -e $file ] || file=/etc/sysconfig/sbd"
-_SETTINGS = f"{_FILE}; set -a; [ ! -e $file ] || . $file; set +a"
-_RUNS = f"pid=$(cat /run/sbd.pid 2>/dev/null) && grep -qx -e {OURS} -e {THEIRS} /proc/$((pid))/comm 2>/dev/null"
-_START = """%s
-watchdog=${SBD_WATCHDOG_DEV:-/dev/watchdog}
-if [ ! -e "$watchdog" ]; then
-  modprobe %s 2>/dev/null && echo %s >/etc/modules-load.d/watchdog.conf
-  for _ in 1 2 3 4 5; do [ -e "$watchdog" ] && break; sleep 0.2; done
-  [ -e "$watchdog" ] || { echo "there is no watchdog $watchdog, and the module %s gives none" >&2; exit 1; }
-fi
-if [ -d /run/systemd/system ]; then
-  systemctl --quiet enable sbd.service || exit 1
-  [ -e /run/standfast/node-started ] || exit 0 # runtime/local_host.py: the cluster is stopped here
-  systemctl start standfast.service
-else
-  { %s; } || sbd $SBD_OPTS -p /run/sbd.pid watch </dev/null >/dev/null
-fi
-for _ in 1 2 3 4 5 6 7 8 9 10; do { %s; } && exit 0; sleep 0.5; done
-echo "sbd does not run: journalctl -u sbd may say why" >&2; exit 1
-"""
-STOP = f"""
-{{ {_RUNS}; }} || exit 0
-kill -TERM "$((pid))"
-for _ in $(seq 100); do kill -0 "$((pid))" 2>/dev/null || exit 0; sleep 0.1; done
-echo "sbd has not ended" >&2; exit 1
-"""
-"""An orderly end disarms the watchdog."""
-RETIRE = f"""[ ! -d /run/systemd/system ] || systemctl --quiet disable sbd.service
-{_FILE}; [ ! -e $file ] || mv $file $file.bak
-"""
-READ_FILE = f"""{_FILE}; [ -e $file ] || file=/etc/default/sbd
-echo $file; [ ! -e $file ] || cat $file
-"""
-"""Prints where the host's file is, or would be, and its text."""
-LOOK = f"""{_SETTINGS}
-watchdog=${{SBD_WATCHDOG_DEV:-/dev/watchdog}}
-[ -e "$watchdog" ] || watchdog="$watchdog, which is not there"
-echo "$watchdog"
-{{ {_RUNS}; }} && ps -o lstart= -p "$((pid))"
-exit 0
-"""
-"""Prints the watchdog, and since when the watcher runs, where it does."""
 
 
 class Hosts(NamedTuple):
@@ -310,28 +307,20 @@ def start_script(driver: str = SOFTWARE_WATCHDOG) -> str:
     return _START % (_SETTINGS, driver, driver, driver, _RUNS, _RUNS)
 
 
-def everywhere(hosts: Hosts, script: str) -> list[Done]:
-    """Run it on all hosts at the same time."""
+def everywhere(hosts: Hosts, script: str) -> list[NodeResult]:
     return run_everywhere(hosts.names, hosts.local, script)
 
 
-def refuse_failed(done: Sequence[Done], what: str) -> None:
-    """Raises Refused where it failed on one of these."""
+def refuse_failed(done: Sequence[NodeResult], what: str) -> None:
     if failed := [each for each in done if each.code]:
-        raise Refused(error("sbd.host-failed", what, why_failed(failed), "mend it there, then type this again"))
+        raise Refused(error("sbd.host-failed", what, _why_failed(failed), "mend it there, then type this again"))
 
 
-def why_failed(failed: Sequence[Done]) -> str:
+def _why_failed(failed: Sequence[NodeResult]) -> str:
     """Each host with the last that was said there."""
     return "; ".join(f"{each.node}: {each.err.splitlines()[-1] if each.err else f'exit code {each.code}'}" for each in failed)
 
 
-# ---- sbd restart -----------------------------------------------------------------------------------------------------
-
-
-MAINTENANCE = "maintenance-mode"
-MARKER = "sbd-change-unfinished"
-"""In STATE_DIR while the cluster is in maintenance mode because of a change. If that was killed, the next one ends it."""
 Change = Callable[[Hosts, contextlib.ExitStack], None]
 """Makes a change, and puts onto the stack what takes it back."""
 
@@ -368,7 +357,7 @@ def without_watchers(session: CommandContext) -> Iterator[Hosts]:
 def change_and_restart(session: CommandContext, change: Change, driver: str = SOFTWARE_WATCHDOG) -> None:
     """Carry out a change while no watcher runs, then start them all again. Raises Refused where a part of that fails: then the
     change is taken back, and they run as before, or it is said where not."""
-    as_before: list[Done] = []
+    as_before: list[NodeResult] = []
     with without_watchers(session) as hosts:
         try:
             with contextlib.ExitStack() as undo:
@@ -384,7 +373,7 @@ def change_and_restart(session: CommandContext, change: Change, driver: str = SO
     session.output.write(f"sbd runs again with the cluster on {', '.join(hosts.names)}.")
 
 
-def _state(as_before: list[Done]) -> Report:
+def _state(as_before: list[NodeResult]) -> Report:
     """What a change leaves that was taken back."""
     unguarded = [done for done in as_before if done.code]
     names = ", ".join(done.node for done in unguarded)
@@ -392,4 +381,4 @@ def _state(as_before: list[Done]) -> Report:
         return notice("sbd.as-before", "nothing is changed: sbd runs everywhere again with its former settings")
     what = f"{names} is not guarded: with its former settings sbd does not start there either"
     remedy = f"until it does: crm node standby {unguarded[0].node}. There: journalctl -u sbd, then crm cluster start"
-    return error("sbd.unguarded", what, why_failed(unguarded), remedy)
+    return error("sbd.unguarded", what, _why_failed(unguarded), remedy)

@@ -1,18 +1,14 @@
-"""`crm cib` and `crm cibstatus`: drafts, and supposed events.
+"""`crm cib` and `crm cibstatus`: drafts of the configuration, and events that are only supposed. The cluster notices neither.
 
-`crm cib`: drafts of the whole configuration. While one is in use, every command works on it and the cluster notices nothing.
-
-The drafts are shadow CIBs, the same that `crm_shadow` makes (client/shadow_cibs.py).
-
-`crm cibstatus`: suppose that a node is lost or an operation failed, and see what follows. Nothing real changes.
+Drafts are the shadow CIBs of `crm_shadow` (client/shadow_cibs.py). While one is in use, every command works on it.
 """
 
 from __future__ import annotations
 
 import copy
 import os
-from collections.abc import Iterator
 from contextlib import closing
+from itertools import count
 
 from lxml import etree
 
@@ -22,16 +18,21 @@ from standfast.client import shadow_cibs
 from standfast.client.local_files import CIB_SHADOW, STATE_DIR
 from standfast.shell import simulate_command, supposed_status
 from standfast.shell.command_context import CommandContext
-from standfast.shell.command_table import Call, Level, command, usage_refused, without
+from standfast.shell.command_table import Arity, Call, Level, command, one, some, usage_refused, without
 from standfast.shell.running_cluster import CALL_S_MAX, connect_past_drafts
+from standfast.shell.shell_output import unreadable
 from standfast.shell.supposed_status import LIVE as LIVE_STATUS
 from standfast.shell.supposed_status import NODE_STATES, TICKET_VERBS
 
 LIVE = "live"
 _NEW = "new [NAME] [empty] [force] [withstatus]"
 
+_LOAD = "load FILE|shadow:DRAFT|live"
+_SAVE = "save [FILE|shadow:DRAFT]"
+_OP = "op OPERATION RSC EXIT_CODE [STATUS] [NODE]"
 
-def draft_in_use() -> str:
+
+def _draft_in_use() -> str:
     """The name of the draft that commands work on; empty for the cluster itself."""
     return os.environ.get(CIB_SHADOW, "")
 
@@ -39,10 +40,9 @@ def draft_in_use() -> str:
 def use_draft(session: CommandContext, name: str) -> None:
     """Work on a draft, or with an empty name on the cluster. Raises Refused while edits are pending."""
     if session.edit is not None and session.edit.has_changes:
-        where = draft_in_use() or "the cluster"
-        raise Refused(
-            error("shell.pending", f"there are changes pending for {where}", "", "commit or refresh in configure first")
-        )
+        where = _draft_in_use() or "the cluster"
+        what = f"there are changes pending for {where}"
+        raise Refused(error("shell.pending", what, "", "commit or refresh in configure first"))
     if name:
         if not shadow_cibs.exists(name):
             raise shadow_cibs.missing(name)
@@ -54,7 +54,7 @@ def use_draft(session: CommandContext, name: str) -> None:
 
 
 class CibLevel(Level):
-    """The level `cib`."""
+    """Whether a draft is in use is kept in the environment, where the tools look for it too."""
 
     name = "cib"
     levels = (("cibstatus", "what if: a node lost, an operation failed"),)
@@ -67,43 +67,38 @@ class CibLevel(Level):
         names, _ = without(names, "withstatus")
         if len(names) > 1:
             raise usage_refused(_NEW)
-        name = _allowed(names[0]) if names else next(_free_names())
+        taken = [] if names else shadow_cibs.names()
+        name = _allowed(names[0]) if names else next(name for n in count(1) if (name := f"draft-{n}") not in taken)
         xml = shadow_cibs.empty() if is_empty else _copy()
-        shadow_cibs.write(name, xml, replace=is_forced or self.session.options.is_forced, is_copy=not is_empty)
+        shadow_cibs.write(name, xml, replace=is_forced or self.is_forced, is_copy=not is_empty)
         use_draft(self.session, name)
-        self.session.output.info(
+        self.output.info(
             f"{name} shadow CIB created and in use: nothing reaches the cluster before cib commit (later: crm -c {name})"
         )
         return True
 
     @command("use [NAME]", "work on a draft; without a name, on the cluster again", completes=("draft_or_live", "withstatus"))
     def do_use(self, call: Call) -> bool:
-        """Says which."""
         names = [word for word in call.words if word != "withstatus"]
         if len(names) > 1:
             raise usage_refused("use [NAME]")
         use_draft(self.session, "" if names in ([], [LIVE]) else names[0])
-        self.session.output.info(f"now working on {f'the draft {draft_in_use()}' if draft_in_use() else 'the cluster'}")
+        self.output.info(f"now working on {f'the draft {_draft_in_use()}' if _draft_in_use() else 'the cluster'}")
         return True
 
     @command("list", "list the drafts")
-    def do_list(self, call: Call) -> bool:
-        """One a line."""
-        assert call.name
-        self.session.output.write("\n".join(shadow_cibs.names()))
+    def do_list(self, _call: Call) -> bool:
+        self.output.write("\n".join(shadow_cibs.names()))
         return True
 
     @command("diff", "show what the draft in use would change in the cluster")
-    def do_diff(self, call: Call) -> bool:
+    def do_diff(self, _call: Call) -> bool:
         """Change by change, as crm_shadow --diff has it."""
-        assert call.name
-        from lxml import etree
-
         from standfast.compat.cib_text import patch_text
 
         with closing(connect_past_drafts(CALL_S_MAX)) as cluster:
             changes = shadow_cibs.difference(self._chosen(()), cluster)
-        self.session.output.write(patch_text(etree.fromstring(changes.encode())) if changes else "")
+        self.output.write(patch_text(etree.fromstring(changes.encode())) if changes else "")
         return True
 
     @command("commit [NAME]", "make a draft the configuration of the cluster", completes=("draft",))
@@ -112,34 +107,29 @@ class CibLevel(Level):
         name = self._chosen(call.words)
         with closing(connect_past_drafts(CALL_S_MAX)) as cluster:
             shadow_cibs.commit(name, cluster, "crm")
-        self.session.output.info(f"committed '{name}' shadow CIB to the cluster")
+        self.output.info(f"committed '{name}' shadow CIB to the cluster")
         return True
 
-    @command("reset NAME", "make a draft anew from the cluster", completes=("draft",), destructive=True)
+    @command("reset NAME", "make a draft anew from the cluster", completes=("draft",), destructive=True, takes=one("a draft"))
     def do_reset(self, call: Call) -> bool:
         """What was changed in it is lost."""
-        if len(call.words) != 1:
-            raise usage_refused("reset NAME", "Expected a draft")
         if not shadow_cibs.exists(call.words[0]):
             raise shadow_cibs.missing(call.words[0])
         shadow_cibs.write(call.words[0], _copy(), replace=True, is_copy=True)
-        if call.words[0] == draft_in_use():
+        if call.words[0] == _draft_in_use():
             self.session.edit = None
-        self.session.output.info(f"copied the cluster's configuration to {call.words[0]}")
+        self.output.info(f"copied the cluster's configuration to {call.words[0]}")
         return True
 
-    @command("delete NAME...", "remove drafts", completes=("draft",), destructive=True)
+    @command("delete NAME...", "remove drafts", completes=("draft",), destructive=True, takes=some("a draft"))
     def do_delete(self, call: Call) -> bool:
-        """Not the one in use."""
-        if not call.words:
-            raise usage_refused("delete NAME...", "Expected a draft")
         for name in call.words:
-            if name == draft_in_use():
+            if name == _draft_in_use():
                 raise Refused(error("shell.in-use", f"{name} is in use", "", "crm cib use"))
             if not shadow_cibs.exists(name):
                 raise shadow_cibs.missing(name)
             shadow_cibs.delete(name)
-            self.session.output.info(f"{name} shadow CIB deleted")
+            self.output.info(f"{name} shadow CIB deleted")
         return True
 
     @command("import FILE|NUMBER [NAME] [force]", "make a draft of a CIB in a file and work on it", completes=("file", "draft"))
@@ -155,14 +145,14 @@ class CibLevel(Level):
         try:
             xml = read_xml_file(path).decode()
         except OSError as fault:
-            raise Refused(error("shell.file", f"{path} cannot be read", fault.strerror or str(fault))) from fault
-        shadow_cibs.write(name, xml, replace=is_forced or self.session.options.is_forced, is_copy=False)
+            raise unreadable(path, fault) from fault
+        shadow_cibs.write(name, xml, replace=is_forced or self.is_forced, is_copy=False)
         use_draft(self.session, name)
-        self.session.output.info(f"{path} imported to the shadow CIB {name}, which is in use now")
+        self.output.info(f"{path} imported to the shadow CIB {name}, which is in use now")
         return True
 
     def _chosen(self, words: tuple[str, ...]) -> str:
-        name = words[0] if len(words) == 1 else draft_in_use()
+        name = words[0] if len(words) == 1 else _draft_in_use()
         if len(words) > 1 or not name:
             raise Refused(error("shell.no-draft", "no draft is in use", "", "crm cib list, then crm cib use NAME"))
         return name
@@ -176,15 +166,8 @@ def _allowed(name: str) -> str:
 
 
 def _copy() -> str:
-    """The CIB of the cluster itself."""
     with closing(connect_past_drafts(CALL_S_MAX)) as cluster:
         return shadow_cibs.copy_of(cluster)
-
-
-def _free_names() -> Iterator[str]:
-    """Names for drafts that the person does not care to name."""
-    taken = shadow_cibs.names()
-    return (f"draft-{number}" for number in range(1, len(taken) + 2) if f"draft-{number}" not in taken)
 
 
 def _find_file(word: str) -> str:
@@ -200,24 +183,14 @@ def _find_file(word: str) -> str:
     raise Refused(error("shell.file", f"there is no file {word}", f"neither here nor in {folder}"))
 
 
-# ---- cibstatus -------------------------------------------------------------------------------------------------------
-
-
-_LOAD = "load FILE|shadow:DRAFT|live"
-_SAVE = "save [FILE|shadow:DRAFT]"
-_OP = "op OPERATION RSC EXIT_CODE [STATUS] [NODE]"
-
-
 class CibStatusLevel(Level):
     """The level `cibstatus`. `session.supposed` holds the status that was changed."""
 
     name = "cibstatus"
 
-    @command(_LOAD, "take the status of a file, of a draft, or of the cluster again", completes=("file",))
+    @command(_LOAD, "take the status of a file, of a draft, or of the cluster again", completes=("file",), takes=one("a file"))
     def do_load(self, call: Call) -> bool:
         """`configure simulate` starts from it, too."""
-        if len(call.words) != 1:
-            raise usage_refused(_LOAD, "Expected a file")
         supposed_status.load(self.session, call.words[0])
         return True
 
@@ -233,16 +206,14 @@ class CibStatusLevel(Level):
             raise Refused(error("shell.live-status", "the status cannot be saved to the running cluster", why, "save FILE"))
         edit = self.session.edit
         supposed_status.save(found, target, edit.now.configuration if edit is not None else None)
-        self.session.output.info(f"saved to {target}")
+        self.output.info(f"saved to {target}")
         return True
 
     @command("origin", "say where the status comes from")
-    def do_origin(self, call: Call) -> bool:
-        """`live`, a draft or a file."""
-        assert call.name
+    def do_origin(self, _call: Call) -> bool:
         found = self.session.supposed
         origin = found.origin if found is not None else supposed_status.origin_in_use()
-        self.session.output.write(f"{origin} (modified)" if found is not None and found.changes else origin)
+        self.output.write(f"{origin} (modified)" if found is not None and found.changes else origin)
         return True
 
     @command("show [changed]", "show the status as XML, or what was changed in it", completes=("changed",))
@@ -252,15 +223,13 @@ class CibStatusLevel(Level):
             raise usage_refused("show [changed]")
         found = supposed_status.supposed(self.session)
         if call.words:
-            self.session.output.write("\n".join(found.changes))
+            self.output.write("\n".join(found.changes))
             return True
         status = copy.deepcopy(found.root.find("status"))
         if status is not None:
             etree.indent(status)
-            self.session.output.write(etree.tostring(status, encoding="unicode", with_tail=False))
+            self.output.write(etree.tostring(status, encoding="unicode", with_tail=False))
         return True
-
-    # ---- what might happen -------------------------------------------------------------------------------------------
 
     @command("node NODE online|offline|unclean", "suppose that a node joins, leaves or is lost", completes=("node", "node_state"))
     def do_node(self, call: Call) -> bool:
@@ -270,18 +239,17 @@ class CibStatusLevel(Level):
                 return self._suppose(f"node {node} {state}", **{NODE_STATES[state]: (node,)})
         raise usage_refused("node NODE online|offline|unclean")
 
-    @command(_OP, "suppose that an operation ended so", completes=("operation", "resource", "op_result", "node"))
+    @command(
+        _OP, "suppose that an operation ended so", completes=("operation", "resource", "op_result", "node"), takes=Arity(3, 5)
+    )
     def do_op(self, call: Call) -> bool:
         """OPERATION: probe, monitor[:INTERVAL], start, stop, promote, ... EXIT_CODE: success, generic, ... or a number.
         STATUS: timeout, error, pending, notsupported."""
-        if not 3 <= len(call.words) <= 5:
-            raise usage_refused(_OP)
         supposed_status.suppose_operation(self.session, call.words)
         return self._keep()
 
     @command("quorum yes|no", "suppose that this partition has quorum, or has none", completes=("yes_no",))
     def do_quorum(self, call: Call) -> bool:
-        """What follows depends on no-quorum-policy."""
         if len(call.words) != 1 or not (is_true(call.words[0]) or call.words[0].lower() in FALSE):
             raise usage_refused("quorum yes|no")
         has_quorum = is_true(call.words[0])
@@ -293,7 +261,6 @@ class CibStatusLevel(Level):
         completes=("none", "supposed_ticket"),
     )
     def do_ticket(self, call: Call) -> bool:
-        """Of clusters with several sites."""
         match call.words:
             case (ticket, verb) if verb in TICKET_VERBS:
                 return self._suppose(f"ticket {ticket} {verb}", **{TICKET_VERBS[verb]: (ticket,)})
@@ -311,12 +278,10 @@ class CibStatusLevel(Level):
             return True
         if found.origin == LIVE_STATUS:
             remedy = "type cibstatus, and the commands there: simulate shows what follows; or crm what-if"
-            self.session.output.warn("this was supposed for a moment only: nothing in the cluster changes", remedy)
+            self.output.warn("this was supposed for a moment only: nothing in the cluster changes", remedy)
         else:
             supposed_status.save(found, found.origin)
         return True
-
-    # ---- what would follow -------------------------------------------------------------------------------------------
 
     @command(
         "simulate [nograph] [v...] [scores] [utilization] [actions]",

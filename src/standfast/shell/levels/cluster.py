@@ -1,7 +1,4 @@
-"""`crm cluster`: the services of this node.
-
-`crm site`: the tickets of a cluster that has other sites, each given or taken by hand.
-"""
+"""`crm cluster`: the services of this node and of others. `crm site`: tickets, granted and revoked by hand."""
 
 from __future__ import annotations
 
@@ -12,16 +9,18 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from standfast.base.cib_values import parse_ms
 from standfast.base.exit_codes import EXIT_TIMEOUT
 from standfast.base.report import Refused, error
+from standfast.client.daemon_connection import Connection
 from standfast.client.local_files import RUN_DIR
 from standfast.client.node_lock import is_node_running, refuse_on_remote_host
-from standfast.shell.command_table import Call, Level, command, read_options, usage_refused
+from standfast.shell.command_context import run_tool
+from standfast.shell.command_table import Call, Level, command, one, read_options, some, usage_refused
 from standfast.shell.hosts import node_services, other_nodes
 from standfast.shell.hosts.node_services import UNITS, UNITS_ON, change_unit, run_systemctl
 from standfast.shell.hosts.other_nodes import chosen_nodes, is_engine_running, run_everywhere
 from standfast.shell.levels.corosync import CorosyncLevel, configured_cluster, refuse_bare_host
-from standfast.shell.tool_process import run_tool
 
 if TYPE_CHECKING:
     from standfast.shell.crmsh_options import SbdWords
@@ -33,6 +32,16 @@ LEAST_WITHOUT_DISK = 3
 _JOIN = "join [--replace] [FILE]\njoin [--replace] -c MEMBER"
 _WITHOUT_SYSTEMD = {"start": node_services.start_in_background, "stop": node_services.stop_in_background}
 
+_TICKET_OPTIONS = {
+    "grant": ("--grant", "--force"),
+    "revoke": ("--revoke", "--force"),
+    "standby": ("--standby",),
+    "activate": ("--activate",),
+    "show": ("--info",),
+    "time": ("--get-attr", "last-granted"),
+    "delete": ("--cleanup", "--force"),
+}
+
 
 def _units() -> tuple[str, ...]:
     """This node's services, in the order in which they start. Without a configuration that is for systemd to refuse."""
@@ -43,27 +52,26 @@ def _units() -> tuple[str, ...]:
 
 
 class ClusterLevel(Level):
-    """The level `cluster`."""
+    """Works on the hosts: their files and services, by ssh on the others."""
 
     name = "cluster"
 
     @command("status", "show whether this node's services run, and the links")
-    def do_status(self, call: Call) -> bool:
+    def do_status(self, _call: Call) -> bool:
         """systemd's words, then corosync-cfgtool -s."""
-        assert call.name
         refuse_bare_host()
         is_running = is_engine_running()
         if node_services.has_systemd():
-            self.session.output.write("Name                      Active     Enabled")
+            self.output.write("Name                      Active     Enabled")
             for unit in _units():
                 active, enabled = (run_systemctl(verb, unit, is_quiet=True)[1] for verb in ("is-active", "is-enabled"))
-                self.session.output.write(f"{unit:<25} {active or 'unknown':<10} {enabled or 'unknown'}")
+                self.output.write(f"{unit:<25} {active or 'unknown':<10} {enabled or 'unknown'}")
         elif is_running:
-            self.session.output.write("`standfast node` runs (there is no systemd here)")
+            self.output.write("`standfast node` runs (there is no systemd here)")
         else:
-            self.session.output.write("`standfast node` does not run, and there is no systemd here: crm cluster start")
+            self.output.write("`standfast node` does not run, and there is no systemd here: crm cluster start")
             return False
-        self.session.output.write("")
+        self.output.write("")
         return CorosyncLevel(self.session).do_status(Call("status", ()))
 
     @command("start [--all|NODE...]", "start the services of this node, or of others", completes=("node",))
@@ -76,10 +84,10 @@ class ClusterLevel(Level):
         refuse_on_remote_host(Path(RUN_DIR))
         is_running = all(run_systemctl("is-active", unit, is_quiet=True)[0] == 0 for unit in _units())
         if is_running or (not node_services.has_systemd() and (is_engine_running() or is_node_running(Path(RUN_DIR)))):
-            self.session.output.info("The cluster stack already started on this node")
+            self.output.info("The cluster stack already started on this node")
         else:
             self._act("start", _units())
-        self.session.output.say_all(own_link_faults())
+        self.output.say_all(own_link_faults())
         return True
 
     @command(
@@ -90,9 +98,7 @@ class ClusterLevel(Level):
     )
     def do_stop(self, call: Call) -> bool:
         """In the opposite order. Does nothing when they do not run."""
-        if call.words:
-            return self._elsewhere("stop", call)
-        return self._stop()
+        return self._elsewhere("stop", call) if call.words else self._stop()
 
     @command(
         "restart [--all|NODE...]",
@@ -101,14 +107,10 @@ class ClusterLevel(Level):
         destructive=True,
     )
     def do_restart(self, call: Call) -> bool:
-        """Both."""
-        if call.words:
-            return self._elsewhere("restart", call)
-        return self._stop() and self._act("start", _units())
+        return self._elsewhere("restart", call) if call.words else self._stop() and self._act("start", _units())
 
     @command("enable [--now] [--all|NODE...]", "start services at boot; --now: and now", completes=("node",))
     def do_enable(self, call: Call) -> bool:
-        """systemctl enable."""
         if call.words not in ((), ("--now",)):
             return self._elsewhere("enable", call)
         return self._act("enable", _units()) and (not call.words or self._act("start", _units()))
@@ -120,7 +122,6 @@ class ClusterLevel(Level):
         destructive=True,
     )
     def do_disable(self, call: Call) -> bool:
-        """systemctl disable."""
         if call.words not in ((), ("--now",)):
             return self._elsewhere("disable", call)
         return self._act("disable", _units()) and (not call.words or self._stop())
@@ -128,12 +129,11 @@ class ClusterLevel(Level):
     def _stop(self) -> bool:
         is_there = node_services.has_systemd() or node_services.runs_in_background()
         if not (is_there or is_engine_running() or is_node_running(Path(RUN_DIR))):
-            self.session.output.info("The cluster stack already stopped on this node")
+            self.output.info("The cluster stack already stopped on this node")
             return True
         return self._act("stop", _units()[::-1])
 
     def _elsewhere(self, verb: str, call: Call) -> bool:
-        """On the nodes that are named."""
         from standfast.shell.hosts.all_nodes import ALL, NOW, carry_out
 
         takes = (ALL, NOW) if verb in ("enable", "disable") else (ALL,)
@@ -165,7 +165,7 @@ class ClusterLevel(Level):
         from standfast.shell.hosts.create_cluster import CLUSTER_NAME, FirstAddress, create, followed_check
 
         wanted = of_init(call.words, CLUSTER_NAME)
-        sbd, is_agreed = wanted.sbd, wanted.is_agreed or self.session.options.is_forced
+        sbd, is_agreed = wanted.sbd, wanted.is_agreed or self.is_forced
         if sbd.is_alone:
             return self._fence(sbd, is_agreed=is_agreed)
         if sbd.is_diskless and len(wanted.nodes) < LEAST_WITHOUT_DISK - 1:
@@ -178,7 +178,7 @@ class ClusterLevel(Level):
         vip = FirstAddress(wanted.vip, followed_check(wanted.check))
         if not create(self.session, vip, wanted.links, wanted.name, is_agreed=is_agreed):
             return False
-        members = self.session.cluster.configuration().node_names()  # some, if this was typed before and broke off
+        members = self.cluster.configuration().node_names()  # some, if this was typed before and broke off
         others = [node for node in wanted.nodes if node not in members]
         is_whole = add_hosts(self.session, others) if wanted.nodes else invite(self.session)
         is_whole = is_whole and (not (sbd.disks or sbd.is_diskless) or self._fence(sbd, is_agreed=is_agreed))
@@ -187,7 +187,6 @@ class ClusterLevel(Level):
         return is_whole
 
     def _fence(self, sbd: SbdWords, *, is_agreed: bool) -> bool:
-        """`init sbd`."""
         from standfast.shell.hosts.sbd_setup import set_up, set_up_without_disk
 
         if bool(sbd.disks) is sbd.is_diskless:
@@ -207,7 +206,7 @@ class ClusterLevel(Level):
         wanted = of_join(call.words, _JOIN.replace("\n", ", or "))
         is_in = join(self.session, wanted.file, wanted.member, is_replacing=wanted.is_replacing)
         if is_in and wanted.watchdog:
-            self.session.output.warn(f"{wanted.watchdog} guards nothing yet", "crm cluster init sbd here, as on the others")
+            self.output.warn(f"{wanted.watchdog} guards nothing yet", "crm cluster init sbd here, as on the others")
         return is_in
 
     @command("add HOST...", "have bare hosts join this cluster, by ssh")
@@ -222,7 +221,6 @@ class ClusterLevel(Level):
     @command("invite [--count N] [--ttl 30m]", "print a token by which other hosts can join")
     def do_invite(self, call: Call) -> bool:
         """For one host and half an hour, unless it is said otherwise."""
-        from standfast.base.cib_values import parse_ms
         from standfast.joining.join_token import TTL_S
         from standfast.shell.hosts.cluster_members import invite
 
@@ -241,16 +239,18 @@ class ClusterLevel(Level):
         names, is_agreed = of_remove(call.words)
         if not names:
             raise usage_refused("remove NODE... [--yes]", "Expected a node")
-        return remove(self.session, names, is_agreed=is_agreed or self.session.options.is_forced)
+        return remove(self.session, names, is_agreed=is_agreed or self.is_forced)
 
-    @command("rename NAME", "give the whole cluster another name: every service stops and starts again", destructive=True)
+    @command(
+        "rename NAME",
+        "give the whole cluster another name: every service stops and starts again",
+        destructive=True,
+        takes=one("a name"),
+    )
     def do_rename(self, call: Call) -> bool:
-        """Asks first."""
         from standfast.shell.editing.configuration_attributes import put_property
         from standfast.shell.hosts.all_nodes import rename
 
-        if len(call.words) != 1:
-            raise usage_refused("rename NAME", "Expected a name")
         name = call.words[0]
         if not rename(self.session, name) or not self.do_wait_for_startup(Call("wait-for-startup", ())):
             return False
@@ -262,7 +262,6 @@ class ClusterLevel(Level):
         completes=("sbd",),
     )
     def do_health(self, call: Call) -> bool:
-        """One line for each thing that was looked at."""
         if call.words[:1] == ("sbd",) and call.words[1:] in ((), ("--fix",), ("-f",)):
             from standfast.shell.levels.sbd import SbdLevel
 
@@ -285,42 +284,47 @@ class ClusterLevel(Level):
         until = time.monotonic() + int(seconds)
         while time.monotonic() < until:
             with contextlib.suppress(Refused):
-                if self.session.cluster.status()["local_state"] == "active":
+                if self.cluster.status()["local_state"] == "active":
                     return True
             time.sleep(0.5)
         what = f"this node did not take part in the cluster within {seconds} s"
         raise Refused(error("shell.not-started", what, "", "crm cluster status"), exit_code=EXIT_TIMEOUT)
 
-    @command("run COMMAND [NODE...]", "run a command of sh on all nodes, or on some, by ssh", completes=("none", "node"))
+    @command(
+        "run COMMAND [NODE...]",
+        "run a command of sh on all nodes, or on some, by ssh",
+        completes=("none", "node"),
+        takes=some("a command"),
+    )
     def do_run(self, call: Call) -> bool:
-        """`run "systemctl status nginx"`."""
-        if not call.words:
-            raise usage_refused("run COMMAND [NODE...]", "Expected a command")
-        nodes, local = chosen_nodes(self.session.cluster, call.words[1:])
+        nodes, local = chosen_nodes(self.cluster, call.words[1:])
         return other_nodes.tell(self.session, run_everywhere(nodes, local, call.words[0]))
 
-    @command("copy FILE [NODE...]", "copy a file of this host to all other nodes, or to some", completes=("file", "node"))
+    @command(
+        "copy FILE [NODE...]",
+        "copy a file of this host to all other nodes, or to some",
+        completes=("file", "node"),
+        takes=some("a file"),
+    )
     def do_copy(self, call: Call) -> bool:
-        """To the same place, by scp."""
-        if not call.words:
-            raise usage_refused("copy FILE [NODE...]", "Expected a file")
         return other_nodes.copy_file(self.session, call.words[0], call.words[1:])
 
-    @command("diff FILE [--checksum] [NODE...]", "show how a file differs between the nodes", completes=("file", "node"))
+    @command(
+        "diff FILE [--checksum] [NODE...]",
+        "show how a file differs between the nodes",
+        completes=("file", "node"),
+        takes=some("a file"),
+    )
     def do_diff(self, call: Call) -> bool:
-        """Against that of this host."""
-        if not call.words:
-            raise usage_refused("diff FILE [--checksum] [NODE...]", "Expected a file")
         return other_nodes.file_differences(self.session, os.path.abspath(call.words[0]), call.words[1:])
 
     @command("upgrade", "show which release each node runs, and what the cluster waits for to use what is new")
-    def do_upgrade(self, call: Call) -> bool:
+    def do_upgrade(self, _call: Call) -> bool:
         """Nothing changes by it: docs/operations.md has the way."""
-        assert call.name
-        from standfast.shell.hosts.all_nodes import show
+        from standfast.shell.hosts.all_nodes import show_releases
 
         refuse_bare_host()
-        return show(self.session)
+        return show_releases(self.session)
 
     @command(
         "rotate-key [begin|finish|status]",
@@ -329,15 +333,12 @@ class ClusterLevel(Level):
     )
     def do_rotate_key(self, call: Call) -> bool:
         """begin: make the next key, or take the one that was copied here; finish: drop the old one; status: who lacks it."""
-        from standfast.client.daemon_connection import Connection
-
         step = call.words[0] if call.words else "status"
         if step not in ("begin", "finish", "status") or len(call.words) > 1:
-            raise Refused(
-                error("shell.usage", f"{' '.join(call.words)!r} is no step", "", "usage: rotate-key [begin|finish|status]")
-            )
+            remedy = "usage: rotate-key [begin|finish|status]"
+            raise Refused(error("shell.usage", f"{' '.join(call.words)!r} is no step", "", remedy))
         answer = Connection("engine").call("engine.rekey", step=step)
-        write, file = self.session.output.write, answer["file"]
+        write, file = self.output.write, answer["file"]
         lacking = ", ".join(map(str, answer["lacking"]))
         if step == "finish":
             write("This node uses the next key alone. Finish on the others too, in any order.")
@@ -360,22 +361,8 @@ class ClusterLevel(Level):
         return True
 
 
-# ---- site ------------------------------------------------------------------------------------------------------------
-
-
-_VERBS = {
-    "grant": ("--grant", "--force"),
-    "revoke": ("--revoke", "--force"),
-    "standby": ("--standby",),
-    "activate": ("--activate",),
-    "show": ("--info",),
-    "time": ("--get-attr", "last-granted"),
-    "delete": ("--cleanup", "--force"),
-}
-
-
 class SiteLevel(Level):
-    """The level `site`."""
+    """Runs crm_ticket."""
 
     name = "site"
 
@@ -387,6 +374,6 @@ class SiteLevel(Level):
     )
     def do_ticket(self, call: Call) -> bool:
         """Make sure that no other site holds a ticket before you grant it."""
-        if len(call.words) != 2 or call.words[0] not in _VERBS:
+        if len(call.words) != 2 or call.words[0] not in _TICKET_OPTIONS:
             raise usage_refused("ticket grant|revoke|standby|activate|show|time|delete TICKET")
-        return run_tool("crm_ticket", "--ticket", call.words[1], *_VERBS[call.words[0]]) == 0
+        return run_tool("crm_ticket", "--ticket", call.words[1], *_TICKET_OPTIONS[call.words[0]]) == 0

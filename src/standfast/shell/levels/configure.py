@@ -9,7 +9,7 @@ import re
 import tempfile
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from typing import Any, ClassVar
+from typing import ClassVar
 
 from standfast.base.cib_values import is_true
 from standfast.base.primitive_settings import SECRET
@@ -17,27 +17,40 @@ from standfast.base.report import Refused, Report, Severity, error, notice
 from standfast.compat.crm import configuration_edit as editing
 from standfast.compat.crm import configuration_text
 from standfast.compat.crm.configuration import Object
+from standfast.compat.crm.configuration_check import parameters_of
 from standfast.compat.crm.grammar_tables import DEFAULT_IDS, SET_KEYWORDS
 from standfast.compat.crm.lexer import statement_of_words
-from standfast.compat.crm.option_names import OPERATION_ATTRIBUTES, PROPERTIES, RESOURCE_META, nearest
-from standfast.compat.crm.statement_parser import KEYWORDS, keyword_named, parse, parse_text
+from standfast.compat.crm.option_names import PROPERTIES, nearest
+from standfast.compat.crm.statement_parser import KEYWORDS, Definition, keyword_named, parse, parse_text
 from standfast.shell.agent_lookup import nearest_agent, providers
-from standfast.shell.command_files import read_commands, write_file
-from standfast.shell.command_table import SHORT_FORMS, Call, Command, Level, command, usage_refused
+from standfast.shell.command_files import read_commands
+from standfast.shell.command_table import (
+    SHORT_FORMS,
+    Arity,
+    Call,
+    Command,
+    Level,
+    command,
+    one,
+    some,
+    usage_refused,
+    without_output,
+)
 from standfast.shell.editing import commit_checks
 from standfast.shell.editing.configuration_files import (
     definitions_of_file,
     definitions_of_xml,
     filtered,
+    object_json,
     run_editor,
+    upgrade,
     write_configuration,
 )
-from standfast.shell.editing.configure_session import EditState
-from standfast.shell.editing.single_values import set_value
-from standfast.shell.keyword_pages import KEYWORD_PAGES, keyword_page
+from standfast.shell.editing.configure_session import EditState, changed_group, edits_taken_up, set_value, write_edits
+from standfast.shell.keyword_pages import KEYWORD_PAGES, OPTIONS_OF_SET, keyword_page
+from standfast.shell.shell_output import write_file
 
 OPTION_NAME = re.compile(r"[A-Za-z][\w-]*")
-OPTIONS_OF_SET = {"property": PROPERTIES, "rsc_defaults": RESOURCE_META, "op_defaults": OPERATION_ATTRIBUTES}
 SECRET_NAMES = configuration_text.OBSCURED_BY_DEFAULT
 MERGED = ("update", "replace", "push")
 
@@ -62,19 +75,15 @@ class ConfigureLevel(Level):
 
     @property
     def edit(self) -> EditState:
-        """What is being edited."""
         if self.session.edit is None:
-            self.session.edit = self._left_behind() or EditState(self.session.cluster.configuration())
+            self.session.edit = self._left_behind() or EditState(self.cluster.configuration())
         return self.session.edit
 
     def _left_behind(self) -> EditState | None:
         """What another run of the shell could not commit before it ended, if the person wants it again."""
-        if not self.session.output.is_interactive or self.session.is_one_line:
+        if not self.output.is_interactive or self.session.is_one_line:
             return None
-        from standfast.shell.editing import configure_session
-
-        found = configure_session.edits_taken_up(self.session.output)
-        return None if found is None else EditState(*found)
+        return edits_taken_up(self.output)
 
     def arrive(self) -> bool:
         """Asks about edits that were left behind before the first statement is typed: a text that is pasted would answer."""
@@ -102,31 +111,26 @@ class ConfigureLevel(Level):
             return self.table["define"], notice
         if notice is not None and not released and any(keyword.startswith(lowered) for keyword in KEYWORDS):
             found = sorted({entry.name, *(keyword for keyword in KEYWORDS if keyword.startswith(lowered))})
-            raise Refused(
-                error("shell.ambiguous", "No such command", "it could be more than one", f"did you mean {' or '.join(found)}?")
-            )
+            remedy = f"did you mean {' or '.join(found)}?"
+            raise Refused(error("shell.ambiguous", "No such command", "it could be more than one", remedy))
         return entry, notice
-
-    # ---- objects -----------------------------------------------------------------------------------------------------
 
     @command("KEYWORD ...", "define an object: primitive, group, clone, location, property, ... (crm configure help KEYWORD)")
     def do_define(self, call: Call) -> bool:
-        """One statement of the grammar."""
         statement = call.statement or statement_of_words([call.name, *call.words])
         keyword = keyword_named(call.name)
         if not keyword:  # it was shortened
             keyword = next(found for found in sorted(KEYWORDS) if found.startswith(call.name.lower().replace("-", "_")))
-            statement = statement_of_words([keyword, *call.words]) if call.statement is None else _renamed(statement, keyword)
+            statement = call.statement or statement_of_words([keyword, *call.words])
+            statement = replace(statement, tokens=(replace(statement.tokens[0], text=keyword), *statement.tokens[1:]))
         if keyword in SET_KEYWORDS and not call.words:
             raise usage_refused(f"{keyword} NAME=VALUE..., or {keyword} NAME to see its value", "Expected an option")
         if keyword in SET_KEYWORDS and self._asks_for_values(keyword, call.words):
             return all(self._show_option(keyword, name) for name in call.words)
         # A comment stays with an object in an edited text; the cluster keeps none, and crmsh drops those of typed lines.
         definition = replace(parse(statement, providers), comments=())
-        if self.session.options.is_forced:
-            definition, notices = editing.without_missing_members(self.edit.now, definition)
-            self.session.output.say_all(notices)
-        output = self.session.output
+        definition = self._without_missing(definition)
+        output = self.output
         try:
             output.say_all(self.edit.add(definition))
         except Refused as refused:
@@ -143,6 +147,13 @@ class ConfigureLevel(Level):
                     output.say(report._replace(severity=Severity.WARNING, remedy=remedy))
         return True
 
+    def _without_missing(self, definition: Definition) -> Definition:
+        """With --force, a group or tag loses the members that do not exist."""
+        if self.is_forced:
+            definition, notices = editing.without_missing_members(self.edit.now, definition)
+            self.output.say_all(notices)
+        return definition
+
     def _asks_for_values(self, keyword: str, words: Sequence[str]) -> bool:
         """`property NAME` asks; to set a value takes NAME=VALUE."""
         known = OPTIONS_OF_SET[keyword]
@@ -156,21 +167,21 @@ class ConfigureLevel(Level):
         for item in sorted(self.edit.now.objects(), key=lambda found: found.ident != DEFAULT_IDS[keyword]):
             for pair in item.element.iterchildren("nvpair") if item.keyword == keyword else ():
                 if pair.get("name") == name:
-                    self.session.output.write(pair.get("value") or "")
+                    self.output.write(pair.get("value") or "")
                     return True
         option = OPTIONS_OF_SET[keyword].get(name)
         if option is None or not option.default:
             meant = nearest(name, OPTIONS_OF_SET[keyword])
             remedy = f"did you mean {meant}?" if meant and meant != name else f"to set it: {keyword} {name}=VALUE"
             raise Refused(error("crm.no-property", f"{name}: Property not set", "", remedy))
-        self.session.output.write(option.default)
+        self.output.write(option.default)
         return True
 
     @command("delete [-f|--force] ID...", "delete objects", "rm", completes=("object",), destructive=True)
     def do_delete(self, call: Call) -> bool:
         """Running resources are refused; with force they are stopped first."""
         names = [word for word in call.words if word not in ("-f", "--force")]
-        is_forced = self.session.options.is_forced or len(names) < len(call.words)
+        is_forced = self.is_forced or len(names) < len(call.words)
         if not names:
             raise usage_refused("delete [-f|--force] ID...", "Expected at least one object")
         running = self._running(names)
@@ -178,14 +189,11 @@ class ConfigureLevel(Level):
             commit_checks.stop_first(self.session, self.edit, running)
             running = frozenset()
         notices = self.edit.replace(editing.delete(self.edit.now, names, running, is_forced))
-        self.session.output.say_all(notices)
+        self.output.say_all(notices)
         return True
 
-    @command("rename OLD NEW", "give an object another id", completes=("object",))
+    @command("rename OLD NEW", "give an object another id", completes=("object",), takes=Arity(2, 2))
     def do_rename(self, call: Call) -> bool:
-        """Refuses running resources."""
-        if len(call.words) != 2:
-            raise usage_refused("rename OLD NEW")
         old, new = call.words
         self.edit.replace(editing.rename(self.edit.now, old, new, self._running([old])))
         return True
@@ -196,74 +204,57 @@ class ConfigureLevel(Level):
         completes=("object",),
     )
     def do_modgroup(self, call: Call) -> bool:
-        """Everything that holds for a group is checked."""
-        from standfast.shell.editing.single_values import changed_group
-
-        definition = changed_group(self.edit.now, call.words)
-        if self.session.options.is_forced:
-            definition, notices = editing.without_missing_members(self.edit.now, definition)
-            self.session.output.say_all(notices)
+        definition = self._without_missing(changed_group(self.edit.now, call.words))
         self.edit.replace(editing.load(self.edit.now, [definition], editing.Method.UPDATE))
         return True
 
-    @command("set ID.[OP.][INTERVAL.]NAME VALUE", "set one value of an object")
+    @command("set ID.[OP.][INTERVAL.]NAME VALUE", "set one value of an object", takes=Arity(2, 2))
     def do_set(self, call: Call) -> bool:
         """`set vip.ip 10.0.0.1`, `set vip.monitor.timeout 30s`, `set data.monitor.20s.OCF_CHECK_LEVEL 20`."""
-        if len(call.words) != 2:
-            raise usage_refused("set ID.[OP.][INTERVAL.]NAME VALUE")
         after = self.edit.now.copy()
         set_value(after, *call.words)
         self.edit.now = after
         return True
 
-    # ---- looking -----------------------------------------------------------------------------------------------------
-
     @command("show [xml] [ID|changed|type:T|tag:T|related:ID|obscure:GLOB]...", "show the configuration", completes=("object",))
     def do_show(self, call: Call) -> bool:
-        """As text, as XML, or (-o json) as values."""
-        words, wants_json = self._read_words(call.words)
+        words, form = without_output(call.words)
         is_xml = bool(words) and words[0] == "xml"
         hidden = tuple(word.removeprefix("obscure:") for word in words if word.startswith("obscure:")) or SECRET_NAMES
         chosen = [word for word in words[is_xml:] if not word.startswith("obscure:")]
         changed = self.edit.changed_ids if "changed" in chosen else frozenset()
         objects = configuration_text.select(self.edit.now, chosen, changed)
-        if wants_json:
-            self.session.write_json(self._as_json(objects, hidden))
+        if form == "json" or (not form and self.session.options.wants_json):
+            shown = [
+                object_json(item, configuration_text.show(self.edit.now, [item], hidden, providers), hidden) for item in objects
+            ]
+            self.session.write_json({"version": self.edit.now.version, "objects": shown})
         elif is_xml:
-            self.session.output.write(configuration_text.show_xml(self.edit.now, objects if chosen else None, hidden))
+            self.output.write(configuration_text.show_xml(self.edit.now, objects if chosen else None, hidden))
         else:
-            write_configuration(self.session.output, self.edit.now, objects, hidden, is_whole=not chosen)
+            write_configuration(self.output, self.edit.now, objects, hidden, is_whole=not chosen)
         return True
 
-    @command("save [xml] [ID...] FILE", "write the configuration to a file", completes=("file",))
+    @command("save [xml] [ID...] FILE", "write the configuration to a file", completes=("file",), takes=some("a file"))
     def do_save(self, call: Call) -> bool:
         """Values are not masked."""
-        if not call.words:
-            raise usage_refused("save [xml] [ID...] FILE", "Expected a file")
         *words, name = call.words
-        is_xml = bool(words) and words[0] == "xml"
-        objects = configuration_text.select(self.edit.now, words[is_xml:], self.edit.changed_ids)
-        text = (
-            configuration_text.show_xml(self.edit.now, objects)
-            if is_xml
-            else configuration_text.show(self.edit.now, objects, (), providers) + "\n"
-        )
+        objects, text, _ = self._selected(words)
         if name == "-":
-            self.session.output.write(text)
+            self.output.write(text)
         else:
             names = [pair.get("name") or "" for item in objects for pair in item.element.iter("nvpair")]
             write_file(name, text, is_secret=any(map(SECRET.search, names)))
         return True
 
     @command("verify", "look for mistakes in what is being edited")
-    def do_verify(self, call: Call) -> bool:
+    def do_verify(self, _call: Call) -> bool:
         """The semantic checks and the scheduler's own, on everything; errors fail."""
         from standfast.shell.editing.configuration_faults import faults
         from standfast.shell.simulate_command import scheduler_reports
 
-        assert call.name
-        reports = (*self.edit.missing, *faults(self.edit.now), *scheduler_reports(self.session, self.edit.now))
-        self.session.output.say_all(reports)
+        reports = (*self.edit.add_waiting(), *faults(self.edit.now), *scheduler_reports(self.session, self.edit.now))
+        self.output.say_all(reports)
         return not any(report.severity is Severity.ERROR for report in reports)
 
     @command(
@@ -284,7 +275,7 @@ class ConfigureLevel(Level):
         """In a window; to a file; to a file as png, svg, ... through dot(1). FILE - is standard output."""
         from standfast.shell.editing.dot_pictures import configuration_graph
 
-        return configuration_graph(self.edit.now, call.words, self.session.output)
+        return configuration_graph(self.edit.now, call.words, self.output)
 
     @command("get-property [-t|--true] NAME...", "print cluster properties", "get_property")
     def do_get_property(self, call: Call) -> bool:
@@ -294,21 +285,15 @@ class ConfigureLevel(Level):
             raise usage_refused("get-property [-t|--true] NAME...")
         if len(names) == len(call.words):
             return all(self._show_option("property", name) for name in names)
+        sets = [item.element for item in self.edit.now.objects() if item.keyword == "property"]
         for name in names:
-            value = next(
-                (
-                    pair.get("value") or ""
-                    for item in self.edit.now.objects()
-                    if item.keyword == "property"
-                    for pair in item.element.iterchildren("nvpair")
-                    if pair.get("name") == name
-                ),
-                PROPERTIES[name].default if name in PROPERTIES else "",
+            values = (
+                pair.get("value") or "" for each in sets for pair in each.iterchildren("nvpair") if pair.get("name") == name
             )
-            self.session.output.write("true" if is_true(value) else "false")
+            self.output.write(
+                "true" if is_true(next(values, PROPERTIES[name].default if name in PROPERTIES else "")) else "false"
+            )
         return True
-
-    # ---- texts -------------------------------------------------------------------------------------------------------
 
     @command("load [xml] update|replace|push FILE|-", "take the configuration of a file", completes=("method", "file"))
     def do_load(self, call: Call) -> bool:
@@ -316,46 +301,36 @@ class ConfigureLevel(Level):
         words = [word for word in call.words if word != "xml"]
         if len(words) != 2 or words[0] not in MERGED:
             raise usage_refused("load [xml] update|replace|push FILE|-")
-        definitions = definitions_of_file(words[1], self.session.output, is_xml=True if "xml" in call.words else None)
+        definitions = definitions_of_file(words[1], self.output, is_xml=True if "xml" in call.words else None)
         method = editing.Method(words[0])
         if not definitions and method is not editing.Method.UPDATE:
             what = f"{words[1]} defines no object, and {method.value} would delete every other one"
             raise Refused(error("crm.empty", what, "an export that failed leaves such a file", "crm configure erase deletes all"))
         if not definitions:
-            self.session.output.warn(f"{words[1]} defines no object: nothing was loaded")
-        running: frozenset[str] = frozenset()
-        if method is not editing.Method.UPDATE:
-            running = self.session.cluster.running_live() if not self.session.options.is_forced else frozenset()
-        notices = self.edit.replace(editing.load(self.edit.now, definitions, method, (), running))
-        self.session.output.say_all(notices)
+            self.output.warn(f"{words[1]} defines no object: nothing was loaded")
+        is_guarded = method is not editing.Method.UPDATE and not self.is_forced
+        running = self.cluster.running_live() if is_guarded else frozenset()
+        self.output.say_all(self.edit.replace(editing.load(self.edit.now, definitions, method, (), running)))
         return True
 
     @command("edit [xml] [ID|changed|...]...", "edit the configuration with $EDITOR", completes=("object",))
     def do_edit(self, call: Call) -> bool:
         """Loops on errors until the text is right or the person gives up; deleting running resources is refused."""
-        is_xml = bool(call.words) and call.words[0] == "xml"
-        objects = configuration_text.select(self.edit.now, call.words[is_xml:], self.edit.changed_ids)
-        before = (
-            configuration_text.show_xml(self.edit.now, objects)
-            if is_xml
-            else configuration_text.show(self.edit.now, objects, (), providers) + "\n"
-        )
+        objects, before, is_xml = self._selected(call.words)
         with tempfile.NamedTemporaryFile("w+", suffix=".xml" if is_xml else ".crm", prefix="crm-", encoding="utf-8") as file:
             file.write(before)
             file.flush()
             while True:
                 run_editor(file.name)
-                text = read_commands(file.name, self.session.output)
+                text = read_commands(file.name, self.output)
                 if text == before:
                     return True
                 try:
                     self._take_over(text, objects, is_xml=is_xml)
                 except Refused as refused:
-                    self.session.output.say_all(refused.reports, "configure.edit")
+                    self.output.say_all(refused.reports, "configure.edit")
                     # With --force, or with nobody there, asking again would never end.
-                    if self.session.options.is_forced or not self.session.output.ask(
-                        "Edit or discard changes (yes to edit, no to discard)"
-                    ):
+                    if self.is_forced or not self.output.ask("Edit or discard changes (yes to edit, no to discard)"):
                         return False
                 else:
                     return True
@@ -364,44 +339,43 @@ class ConfigureLevel(Level):
         "filter PROGRAM [xml] [ID|changed|...]...",
         "change objects with a program such as sed",
         completes=("none", "object"),
+        takes=some("a program"),
     )
     def do_filter(self, call: Call) -> bool:
         """PROGRAM is a command of sh: it reads the objects, each on a line of its own, and writes what they are to be."""
-        if not call.words:
-            raise usage_refused("filter PROGRAM [xml] [ID|changed|...]...", "Expected a program")
-        is_xml = call.words[1:2] == ("xml",)
-        objects = configuration_text.select(self.edit.now, call.words[1 + is_xml :], self.edit.changed_ids)
-        text = (
-            configuration_text.show_xml(self.edit.now, objects)
-            if is_xml
-            else configuration_text.show(self.edit.now, objects, (), providers).replace(" \\\n\t", " ") + "\n"
-        )
+        objects, text, is_xml = self._selected(call.words[1:])
+        text = text if is_xml else text.replace(" \\\n\t", " ")
         changed = filtered(text, call.words[0])
         if changed != text:
             self._take_over(changed, objects, is_xml=is_xml)
         return True
 
+    def _selected(self, words: Sequence[str]) -> tuple[Sequence[Object], str, bool]:
+        """The objects that `[xml] [ID...]` names, their text with unmasked values, and whether that is XML."""
+        now, is_xml = self.edit.now, bool(words) and words[0] == "xml"
+        objects = configuration_text.select(now, words[is_xml:], self.edit.changed_ids)
+        text = (
+            configuration_text.show_xml(now, objects) if is_xml else configuration_text.show(now, objects, (), providers) + "\n"
+        )
+        return objects, text, is_xml
+
     def _take_over(self, text: str, objects: Sequence[Object], *, is_xml: bool) -> None:
         definitions = definitions_of_xml(text.encode(), "edit") if is_xml else parse_text(text, "edit", providers)
-        running = frozenset() if self.session.options.is_forced else self._running([item.ident for item in objects])
+        running = frozenset() if self.is_forced else self._running([item.ident for item in objects])
         changed = editing.load(self.edit.now, definitions, editing.Method.EDIT, objects, running)
-        self.session.output.say_all(self.edit.replace(changed))
+        self.output.say_all(self.edit.replace(changed))
         if any(definition.comments for definition in definitions):
             what, remedy = "comments are gone with the commit: the cluster keeps none", 'a resource keeps its description="..."'
-            self.session.output.say(notice("crm.comment", what, "", remedy))
+            self.output.say(notice("crm.comment", what, "", remedy))
 
-    # ---- agents and schema -------------------------------------------------------------------------------------------
-
-    @command("validate-all RSC", "let a resource's agent look at its parameters", completes=("resource",))
+    @command(
+        "validate-all RSC", "let a resource's agent look at its parameters", completes=("resource",), takes=one("one resource")
+    )
     def do_validate_all(self, call: Call) -> bool:
-        """Of a primitive, as it is being edited."""
-        from standfast.compat.crm.configuration_check import parameters_of
         from standfast.shell.agent_by_hand import agent_name, primitive, validate
 
-        if len(call.words) != 1:
-            raise usage_refused("validate-all RSC", "Expected one resource")
         element = primitive(self.edit.now, call.words[0])
-        return validate(self.session.output, call.words[0], agent_name(element), parameters_of(element))
+        return validate(self.output, call.words[0], agent_name(element), parameters_of(element))
 
     @command(
         "rsctest RSC... [NODE...]",
@@ -415,13 +389,16 @@ class ConfigureLevel(Level):
 
         return try_resources(self.session, self.edit.now, call.words, is_committed=not self.edit.has_changes)
 
-    @command("default-timeouts RSC...", "give operations the timeouts that the agent advises", completes=("resource",))
+    @command(
+        "default-timeouts RSC...",
+        "give operations the timeouts that the agent advises",
+        completes=("resource",),
+        takes=some("at least one resource"),
+    )
     def do_default_timeouts(self, call: Call) -> bool:
         """start and stop are added where they are missing."""
         from standfast.shell.agent_by_hand import give_advised_timeouts
 
-        if not call.words:
-            raise usage_refused("default-timeouts RSC...", "Expected at least one resource")
         after = self.edit.now.copy()
         for name in call.words:
             give_advised_timeouts(after, name)
@@ -429,17 +406,13 @@ class ConfigureLevel(Level):
         return True
 
     @command("schema", "show the schema of the configuration")
-    def do_schema(self, call: Call) -> bool:
-        """upgrade moves to a newer one."""
-        assert call.name
-        self.session.output.write(self.edit.now.root.get("validate-with") or "none")
+    def do_schema(self, _call: Call) -> bool:
+        self.output.write(self.edit.now.root.get("validate-with") or "none")
         return True
 
     @command("upgrade [force]", "bring a configuration of an old schema up to today's", completes=("force",))
     def do_upgrade(self, call: Call) -> bool:
         """At once, not with the next commit; so nothing may be pending."""
-        from standfast.shell.editing.configuration_files import upgrade
-
         if call.words not in ((), ("force",)):
             raise usage_refused("upgrade [force]")
         if self.edit.has_changes:
@@ -448,39 +421,30 @@ class ConfigureLevel(Level):
         self.session.edit = None
         return True
 
-    # ---- the end -----------------------------------------------------------------------------------------------------
-
     @command("commit [--plan] [force]", "make the changes take effect", completes=("force",))
     def do_commit(self, call: Call) -> bool:
         """Checks what changed, asks over errors, sends one change. --plan: shows what the cluster would do, and asks first; with
         nobody to ask, it is only shown (unless forced)."""
         if not self.edit.has_changes:
-            self.session.output.info("apparently there is nothing to commit")
+            self.output.info("apparently there is nothing to commit")
             return True
-        is_forced = "force" in call.words or self.session.options.is_forced
+        is_forced = "force" in call.words or self.is_forced
         self._is_only_shown = False
-        if "--plan" in call.words and not self._is_plan_welcome(is_forced=is_forced):
-            return False
+        if "--plan" in call.words:
+            from standfast.shell.why_and_what_if import what_if_configuration
+
+            what_if_configuration(self.session, self.edit.now.configuration, "When this is committed:")
+            if not (is_forced or self.output.ask("Do you want to commit")):
+                self.output.info("nothing was committed")
+                self._is_only_shown = True
+                return False
         return self._commit(is_forced=is_forced)
 
-    def _is_plan_welcome(self, *, is_forced: bool) -> bool:
-        """Show what would come of a commit, and ask."""
-        from standfast.shell.why_and_what_if import what_if_configuration
-
-        what_if_configuration(self.session, self.edit.now.configuration, "When this is committed:")
-        if is_forced or self.session.output.ask("Do you want to commit"):
-            return True
-        self.session.output.info("nothing was committed")
-        self._is_only_shown = True
-        return False
-
     @command("refresh", "drop the changes and read the configuration anew")
-    def do_refresh(self, call: Call) -> bool:
-        """Asks when there are changes."""
-        assert call.name
+    def do_refresh(self, _call: Call) -> bool:
         edit = self.session.edit
-        asks = edit is not None and edit.has_changes and self.session.output.is_interactive
-        if asks and not self.session.output.ask("All changes will be dropped. Do you want to proceed"):
+        asks = edit is not None and edit.has_changes and self.output.is_interactive
+        if asks and not self.output.ask("All changes will be dropped. Do you want to proceed"):
             return False
         self.session.edit = None
         return bool(self.edit)
@@ -495,33 +459,28 @@ class ConfigureLevel(Level):
         if call.words:
             self.edit.replace(editing.delete(self.edit.now, [item.ident for item in self.edit.now.nodes()]))
             return True
-        running = frozenset() if self.session.options.is_forced else self.session.cluster.running_live()
+        running = frozenset() if self.is_forced else self.cluster.running_live()
         self.edit.replace(editing.load(self.edit.now, (), editing.Method.REPLACE, (), running))
         return True
 
     def leave(self) -> bool:
         """With changes: asks whether to commit; with nobody to ask, commits."""
-        edit, output = self.session.edit, self.session.output
+        edit, output = self.session.edit, self.output
         was_only_shown, self._is_only_shown = self._is_only_shown and not output.is_interactive, False
         if edit is None or not edit.has_changes or was_only_shown:
             self.session.edit = None
             return True
         if output.is_interactive and not self.session.is_one_line:
-            output.write(
-                configuration_text.show(
-                    edit.now, configuration_text.select(edit.now, ["changed"], edit.changed_ids), SECRET_NAMES, providers
-                )
-            )
+            changed = configuration_text.select(edit.now, ["changed"], edit.changed_ids)
+            output.write(configuration_text.show(edit.now, changed, SECRET_NAMES, providers))
             answer = output.answer("There are changes pending. Do you want to commit them")
             if answer is None:
-                from standfast.shell.editing import configure_session
-
-                configure_session.write_edits(edit.base, edit.now)
+                write_edits(edit.base, edit.now)
                 output.info("the changes were kept: crm configure offers them again")
             if not answer:
                 self.session.edit = None
                 return True
-        if not self._commit(is_forced=self.session.options.is_forced):
+        if not self._commit(is_forced=self.is_forced):
             return False
         self.session.edit = None
         return True
@@ -532,23 +491,21 @@ class ConfigureLevel(Level):
 
     def _commit(self, *, is_forced: bool) -> bool:
         edit = self.edit
-        output = self.session.output
-        missing = edit.missing
+        output = self.output
+        missing = edit.add_waiting()
         reports = (*missing, *self.check_changes())
         output.say_all(reports, "configure")
         has_errors = any(report.severity is Severity.ERROR for report in reports)
         if has_errors and is_forced:
             output.info("commit forced")
         elif has_errors and not output.ask("Do you still want to commit"):
-            output.say(
-                error("crm.not-committed", "nothing was committed", "the errors above", "mend them, or crm --force"),
-                "configure.commit",
-            )
+            refusal = error("crm.not-committed", "nothing was committed", "the errors above", "mend them, or crm --force")
+            output.say(refusal, "configure.commit")
             return False
         if not (has_errors or is_forced or commit_checks.is_borne(self.session, edit)):
             return False
         gone = commit_checks.undefined(edit)
-        done = self.session.follow(lambda: _ignore(edit.commit(self.session.cluster, is_forced=is_forced)), follows=False)
+        done = self.session.follow(lambda: edit.commit(self.cluster, is_forced=is_forced))
         commit_checks.name_left_running(self.session, gone)
         return done and not missing
 
@@ -563,29 +520,5 @@ class ConfigureLevel(Level):
 
         return (*found, *ignored_resources(self.session, self.edit.base, self.edit.now, self.edit.changed_ids))
 
-    # ---- helpers -----------------------------------------------------------------------------------------------------
-
     def _running(self, names: Sequence[str]) -> frozenset[str]:
         return commit_checks.running_with(self.session, self.edit, names)
-
-    def _read_words(self, words: Sequence[str]) -> tuple[list[str], bool]:
-        from standfast.shell.command_table import without_output
-
-        left, form = without_output(words)
-        return left, form == "json" or (not form and self.session.options.wants_json)
-
-    def _as_json(self, objects: Sequence[Object], hidden: Sequence[str]) -> dict[str, Any]:
-        from standfast.shell.editing.configuration_files import object_json
-
-        texts = [configuration_text.show(self.edit.now, [item], hidden, providers) for item in objects]
-        shown = [object_json(item, text, hidden) for item, text in zip(objects, texts, strict=True)]
-        return {"version": self.edit.now.version, "objects": shown}
-
-
-def _ignore(_value: object) -> None:
-    """For calls whose answer is of no use."""
-
-
-def _renamed(statement: Any, keyword: str) -> Any:
-    first = replace(statement.tokens[0], text=keyword)
-    return replace(statement, tokens=(first, *statement.tokens[1:]))

@@ -1,10 +1,7 @@
-"""The levels inside `crm configure`: `assist`, `conflicts`, `template`.
+"""The levels inside `crm configure`.
 
-`crm configure assist`: small rearrangements of the configuration that take several statements by hand.
-
-`crm configure conflicts`: what was changed on both sides of a cut, and gave way when the nodes met again.
-
-`crm configure template`: the parameters of scripts as a form, filled in with an editor and applied to what is being edited.
+`assist` makes rearrangements that take several statements by hand. `conflicts` shows changes that gave way when a network
+partition healed. `template` turns the parameters of scripts into a form, which is filled in with an editor and applied.
 """
 
 from __future__ import annotations
@@ -13,12 +10,15 @@ import copy
 import os
 import re
 from collections.abc import Iterator, Sequence
+from itertools import count
 from typing import TYPE_CHECKING
 
 from lxml import etree
 
 from standfast.base.report import Refused, Report, Severity, error
 from standfast.cib import merge_conflicts
+from standfast.cib.change_format import Change, Origin
+from standfast.cib.cib_document import Cib
 from standfast.compat.crm import cluster_script
 from standfast.compat.crm import configuration_edit as editing
 from standfast.compat.crm.cluster_script import Script
@@ -30,12 +30,12 @@ from standfast.shell.agent_by_hand import agent_name
 from standfast.shell.agent_lookup import providers
 from standfast.shell.command_context import CommandContext
 from standfast.shell.command_files import read_commands
-from standfast.shell.command_table import Call, Level, command, usage_refused, without, without_output
+from standfast.shell.command_table import Call, Level, command, some, usage_refused, without, without_output
 from standfast.shell.editing.configuration_files import run_editor
-from standfast.shell.editing.configure_session import EditState
-from standfast.shell.editing.run_script import ScriptFiles
+from standfast.shell.editing.run_script import ScriptFiles, take_in
 from standfast.shell.levels.configure import ConfigureLevel
 from standfast.shell.preferences import user_file
+from standfast.shell.shell_output import unwritable
 
 if TYPE_CHECKING:
     from standfast.cib.change_format import Operation
@@ -45,29 +45,35 @@ if TYPE_CHECKING:
 _SHARED = ("instance_attributes", "meta_attributes")
 NAMES_MAX = 10_000
 
+_NEW = "new [FORM] TEMPLATE... [params NAME=VALUE...]"
+_APPLY = "apply [update|replace] [FORM]"
+_NAME = re.compile(r"[\w][\w.-]{0,99}")
+
 
 class AssistLevel(Level):
     """The level `assist`. It works on what is being edited, and a commit makes it take effect."""
 
     name = "assist"
 
-    @command("template RSC...", "let primitives of one agent share a template", completes=("resource",))
+    @command(
+        "template RSC...",
+        "let primitives of one agent share a template",
+        completes=("resource",),
+        takes=some("at least one primitive"),
+    )
     def do_template(self, call: Call) -> bool:
         """Parameters and meta attributes that all of them have with the same value move into it."""
-        if not call.words:
-            raise usage_refused("template RSC...", "Expected at least one primitive")
-        edit = self._edit
+        edit = ConfigureLevel(self.session).edit
         elements = [_primitive(edit.now, name) for name in dict.fromkeys(call.words)]
         if any(element.get("template") for element in elements):
-            raise Refused(
-                error("assist.template", "one of them has a template already", "", "crm configure show type:rsc_template")
-            )
+            remedy = "crm configure show type:rsc_template"
+            raise Refused(error("assist.template", "one of them has a template already", "", remedy))
 
         agents = {agent_name(element) for element in elements}
         if len(agents) > 1:
             raise Refused(error("assist.agents", "a template is for one agent", f"these have {', '.join(sorted(agents))}"))
 
-        name = next(_free(edit.now, f"template-{(elements[0].get('type') or '').lower()}-"))
+        name = _free_id(edit.now, f"template-{(elements[0].get('type') or '').lower()}-")
         words = ["rsc_template", name, agents.pop()]
         for kind, keyword in zip(_SHARED, ("params", "meta"), strict=True):
             pairs = [f"{key}={value}" for key, value in _common(elements, kind)]
@@ -78,7 +84,7 @@ class AssistLevel(Level):
         for element in (_primitive(after, item.get("id") or "") for item in elements):
             _refer(element, name, {kind: dict(_common(elements, kind)) for kind in _SHARED})
         edit.now = after
-        self.session.output.info(f"template {name} made: commit makes it take effect")
+        self.output.info(f"template {name} made: commit makes it take effect")
         return True
 
     @command(
@@ -88,21 +94,17 @@ class AssistLevel(Level):
         """They are placed with a resource that does nothing. When one of them cannot run, the others stay."""
         if len(call.words) < 2:
             raise usage_refused("weak-bond RSC RSC...", "Expected at least two primitives")
-        edit = self._edit
+        edit = ConfigureLevel(self.session).edit
         for name in call.words:
             _primitive(edit.now, name)
-        dummy, constraint = next(_free(edit.now, "place-dummy-")), next(_free(edit.now, "place-constraint-"))
+        dummy, constraint = _free_id(edit.now, "place-dummy-"), _free_id(edit.now, "place-constraint-")
         for words in (
             ("primitive", dummy, "ocf:heartbeat:Dummy"),
             ("colocation", constraint, "inf:", "(", *call.words, ")", dummy),
         ):
-            self.session.output.say_all(edit.add(parse(statement_of_words(words), providers)))
-        self.session.output.info(f"{constraint} and {dummy} made: commit makes them take effect")
+            self.output.say_all(edit.add(parse(statement_of_words(words), providers)))
+        self.output.info(f"{constraint} and {dummy} made: commit makes them take effect")
         return True
-
-    @property
-    def _edit(self) -> EditState:
-        return ConfigureLevel(self.session).edit
 
 
 def _primitive(configuration: Configuration, name: str) -> etree._Element:
@@ -112,8 +114,8 @@ def _primitive(configuration: Configuration, name: str) -> etree._Element:
     return element
 
 
-def _free(configuration: Configuration, prefix: str) -> Iterator[str]:
-    return (f"{prefix}{number}" for number in range(1, NAMES_MAX) if configuration.find(f"{prefix}{number}") is None)
+def _free_id(configuration: Configuration, prefix: str) -> str:
+    return next(f"{prefix}{number}" for number in range(1, NAMES_MAX) if configuration.find(f"{prefix}{number}") is None)
 
 
 def _common(elements: list[etree._Element], kind: str) -> list[tuple[str, str]]:
@@ -139,9 +141,6 @@ def _refer(element: etree._Element, template: str, shared: dict[str, dict[str, s
                 element.remove(found)
 
 
-# ---- conflicts -------------------------------------------------------------------------------------------------------
-
-
 class ConflictsLevel(Level):
     """The level `conflicts` of `configure`. Its commands act on the cluster at once."""
 
@@ -149,26 +148,25 @@ class ConflictsLevel(Level):
 
     @command("show [-o json]", "show what gave way, and the command that brings it back", "list", completes=("none",))
     def do_show(self, call: Call) -> bool:
-        """One line for each, then its command."""
         words, form = without_output(call.words)
         if words:
             raise usage_refused("show [-o json]")
-        found = merge_conflicts.read(self.session.cluster.cib())
+        found = merge_conflicts.read(self.cluster.cib())
         if form == "json" or (not form and self.session.options.wants_json):
             self.session.write_json([each._asdict() for each in found])
             return True
         for each in found:
-            self.session.output.write(f"{each.id}  {each.sentence()}")
+            self.output.write(f"{each.id}  {each.sentence()}")
         if found:
-            self.session.output.info("crm configure conflicts take ID brings the other value back, keep ID leaves it as it is")
+            self.output.info("crm configure conflicts take ID brings the other value back, keep ID leaves it as it is")
         else:
-            self.session.output.info("no change has given way to another one")
+            self.output.info("no change has given way to another one")
         return True
 
     @command("take ID [--plan]", "bring back the value that gave way", completes=("none",))
     def do_take(self, call: Call) -> bool:
         """--plan: shows what the cluster would do, and asks first."""
-        cib = self.session.cluster.cib()
+        cib = self.cluster.cib()
         words, is_asked = without(call.words, "--plan")
         chosen = _chosen(cib, words, self.table["take"].usage)
         if not chosen.patch:
@@ -183,30 +181,27 @@ class ConflictsLevel(Level):
     @command("keep ID", "leave it as it is, and forget the value that gave way", completes=("none",))
     def do_keep(self, call: Call) -> bool:
         """The note goes from all places where it was shown."""
-        cib = self.session.cluster.cib()
+        cib = self.cluster.cib()
         return self._apply((merge_conflicts.dismissal(cib, _chosen(cib, call.words, "keep ID").id),))
 
     def arrive(self) -> bool:
-        """`crm configure conflicts` alone shows them."""
         return self.do_show(Call("show", ()))
 
     def _is_plan_welcome(self, cib: etree._Element, operations: tuple[Operation, ...]) -> bool:
         from standfast.cib.apply_change import apply
-        from standfast.cib.change_format import Change, Origin
-        from standfast.cib.cib_document import Cib
         from standfast.shell.why_and_what_if import what_if_configuration
 
         after = Cib(copy.deepcopy(cib))
         apply(after, Change(operations, Origin()))
         what_if_configuration(self.session, after.configuration, "When this is brought back:")
-        if self.session.options.is_forced or self.session.output.ask("Do you want to bring it back"):
+        if self.is_forced or self.output.ask("Do you want to bring it back"):
             return True
-        self.session.output.info("nothing was changed")
+        self.output.info("nothing was changed")
         return False
 
     def _apply(self, operations: tuple[Operation, ...]) -> bool:
         rows = [{"kind": each.kind.value, "scope": each.scope, "xml": each.xml} for each in operations]
-        self.session.cluster.apply(rows)
+        self.cluster.apply(rows)
         return True
 
 
@@ -221,27 +216,17 @@ def _chosen(cib: etree._Element, words: Sequence[str], usage: str) -> GaveWay:
     raise Refused(error("shell.no-conflict", f"no conflict {words[0]}", "", remedy), exit_code=105)
 
 
-# ---- template --------------------------------------------------------------------------------------------------------
-
-
-_NEW = "new [FORM] TEMPLATE... [params NAME=VALUE...]"
-_APPLY = "apply [update|replace] [FORM]"
-_NAME = re.compile(r"[\w][\w.-]{0,99}")
-
-
 class TemplateLevel(Level):
     """The level `template`. A form says `script NAME`, then `PARAMETER=VALUE` for each of its parameters, a line each."""
 
     name = "template"
 
     def __init__(self, session: CommandContext) -> None:
-        """No form is in use."""
         super().__init__(session)
         self._in_use = ""
 
     @property
     def files(self) -> ScriptFiles:
-        """The scripts that can be templates."""
         return ScriptFiles(self.session.options.script_folders)
 
     @command("list [templates|configs]", "list templates, and the forms that were made of them", completes=("template_words",))
@@ -251,9 +236,9 @@ class TemplateLevel(Level):
             raise usage_refused("list [templates|configs]")
         texts = {"templates": "\n".join(self.files.names()), "configs": "\n".join(forms())}
         if call.words:
-            self.session.output.write(texts[call.words[0]])
+            self.output.write(texts[call.words[0]])
         else:
-            self.session.output.write(f"Templates:\n{texts['templates']}\n\nForms:\n{texts['configs']}".rstrip())
+            self.output.write(f"Templates:\n{texts['templates']}\n\nForms:\n{texts['configs']}".rstrip())
         return True
 
     @command(_NEW, "make a form of one or more templates", completes=("none", "script"))
@@ -267,18 +252,18 @@ class TemplateLevel(Level):
         files = self.files
         if len(names) == 1:
             files.load(names[0])
-            names.insert(0, next(name for name in _free_names(names[0]) if name not in forms()))
+            taken = forms()
+            names.insert(0, next(name for number in count(1) if (name := f"{names[0]}-{number}") not in taken))
         form, *templates = names
         if os.path.exists(_path(form)):
             raise Refused(error("template.exists", f"there is a form {form} already", "", f"template delete {form}"))
-        _write(form, form_text(form, [files.load(name) for name in templates], dict(value.split("=", 1) for value in values)))
+        _write(form, _form_text(form, [files.load(name) for name in templates], dict(value.split("=", 1) for value in values)))
         self._in_use = form
-        self.session.output.info(f"{_path(form)} made: template edit, show, apply")
+        self.output.info(f"{_path(form)} made: template edit, show, apply")
         return True
 
     @command("load [FORM]", "use a form from now on", completes=("form",))
     def do_load(self, call: Call) -> bool:
-        """Without a name, none."""
         self._in_use = self._chosen(call.words) if call.words else ""
         return True
 
@@ -290,25 +275,21 @@ class TemplateLevel(Level):
 
     @command("show [FORM]", "show the configuration that a form makes", completes=("form",))
     def do_show(self, call: Call) -> bool:
-        """Nothing is changed."""
-        self.session.output.write("\n".join(step.text for step in self._steps(self._chosen(call.words))))
+        self.output.write("\n".join(step.text for step in self._steps(self._chosen(call.words))))
         return True
 
     @command(_APPLY, "take the configuration that a form makes over into what is being edited", completes=("template_method",))
     def do_apply(self, call: Call) -> bool:
         """A commit makes it take effect. update: objects that are there already are changed; replace: all others are deleted."""
-        from standfast.shell.editing.run_script import take_in
-        from standfast.shell.levels.configure import ConfigureLevel
-
         method = call.words[0] if call.words[:1] in (("update",), ("replace",)) else ""
         form = self._chosen(call.words[bool(method) :])
         text = "\n".join(step.text for step in self._steps(form))
         definitions = parse_text(text, form, providers)
         configure = ConfigureLevel(self.session)
         if method == "replace":
-            running = frozenset() if self.session.options.is_forced else self.session.cluster.running_live()
+            running = frozenset() if self.is_forced else self.cluster.running_live()
             changed = editing.load(configure.edit.now, definitions, editing.Method.REPLACE, (), running)
-            self.session.output.say_all(configure.edit.replace(changed))
+            self.output.say_all(configure.edit.replace(changed))
         else:
             take_in(configure, definitions, is_forced=method == "update", remedy="template apply update changes it")
         return True
@@ -323,8 +304,6 @@ class TemplateLevel(Level):
         self._in_use = "" if self._in_use == name else self._in_use
         return True
 
-    # ---- helpers -----------------------------------------------------------------------------------------------------
-
     def _chosen(self, words: Sequence[str]) -> str:
         """The form that is named, or the one in use. Raises Refused when there is none."""
         name = words[0] if words else self._in_use
@@ -337,18 +316,18 @@ class TemplateLevel(Level):
 
     def _steps(self, name: str) -> tuple[Step, ...]:
         """What a form makes of the configuration. Raises Refused for what is wrong with it."""
-        text = read_commands(_path(name), self.session.output)
+        text = read_commands(_path(name), self.output)
         if cluster_script.BEGINS_TEXT in text:
             return (Step("cib", cluster_script.configuration_of_form(text, name)),)
-        found = [step for script, given in read_form(text, name, self.files) for step in steps(script, given)]
+        found = [step for script, given in _read_form(text, name, self.files) for step in steps(script, given)]
         for step in found:
             if step.kind != "cib":
                 what = f"not part of the configuration: {step.shortdesc or step.kind}: {' '.join(step.text.split())}"
-                self.session.output.say(Report("template.by-hand", Severity.WARNING, what, "", "do it by hand"))
+                self.output.say(Report("template.by-hand", Severity.WARNING, what, "", "do it by hand"))
         return tuple(step for step in found if step.kind == "cib")
 
 
-def form_text(name: str, scripts: Sequence[Script], given: dict[str, str]) -> str:
+def _form_text(name: str, scripts: Sequence[Script], given: dict[str, str]) -> str:
     """The form for some scripts. A value counts for each parameter of its name. Raises Refused for one that is none."""
     used: set[str] = set()
     parts = {part.name for script in scripts for part in script.parts}
@@ -375,7 +354,7 @@ def form_text(name: str, scripts: Sequence[Script], given: dict[str, str]) -> st
     return "\n".join(lines)
 
 
-def read_form(text: str, name: str, files: ScriptFiles) -> Iterator[tuple[Script, dict[str, str]]]:
+def _read_form(text: str, name: str, files: ScriptFiles) -> Iterator[tuple[Script, dict[str, str]]]:
     """The scripts of a form, each with the values that were written. Raises Refused with the line."""
     found: list[tuple[Script, dict[str, str]]] = []
     for number, line in enumerate(text.splitlines(), 1):
@@ -407,15 +386,10 @@ def _path(name: str) -> str:
 
 
 def forms() -> list[str]:
-    """The names of all forms."""
     try:
         return sorted(name for name in os.listdir(_folder()) if _NAME.fullmatch(name))
     except OSError:
         return []
-
-
-def _free_names(template: str) -> Iterator[str]:
-    return (f"{template}-{number}" for number in range(1, len(forms()) + 2))
 
 
 def _write(name: str, text: str) -> None:
@@ -425,4 +399,4 @@ def _write(name: str, text: str) -> None:
         with open(handle, "w", encoding="utf-8") as file:
             file.write(text)
     except OSError as fault:
-        raise Refused(error("shell.file", f"{_path(name)} cannot be written", fault.strerror or str(fault))) from fault
+        raise unwritable(_path(name), fault) from fault

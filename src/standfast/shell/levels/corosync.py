@@ -1,31 +1,32 @@
-"""`crm corosync`: the cluster layer, in the words of corosync's own tools; and corosync.conf, which is one file of all nodes.
-
-`crm corosync link`: the networks between the nodes, in the words of crmsh 5.
-"""
+"""`crm corosync`: the cluster layer in the words of Corosync's tools, and corosync.conf, which is the same file on all nodes."""
 
 from __future__ import annotations
 
 import contextlib
-import ipaddress
 import os
 import shlex
 import shutil
 import subprocess
 import tempfile
-from collections.abc import Sequence
-from typing import TYPE_CHECKING
+from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING, NamedTuple
 
 from standfast.base.report import Refused, error
+from standfast.client.daemon_connection import Connection
 from standfast.client.local_files import CONFIG_FILE
-from standfast.shell.command_table import Call, Level, command, usage_refused
+from standfast.config.cluster_config import LINKS_MAX, ClusterConfig, Section, read_tree
+from standfast.config.corosync_conf_edit import CONFIRM_S_MAX, set_value, with_node, without_node
+from standfast.config.known_keys import SECTIONS
+from standfast.config.nodelist import is_name
+from standfast.shell.command_context import run_tool
+from standfast.shell.command_table import Call, Level, command, one, usage_refused
 from standfast.shell.editing.configuration_files import run_editor
-from standfast.shell.hosts import corosync_links, other_nodes
+from standfast.shell.hosts import other_nodes
 from standfast.shell.hosts.other_nodes import chosen_nodes, run_everywhere
 from standfast.shell.preferences import Preferences
-from standfast.shell.tool_process import run_tool
+from standfast.shell.shell_output import unreadable, unwritable
 
 if TYPE_CHECKING:
-    from standfast.config.cluster_config import ClusterConfig
     from standfast.shell.running_cluster import Cluster
 
 
@@ -58,14 +59,6 @@ def parse_text(text: bytes | str) -> ClusterConfig:
     return parse_config(text.encode() if isinstance(text, str) else text, CONFIG_FILE, resolve)
 
 
-def _is_address(text: str) -> bool:
-    try:
-        ipaddress.ip_address(text)
-    except ValueError:
-        return False
-    return True
-
-
 def corosync_conf() -> str:
     """The text of this host's corosync.conf. Raises Refused."""
     try:
@@ -75,7 +68,7 @@ def corosync_conf() -> str:
         remedy = "crm cluster init makes a new one, crm cluster join takes this host into one"
         raise Refused(error("cluster.none", "this host belongs to no cluster", f"there is no {CONFIG_FILE}", remedy)) from None
     except OSError as fault:
-        raise Refused(error("shell.file", f"{CONFIG_FILE} cannot be read", fault.strerror or str(fault))) from fault
+        raise unreadable(CONFIG_FILE, fault) from fault
 
 
 def store(text: str) -> None:
@@ -88,23 +81,19 @@ def store(text: str) -> None:
         shutil.copymode(CONFIG_FILE, file.name)
         os.replace(f"{CONFIG_FILE}.new", CONFIG_FILE)
     except OSError as fault:
-        raise Refused(error("shell.file", f"{CONFIG_FILE} cannot be written", fault.strerror or str(fault))) from fault
+        raise unwritable(CONFIG_FILE, fault) from fault
 
 
 def refuse_bare_host() -> None:
     """Raises Refused where this host belongs to no cluster: else somebody would be told to start what is not there."""
-    from standfast.shell.hosts.other_nodes import is_engine_running
-
-    if not is_engine_running():
+    if not other_nodes.is_engine_running():
         corosync_conf()
 
 
-def values_at(text: str, path: str) -> list[str]:
+def _values_at(text: str, path: str) -> list[str]:
     """All values of a key, such as `nodelist.node.ring0_addr` or `nodelist.node[1].name`, in the order of the file."""
-    from standfast.config.cluster_config import read_tree
-
     *steps, key = path.split(".")
-    sections = [read_tree(text, CONFIG_FILE)[0]]
+    sections = [_tree(text)]
     for step in steps:
         name, _, number = step.rstrip("]").partition("[")
         found = [inner for section in sections for inner in section.sections(name)]
@@ -119,14 +108,6 @@ def id_of(cluster: Cluster, name: str) -> str:
             if node["name"] == name:
                 return str(node["id"])
     return name
-
-
-def _default(path: str) -> str:
-    from standfast.config.known_keys import SECTIONS
-
-    section, _, name = path.rpartition(".")
-    key = SECTIONS.get(section, {}).get(name)
-    return f"the default counts: {key.default}" if key is not None and key.default else ""
 
 
 def is_two_node() -> bool:
@@ -148,7 +129,7 @@ def has_third_vote() -> bool:
 
 
 class CorosyncLevel(Level):
-    """The level `corosync`."""
+    """With our own engine running, a change of corosync.conf reaches all members; otherwise only this host."""
 
     name = "corosync"
     levels = (("corosync link", "the networks between the nodes: show, add, update, remove"),)
@@ -167,7 +148,7 @@ class CorosyncLevel(Level):
     def _show_qnetd(self) -> bool:
         """What the server of the third vote knows of this cluster, by ssh."""
         text = corosync_conf()
-        hosts, names = values_at(text, "quorum.device.net.host"), values_at(text, "totem.cluster_name")
+        hosts, names = _values_at(text, "quorum.device.net.host"), _values_at(text, "totem.cluster_name")
         if not hosts:
             raise Refused(error("config.no-device", "corosync.conf names no server for a third vote", "", "docs/third-vote.md"))
         command_there = f"corosync-qnetd-tool -lv -c {shlex.quote(''.join(names[-1:]))}"
@@ -175,26 +156,29 @@ class CorosyncLevel(Level):
         if done.code:
             remedy = f"ssh {done.node} {command_there}"
             raise Refused(error("shell.node-failed", f"{done.node} did not answer", done.err, remedy))
-        self.session.output.write(done.out.decode(errors="replace"))
+        self.output.write(done.out.decode(errors="replace"))
         return True
 
     @command("show", "show corosync.conf")
-    def do_show(self, call: Call) -> bool:
-        """As it is."""
-        assert call.name
-        self.session.output.write(corosync_conf())
+    def do_show(self, _call: Call) -> bool:
+        self.output.write(corosync_conf())
         return True
 
-    @command("get PATH", "show the values of a key of corosync.conf", completes=("corosync_path",))
+    @command(
+        "get PATH",
+        "show the values of a key of corosync.conf",
+        completes=("corosync_path",),
+        takes=one("a path such as totem.token"),
+    )
     def do_get(self, call: Call) -> bool:
         """`get totem.token`, `get nodelist.node.ring0_addr`: all that it has."""
-        if len(call.words) != 1:
-            raise usage_refused("get PATH", "Expected a path such as totem.token")
-        found = values_at(corosync_conf(), call.words[0])
+        found = _values_at(corosync_conf(), call.words[0])
         if not found:
-            why = _default(call.words[0])
+            section, _, name = call.words[0].rpartition(".")
+            key = SECTIONS.get(section, {}).get(name)
+            why = f"the default counts: {key.default}" if key is not None and key.default else ""
             raise Refused(error("config.path", f"{CONFIG_FILE} has no {call.words[0]}", why, "crm corosync show"))
-        self.session.output.write("\n".join(found))
+        self.output.write("\n".join(found))
         return True
 
     @command(
@@ -207,19 +191,14 @@ class CorosyncLevel(Level):
         words, confirm_s = _confirmed(self.table["set"].usage, call.words)
         if not 1 <= len(words) <= 2:
             raise usage_refused(self.table["set"].usage, "Expected a path such as totem.token")
-        from standfast.config.corosync_conf_edit import set_value
-
         return self.take_over(set_value(corosync_conf(), words[0], words[1] if len(words) == 2 else None), confirm_s)
 
     @command("confirm", "keep the last change of corosync.conf, which was made with --confirm")
-    def do_confirm(self, call: Call) -> bool:
+    def do_confirm(self, _call: Call) -> bool:
         """On all nodes; refused while one of them cannot be reached."""
-        assert call.name
-        from standfast.client.daemon_connection import Connection
-
         with Connection("engine") as engine:
             engine.call("engine.adjust", adjust="confirm", node=0, value=0)
-        self.session.output.info("the change stays")
+        self.output.info("the change stays")
         return True
 
     @command(_ADD_NODE, "add a node to the nodelist of all nodes, with its address on each link")
@@ -227,25 +206,25 @@ class CorosyncLevel(Level):
         """Before the node starts. (`crm cluster join` does this by itself, and needs no key to be copied.)"""
         if len(call.words) < 2:
             raise usage_refused(_ADD_NODE, "Expected a name and an address")
-        from standfast.config.corosync_conf_edit import with_node
-
         name, address, *further = call.words
-        if _is_address(name) and not _is_address(address):
+        if is_name(address) and not is_name(name):
             name, address = address, name
         text = corosync_conf()
         done = self.take_over(with_node(text, parse_text(text), name, address, further))
-        self.session.output.info(f"copy authkey and corosync.conf to {name}, then start it there")
+        self.output.info(f"copy authkey and corosync.conf to {name}, then start it there")
         return done
 
-    @command("del-node NODE", "remove a node that is down from the nodelist of all nodes", completes=("node",), destructive=True)
+    @command(
+        "del-node NODE",
+        "remove a node that is down from the nodelist of all nodes",
+        completes=("node",),
+        destructive=True,
+        takes=one("a node"),
+    )
     def do_del_node(self, call: Call) -> bool:
         """`crm cluster remove` stops it first, and takes it out of the configuration of resources, too."""
-        if len(call.words) != 1:
-            raise usage_refused("del-node NODE", "Expected a node")
-        from standfast.config.corosync_conf_edit import without_node
-
         text = corosync_conf()
-        return self.take_over(without_node(text, parse_text(text), id_of(self.session.cluster, call.words[0])))
+        return self.take_over(without_node(text, parse_text(text), id_of(self.cluster, call.words[0])))
 
     @command("edit [--confirm SECONDS]", "edit corosync.conf of all nodes with $EDITOR")
     def do_edit(self, call: Call) -> bool:
@@ -267,8 +246,8 @@ class CorosyncLevel(Level):
                 try:
                     return self.take_over(text, confirm_s)
                 except Refused as refused:
-                    self.session.output.say_all(refused.reports, "corosync.edit")
-                    if not self.session.output.ask("Edit or discard changes (yes to edit, no to discard)"):
+                    self.output.say_all(refused.reports, "corosync.edit")
+                    if not self.output.ask("Edit or discard changes (yes to edit, no to discard)"):
                         return False
 
     @command("push [NODE...]", "copy corosync.conf of this host to all other nodes, or to some", completes=("node",))
@@ -276,32 +255,24 @@ class CorosyncLevel(Level):
         """By scp; `reload` makes them follow it."""
         return other_nodes.copy_file(self.session, CONFIG_FILE, call.words)
 
-    @command("pull NODE", "take over corosync.conf of another node", completes=("node",))
+    @command("pull NODE", "take over corosync.conf of another node", completes=("node",), takes=one("a node"))
     def do_pull(self, call: Call) -> bool:
-        """Only when it is right."""
-        if len(call.words) != 1:
-            raise usage_refused("pull NODE", "Expected a node")
-        nodes, local = chosen_nodes(self.session.cluster, call.words)
+        nodes, local = chosen_nodes(self.cluster, call.words)
         (done,) = run_everywhere(nodes, local, f"cat {shlex.quote(CONFIG_FILE)}")
         return other_nodes.tell(self.session, [done]) if done.code else self.take_over(done.out.decode(errors="replace"))
 
     @command("diff [--checksum] [NODE...]", "show how corosync.conf differs between the nodes", completes=("node",))
     def do_diff(self, call: Call) -> bool:
         """Against that of this host. Our own engine brings the files; with another one it takes ssh."""
-        from standfast.shell.hosts.other_nodes import compare_everywhere, is_engine_running
-
-        if configured_cluster().own.engine == "embedded" and is_engine_running():
-            return compare_everywhere(self.session, CONFIG_FILE, corosync_conf(), call.words)
+        if configured_cluster().own.engine == "embedded" and other_nodes.is_engine_running():
+            return other_nodes.compare_everywhere(self.session, CONFIG_FILE, corosync_conf(), call.words)
         return other_nodes.file_differences(self.session, CONFIG_FILE, call.words)
 
     @command("log", "show the log of the cluster layer")
-    def do_log(self, call: Call) -> bool:
+    def do_log(self, _call: Call) -> bool:
         """logging.logfile where there is one, else the journal."""
-        assert call.name
-        files = values_at(corosync_conf(), "logging.logfile")
-        pager = (
-            shlex.split(os.environ.get("PAGER") or Preferences().get("pager")) if self.session.output.is_interactive else ["cat"]
-        )
+        files = _values_at(corosync_conf(), "logging.logfile")
+        pager = shlex.split(os.environ.get("PAGER") or Preferences().get("pager")) if self.output.is_interactive else ["cat"]
         argv = [*pager, files[-1]] if files else ["journalctl", "-u", "standfast*"]
         try:
             return subprocess.call(argv) == 0
@@ -311,19 +282,16 @@ class CorosyncLevel(Level):
     def take_over(self, text: str, confirm_s: int = 0) -> bool:
         """Take over a text that reads without errors: on all members, or where our own engine does not run, on this host. Raises
         Refused with all that is wrong."""
-        from standfast.shell.hosts.other_nodes import is_engine_running, replace_everywhere
-
         config = parse_text(text)
         self._warn(config)
-        if config.own.engine == "embedded" and is_engine_running():
-            replace_everywhere(self.session, text, confirm_s)
+        if config.own.engine == "embedded" and other_nodes.is_engine_running():
+            other_nodes.replace_everywhere(self.session, text, confirm_s)
             return True
         if confirm_s:
-            raise Refused(
-                error("config.not-confirmable", "only a running cluster takes a change back", "", "leave --confirm out")
-            )
+            what = "only a running cluster takes a change back"
+            raise Refused(error("config.not-confirmable", what, "", "leave --confirm out"))
         store(text)
-        self.session.output.info("changed on this host only: crm corosync push copies it, crm corosync reload makes all follow")
+        self.output.info("changed on this host only: crm corosync push copies it, crm corosync reload makes all follow")
         return True
 
     def _warn(self, config: ClusterConfig) -> None:
@@ -333,12 +301,10 @@ class CorosyncLevel(Level):
             before = [notice.what for notice in configured_cluster().notices]
         for notice in config.notices:
             if notice.code in ("config.unknown-key", "config.unknown-section") and notice.what not in before:
-                self.session.output.warn(notice.what, notice.remedy)
+                self.output.warn(notice.what, notice.remedy)
 
     @command("reload", "make corosync read its configuration again")
-    def do_reload(self, call: Call) -> bool:
-        """corosync-cfgtool -R."""
-        assert call.name
+    def do_reload(self, _call: Call) -> bool:
         return run_tool("corosync_cfgtool", "-R") == 0
 
 
@@ -348,8 +314,6 @@ def _confirmed(usage: str, words: Sequence[str]) -> tuple[list[str], int]:
         return list(words), 0
     at = words.index("--confirm")
     seconds = words[at + 1] if at + 1 < len(words) else ""
-    from standfast.config.corosync_conf_edit import CONFIRM_S_MAX
-
     if not seconds.isdecimal() or not 0 < int(seconds) <= CONFIRM_S_MAX:
         raise usage_refused(usage, f"Expected 1 to {CONFIRM_S_MAX} seconds after --confirm")
     return [*words[:at], *words[at + 2 :]], int(seconds)
@@ -359,23 +323,23 @@ def _confirmed(usage: str, words: Sequence[str]) -> tuple[list[str], int]:
 
 
 class LinkLevel(Level):
-    """The level `link` of `corosync`. A new number of links counts from each node's restart on, all else at once."""
+    """The networks between the nodes, in the words of crmsh 5. A new number of links counts from each node's restart, all else
+    at once."""
 
     name = "link"
 
     @command("show", "show the links: the address of each node, and what is set")
-    def do_show(self, call: Call) -> bool:
+    def do_show(self, _call: Call) -> bool:
         """As corosync.conf has them; `crm corosync status` says which work."""
-        assert call.name
         text = corosync_conf()
-        self.session.output.write(corosync_links.show(text, self._names(text)))
+        self.output.write(_links_text(text, self._names(text)))
         return True
 
     @command("add NODE=ADDRESS... [options NAME=VALUE...]", "add a link, on which each node has an address", completes=("none",))
     def do_add(self, call: Call) -> bool:
         """`add n1=10.0.0.1 n2=10.0.0.2 options knet_link_priority=2`."""
         text = corosync_conf()
-        return self._take_over(corosync_links.with_link(text, self._names(text), call.words))
+        return self._take_over(_with_link(text, self._names(text), call.words))
 
     @command(
         "update LINK [NODE=ADDRESS...] [options NAME=[VALUE]...]",
@@ -387,22 +351,137 @@ class LinkLevel(Level):
         if len(call.words) < 2:
             raise usage_refused(self.table["update"].usage)
         text = corosync_conf()
-        return self._take_over(corosync_links.with_changed_link(text, self._names(text), call.words[0], call.words[1:]))
+        names, link = self._names(text), _known(text, call.words[0])
+        addresses, options = _given(call.words[1:])
+        return self._take_over(_with_options(_with_addresses(text, names, link, addresses), link, options))
 
-    @command("remove LINK", "take a link out", completes=("none",), destructive=True)
+    @command("remove LINK", "take a link out", completes=("none",), destructive=True, takes=one("the number of a link"))
     def do_remove(self, call: Call) -> bool:
-        """But for the last one."""
-        if len(call.words) != 1:
-            raise usage_refused("remove LINK", "Expected the number of a link")
-        return self._take_over(corosync_links.without_link(corosync_conf(), call.words[0]))
+        return self._take_over(_without_link(corosync_conf(), call.words[0]))
 
-    def _names(self, text: str) -> list[corosync_links.Named]:
+    def _names(self, text: str) -> list[_NodeName]:
         """Where corosync.conf has no names, the running cluster knows them."""
         known: dict[int, str] = {}
         with contextlib.suppress(Refused):
-            known = {int(node["id"]): str(node["name"]) for node in self.session.cluster.status()["situation"]["nodes"]}
+            known = {int(node["id"]): str(node["name"]) for node in self.cluster.status()["situation"]["nodes"]}
         nodes = parse_text(text).nodelist
-        return [corosync_links.Named(node.id, node.name or known.get(node.id, str(node.id))) for node in nodes]
+        return [_NodeName(node.id, node.name or known.get(node.id, str(node.id))) for node in nodes]
 
     def _take_over(self, text: str) -> bool:
         return CorosyncLevel(self.session).take_over(text)
+
+
+class _NodeName(NamedTuple):
+    """How a node of the nodelist is called. They come in its order."""
+
+    ident: int
+    name: str
+
+
+def _links_text(text: str, names: Sequence[_NodeName]) -> str:
+    """Each link with the address of each node, and what is set for it."""
+    tree = _tree(text)
+    nodes = list(zip(names, map(_pairs, _nodes(tree)), strict=True))
+    lines = []
+    for link in _links(tree):
+        lines += [f"Link {link}:", "  Node addresses:"]
+        lines += [f"    Node {node.ident}: {node.name}\t{pairs.get(_key(link), '-')}" for node, pairs in nodes]
+        options = {name: value for name, value in _options(tree, link).items() if name != "linknumber"}
+        lines += ["", "  Options:", *(f"    {name}:\t{value}" for name, value in options.items()), ""]
+    return "\n".join(lines).rstrip()
+
+
+def _with_link(text: str, names: Sequence[_NodeName], words: Sequence[str]) -> str:
+    """The text with one more link, by `NODE=ADDRESS... [options NAME=VALUE...]`. Raises Refused."""
+    addresses, options = _given(words)
+    links = _links(_tree(text))
+    missing = [node.name for node in names if not addresses.keys() & {node.name, str(node.ident)}]
+    if missing:
+        what = f"the address of {', '.join(missing)} on the new link is missing"
+        raise Refused(error("config.link", what, "it joins all nodes"))
+    free = [number for number in range(LINKS_MAX) if number not in links]
+    if not free:
+        raise Refused(error("config.link", f"there are {LINKS_MAX} links already", "more cannot be"))
+    return _with_options(_with_addresses(text, names, free[0], addresses), free[0], options)
+
+
+def _without_link(text: str, number: str) -> str:
+    """The text without a link. Raises Refused."""
+    link = _known(text, number)
+    if _links(_tree(text)) == [link]:
+        raise Refused(error("config.link", f"link {link} is the only one", "without it the nodes could not talk"))
+    for position in range(len(_nodes(_tree(text)))):
+        text = set_value(text, f"nodelist.node[{position}].{_key(link)}", None)
+    lines = text.split("\n")
+    for interface in reversed(_interfaces(_tree(text))):
+        if _pairs(interface).get("linknumber", "0") == str(link):
+            del lines[interface.line - 1 : interface.end_line]
+    return "\n".join(lines)
+
+
+def _tree(text: str) -> Section:
+    return read_tree(text, CONFIG_FILE)[0]
+
+
+def _nodes(tree: Section) -> list[Section]:
+    return [node for nodelist in tree.sections("nodelist") for node in nodelist.sections("node")]
+
+
+def _interfaces(tree: Section) -> list[Section]:
+    return [interface for totem in tree.sections("totem") for interface in totem.sections("interface")]
+
+
+def _pairs(section: Section) -> dict[str, str]:
+    return {item.key: item.value for item in section.pairs()}
+
+
+def _key(link: int) -> str:
+    return f"ring{link}_addr"
+
+
+def _links(tree: Section) -> list[int]:
+    return [link for link in range(LINKS_MAX) if any(_key(link) in _pairs(node) for node in _nodes(tree))]
+
+
+def _options(tree: Section, link: int) -> Mapping[str, str]:
+    found = (_pairs(interface) for interface in _interfaces(tree))
+    return next((pairs for pairs in found if pairs.get("linknumber", "0") == str(link)), {})
+
+
+def _given(words: Sequence[str]) -> tuple[dict[str, str], dict[str, str]]:
+    """NODE=ADDRESS... and, behind the word `options`, NAME=VALUE... ."""
+    at = words.index("options") if "options" in words else len(words)
+    pairs = [word.partition("=") for word in (*words[:at], *words[at + 1 :])]
+    wrong = [word for word, (name, sign, _) in zip((*words[:at], *words[at + 1 :]), pairs, strict=True) if not name or not sign]
+    if wrong or not pairs:
+        what = f"{wrong[0]!r} is no pair" if wrong else "nothing was given"
+        raise Refused(error("config.link", what, "", "write NODE=ADDRESS... options NAME=VALUE..."))
+    return {name: value for name, _, value in pairs[:at]}, {name: value for name, _, value in pairs[at:]}
+
+
+def _known(text: str, number: str) -> int:
+    links = _links(_tree(text))
+    if number not in map(str, links):
+        raise Refused(error("config.link", f"there is no link {number}", "", f"there is {', '.join(map(str, links)) or 'none'}"))
+    return int(number)
+
+
+def _with_addresses(text: str, names: Sequence[_NodeName], link: int, addresses: Mapping[str, str]) -> str:
+    positions = {word: position for position, node in enumerate(names) for word in (str(node.ident), node.name)}
+    for name, address in addresses.items():
+        if name not in positions:
+            known = ", ".join(node.name for node in names)
+            raise Refused(error("config.no-node", f"the nodelist has no node {name}", "", f"it has {known}"))
+        text = set_value(text, f"nodelist.node[{positions[name]}].{_key(link)}", address)
+    return text
+
+
+def _with_options(text: str, link: int, options: Mapping[str, str]) -> str:
+    """An empty value takes the option out."""
+    for name, value in options.items():
+        numbers = [_pairs(interface).get("linknumber", "0") for interface in _interfaces(_tree(text))]
+        if str(link) not in numbers:
+            text = set_value(text, f"totem.interface[{len(numbers)}].linknumber", str(link))
+            numbers.append(str(link))
+        text = set_value(text, f"totem.interface[{numbers.index(str(link))}].{name}", value or None)
+    return text

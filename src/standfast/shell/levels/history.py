@@ -14,11 +14,12 @@ from standfast.base.ids import US_PER_S
 from standfast.base.report import Refused, Report, error
 from standfast.base.unknown_names import NODE, RESOURCE, did_you_mean
 from standfast.client.history_source import Record, read_record
-from standfast.history.failover_list import Failover, failovers, find, story, unserved
+from standfast.history.failover_list import failovers, find, story, unserved
 from standfast.history.history_entries import Entry
 from standfast.history.history_text import events_text, failover_text, failovers_text, sentence, told_once, unserved_text
-from standfast.shell.command_table import Call, Command, Level, command, usage_refused, without_output
-from standfast.shell.past_decisions import parse_time
+from standfast.shell import past_decisions
+from standfast.shell.command_table import Arity, Call, Command, Level, command, usage_refused, without_output
+from standfast.shell.past_decisions import difference, parse_time, transitions_text
 from standfast.shell.why_and_what_if import clock_of
 
 _TRANSITION = (
@@ -39,11 +40,9 @@ class HistoryLevel(Level):
     @command("events [--since TIME] [-o json]", "the last events in plain sentences (all since TIME)", "latest", "info")
     def do_events(self, call: Call) -> bool:
         """TIME: yesterday, monday, 3 days, 20m, 03:12, 2026-11-22, 2026-11-22T03:12."""
-        words, since_us, is_json = self._options(call, "events")
-        if words:
-            raise usage_refused(self.table["events"].usage)
+        since_us, is_json = self._only_options(call, "events")
         self._tell(self._entries(is_json=is_json), since_us, is_json=is_json, last=0 if since_us else LAST)
-        if not (is_json or self.session.options.wants_json):
+        if not is_json:
             self._say_open()
         return True
 
@@ -54,27 +53,25 @@ class HistoryLevel(Level):
         from standfast.compat.cluster_findings import findings
 
         try:
-            status = self.session.cluster.status()
+            status = self.cluster.status()
         except Refused:
             return  # no manager runs here: the record is read from its file
-        found = findings(status, situation_from_json(status["situation"]), engine_status(), self.session.cluster.cib)
+        found = findings(status, situation_from_json(status["situation"]), engine_status(), self.cluster.cib)
         lines = [f"  {finding.what}\n    what to do: {finding.remedy}" for finding in found]
         if lines:
-            self.session.output.write("\n".join(["", "Needs attention:", *lines]))
+            self.output.write("\n".join(["", "Needs attention:", *lines]))
 
     @command("failovers [--since TIME] [-o json]", "table of failovers: when, what, cause, seconds not served, from, to")
     def do_failovers(self, call: Call) -> bool:
         """Each is measured by the node that took over; `show NR` says on what the figure rests."""
-        words, since_us, is_json = self._options(call, "failovers")
-        if words:
-            raise usage_refused(self.table["failovers"].usage)
+        since_us, is_json = self._only_options(call, "failovers")
         found = [failover for failover in failovers(self._entries(is_json=is_json)) if failover.entry.at_us >= since_us]
-        if is_json or self.session.options.wants_json:
+        if is_json:
             self.session.write_json([failover.as_json() for failover in found])
         elif found:
-            self.session.output.write(failovers_text(found, self._clock()))
+            self.output.write(failovers_text(found, self._clock()))
         else:
-            self.session.output.info("no failover is recorded" + (" since then" if since_us else ""))
+            self.output.info("no failover is recorded" + (" since then" if since_us else ""))
         return True
 
     @command(
@@ -84,12 +81,11 @@ class HistoryLevel(Level):
     )
     def do_show(self, call: Call) -> bool:
         """Also by the `id` that `failovers -o json` gives, which stays the same when others follow."""
-        from standfast.shell import past_transitions
 
         words, _, is_json = self._options(call, "show")
-        if words and past_transitions.is_decision(words[0]) and words[1:] in ([], ["status"]):
-            text_at = past_transitions.status_at if words[1:] else past_transitions.configuration_at
-            self.session.output.write(text_at(self.session, words[0]))
+        if words and past_decisions.is_decision(words[0]) and words[1:] in ([], ["status"]):
+            text_at = past_decisions.status_at if words[1:] else past_decisions.configuration_at
+            self.output.write(text_at(self.session, words[0]))
             return True
         if len(words) > 1:
             raise usage_refused(self.table["show"].usage)
@@ -98,12 +94,15 @@ class HistoryLevel(Level):
         if chosen is None:
             what = f"there is no failover {words[0]}" if words else "no failover is recorded"
             raise Refused(error("shell.no-failover", what, "", "crm history failovers"), exit_code=105)
-        self._show(chosen, told_once(story(entries, chosen)), is_json=is_json or self.session.options.wants_json)
+        around = told_once(story(entries, chosen))
+        if is_json:
+            self.session.write_json({**chosen.as_json(), "timeline": [_as_json(entry) for entry in around]})
+        else:
+            self.output.write(failover_text(chosen, around, self._clock()))
         return True
 
     @command("resource RSC... [--since TIME] [-o json]", "what happened to resources", completes=("resource",))
     def do_resource(self, call: Call) -> bool:
-        """Entries that are about one of them."""
         return self._about(call, "resource", lambda entry, name: entry.facts.get("resource") == name or _names(entry, name))
 
     @command("node NODE... [--since TIME] [-o json]", "what happened on nodes, and to them", completes=("node",))
@@ -119,17 +118,17 @@ class HistoryLevel(Level):
         words, since_us, _ = self._options(call, "log")
         if not words:
             lines = log_lines(since_us // US_PER_S, int(self.session.now_s()))
-            self.session.output.write("\n".join(lines if since_us else lines[-LOG_LINES:]))
+            self.output.write("\n".join(lines if since_us else lines[-LOG_LINES:]))
             return True
         from standfast.shell.hosts.other_nodes import chosen_nodes, run_everywhere
 
-        nodes, local = chosen_nodes(self.session.cluster, words)
+        nodes, local = chosen_nodes(self.cluster, words)
         later = f" --since {since_us // US_PER_S}" if since_us else ""
         done = run_everywhere(nodes, local, f"crm history log{later}")
-        self.session.output.write("".join(item.out.decode(errors="replace") for item in done))
+        self.output.write("".join(item.out.decode(errors="replace") for item in done))
         for item in done:
             if item.code:
-                self.session.output.warn(f"{item.node}: {item.err or f'exit code {item.code}'}")
+                self.output.warn(f"{item.node}: {item.err or f'exit code {item.code}'}")
         return not any(item.code for item in done)
 
     @command(
@@ -140,15 +139,13 @@ class HistoryLevel(Level):
     )
     def do_transitions(self, call: Call) -> bool:
         """crm history transition PE shows what was decided; `crm resource why RSC --at TIME` says why."""
-        from standfast.shell.past_transitions import transitions_text
-
         words, since_us, _ = self._options(call, "transitions")
         numbers = [word for word in words if word != "v"]  # crmsh has it for dates, which are here anyway
         text = transitions_text(since_us // US_PER_S, clock_of(int(self.session.now_s())), numbers)
         if text:
-            self.session.output.write(text)
+            self.output.write(text)
         else:
-            self.session.output.info("this node kept none of them: each keeps what it decided itself")
+            self.output.info("this node kept none of them: each keeps what it decided itself")
         return True
 
     @command(_TRANSITION, "what was decided then; its log; a draft of that configuration", completes=("transition", "simulate"))
@@ -158,24 +155,23 @@ class HistoryLevel(Level):
         if call.words[:1] in ((), ("--since",)):
             return self.do_transitions(call)
 
-        from standfast.shell import past_transitions
         from standfast.shell.simulate_command import WORDS, simulate
 
         verb = call.words[0] if call.words[:1] in (("log",), ("save",)) else ""
         names = [word for word in call.words[bool(verb) :] if verb or not (word in WORDS or re.fullmatch("v+", word))]
         if len(names) > (2 if verb == "save" else 1):
             raise usage_refused(_TRANSITION.replace("\n", ", or "))
-        path = past_transitions.kept_file(names[0] if names else "")
+        path = past_decisions.kept_file(names[0] if names else "")
         if verb == "log":
-            self.session.output.write("\n".join(past_transitions.log_at(str(path), int(self.session.now_s()))))
+            self.output.write("\n".join(past_decisions.log_at(str(path), int(self.session.now_s()))))
             return True
         if verb == "save":
             from standfast.shell.levels.cib import CibLevel
 
             return CibLevel(self.session).do_import(Call("import", (str(path), *names[1:])))
-        self.session.output.info(f"decided with {path}:")
+        self.output.info(f"decided with {path}:")
         words = [word for word in call.words if word not in names]
-        simulate(self.session, past_transitions.document_at(self.session, str(path)), words)
+        simulate(self.session, past_decisions.document_at(self.session, str(path)), words)
         return True
 
     @command(
@@ -185,29 +181,30 @@ class HistoryLevel(Level):
     )
     def do_diff(self, call: Call) -> bool:
         """PE: a number, a name such as pe-input-12, a path, or live."""
-        from standfast.shell.past_transitions import difference
-
         if len(call.words) not in (2, 3) or call.words[2:] not in ((), ("status",)):
             raise usage_refused(self.table["diff"].usage)
         text = difference(self.session, call.words[0], call.words[1], of_status=len(call.words) > 2)
         if text:
-            self.session.output.write(text)
+            self.output.write(text)
         else:
-            self.session.output.info("it is the same in both")
+            self.output.info("it is the same in both")
         return True
 
-    @command("limit [FROM [TO]]", "tell only of this time, until the shell is left; without a time, of all", "timeframe")
+    @command(
+        "limit [FROM [TO]]",
+        "tell only of this time, until the shell is left; without a time, of all",
+        "timeframe",
+        takes=Arity(0, 2),
+    )
     def do_limit(self, call: Call) -> bool:
         """For a prompt or a file of commands; a command by itself takes --since."""
-        if len(call.words) > 2:
-            raise usage_refused(self.table["limit"].usage)
         now_s = int(self.session.now_s())
         times = sorted(parse_time(word, now_s) * US_PER_S for word in call.words)
         if len(times) == 2 and times[0] == times[1]:
             raise usage_refused(self.table["limit"].usage, "the two times are the same")
         self._from_us, self._to_us = (*times, 0, 0)[:2]
         if self.session.is_whole_run:
-            self.session.output.warn("the shell ends here, and with it the limit", "crm history events --since TIME")
+            self.output.warn("the shell ends here, and with it the limit", "crm history events --since TIME")
         return True
 
     @command("refresh [force]", "nothing to do: every command reads the record anew")
@@ -221,17 +218,15 @@ class HistoryLevel(Level):
     def do_slo(self, call: Call) -> bool:
         """--month: since the first of this month; else all that is recorded."""
         month = "--month" in call.words
-        words, since_us, is_json = self._options(Call(call.name, tuple(w for w in call.words if w != "--month")), "slo")
-        if words:
-            raise usage_refused(self.table["slo"].usage)
+        since_us, is_json = self._only_options(Call(call.name, tuple(w for w in call.words if w != "--month")), "slo")
         now = datetime.fromtimestamp(self.session.now_s()).astimezone()
         if month:
             since_us = int(now.replace(day=1, hour=0, minute=0, second=0, microsecond=0).timestamp()) * US_PER_S
         found = unserved(self._entries(is_json=is_json), since_us, int(now.timestamp() * US_PER_S))
-        if is_json or self.session.options.wants_json:
+        if is_json:
             self.session.write_json([item.as_json() for item in found])
         else:
-            self.session.output.write(unserved_text(found))
+            self.output.write(unserved_text(found))
         return True
 
     def find(self, word: str) -> tuple[Command, Report | None]:
@@ -239,10 +234,7 @@ class HistoryLevel(Level):
         is_option = word.startswith("-") and word not in self.table["help"].names
         return (self.table["events"], None) if is_option else super().find(word)
 
-    # ---- what they share ---------------------------------------------------------------------------------------------
-
     def arrive(self) -> bool:
-        """`crm history` alone."""
         return self.do_events(Call("events", ()))
 
     def _options(self, call: Call, verb: str) -> tuple[list[str], int, bool]:
@@ -261,14 +253,20 @@ class HistoryLevel(Level):
                 left.append(word)
         if len(since) == 1:
             raise usage_refused(self.table[verb].usage, "--since needs a time")
-        now_s = int(self.session.now_s())
-        return left, parse_time(" ".join(since[1:]), now_s) * US_PER_S if since else self._from_us, form == "json"
+        since_us = parse_time(" ".join(since[1:]), int(self.session.now_s())) * US_PER_S if since else self._from_us
+        return left, since_us, form == "json" or self.session.options.wants_json
+
+    def _only_options(self, call: Call, verb: str) -> tuple[int, bool]:
+        words, since_us, is_json = self._options(call, verb)
+        if words:
+            raise usage_refused(self.table[verb].usage)
+        return since_us, is_json
 
     def _entries(self, *, is_json: bool) -> tuple[Entry, ...]:
         """The whole record, for what an entry means depends on those before it; what may be missing in it is said first."""
-        record = read_record(self.session.cluster.call)
-        if not (is_json or self.session.options.wants_json) and (missing := _missing(record)):
-            self.session.output.info(missing)
+        record = read_record(self.cluster.call)
+        if not is_json and (missing := _missing(record)):
+            self.output.info(missing)
         return tuple(entry for entry in record.entries if entry.at_us <= self._to_us) if self._to_us else record.entries
 
     def _clock(self) -> Callable[[int], str]:
@@ -288,7 +286,7 @@ class HistoryLevel(Level):
         """Of names that the record does not have, those that the cluster does not have either: mistyped, most likely."""
         if not names:
             return
-        cluster = self.session.cluster
+        cluster = self.cluster
         try:
             nodes = [str(node["name"]) for node in cluster.status()["situation"]["nodes"]] if verb == "node" else []
             known = nodes or [str(item["id"]).partition(":")[0] for item in cluster.resources()]
@@ -297,24 +295,18 @@ class HistoryLevel(Level):
         sentence, otherwise = (NODE, "crm node show") if verb == "node" else (RESOURCE, "crm resource status")
         for name in names:
             if name not in known:
-                self.session.output.warn(sentence.format(name), did_you_mean(name, known, otherwise))
+                self.output.warn(sentence.format(name), did_you_mean(name, known, otherwise))
 
     def _tell(self, entries: Sequence[Entry], since_us: int, *, is_json: bool, last: int = 0) -> bool:
-        if is_json or self.session.options.wants_json:
+        if is_json:
             self.session.write_json([_as_json(entry) for entry in entries if entry.at_us >= since_us][-last:])
             return True
         told = [entry for entry in told_once(entries) if entry.at_us >= since_us][-last:]
         if told:
-            self.session.output.write(events_text(told, self._clock()))
+            self.output.write(events_text(told, self._clock()))
         else:
-            self.session.output.info("nothing is recorded" + (" since then" if since_us else ""))
+            self.output.info("nothing is recorded" + (" since then" if since_us else ""))
         return True
-
-    def _show(self, chosen: Failover, around: Sequence[Entry], *, is_json: bool) -> None:
-        if is_json:
-            self.session.write_json({**chosen.as_json(), "timeline": [_as_json(entry) for entry in around]})
-        else:
-            self.session.output.write(failover_text(chosen, around, self._clock()))
 
 
 def _missing(record: Record) -> str:

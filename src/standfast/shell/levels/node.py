@@ -10,7 +10,7 @@ from lxml import etree
 
 from standfast.compat.crm.configuration import Configuration
 from standfast.compat.crm.format_objects import Style, attribute
-from standfast.shell.command_table import Call, Level, command, usage_refused, without, without_output
+from standfast.shell.command_table import Call, Level, command, one, usage_refused, without, without_output
 from standfast.shell.editing import configuration_attributes
 from standfast.shell.editing.configuration_attributes import node_name
 from standfast.shell.editing.node_attributes import NodeAttributes
@@ -21,7 +21,7 @@ _SET_USAGE = "{0} NODE set NAME VALUE\n{0} NODE delete NAME\n{0} NODE show NAME"
 
 
 class NodeLevel(Level):
-    """The level `node`."""
+    """Commands without a node mean this one."""
 
     name = "node"
 
@@ -29,7 +29,7 @@ class NodeLevel(Level):
     def do_show(self, call: Call) -> bool:
         """`NAME(ID): member`, attributes on lines of their own; offline nodes are marked."""
         words, form = without_output(call.words)
-        root = self.session.cluster.cib()
+        root = self.cluster.cib()
         configuration = Configuration(root)
         wanted = [node_name(configuration, name) for name in words] or sorted(configuration.node_names())
         shown = [self._describe(root, configuration, name) for name in wanted]
@@ -38,9 +38,9 @@ class NodeLevel(Level):
             return True
         for node in shown:
             head = node["name"] if node["name"] == node["id"] else f"{node['name']}({node['id']})"
-            self.session.output.write(f"{head}: {node['type']}{'' if node['online'] else '(offline)'}")
+            self.output.write(f"{head}: {node['type']}{'' if node['online'] else '(offline)'}")
             for line in node["lines"]:
-                self.session.output.write(f"\t{line}")
+                self.output.write(f"\t{line}")
         return True
 
     @command(
@@ -51,10 +51,10 @@ class NodeLevel(Level):
         words, _ = without(call.words, "--all")
         lifetime = words.pop() if words and words[-1] in LIFETIMES else "forever"
         names = self._wanted(words, is_all=len(words) < len(call.words) and "--all" in call.words)
-        where = NodeAttributes(self.session.cluster, "status" if lifetime == "reboot" else "nodes")
+        where = NodeAttributes(self.cluster, "status" if lifetime == "reboot" else "nodes")
         done = self.session.follow(lambda: where.put(names, "standby", "on"), follows=True)
         for name in names:
-            self.session.output.info(f"standby node {name}")
+            self.output.info(f"standby node {name}")
         return done
 
     @command("online [NODE|--all]", "let resources run on a node again", completes=("node",))
@@ -62,7 +62,7 @@ class NodeLevel(Level):
         """Undoes standby, whatever its lifetime was."""
         words, is_all = without(call.words, "--all")
         names = self._wanted(words, is_all=is_all)
-        lasting, passing = (NodeAttributes(self.session.cluster, section) for section in ("nodes", "status"))
+        lasting, passing = (NodeAttributes(self.cluster, section) for section in ("nodes", "status"))
 
         def act() -> None:
             passing.remove(names, "standby")
@@ -70,110 +70,96 @@ class NodeLevel(Level):
 
         done = self.session.follow(act, follows=True)
         for name in names:
-            self.session.output.info(f"online node {name}")
+            self.output.info(f"online node {name}")
         return done
 
     @command("maintenance [NODE]", "let the cluster start and stop nothing on a node", completes=("node",))
     def do_maintenance(self, call: Call) -> bool:
-        """maintenance=true."""
-        names = self._wanted(call.words)
-        where = NodeAttributes(self.session.cluster, "nodes")
-        return self.session.follow(lambda: where.put(names, "maintenance", "true"), follows=False)
+        return self._set_maintenance(call, "true")
 
     @command("ready [NODE]", "end the maintenance of a node", completes=("node",))
     def do_ready(self, call: Call) -> bool:
-        """maintenance=off."""
-        names = self._wanted(call.words)
-        where = NodeAttributes(self.session.cluster, "nodes")
-        return self.session.follow(lambda: where.put(names, "maintenance", "off"), follows=False)
+        return self._set_maintenance(call, "off")
 
-    @command("delete NODE", "remove a node that is gone for good", completes=("node",), destructive=True)
+    def _set_maintenance(self, call: Call, value: str) -> bool:
+        names = self._wanted(call.words)
+        return self.session.follow(lambda: NodeAttributes(self.cluster, "nodes").put(names, "maintenance", value))
+
+    @command("delete NODE", "remove a node that is gone for good", completes=("node",), destructive=True, takes=one())
     def do_delete(self, call: Call) -> bool:
         """From the configuration and the status; an active node is refused by the cluster."""
-        if len(call.words) != 1:
-            raise usage_refused("delete NODE")
-        self.session.cluster.call("node.forget", node=call.words[0])
-        self.session.output.info(f"node {call.words[0]} deleted")
+        self.cluster.call("node.forget", node=call.words[0])
+        self.output.info(f"node {call.words[0]} deleted")
         return True
 
-    @command("fence NODE", "turn a node off and on again, by its fencing device", completes=("node",), destructive=True)
+    @command(
+        "fence NODE", "turn a node off and on again, by its fencing device", completes=("node",), destructive=True, takes=one()
+    )
     def do_fence(self, call: Call) -> bool:
         """Done when the device says so; what ran there starts elsewhere."""
-        if len(call.words) != 1:
-            raise usage_refused("fence NODE")
-        done = self.session.cluster.call("fence", node=call.words[0], action="reboot", client="crm")
-        self.session.output.info(f"node {call.words[0]} was fenced by {done.get('delegate', '')}")
+        done = self.cluster.call("fence", node=call.words[0], action="reboot", client="crm")
+        self.output.info(f"node {call.words[0]} was fenced by {done.get('delegate', '')}")
         return True
 
-    @command("clearstate NODE", "say that a node is known to be down", completes=("node",), destructive=True)
+    @command("clearstate NODE", "say that a node is known to be down", completes=("node",), destructive=True, takes=one())
     def do_clearstate(self, call: Call) -> bool:
         """What ran there starts elsewhere. Only for a node that you know to be off: nothing checks it."""
-        if len(call.words) != 1:
-            raise usage_refused("clearstate NODE")
         if not confirms_off(self.session, call.words[0]):
             return False
-        self.session.cluster.call("fence.confirm", node=call.words[0], client="crm")
-        self.session.output.info(f"node {call.words[0]} is taken as down")
+        self.cluster.call("fence.confirm", node=call.words[0], client="crm")
+        self.output.info(f"node {call.words[0]} is taken as down")
         return True
 
     @command(
         "server [NODE...]", "show where a node is reached: a remote one at its server, else by its name", completes=("node",)
     )
     def do_server(self, call: Call) -> bool:
-        """One a line."""
-        configuration = self.session.cluster.configuration()
+        configuration = self.cluster.configuration()
         for name in [node_name(configuration, word) for word in call.words] or configuration.node_names():
             remote = configuration.find(name)
             server = configuration_attributes.get(remote.element, configuration_attributes.PARAM, "server") if remote else None
-            self.session.output.write(server or name)
+            self.output.write(server or name)
         return True
 
     @command(_SET_USAGE.format("attribute"), "set, delete or show a permanent attribute", completes=("node", "attribute_verb"))
     def do_attribute(self, call: Call) -> bool:
-        """In the configuration."""
-        return self._attribute(call, NodeAttributes(self.session.cluster, "nodes"), "nodes")
+        return self._attribute(call, NodeAttributes(self.cluster, "nodes"), "nodes")
 
     @command(_SET_USAGE.format("utilization"), "set, delete or show a capacity", completes=("node", "attribute_verb"))
     def do_utilization(self, call: Call) -> bool:
-        """In the configuration."""
-        return self._attribute(call, NodeAttributes(self.session.cluster, "nodes", is_utilization=True), "utilization")
+        return self._attribute(call, NodeAttributes(self.cluster, "nodes", is_utilization=True), "utilization")
 
     @command(_SET_USAGE.format("status-attr"), "set, delete or show a transient attribute", completes=("node", "attribute_verb"))
     def do_status_attr(self, call: Call) -> bool:
         """In the status: gone when the node leaves."""
-        return self._attribute(call, NodeAttributes(self.session.cluster, "status"), "status")
-
-    # ---- helpers -----------------------------------------------------------------------------------------------------
+        return self._attribute(call, NodeAttributes(self.cluster, "status"), "status")
 
     def _attribute(self, call: Call, attributes: NodeAttributes, scope: str) -> bool:
-        given, verb, key, value = self._set_words(call)
-        name = node_name(self.session.cluster.configuration(), given)
+        words = call.words
+        if len(words) < 3 or words[1] not in ("set", "delete", "show") or (words[1] == "set") != (len(words) == 4):
+            raise usage_refused(_SET_USAGE.format(call.name).replace("\n", " | "))
+        given, verb, key = words[:3]
+        name = node_name(self.cluster.configuration(), given)
         if verb == "show":
             found = attributes.get(name, key)
             if found is None:
                 raise configuration_attributes.missing(f"node show {name}", key, name)
-            self.session.output.write(f"scope={scope}  name={key} value={found}")
+            self.output.write(f"scope={scope}  name={key} value={found}")
             return True
         if verb == "set":
-            return self.session.follow(lambda: attributes.put([name], key, value), follows=False)
+            return self.session.follow(lambda: attributes.put([name], key, words[3]))
 
         lines: list[str] = []
-        done = self.session.follow(lambda: lines.extend(attributes.remove([name], key)), follows=False)
-        self.session.output.write("\n".join(lines) if scope != "status" else "")  # of those the original says nothing
+        done = self.session.follow(lambda: lines.extend(attributes.remove([name], key)))
+        self.output.write("\n".join(lines) if scope != "status" else "")  # of those the original says nothing
         return done
-
-    def _set_words(self, call: Call) -> tuple[str, str, str, str]:
-        words = call.words
-        if len(words) < 3 or words[1] not in ("set", "delete", "show") or (words[1] == "set") != (len(words) == 4):
-            raise usage_refused(_SET_USAGE.format(call.name).replace("\n", " | "))
-        return words[0], words[1], words[2], words[3] if len(words) == 4 else ""
 
     def _wanted(self, words: Sequence[str], *, is_all: bool = False) -> list[str]:
         """The nodes named; all; or this one."""
-        configuration = self.session.cluster.configuration()
+        configuration = self.cluster.configuration()
         if is_all:
             return list(configuration.node_names())
-        local = words or [str(self.session.cluster.status()["local_node"]) or os.uname().nodename]
+        local = words or [str(self.cluster.status()["local_node"]) or os.uname().nodename]
         return [node_name(configuration, name) for name in local]
 
     def _describe(self, root: etree._Element, configuration: Configuration, name: str) -> dict[str, Any]:

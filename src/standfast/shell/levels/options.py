@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from standfast.base.report import Refused, error
-from standfast.shell.command_table import Call, Command, Level, command, usage_refused
+from standfast.shell.command_table import Arity, Call, Command, Level, command, usage_refused
 from standfast.shell.preferences import OF_CRMSH, PREFERENCES, Preferences, user_file
 
 
@@ -20,47 +20,47 @@ class OptionsLevel(Level):
         many = [name for name, place in PREFERENCES.items() if set(call.words) <= {"all", place.section}]
         if not call.words or call.words[0] in ("all", *sections):
             for name in many:
-                self.session.output.write(f'{name} "{preferences.get(name)}"')
+                self.output.write(f'{name} "{preferences.get(name)}"')
             return True
         for name in [_known(word) for word in call.words]:
-            self.session.output.write(preferences.get(name))
+            self.output.write(preferences.get(name))
         return True
 
-    @command("set NAME VALUE", "choose a value, for this run and later ones", completes=("preference", "preference_value"))
+    @command(
+        "set NAME VALUE",
+        "choose a value, for this run and later ones",
+        completes=("preference", "preference_value"),
+        takes=Arity(2, 2),
+    )
     def do_set(self, call: Call) -> bool:
         """`set wait yes`, or in crmsh's longer form `set core.wait yes`."""
-        if len(call.words) != 2:
-            raise usage_refused("set NAME VALUE")
         section, _, key = call.words[0].partition(".")
         if key in OF_CRMSH.get(section, ()):
             Preferences().keep(section, key, call.words[1])
-            self.session.output.info(f"{call.words[0]} is kept for crmsh; this shell does nothing with it")
+            self.output.info(f"{call.words[0]} is kept for crmsh; this shell does nothing with it")
             return True
         name, value = _known(call.words[0]), call.words[1]
         preferences = Preferences()
         preferences.set(name, value)
         if not PREFERENCES[name].effect:
-            self.session.output.info(f"{name} is kept for crmsh; this shell does nothing with it")
+            self.output.info(f"{name} is kept for crmsh; this shell does nothing with it")
         self.session.options.waits = preferences.is_set("wait")
         self.session.options.is_forced = preferences.is_set("force")
         return True
 
     @command("save", "keep the preferences (set has done so already)")
-    def do_save(self, call: Call) -> bool:
+    def do_save(self, _call: Call) -> bool:
         """For habits and scripts of crmsh."""
-        assert call.name
-        self.session.output.info(f"the preferences are in {user_file()}")
+        self.output.info(f"the preferences are in {user_file()}")
         return True
 
     @command("reset", "forget your own preferences", destructive=True)
-    def do_reset(self, call: Call) -> bool:
+    def do_reset(self, _call: Call) -> bool:
         """What the host's file says holds again."""
-        assert call.name
         Preferences().reset()
         return True
 
     def do_one(self, call: Call) -> bool:
-        """`NAME VALUE`."""
         words = call.words or (("",) if call.name == "user" else ())
         if len(words) != 1:
             raise usage_refused(f"{call.name} VALUE")

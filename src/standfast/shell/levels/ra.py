@@ -5,62 +5,55 @@ from __future__ import annotations
 import shutil
 import textwrap
 from collections.abc import Iterator
+from dataclasses import asdict
 from typing import TYPE_CHECKING
 
-from standfast.shell.agent_lookup import parameter_line
-from standfast.shell.command_table import Call, Level, command, usage_refused, without_output
+from standfast.shell import agent_lookup
+from standfast.shell.agent_lookup import describe, parameter_line, providers
+from standfast.shell.command_table import Arity, Call, Level, command, usage_refused, without_output
 
 if TYPE_CHECKING:
     from standfast.compat.crm.configuration_check import Metadata
 
 
 class RaLevel(Level):
-    """The level `ra`."""
+    """Asks the agents themselves, not the cluster."""
 
     name = "ra"
 
     @command("classes", "list the classes of agents and the providers of ocf")
-    def do_classes(self, call: Call) -> bool:
+    def do_classes(self, _call: Call) -> bool:
         """`ocf / heartbeat pacemaker` for the class that has providers."""
-        assert call.name
         from standfast.client import installed_agents
 
         for name in installed_agents.classes():
             found = installed_agents.providers() if name == "ocf" else ()
-            self.session.output.write(f"{name} / {' '.join(found)}" if found else name)
+            self.output.write(f"{name} / {' '.join(found)}" if found else name)
         return True
 
     @command("list CLASS [PROVIDER]", "list the agents of a class", completes=("agent_class", "provider"))
     def do_list(self, call: Call) -> bool:
-        """In columns on a terminal, else one a line."""
-        from standfast.shell.agent_lookup import list_agents
-
         words, form = without_output(call.words)
         if not 1 <= len(words) <= 2:
             raise usage_refused("list CLASS [PROVIDER]")
-        found = list_agents(words[0], words[1] if len(words) == 2 else "")
+        found = agent_lookup.list_agents(words[0], words[1] if len(words) == 2 else "")
         if form == "json" or self.session.options.wants_json:
             self.session.write_json(list(found))
         else:
-            self.session.output.write(columns(found) if self.session.output.is_interactive else "\n".join(found))
+            self.output.write(_columns(found) if self.output.is_interactive else "\n".join(found))
         return True
 
-    @command("providers TYPE [CLASS]", "list who provides an agent", completes=("agent",))
+    @command("providers TYPE [CLASS]", "list who provides an agent", completes=("agent",), takes=Arity(1, 2))
     def do_providers(self, call: Call) -> bool:
         """Of ocf; no other class has providers."""
-        from standfast.shell.agent_lookup import providers
-
-        if not 1 <= len(call.words) <= 2:
-            raise usage_refused("providers TYPE [CLASS]")
         found = providers(call.words[0]) if call.words[1:] in ((), ("ocf",)) else ()
-        self.session.output.write(" ".join(found))
+        self.output.write(" ".join(found))
         return True
 
     @command("info [CLASS:[PROVIDER:]]TYPE", "show what an agent says of itself", "meta", completes=("agent",))
     def do_info(self, call: Call) -> bool:
         """Description, parameters with defaults (required ones have a star), operations with the advised timeouts."""
         from standfast.compat.crm.parse_objects import split_agent
-        from standfast.shell.agent_lookup import describe, providers
 
         words, form = without_output(call.words)
         if len(words) != 1:
@@ -71,11 +64,9 @@ class RaLevel(Level):
         metadata = describe(*parts)
         name = ":".join(part for part in parts if part)
         if form == "json" or self.session.options.wants_json:
-            from dataclasses import asdict
-
             self.session.write_json({"agent": name, **asdict(metadata)})
         else:
-            self.session.output.write("\n".join(info_lines(name, metadata)))
+            self.output.write("\n".join(_info_lines(name, metadata)))
         return True
 
     @command(
@@ -84,43 +75,31 @@ class RaLevel(Level):
         completes=("agent",),
     )
     def do_validate(self, call: Call) -> bool:
-        """Its action validate-all."""
         from standfast.compat.crm.parse_objects import split_agent
         from standfast.shell.agent_by_hand import validate
-        from standfast.shell.agent_lookup import providers
 
         pairs = [word.partition("=") for word in call.words[1:]]
         parts = split_agent(call.words[0], providers) if call.words else ("", "", "")
         if not any(parts) or not all(equals for _, equals, _ in pairs):
             raise usage_refused("validate [CLASS:[PROVIDER:]]TYPE [NAME=VALUE...]")
         agent = ":".join(part for part in parts if part)
-        return validate(self.session.output, parts[-1], agent, {name: value for name, _, value in pairs})
+        return validate(self.output, parts[-1], agent, {name: value for name, _, value in pairs})
 
 
-def info_lines(name: str, metadata: Metadata) -> Iterator[str]:
-    """The page of `ra info`."""
+def _info_lines(name: str, metadata: Metadata) -> Iterator[str]:
     yield f"{metadata.shortdesc} ({name})" if metadata.shortdesc else name
     if metadata.longdesc:
-        yield ""
-        yield metadata.longdesc.strip()
-
+        yield from ("", metadata.longdesc.strip())
     if metadata.parameters:
-        yield ""
-        yield "Parameters (*: required, []: default):"
-
+        yield from ("", "Parameters (*: required, []: default):")
     for parameter in metadata.parameters:
-        yield ""
-        yield parameter_line(parameter)
+        yield from ("", parameter_line(parameter))
         for paragraph in parameter.longdesc.strip().split("\n\n"):
-            for line in textwrap.wrap(" ".join(paragraph.split()), 76):
-                yield f"    {line}"
+            yield from (f"    {line}" for line in textwrap.wrap(" ".join(paragraph.split()), 76))
 
     shown = [action for action in metadata.actions if action.name not in ("meta-data", "validate-all")]
     if shown:
-        yield ""
-        yield "Operations' defaults (advisory minimum):"
-        yield ""
-
+        yield from ("", "Operations' defaults (advisory minimum):", "")
     width = max((len(action.name) for action in shown), default=0)
     for action in shown:
         fields = (("timeout", action.timeout), ("interval", action.interval), ("depth", action.depth), ("role", action.role))
@@ -128,12 +107,10 @@ def info_lines(name: str, metadata: Metadata) -> Iterator[str]:
         yield f"    {action.name:<{width}}  {text}".rstrip()
 
 
-def columns(names: tuple[str, ...], width: int = 0) -> str:
-    """Names in as many columns as fit."""
+def _columns(names: tuple[str, ...]) -> str:
     if not names:
         return ""
-    total = width or shutil.get_terminal_size().columns
     cell = max(len(name) for name in names) + 2
-    count = max(total // cell, 1)
+    count = max(shutil.get_terminal_size().columns // cell, 1)
     rows = [names[start : start + count] for start in range(0, len(names), count)]
     return "\n".join("".join(name.ljust(cell) for name in row).rstrip() for row in rows)

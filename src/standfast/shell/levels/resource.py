@@ -1,7 +1,4 @@
-"""`crm resource`: what people do to resources, each as one change of the live configuration.
-
-`crm maintenance`: the cluster starts and stops nothing, or leaves one resource alone, while a person works on it.
-"""
+"""`crm resource` and `crm maintenance`: what people do to resources, each as one change of the live configuration."""
 
 from __future__ import annotations
 
@@ -16,10 +13,12 @@ from standfast.base.primitive_settings import OBSCURED, SECRET
 from standfast.base.report import Refused, error
 from standfast.base.unknown_names import no_such_resource
 from standfast.compat.crm.configuration import Configuration
-from standfast.shell.command_table import Call, Level, command, usage_refused, without, without_output
+from standfast.compat.move_constraints import reply_lines
+from standfast.compat.resource_attributes import Attribute, put, remove
+from standfast.shell.command_context import run_tool
+from standfast.shell.command_table import Arity, Call, Level, command, one, usage_refused, without, without_output
 from standfast.shell.editing import configuration_attributes, resource_moves
 from standfast.shell.editing.configuration_attributes import META, get, put_property
-from standfast.shell.tool_process import run_tool
 
 _SET_USAGE = "{0} RSC set NAME VALUE [NAME VALUE]...\n{0} RSC delete NAME\n{0} RSC show NAME"
 
@@ -28,20 +27,19 @@ VALUE_IN_LINE = re.compile(r"(?<=value=).*|(?<=Value: ).*(?= \t\(id=)", re.DOTAL
 
 
 class ResourceLevel(Level):
-    """The level `resource`."""
+    """Commands take effect at once, without a commit."""
 
     name = "resource"
-
-    # ---- looking -----------------------------------------------------------------------------------------------------
 
     @command("status [RSC...]", "show resources, or where they run", "show", "list", completes=("resource",))
     def do_status(self, call: Call) -> bool:
         """All as crm_resource --list prints them, or those named as --locate does."""
         words, form = without_output(call.words)
         if form == "json" or self.session.options.wants_json:
-            found = self.session.cluster.resources()
-            for name in words:
-                self._exists(name, [str(item["id"]).partition(":")[0] for item in found])
+            found = self.cluster.resources()
+            known = [str(item["id"]).partition(":")[0] for item in found]
+            if unknown := [name for name in words if name not in known]:
+                raise no_such_resource("shell.no-resource", unknown[0], known)
             self.session.write_json([item for item in found if not words or str(item["id"]).partition(":")[0] in words])
             return True
         if words:
@@ -50,33 +48,32 @@ class ResourceLevel(Level):
         from standfast.compat.status_text_parts import View
         from standfast.compat.status_text_resources import resources_section
 
-        situation = situation_from_json(self.session.cluster.status()["situation"])
-        self.session.output.write("\n".join(resources_section(situation, View())))
+        situation = situation_from_json(self.cluster.status()["situation"])
+        self.output.write("\n".join(resources_section(situation, View())))
         return True
 
     @command("locate RSC...", "show on which nodes resources run", completes=("resource",))
     def do_locate(self, call: Call) -> bool:
-        """In crm_resource's words."""
-        return self._locate(self._named(call, "locate RSC..."))
+        return self._locate(self._named(call))
 
     def _locate(self, names: Sequence[str]) -> bool:
         for name in names:
-            places = self.session.cluster.places_of(name)
+            places = self.cluster.places_of(name)
             for node, is_promoted in places.items():
-                self.session.output.write(f"resource {name} is running on: {node}{' Promoted' if is_promoted else ''}")
+                self.output.write(f"resource {name} is running on: {node}{' Promoted' if is_promoted else ''}")
             if not places:
-                self.session.output.progress(f"resource {name} is NOT running")  # on stderr, as crm_resource has it
+                self.output.progress(f"resource {name} is NOT running")  # on stderr, as crm_resource has it
         return True
 
-    @command("constraints RSC", "show the constraints that name a resource", completes=("resource",))
+    @command("constraints RSC", "show the constraints that name a resource", completes=("resource",), takes=one())
     def do_constraints(self, call: Call) -> bool:
         """Locations and colocations as crm_resource -a prints them, orders and tickets as statements."""
         from standfast.shell.editing.resource_inspection import constraint_lines
 
-        (name,) = self._exactly(call, 1, "constraints RSC")
-        configuration = self.session.cluster.configuration()
+        (name,) = call.words
+        configuration = self.cluster.configuration()
         configuration_attributes.resource(configuration, name)
-        self.session.output.write("\n".join(constraint_lines(configuration, name)))
+        self.output.write("\n".join(constraint_lines(configuration, name)))
         return True
 
     @command(
@@ -96,84 +93,72 @@ class ResourceLevel(Level):
         return why(self.session, words[0], at, is_full=is_full, is_json=form == "json" or self.session.options.wants_json)
 
     @command("scores", "show the scheduler's scores, and utilization where it is configured")
-    def do_scores(self, call: Call) -> bool:
+    def do_scores(self, _call: Call) -> bool:
         """As crm_simulate -sUQ prints them, for the live cluster."""
         from standfast.shell.simulate_command import scores
 
-        assert call.name
-        self.session.output.write(scores(self.session))
+        self.output.write(scores(self.session))
         return True
 
-    @command("operations [RSC] [NODE]", "show what was done to resources, and how it ended", completes=("resource", "node"))
+    @command(
+        "operations [RSC] [NODE]",
+        "show what was done to resources, and how it ended",
+        completes=("resource", "node"),
+        takes=Arity(0, 2),
+    )
     def do_operations(self, call: Call) -> bool:
         """As crm_resource --list-all-operations prints it."""
-        if len(call.words) > 2:
-            raise usage_refused("operations [RSC] [NODE]")
         flags = ("--resource", "--node")
         return run_tool("crm_resource", "-O", *(word for pair in zip(flags, call.words, strict=False) for word in pair)) == 0
-
-    # ---- starting and stopping ---------------------------------------------------------------------------------------
 
     @command("start RSC...", "let resources run (target-role=Started)", completes=("resource",))
     def do_start(self, call: Call) -> bool:
         """What is cloned is started by its clone."""
-        return self._set_meta(self._named(call, "start RSC..."), "target-role", "Started", follows=True)
+        return self._set_meta(self._named(call), "target-role", "Started", follows=True)
 
     @command("stop RSC...", "stop resources (target-role=Stopped)", completes=("resource",), destructive=True)
     def do_stop(self, call: Call) -> bool:
         """They stay stopped until they are started again."""
-        return self._set_meta(self._named(call, "stop RSC..."), "target-role", "Stopped", follows=True)
+        return self._set_meta(self._named(call), "target-role", "Stopped", follows=True)
 
     @command("restart RSC...", "stop resources, wait, start them again", completes=("resource",), destructive=True)
     def do_restart(self, call: Call) -> bool:
         """If they do not stop, they are told to run again all the same."""
-        names = self._named(call, "restart RSC...")
-        configuration = self.session.cluster.configuration()
+        names = self._named(call)
+        configuration = self.cluster.configuration()
         for name in names:
             configuration_attributes.resource(configuration, name)  # refuses what is not there before anything is said to stop
-        self.session.output.info(f"ordering {', '.join(names)} to stop")
+        self.output.info(f"ordering {', '.join(names)} to stop")
         if not self._set_meta(names, "target-role", "Stopped", follows=True):
             return False
-        has_rested = self.session.cluster.wait()
-        self.session.output.info(f"ordering {', '.join(names)} to start")
+        has_rested = self.cluster.wait()
+        self.output.info(f"ordering {', '.join(names)} to start")
         return self._set_meta(names, "target-role", "Started", follows=True) and has_rested
 
-    @command("promote RSC", "promote a promotable clone", completes=("resource",))
+    @command("promote RSC", "promote a promotable clone", completes=("resource",), takes=one())
     def do_promote(self, call: Call) -> bool:
-        """target-role=Promoted."""
-        (name,) = self._exactly(call, 1, "promote RSC")
-        return self._set_promotable(name, "Promoted")
+        return self._set_promotable(call.words[0], "Promoted")
 
-    @command("demote RSC", "demote a promotable clone", completes=("resource",), destructive=True)
+    @command("demote RSC", "demote a promotable clone", completes=("resource",), destructive=True, takes=one())
     def do_demote(self, call: Call) -> bool:
-        """target-role=Unpromoted."""
-        (name,) = self._exactly(call, 1, "demote RSC")
-        return self._set_promotable(name, "Unpromoted")
+        return self._set_promotable(call.words[0], "Unpromoted")
 
     @command("manage RSC...", "let the cluster start, stop and recover resources", completes=("resource",))
     def do_manage(self, call: Call) -> bool:
-        """is-managed=true."""
-        return self._set_meta(self._named(call, "manage RSC..."), "is-managed", "true")
+        return self._set_meta(self._named(call), "is-managed", "true")
 
     @command("unmanage RSC...", "let the cluster leave resources alone; they are still monitored", completes=("resource",))
     def do_unmanage(self, call: Call) -> bool:
-        """is-managed=false."""
-        return self._set_meta(self._named(call, "unmanage RSC..."), "is-managed", "false")
+        return self._set_meta(self._named(call), "is-managed", "false")
 
     @command(
         "maintenance RSC [on|off]", "let the cluster leave a resource alone, without monitors", completes=("resource", "on_off")
     )
     def do_maintenance(self, call: Call) -> bool:
-        """maintenance=true or false."""
-        usage = "maintenance RSC [on|off|true|false]"
-        if not 1 <= len(call.words) <= 2 or (
-            len(call.words) == 2 and call.words[1].lower() not in ("on", "off", "true", "false")
-        ):
-            raise usage_refused(usage)
-        value = "false" if len(call.words) == 2 and call.words[1].lower() in ("off", "false") else "true"
-        return self._set_meta(call.words[:1], "maintenance", value)
-
-    # ---- placing -----------------------------------------------------------------------------------------------------
+        switch = call.words[1].lower() if len(call.words) == 2 else "on"
+        if not 1 <= len(call.words) <= 2 or switch not in ("on", "off", "true", "false"):
+            raise usage_refused("maintenance RSC [on|off|true|false]")
+        return self._set_meta(call.words[:1], "maintenance", "false" if switch in ("off", "false") else "true")
 
     @command(
         "move RSC [NODE] [LIFETIME] [force]",
@@ -194,10 +179,7 @@ class ResourceLevel(Level):
         "clear RSC [NODE]", "remove what move and ban have left", "unmove", "unmigrate", "unban", completes=("resource", "node")
     )
     def do_clear(self, call: Call) -> bool:
-        """Nothing to remove is no error."""
         return resource_moves.clear(self.session, call.words, "clear RSC [NODE]")
-
-    # ---- failures ----------------------------------------------------------------------------------------------------
 
     @command("cleanup [RSC] [NODE] [force]", "forget failures, and look again", completes=("resource", "node"))
     def do_cleanup(self, call: Call) -> bool:
@@ -206,7 +188,6 @@ class ResourceLevel(Level):
 
     @command("refresh [RSC] [NODE] [force]", "forget all history, and look again", "reprobe", completes=("resource", "node"))
     def do_refresh(self, call: Call) -> bool:
-        """Of all resources, failed or not."""
         return self._forget(call, refresh=True)
 
     @command(
@@ -221,26 +202,23 @@ class ResourceLevel(Level):
             raise usage_refused("failcount RSC show|delete NODE | failcount RSC set NODE VALUE")
         from standfast.shell.editing.node_attributes import FailCounts
 
-        configuration = self.session.cluster.configuration()
+        configuration = self.cluster.configuration()
         configuration_attributes.resource(configuration, words[0])
-        node, counts = configuration_attributes.node_name(configuration, words[2]), FailCounts(self.session.cluster)
+        node, counts = configuration_attributes.node_name(configuration, words[2]), FailCounts(self.cluster)
         if words[1] == "show":
             value = counts.total(node, words[0])
             text = "INFINITY" if value >= INFINITY else str(value)
-            self.session.output.write(f"scope=status  name=fail-count-{words[0]} value={text}")
+            self.output.write(f"scope=status  name=fail-count-{words[0]} value={text}")
             return True
         if words[1] == "delete":
-            self.session.cluster.call("resource.cleanup", resource=words[0], node=words[2])
+            self.cluster.call("resource.cleanup", resource=words[0], node=words[2])
             return True
         if not words[3].isdigit():
             raise Refused(error("shell.usage", f"{words[3]!r} is not a number"))
-        return self.session.follow(lambda: counts.change(node, words[0], int(words[3])), follows=False)
-
-    # ---- attributes --------------------------------------------------------------------------------------------------
+        return self.session.follow(lambda: counts.change(node, words[0], int(words[3])))
 
     @command(_SET_USAGE.format("param"), "set, delete or show a parameter", completes=("resource", "attribute_verb"))
     def do_param(self, call: Call) -> bool:
-        """Instance attributes."""
         return self._attribute(call, configuration_attributes.PARAM)
 
     @command(
@@ -249,7 +227,6 @@ class ResourceLevel(Level):
         completes=("resource", "secret_verb"),
     )
     def do_secret(self, call: Call) -> bool:
-        """The same as `cibsecret`."""
         from standfast.shell.editing.resource_secrets import carry_out
 
         if len(call.words) < 3:
@@ -259,12 +236,10 @@ class ResourceLevel(Level):
 
     @command(_SET_USAGE.format("meta"), "set, delete or show a meta attribute", completes=("resource", "attribute_verb"))
     def do_meta(self, call: Call) -> bool:
-        """Meta attributes."""
         return self._attribute(call, configuration_attributes.META)
 
     @command(_SET_USAGE.format("utilization"), "set, delete or show a utilization", completes=("resource", "attribute_verb"))
     def do_utilization(self, call: Call) -> bool:
-        """Utilization attributes."""
         return self._attribute(call, configuration_attributes.UTILIZATION)
 
     def _attribute(self, call: Call, kind: str) -> bool:
@@ -274,15 +249,12 @@ class ResourceLevel(Level):
             raise usage_refused(_SET_USAGE.format(call.name).replace("\n", " | "))
         name, verb, key = words[:3]
         if verb in ("show", "get"):
-            value = configuration_attributes.get(
-                configuration_attributes.resource(self.session.cluster.configuration(), name), kind, key
-            )
+            value = get(configuration_attributes.resource(self.cluster.configuration(), name), kind, key)
             if value is None:  # an answer, not a failure: scripts that ask go on, as after crmsh's
-                self.session.output.progress(f"Attribute '{key}' not found for '{name}'")
+                self.output.progress(f"Attribute '{key}' not found for '{name}'")
             else:
-                self.session.output.write(value)
+                self.output.write(value)
             return True
-        from standfast.compat.resource_attributes import Attribute, put, remove
         from standfast.shell.editing.configuration_faults import refuse_new_faults
 
         lines: list[str] = []
@@ -305,7 +277,7 @@ class ResourceLevel(Level):
             refuse_new_faults(self.session, before, configuration, name)
 
         done = self.session.change(alter)
-        self.session.output.write("\n".join(lines) or f"Attribute '{key}' not found for '{name}'")
+        self.output.write("\n".join(lines) or f"Attribute '{key}' not found for '{name}'")
         return done
 
     @command(
@@ -315,51 +287,39 @@ class ResourceLevel(Level):
     )
     def do_trace(self, call: Call) -> bool:
         """Files in DIR, or where the agents keep them. OPERATION probe is a monitor of interval 0."""
-        return self._trace(call, is_on=True)
+        from standfast.shell.editing.resource_inspection import TRACE_FOLDER, read_words, trace
+
+        wanted = read_words(call.words)
+        if wanted is None:
+            raise usage_refused(f"{call.name} RSC [OPERATION] [INTERVAL] [DIR]")
+        done = self.session.change(lambda configuration: trace(configuration, wanted))
+        what = f"steps are written to {wanted.folder or TRACE_FOLDER} from the next {wanted.operation or 'operation'} on"
+        self.output.info(f"{what}; crm resource untrace {wanted.resource} ends it")
+        return done
 
     @command("untrace RSC [OPERATION] [INTERVAL]", "end what trace began", completes=("resource", "agent_action"))
     def do_untrace(self, call: Call) -> bool:
         """Of all operations unless one is named."""
-        return self._trace(call, is_on=False)
-
-    def _trace(self, call: Call, *, is_on: bool) -> bool:
-        from standfast.shell.editing.resource_inspection import TRACE_FOLDER, read_words, trace, untrace
+        from standfast.shell.editing.resource_inspection import read_words, untrace
 
         wanted = read_words(call.words)
-        if wanted is None or (wanted.folder and not is_on):
-            raise usage_refused(f"{call.name} RSC [OPERATION] [INTERVAL]" + (" [DIR]" if is_on else ""))
-        if is_on:
-            done = self.session.change(lambda configuration: trace(configuration, wanted))
-        else:
-            found: list[bool] = []
-            done = self.session.change(lambda configuration: found.append(untrace(configuration, wanted)))
-            if not found[-1]:
-                self.session.output.info(f"{wanted.resource} was not traced")
-        if is_on:
-            what = f"steps are written to {wanted.folder or TRACE_FOLDER} from the next {wanted.operation or 'operation'} on"
-            self.session.output.info(f"{what}; crm resource untrace {wanted.resource} ends it")
+        if wanted is None or wanted.folder:
+            raise usage_refused(f"{call.name} RSC [OPERATION] [INTERVAL]")
+        found: list[bool] = []
+        done = self.session.change(lambda configuration: found.append(untrace(configuration, wanted)))
+        if not found[-1]:
+            self.output.info(f"{wanted.resource} was not traced")
         return done
 
-    # ---- helpers -----------------------------------------------------------------------------------------------------
-
-    def _named(self, call: Call, usage: str) -> tuple[str, ...]:
+    def _named(self, call: Call) -> tuple[str, ...]:
         if not call.words:
-            raise usage_refused(usage, "Expected at least one resource as argument")
+            raise usage_refused(self.find(call.name)[0].usage, "Expected at least one resource as argument")
         return call.words
-
-    def _exactly(self, call: Call, count: int, usage: str) -> tuple[str, ...]:
-        if len(call.words) != count:
-            raise usage_refused(usage)
-        return call.words
-
-    def _exists(self, name: str, known: Sequence[str]) -> None:
-        if name not in known:
-            raise no_such_resource("shell.no-resource", name, known)
 
     def _set_meta(self, names: Sequence[str], attribute: str, value: str, *, follows: bool = False) -> bool:
         notes: list[str] = []
         obstacles: list[str] = []
-        is_forced = self.session.options.is_forced
+        is_forced = self.is_forced
 
         def alter(configuration: Configuration) -> None:
             notes[:] = [
@@ -371,9 +331,9 @@ class ResourceLevel(Level):
 
         done = self.session.change(alter, follows=follows)
         for note in notes:
-            self.session.output.info(note)
+            self.output.info(note)
         for what in filter(None, obstacles):
-            self.session.output.warn(what)
+            self.output.warn(what)
         return done
 
     def _set_promotable(self, name: str, role: str) -> bool:
@@ -390,28 +350,19 @@ class ResourceLevel(Level):
         words, is_forced = without(call.words, "force", "--force")
         if len(words) > 2:
             raise usage_refused(f"{call.name} [RSC] [NODE] [force]")
-        arguments: dict[str, Any] = {"refresh": refresh, "whole": not (is_forced or self.session.options.is_forced)}
-        if words:
-            arguments["resource"] = words[0]
-        if len(words) == 2:
-            arguments["node"] = words[1]
+        arguments: dict[str, Any] = {"refresh": refresh, "whole": not (is_forced or self.is_forced)}
+        arguments |= dict(zip(("resource", "node"), words, strict=False))
         cleaned: list[Sequence[str]] = []
         done = self.session.follow(
-            lambda: cleaned.extend(self.session.cluster.call("resource.cleanup", **arguments).get("cleaned", [])), follows=True
+            lambda: cleaned.extend(self.cluster.call("resource.cleanup", **arguments).get("cleaned", [])), follows=True
         )
         for resource, node in cleaned:
-            self.session.output.write(f"Cleaned up {resource} on {node}")
+            self.output.write(f"Cleaned up {resource} on {node}")
         if not cleaned:
-            self.session.output.write("There was nothing to clean up")
+            self.output.write("There was nothing to clean up")
         if refresh:
-            from standfast.compat.move_constraints import reply_lines
-
-            self.session.output.write("\n".join(reply_lines(len(cleaned))))
+            self.output.write("\n".join(reply_lines(len(cleaned))))
         return done
-
-
-def _ignore(_value: object) -> None:
-    """For functions whose answer is of no use here."""
 
 
 def _option(words: Sequence[str], name: str) -> tuple[list[str], str]:
@@ -431,17 +382,13 @@ def _option(words: Sequence[str], name: str) -> tuple[list[str], str]:
     return left, value
 
 
-# ---- maintenance -----------------------------------------------------------------------------------------------------
-
-
 class MaintenanceLevel(Level):
-    """The level `maintenance`."""
+    """The cluster starts and stops nothing, or leaves one resource alone, while somebody works on it."""
 
     name = "maintenance"
 
     @command("on [RSC]", "let the cluster start and stop nothing, or leave one resource alone", completes=("resource",))
     def do_on(self, call: Call) -> bool:
-        """Nothing is started, stopped or monitored."""
         return self._switch(call, "true")
 
     @command("off [RSC]", "let the cluster look after things again", completes=("resource",))
@@ -453,9 +400,7 @@ class MaintenanceLevel(Level):
         if len(call.words) > 1:
             raise usage_refused(f"{call.name} [RSC]")
         if call.words:
-            return ResourceLevel(self.session).do_maintenance(
-                Call("maintenance", (call.words[0], "on" if value == "true" else "off"))
-            )
+            return ResourceLevel(self.session).do_maintenance(Call("maintenance", (call.words[0], value)))
         still: list[str] = []
 
         def alter(configuration: Configuration) -> None:
@@ -464,7 +409,7 @@ class MaintenanceLevel(Level):
 
         done = self.session.change(alter)
         if value == "false" and still:
-            self.session.output.info(f"still in maintenance, by an attribute of their own: {', '.join(still)}")
+            self.output.info(f"still in maintenance, by an attribute of their own: {', '.join(still)}")
         return done
 
     @command(
@@ -472,24 +417,23 @@ class MaintenanceLevel(Level):
         "run an action of a resource's agent on this host, past the cluster",
         completes=("resource", "agent_action"),
         destructive=True,
+        takes=Arity(2, 2),
     )
     def do_action(self, call: Call) -> bool:
         """Only in maintenance (or with --force), because the cluster would take it for a failure otherwise."""
         from standfast.shell.agent_by_hand import act
 
-        if len(call.words) != 2:
-            raise usage_refused("action RSC ACTION")
         name, action = call.words
-        configuration = self.session.cluster.configuration()
-        if not (self.session.options.is_forced or self._is_in_maintenance(name)):
+        configuration = self.cluster.configuration()
+        if not (self.is_forced or self._is_in_maintenance(name)):
             why = "the cluster would take what you do for a failure"
             raise Refused(error("shell.not-maintained", f"{name} is not in maintenance", why, f"crm maintenance on {name}"))
         host = os.uname().nodename
-        nodes = self.session.cluster.nodes_of(name)
+        nodes = self.cluster.places_of(name)
         if action not in ("start", "monitor", "validate-all") and nodes and host not in nodes:
             raise Refused(error("shell.not-here", f"{name} runs on {', '.join(nodes)}, not on {host}", "", "do it there"))
-        return act(self.session.output, configuration, name, action)
+        return act(self.output, configuration, name, action)
 
     def _is_in_maintenance(self, name: str) -> bool:
         """As the cluster has it: by the resource, what it is inside of, its node or the whole cluster."""
-        return any(item["maintenance"] for item in self.session.cluster.resources() if str(item["id"]).partition(":")[0] == name)
+        return any(item["maintenance"] for item in self.cluster.resources() if str(item["id"]).partition(":")[0] == name)

@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from standfast.base.report import Refused, Report, Severity, error
-from standfast.shell.command_table import Call, Level, command, usage_refused
+from standfast.shell.command_context import run_tool
+from standfast.shell.command_table import Call, Level, command, usage_refused, without_output
 
 
 class RootLevel(Level):
-    """The level one starts on."""
+    """The level that the shell starts on."""
 
     name = ""
     levels = (
@@ -55,7 +56,6 @@ class RootLevel(Level):
 
     @command("verify [scores]", "look for mistakes in the live configuration; scores: show those of all resources too")
     def do_verify(self, call: Call) -> bool:
-        """The semantic checks, and what the scheduler remarks."""
         if call.words not in ((), ("scores",)):
             raise usage_refused("verify [scores]")
         from standfast.client.sbd_command import sbd_faults
@@ -65,7 +65,7 @@ class RootLevel(Level):
         from standfast.shell.agent_lookup import agents
         from standfast.shell.levels.corosync import has_third_vote, is_two_node
 
-        configuration = self.session.cluster.configuration()
+        configuration = self.cluster.configuration()
         reports = [
             *check(configuration, agents, is_two_node=is_two_node, is_watched=is_watched),
             *sbd_faults(configuration.root, has_third_vote=has_third_vote()),
@@ -74,17 +74,17 @@ class RootLevel(Level):
         if is_two_node() and (risk := split_brain(configuration.root)):
             reports.append(risk)
         said = {report.what for report in reports}
-        for notice in self.session.cluster.call("plan").get("notices", []):
+        for notice in self.cluster.call("plan").get("notices", []):
             if notice.get("what") and notice["what"] not in said:
                 severity = Severity(notice.get("severity", "warning"))
                 reports.append(
                     Report(notice.get("code", ""), severity, notice["what"], notice.get("why", ""), notice.get("remedy", ""))
                 )
-        self.session.output.say_all(reports)
+        self.output.say_all(reports)
         if call.words:
             from standfast.shell.simulate_command import scores
 
-            self.session.output.write(scores(self.session))
+            self.output.write(scores(self.session))
         return not any(report.severity is Severity.ERROR for report in reports)
 
     @command(
@@ -96,7 +96,6 @@ class RootLevel(Level):
     def do_what_if(self, call: Call) -> bool:
         """EVENT: down (without a word), leaves, standby, online, maintenance, ready. OPERATION: monitor, start, stop, ..."""
         from standfast.shell import why_and_what_if
-        from standfast.shell.command_table import without_output
 
         words, form = without_output(call.words)
         is_json = form == "json" or self.session.options.wants_json
@@ -108,7 +107,7 @@ class RootLevel(Level):
             case ["configure", name]:
                 from standfast.shell.editing.configuration_files import merged_file
 
-                configuration = merged_file(why_and_what_if.document(self.session), name, self.session.output)
+                configuration = merged_file(self.cluster.cib(), name, self.output)
                 words_said = f"Suppose the configuration of {name} is loaded (update):"
                 return why_and_what_if.what_if_configuration(self.session, configuration, words_said, is_json=is_json)
         raise usage_refused("what-if node NODE EVENT | what-if resource RSC fails [OPERATION] | what-if configure FILE")
@@ -121,11 +120,10 @@ class RootLevel(Level):
     def do_report(self, call: Call) -> bool:
         """With crmsh's options; the work is that of crm_report."""
         from standfast.shell.crmsh_options import words_for_crm_report
-        from standfast.shell.tool_process import run_tool
 
         words = words_for_crm_report(call.words)
         if "--help" in words:
-            self.session.output.write(self.page("report"))
+            self.output.write(self.page("report"))
             return True
         return run_tool("crm_report", *words) == 0
 
@@ -137,4 +135,4 @@ class RootLevel(Level):
         seconds = call.words[0] if call.words else "3600"
         if not seconds.isdigit() or not 0 < int(seconds) <= 86_400:
             raise Refused(error("shell.usage", f"{seconds!r} is not a number of seconds", "", "usage: wait [SECONDS]"))
-        return wait_for_rest(self.session.cluster, self.session.output, float(seconds))
+        return wait_for_rest(self.cluster, self.output, float(seconds))

@@ -10,12 +10,13 @@ from standfast.base.primitive_settings import fencing_devices
 from standfast.base.report import Refused, error
 from standfast.client import sbd_command
 from standfast.client.sbd_host import read_settings, settings_file
-from standfast.compat.crm.configuration import Configuration
 from standfast.compat.sbd_times import devices_of, fencing_s, fencing_timeout_ms, options_of, watchdog_timeout_s
 from standfast.config.service_defaults import dump_s, read_environment, with_dump, without_dump
 from standfast.shell.command_table import Call, Level, command, usage_refused
 from standfast.shell.editing.configuration_attributes import PARAM, put, put_property, resource
+from standfast.shell.editing.configure_session import EditState
 from standfast.shell.hosts import sbd_setup
+from standfast.shell.levels.corosync import has_third_vote
 
 DUMP = "crashdump-watchdog-timeout"
 LEAST = {"watchdog-timeout": 4, "allocate-timeout": 2, "loop-timeout": 1, "msgwait-timeout": 8, DUMP: 1}
@@ -29,21 +30,20 @@ _OPTIONS = ("have-watchdog", "stonith-enabled", "stonith-timeout", "stonith-watc
 
 
 class SbdLevel(Level):
-    """The level `sbd`."""
+    """Changes reach all hosts by ssh (hosts/sbd_setup.py)."""
 
     name = "sbd"
 
     @command("status", "say by which disks the cluster fences, and on which hosts sbd runs")
-    def do_status(self, call: Call) -> bool:
+    def do_status(self, _call: Call) -> bool:
         """Fails where it does not run on all of them."""
-        assert call.name
-        write, disks = self.session.output.write, read_settings().devices
-        is_alone = watchdog_timeout_s(self.session.cluster.configuration().root, read_settings()) > 0
+        write, disks = self.output.write, read_settings().devices
+        is_alone = watchdog_timeout_s(self.cluster.configuration().root, read_settings()) > 0
         without = (
             "No disk: hosts that are lost are reset by their watchdogs" if is_alone else "No disk: crm cluster init sbd -s DISK"
         )
         write(f"Disks: {' '.join(disks)}" if disks else without)
-        hosts = sbd_setup.all_hosts(self.session.cluster)
+        hosts = sbd_setup.all_hosts(self.cluster)
         width = max(len(name) for name in hosts.names)
         runs_everywhere = True
         for done in sorted(sbd_setup.everywhere(hosts, sbd_setup.LOOK), key=lambda done: done.node):
@@ -55,25 +55,21 @@ class SbdLevel(Level):
 
     def mend(self) -> None:
         """`cluster health sbd --fix`: start the watchers that do not run, then type what the faults name as their remedy."""
-        from standfast.client.sbd_command import sbd_faults
-        from standfast.shell.levels.corosync import has_third_vote
-
         if self._is_used():
-            hosts = sbd_setup.all_hosts(self.session.cluster)
+            hosts = sbd_setup.all_hosts(self.cluster)
             started = sbd_setup.everywhere(hosts, sbd_setup.start_script())
             sbd_setup.refuse_failed(started, "sbd does not start everywhere")
         typed: list[str] = []
         while len(typed) < MENDS_MAX:  # one may bring up the next: a longer msgwait takes a longer stonith-timeout
-            faults = sbd_faults(self.session.cluster.configuration().root, has_third_vote=has_third_vote())
+            faults = sbd_command.sbd_faults(self.cluster.configuration().root, has_third_vote=has_third_vote())
             remedy = next((each.remedy for each in faults if each.code in MENDED and each.remedy not in typed), None)
             if remedy is None:
                 break
             typed.append(remedy)
-            self.session.output.write(remedy)
+            self.output.write(remedy)
             self._type(remedy.split()[1:])
 
     def _type(self, words: Sequence[str]) -> None:
-        """Carry out the remedy of a fault."""
         match words:
             case ["sbd", "configure", *given]:
                 self.do_configure(Call("configure", tuple(given)))
@@ -81,28 +77,25 @@ class SbdLevel(Level):
                 name, _, value = given.partition("=")
                 self.session.change(lambda configuration: put_property(configuration, name, value))
             case ["resource", "param", device, "set", name, value]:
-                self.session.change(lambda found: _put_parameter(found, device, name, value))
+                self.session.change(lambda found: put(found, resource(found, device), PARAM, name, value))
             case _:
                 raise AssertionError(f"no remedy of {MENDED}: {words}")
 
     def _is_used(self) -> bool:
-        root = self.session.cluster.configuration().root
+        root = self.cluster.configuration().root
         return bool(devices_of(root)) or watchdog_timeout_s(root, read_settings()) > 0
 
     def is_healthy(self) -> bool:
         """`cluster health sbd`: the hosts, the disks and the times."""
-        from standfast.client.sbd_command import sbd_faults
-        from standfast.shell.levels.corosync import has_third_vote
-
         runs_everywhere = self.do_status(Call("status", ()))
-        root = self.session.cluster.configuration().root
-        faults = sbd_faults(root, has_third_vote=has_third_vote())
-        self.session.output.say_all(faults)
+        root = self.cluster.configuration().root
+        faults = sbd_command.sbd_faults(root, has_third_vote=has_third_vote())
+        self.output.say_all(faults)
         is_used = self._is_used()
         if not is_used:
-            self.session.output.warn("the cluster has no device that fences by disks", "crm cluster init sbd -s DISK")
+            self.output.warn("the cluster has no device that fences by disks", "crm cluster init sbd -s DISK")
         is_good = runs_everywhere and not faults and is_used
-        self.session.output.write("OK: sbd runs on all hosts, and the times fit" if is_good else "")
+        self.output.write("OK: sbd runs on all hosts, and the times fit" if is_good else "")
         return is_good
 
     @command(
@@ -123,16 +116,13 @@ class SbdLevel(Level):
             raise usage_refused(usage)
         times = {name: _seconds(name, value) for name, value in given.items() if name != WATCHDOG}
         if not given.get(WATCHDOG, "/").startswith("/"):
-            raise Refused(
-                error("sbd.watchdog", f"{given[WATCHDOG] or 'nothing'} is no device", "", "sbd query-watchdog lists them")
-            )
+            what = f"{given[WATCHDOG] or 'nothing'} is no device"
+            raise Refused(error("sbd.watchdog", what, "", "sbd query-watchdog lists them"))
         return self._change(times, given.get(WATCHDOG, ""))
 
     @command("device add|remove DISK...", "use a further disk, or one less")
     def do_device(self, call: Call) -> bool:
         """Restarts sbd on all hosts. What runs goes on."""
-        from standfast.shell.hosts.sbd_setup import change_and_restart, change_disks, check_disks, prepare_disks
-
         disks = [disk for word in call.words[1:] for disk in word.split(";") if disk]
         if call.words[:1] not in (("add",), ("remove",)) or not disks:
             raise usage_refused("device add|remove DISK...")
@@ -143,8 +133,8 @@ class SbdLevel(Level):
         if call.words[0] == "add":
             _refuse_lost([disk for disk in before if disk not in disks], disks, is_only=len(before) == 1)
             after = [*before, *(disk for disk in disks if disk not in before)]
-            check_disks(after)
-            if not prepare_disks(self.session, after, is_agreed=self.session.options.is_forced):
+            sbd_setup.check_disks(after)
+            if not sbd_setup.prepare_disks(self.session, after, is_agreed=self.is_forced):
                 return False
         else:
             if missing := [disk for disk in disks if disk not in before]:
@@ -154,9 +144,9 @@ class SbdLevel(Level):
                 remedy = "crm cluster init sbd -s DISK takes another one; crm sbd purge ends fencing by disks"
                 raise Refused(error("sbd.disks", "one disk has to stay", "", remedy))
         values = {"SBD_DEVICE": ";".join(after)}
-        change_and_restart(self.session, lambda hosts, undo: change_disks(self.session, hosts, values, undo))
+        sbd_setup.change_and_restart(self.session, lambda hosts, undo: sbd_setup.change_disks(self.session, hosts, values, undo))
         if len(after) == 2:
-            self.session.output.warn("with two disks no message counts when one is lost", "use one, or three")
+            self.output.warn("with two disks no message counts when one is lost", "use one, or three")
         return True
 
     @command(
@@ -166,30 +156,24 @@ class SbdLevel(Level):
     )
     def do_purge(self, call: Call) -> bool:
         """The hosts' file stays, with the ending .bak. Without another device nobody is fenced any more."""
-        from standfast.shell.hosts.sbd_setup import without_watchers
-
         if call.words == ("crashdump",):
             if not self._dump_s():
-                raise Refused(
-                    error("sbd.no-dump", "no host makes a dump before it resets itself", "", f"crm sbd configure {DUMP}=N")
-                )
+                what = "no host makes a dump before it resets itself"
+                raise Refused(error("sbd.no-dump", what, "", f"crm sbd configure {DUMP}=N"))
             return self._change({DUMP: 0}, "")
         if call.words:
             raise usage_refused("purge [crashdump]")
-        with without_watchers(self.session) as hosts:
+        with sbd_setup.without_watchers(self.session) as hosts:
             self._delete_device()
             retired = sbd_setup.everywhere(hosts, sbd_setup.RETIRE)
             sbd_setup.refuse_failed(retired, "sbd is stopped, but its file was not moved away")
-        self.session.output.write(f"sbd is stopped on {', '.join(hosts.names)}.")
+        self.output.write(f"sbd is stopped on {', '.join(hosts.names)}.")
         return True
 
     def _delete_device(self) -> None:
         """With all that names it; and fencing is off where there is no other device, for else nothing would start any more."""
-        from standfast.shell.editing.configure_session import EditState
-        from standfast.shell.hosts.sbd_setup import delete_devices
-
-        edit = EditState(self.session.cluster.configuration())
-        delete_devices(self.session, edit)
+        edit = EditState(self.cluster.configuration())
+        sbd_setup.delete_devices(self.session, edit)
         after = edit.now.copy()
         if watchdog_timeout_s(after.root, read_settings()):
             put_property(after, "stonith-watchdog-timeout", "0")
@@ -199,19 +183,16 @@ class SbdLevel(Level):
         edit.now = after
         if is_last:
             what = "there is no other fencing device: no node is fenced any more"
-            self.session.output.warn(what, "crm configure help primitive")
-        edit.commit(self.session.cluster)
+            self.output.warn(what, "crm configure help primitive")
+        edit.commit(self.cluster)
 
     def _change(self, times: dict[str, int], watchdog: str) -> bool:
-        from standfast.shell.hosts.sbd_setup import change_and_restart, change_file, check_watchdog
-
-        hosts = sbd_setup.all_hosts(self.session.cluster)
-        check_watchdog(hosts, watchdog)
+        hosts = sbd_setup.all_hosts(self.cluster)
+        sbd_setup.check_watchdog(hosts, watchdog)
         disks, on_disk = read_settings().devices, {name: seconds for name, seconds in times.items() if name != DUMP}
         if on_disk and not disks:
-            raise Refused(
-                error("sbd.no-disk", "this host has no SBD disk, which would hold the times", "", "crm cluster init sbd -s DISK")
-            )
+            what = "this host has no SBD disk, which would hold the times"
+            raise Refused(error("sbd.no-disk", what, "", "crm cluster init sbd -s DISK"))
         before = {disk: dict(sbd_command.read_header(disk)[0]) for disk in disks}
         new = _new_times(before[disks[0]], times, self._dump_s()) if disks else {}
         if times.get(DUMP):
@@ -222,11 +203,13 @@ class SbdLevel(Level):
                 undo.callback(sbd_command.create_disk, disk, before[disk])
                 sbd_command.create_disk(disk, new)
             if watchdog:
-                change_file(hosts, lambda _: {"SBD_WATCHDOG_DEV": watchdog}, undo)
+                sbd_setup.change_file(hosts, lambda _: {"SBD_WATCHDOG_DEV": watchdog}, undo)
             if DUMP in times:
-                change_file(hosts, lambda given: with_dump(given, times[DUMP]) if times[DUMP] else without_dump(given), undo)
+                sbd_setup.change_file(
+                    hosts, lambda given: with_dump(given, times[DUMP]) if times[DUMP] else without_dump(given), undo
+                )
 
-        change_and_restart(self.session, change)
+        sbd_setup.change_and_restart(self.session, change)
         if times and disks:
             self._lengthen_fencing(new["msgwait"])
         return True
@@ -240,15 +223,15 @@ class SbdLevel(Level):
         without = [done.node for done in sbd_setup.everywhere(hosts, "grep -qx 1 /sys/kernel/kexec_crash_loaded") if done.code]
         if without:
             what = f"{', '.join(without)} can make no dump yet: no kernel is loaded for that"
-            self.session.output.warn(what, "install kdump there (Debian: kdump-tools), and boot with crashkernel=")
+            self.output.warn(what, "install kdump there (Debian: kdump-tools), and boot with crashkernel=")
 
     def _lengthen_fencing(self, msgwait_s: int) -> None:
-        if fencing_timeout_ms(self.session.cluster.configuration().root) < fencing_s(msgwait_s) * 1000:
+        if fencing_timeout_ms(self.cluster.configuration().root) < fencing_s(msgwait_s) * 1000:
             self.session.change(lambda configuration: put_property(configuration, "stonith-timeout", str(fencing_s(msgwait_s))))
-            self.session.output.info(f"stonith-timeout is {fencing_s(msgwait_s)} s now, which a message of {msgwait_s} s needs")
+            self.output.info(f"stonith-timeout is {fencing_s(msgwait_s)} s now, which a message of {msgwait_s} s needs")
 
     def _show(self, parts: Sequence[str]) -> bool:
-        write = self.session.output.write
+        write = self.output.write
         if "disk_metadata" in parts:
             for disk in read_settings().devices:
                 times, uuid = sbd_command.read_header(disk)
@@ -257,17 +240,13 @@ class SbdLevel(Level):
         if "sysconfig" in parts and (file := settings_file()) is not None:
             write("".join(f"{name}={value}\n" for name, value in read_environment(file.read_text(errors="replace")).items()))
         if "property" in parts:
-            configuration = self.session.cluster.configuration()
+            configuration = self.cluster.configuration()
             options = options_of(configuration.root)
             write("".join(f"{name}={options[name]}\n" for name in _OPTIONS if name in options))
             for device in devices_of(configuration.root):
                 given = "".join(f" {name}={value}" for name, value in device.parameters.items())
                 write(f"{device.id}:{given or ' no parameters'}")
         return True
-
-
-def _put_parameter(configuration: Configuration, device: str, name: str, value: str) -> None:
-    put(configuration, resource(configuration, device), PARAM, name, value)
 
 
 def _new_times(before: Mapping[str, int], given: Mapping[str, int], dump_s: int) -> dict[str, int]:

@@ -13,6 +13,7 @@ from standfast.base.report import Refused
 from standfast.compat.crm.cluster_script import Script, ScriptParameter
 from standfast.compat.crm.script_actions import Step, parameters_of, steps
 from standfast.shell.command_table import Call, Level, command, usage_refused
+from standfast.shell.editing import run_script
 from standfast.shell.editing.run_script import ScriptFiles
 
 HIDDEN = "script"
@@ -30,7 +31,6 @@ class ScriptLevel(Level):
 
     @property
     def files(self) -> ScriptFiles:
-        """All scripts, looked for anew."""
         return ScriptFiles(self.session.options.script_folders)
 
     @command("list [all] [names]", "list the scripts", completes=("script_words",))
@@ -44,18 +44,16 @@ class ScriptLevel(Level):
             try:
                 script = files.load(name)
             except Refused as refused:
-                self.session.output.say_all(refused.reports)
+                self.output.say_all(refused.reports)
                 continue
             if "all" in call.words or script.category.lower() != HIDDEN:
                 categories.setdefault(script.category, []).append(f"{name:<16} {script.shortdesc}".rstrip())
 
         if "names" in call.words:
             names = sorted(line.split()[0] for lines in categories.values() for line in lines)
-            self.session.output.write("\n".join(names))
+            self.output.write("\n".join(names))
         else:
-            self.session.output.write(
-                "\n\n".join(f"{name}:\n\n" + "\n".join(lines) for name, lines in sorted(categories.items()))
-            )
+            self.output.write("\n\n".join(f"{name}:\n\n" + "\n".join(lines) for name, lines in sorted(categories.items())))
 
         return True
 
@@ -64,7 +62,7 @@ class ScriptLevel(Level):
         """all: parameters that are rarely wanted, too."""
         if not call.words or call.words[1:] not in ((), ("all",)):
             raise usage_refused("show SCRIPT [all]", "Expected a script")
-        self.session.output.write("\n".join(_page(self.files.load(call.words[0]), shows_all="all" in call.words)))
+        self.output.write("\n".join(_page(self.files.load(call.words[0]), shows_all="all" in call.words)))
         return True
 
     @command(
@@ -73,7 +71,6 @@ class ScriptLevel(Level):
         completes=("script", "script_parameter"),
     )
     def do_verify(self, call: Call) -> bool:
-        """Nothing is changed."""
         script, given = self._read(call, "verify SCRIPT [NAME=VALUE...]")
         _without_common(script, given)
         return self._verify(script, steps(script, given))
@@ -81,8 +78,6 @@ class ScriptLevel(Level):
     @command(_RUN, "configure what a script is for", completes=("script", "script_parameter"))
     def do_run(self, call: Call) -> bool:
         """dry_run=yes: as verify."""
-        from standfast.shell.editing import run_script
-
         script, given = self._read(call, _RUN)
         is_tried = is_true(_without_common(script, given).get("dry_run", ""))
         found = steps(script, given)
@@ -92,7 +87,6 @@ class ScriptLevel(Level):
 
     @command(_JSON, "the same for programs, a line of JSON for each answer")
     def do_json(self, call: Call) -> bool:
-        """As crmsh answers."""
         try:
             asked = json.loads(call.words[0]) if len(call.words) == 1 else None
         except ValueError:
@@ -105,8 +99,6 @@ class ScriptLevel(Level):
             self._say({"error": "\n".join(report.sentence() for report in refused.reports)})
             return False
 
-    # ---- helpers -----------------------------------------------------------------------------------------------------
-
     def _read(self, call: Call, usage: str) -> tuple[Script, dict[str, str]]:
         pairs = [word.partition("=") for word in call.words[1:]]
         if not call.words or not all(name and equals for name, equals, _ in pairs):
@@ -114,12 +106,10 @@ class ScriptLevel(Level):
         return self.files.load(call.words[0]), {name: value for name, _, value in pairs}
 
     def _verify(self, script: Script, found: tuple[Step, ...]) -> bool:
-        from standfast.shell.editing import run_script
-
         for number, step in enumerate(found, 1):
             by_hand = "" if step.kind in run_script.CARRIED_OUT else " (by hand, on each node)"
             text = textwrap.indent(step.text, "\t")
-            self.session.output.write(f"{number}. {run_script.title(step)}{by_hand}\n\n{text}\n")
+            self.output.write(f"{number}. {run_script.title(step)}{by_hand}\n\n{text}\n")
         return run_script.check(self.session, found, script.name)
 
     def _answer(self, asked: list[Any]) -> bool:
@@ -127,8 +117,7 @@ class ScriptLevel(Level):
         match asked:
             case ["list"]:
                 for name in files.names():
-                    script = files.load(name)
-                    self._say(_about(script))
+                    self._say(_about(files.load(name)))
                 return True
             case ["show", str(name)]:
                 script = files.load(name)
@@ -139,8 +128,6 @@ class ScriptLevel(Level):
         raise usage_refused(_JSON)
 
     def _answer_steps(self, verb: str, script: Script, given: dict[str, str]) -> bool:
-        from standfast.shell.editing import run_script
-
         is_tried = is_true(_without_common(script, given).get("dry_run", ""))
         found = steps(script, given)
         if verb == "run" and not is_tried:
@@ -154,7 +141,7 @@ class ScriptLevel(Level):
         return run_script.check(self.session, found, script.name)
 
     def _say(self, value: Mapping[str, Any]) -> None:
-        self.session.output.write(json.dumps(value, sort_keys=True, ensure_ascii=False))
+        self.output.write(json.dumps(value, sort_keys=True, ensure_ascii=False))
 
 
 def _without_common(script: Script, given: dict[str, str]) -> dict[str, str]:
@@ -174,21 +161,15 @@ def _flat(values: Mapping[str, Any], prefix: str = "") -> dict[str, str]:
     return found
 
 
-# ---- what a script says of itself ---------------------------------------------------------------------------------------
-
-
 def _page(script: Script, *, shows_all: bool) -> Iterator[str]:
     yield f"{script.name}: {script.shortdesc} ({script.category})"
     if script.longdesc:
-        yield ""
-        yield _filled(script.longdesc)
+        yield from ("", _filled(script.longdesc))
 
     shown = [(path, parameter) for path, parameter in parameters_of(script) if shows_all or not parameter.is_advanced]
     optional = [part for part in script.parts if not part.is_required]
     if shown:
-        yield ""
-        yield "Parameters (*: required, []: default):"
-        yield ""
+        yield from ("", "Parameters (*: required, []: default):", "")
 
     width = min(28, max((len(path) for path, _ in shown), default=0)) + 1
     for path, parameter in shown:
@@ -198,13 +179,11 @@ def _page(script: Script, *, shows_all: bool) -> Iterator[str]:
         yield f"  {path + star:<{width}}  {parameter.shortdesc}{more}".rstrip()
 
     for part in optional:
-        yield ""
-        yield f"{part.name} is left out unless one of its parameters is given."
+        yield from ("", f"{part.name} is left out unless one of its parameters is given.")
 
     left_out = tuple(f"{part.name}:" for part in optional)
     required = " ".join(f"{path}=..." for path, one in shown if one.is_required and not path.startswith(left_out))
-    yield ""
-    yield f"example: crm script run {script.name} {required}".rstrip()
+    yield from ("", f"example: crm script run {script.name} {required}".rstrip())
 
 
 def _filled(text: str) -> str:

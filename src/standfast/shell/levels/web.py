@@ -9,8 +9,8 @@ from pathlib import Path
 from standfast.base.exit_codes import EXIT_USAGE
 from standfast.base.report import Refused, error
 from standfast.client import web_page
-from standfast.client.web_page import address_of, is_loopback
-from standfast.shell.command_table import Call, Level, command, usage_refused
+from standfast.client.web_page import address_of, is_loopback, make_certificate
+from standfast.shell.command_table import Arity, Call, Level, command
 from standfast.shell.hosts.node_services import change_unit
 
 UNIT = "standfast-web.service"
@@ -19,54 +19,50 @@ CERTIFICATE = Path("/etc/standfast/web.pem")
 
 
 class WebLevel(Level):
-    """The level `web`."""
+    """Switches the page's service, and logs in to it."""
 
     name = "web"
 
     @command("open", "log in to the page: print its address with a ticket that can be used once")
-    def do_open(self, call: Call) -> bool:
+    def do_open(self, _call: Call) -> bool:
         """Who follows it may do there what this user may do with crm."""
-        assert call.name
         answer = web_page.log_in()
         address = answer["address"]
-        write = self.session.output.write
+        write = self.output.write
         write(f"{address}#{answer['ticket']}")
-        self.session.output.info("this can be used once, within five minutes")
+        self.output.info("this can be used once, within five minutes")
         if answer["fingerprint"]:
-            self.session.output.info(f"SHA-256 of the certificate: {answer['fingerprint']}")
+            self.output.info(f"SHA-256 of the certificate: {answer['fingerprint']}")
         elif "//localhost:" in address:
             port = address.rpartition(":")[2].strip("/")
             host = socket.gethostname()
-            self.session.output.info(f"from another machine first: ssh -L {port}:localhost:{port} {host}")
+            self.output.info(f"from another machine first: ssh -L {port}:localhost:{port} {host}")
         return True
 
     @command("status", "say whether the page is on, where, and who is logged in")
-    def do_status(self, call: Call) -> bool:
-        """Fails when it is off."""
-        assert call.name
+    def do_status(self, _call: Call) -> bool:
         answer = web_page.ask_status()
-        self.session.output.write(f"The page of this node is on: {answer['address']}")
+        self.output.write(f"The page of this node is on: {answer['address']}")
         if answer["fingerprint"]:
-            self.session.output.write(f"SHA-256 of its certificate: {answer['fingerprint']}")
-        self.session.output.write(f"Logged in: {', '.join(answer['users']) or 'nobody'}")
+            self.output.write(f"SHA-256 of its certificate: {answer['fingerprint']}")
+        self.output.write(f"Logged in: {', '.join(answer['users']) or 'nobody'}")
         return True
 
-    @command("enable [ADDRESS[:PORT]]", "switch the page on, now and at boot; without ADDRESS for this host alone")
+    @command(
+        "enable [ADDRESS[:PORT]]", "switch the page on, now and at boot; without ADDRESS for this host alone", takes=Arity(0, 1)
+    )
     def do_enable(self, call: Call) -> bool:
         """ADDRESS: one of this host, or 0.0.0.0 for all: over TLS, with a certificate that is made unless there is one."""
-        if len(call.words) > 1:
-            raise usage_refused("enable [ADDRESS[:PORT]]")
         if call.words:
             self._configure(call.words[0])
         for verb in ("enable", "restart"):
             change_unit(verb, UNIT)
-        self.session.output.write("The page is on. `crm web open` logs in.")
+        self.output.write("The page is on. `crm web open` logs in.")
         return True
 
     @command("disable", "switch the page off, now and at boot; all are logged out", destructive=True)
-    def do_disable(self, call: Call) -> bool:
+    def do_disable(self, _call: Call) -> bool:
         """The address that was chosen is kept for the next `enable`."""
-        assert call.name
         for verb in ("disable", "stop"):
             change_unit(verb, UNIT)
         return True
@@ -76,11 +72,9 @@ class WebLevel(Level):
         host, port = address_of(address)
         try:
             if not is_loopback(host) and not CERTIFICATE.exists():
-                from standfast.client.web_page import make_certificate
-
                 names = dict.fromkeys((socket.getfqdn(), socket.gethostname(), host))
                 make_certificate(CERTIFICATE, tuple(names), datetime.now(UTC))
-                self.session.output.info(f"made {CERTIFICATE}; one of your authority, with its key, may take its place")
+                self.output.info(f"made {CERTIFICATE}; one of your authority, with its key, may take its place")
             shown = f"[{host}]" if ":" in host else host
             OPTIONS_FILE.write_text(f'OPTIONS="--listen {shown}:{port}"\n')
         except OSError as fault:
