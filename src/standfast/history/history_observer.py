@@ -56,7 +56,7 @@ _NUMBERS = re.compile(r"\d+")
 
 
 @dataclass(frozen=True, slots=True)
-class Service:
+class ResourceFacts:
     """`address` is that of a failover IP, else ""; `active_on` are nodes where the last finished operation left it running.
     `against` has (node, why) for those where a check that it follows does not succeed."""
 
@@ -65,13 +65,13 @@ class Service:
     against: tuple[tuple[str, str], ...] = ()
 
 
-def service_of(root: etree._Element, resource: str) -> Service:
+def service_of(root: etree._Element, resource: str) -> ResourceFacts:
     """What a CIB says of a resource. The status of lost nodes is kept, so they count among `active_on`."""
     records = _found(root, "status/node_state/lrm/lrm_resources/lrm_resource[@id=$id]", resource)
     active_on = tuple(next(record.iterancestors("node_state")).get("uname", "") for record in records if _is_running(record))
     primitives = _found(root, "configuration/resources//primitive[@id=$id]", resource)
     address = next((_address_in(primitive) for primitive in primitives if agent_of(primitive)[2] in ADDRESS_AGENTS), "")
-    return Service(address, active_on, tuple(node_attributes.checks_against(root, resource).items()))
+    return ResourceFacts(address, active_on, tuple(node_attributes.checks_against(root, resource).items()))
 
 
 def addresses_of(root: etree._Element) -> dict[str, str]:
@@ -100,7 +100,7 @@ def _is_running(record: etree._Element) -> bool:
 
 
 @dataclass(frozen=True, slots=True)
-class Draft:
+class NewEntry:
     """A new entry. `about` are nodes whose last signs of life it contains (`facts`)."""
 
     kind: str
@@ -158,7 +158,7 @@ class HistoryObserver:
             return True
         return self._is_ours(event) and (operation == "start" or self._is_mended(resource, node))
 
-    def published(self, now_us: int, event: Json, service: Service = Service()) -> tuple[Draft, ...]:  # noqa: B008 - unchangeable
+    def published(self, now_us: int, event: Json, service: ResourceFacts = ResourceFacts()) -> tuple[NewEntry, ...]:  # noqa: B008 - unchangeable
         """An event as the local API tells it (api/api_protocol.py, EVENTS). `service`: what the CIB says of the resource,
         where `asks_about` wants it."""
         match event.get("kind"):
@@ -171,10 +171,10 @@ class HistoryObserver:
             case "action":
                 return self._ended(now_us, event, service)
             case "fencing" if self.is_first:
-                return (Draft("fencing", _facts(event)),)
+                return (NewEntry("fencing", _facts(event)),)
         return ()
 
-    def reported(self, now_us: int, report: Report) -> tuple[Draft, ...]:
+    def reported(self, now_us: int, report: Report) -> tuple[NewEntry, ...]:
         """A line of this node's log."""
         if (report.severity not in LOUD and report.code not in TOLD) or report.code in TOLD_OTHERWISE:
             return ()
@@ -189,13 +189,13 @@ class HistoryObserver:
         _remember(self._told, pattern, now_us)
         text = shortened(report.sentence())
         about = {"resource": report.where} if report.code in GIVEN_UP else {}
-        return (Draft("report", {"code": report.code, "severity": report.severity.value, "text": text, **about}),)
+        return (NewEntry("report", {"code": report.code, "severity": report.severity.value, "text": text, **about}),)
 
     def agent_failed(self, resource: str, operation: str, output: str) -> None:
         """What an agent printed before it failed."""
         _remember(self._outputs, (resource, operation), shortened(output.strip()))
 
-    def _view(self, now_us: int, event: Json) -> tuple[Draft, ...]:
+    def _view(self, now_us: int, event: Json) -> tuple[NewEntry, ...]:
         self._members = tuple(event["members"])
         self._view_us = now_us
         left = tuple(node for node in event["left"] if node not in self._members)
@@ -205,9 +205,9 @@ class HistoryObserver:
             self._lost.pop(node, None)
         if 2 * len([node for node in event["joined"] if node != self.local]) >= len(self._members):
             self._outages.clear()  # this node was separated: the others have the entries of that time
-        return (Draft("view", _facts(event), left, seen_us=now_us),)
+        return (NewEntry("view", _facts(event), left, seen_us=now_us),)
 
-    def _begun(self, now_us: int, event: Json, service: Service) -> None:
+    def _begun(self, now_us: int, event: Json, service: ResourceFacts) -> None:
         resource, node = event["resource"], event["node"]
         self._goes_on(now_us, resource, node)
         if event["operation"] == "start" and self._is_ours(event):
@@ -224,7 +224,7 @@ class HistoryObserver:
             else:
                 _remember(self._outages, resource, Outage(now_us, MOVED, node, check=dict(service.against).get(node, "")))
 
-    def _ended(self, now_us: int, event: Json, service: Service) -> tuple[Draft, ...]:
+    def _ended(self, now_us: int, event: Json, service: ResourceFacts) -> tuple[NewEntry, ...]:
         resource, operation, node, rc = event["resource"], event["operation"], event["node"], event["rc"]
         if _has_failed(event):
             self._sources.pop(resource, None)
@@ -236,11 +236,11 @@ class HistoryObserver:
         if operation == "migrate_from":
             return self._arrived(now_us, event)
         if event["interval_ms"] and operation == "monitor" and rc == 0 and self._is_mended(resource, node):
-            return self._started(now_us, event, Service(service.address))
+            return self._started(now_us, event, ResourceFacts(service.address))
         if operation == "stop" and self._sources.get(resource) == node:
             del self._sources[resource]
         elif operation == "stop" and self._is_ours(event):
-            return (Draft("released", {"resource": resource, **_reason(event), **_place(event)}),)
+            return (NewEntry("released", {"resource": resource, **_reason(event), **_place(event)}),)
         return ()
 
     def _goes_on(self, now_us: int, resource: str, node: str) -> None:
@@ -253,7 +253,7 @@ class HistoryObserver:
         outage = self._outages.get(resource)
         return outage is not None and outage.cause == FAILED and outage.node == node
 
-    def _is_served(self, service: Service, node: str) -> bool:
+    def _is_served(self, service: ResourceFacts, node: str) -> bool:
         """Whether another member has the resource. A node that stood still finds that out late."""
         return any(other != node and other in self._members for other in service.active_on)
 
@@ -261,7 +261,7 @@ class HistoryObserver:
         """Whether this node writes it down: for a remote node, the one with the connection does."""
         return bool(event.get("through", event["node"]) == self.local)
 
-    def _started(self, now_us: int, event: Json, service: Service) -> tuple[Draft, ...]:
+    def _started(self, now_us: int, event: Json, service: ResourceFacts) -> tuple[NewEntry, ...]:
         resource, node = event["resource"], event["node"]
         outage = self._outages.pop(resource, None)
         asked_us = self._asked.pop(resource, 0)
@@ -277,18 +277,18 @@ class HistoryObserver:
             outage = _checked(outage, node, service)
         takeover = Takeover(resource, service.address, outage, self._view_us, self._decided_us, asked_us, now_us)
         about = (outage.node,) if outage is not None and outage.cause == LOST else ()
-        return (Draft("taken", _place(event), about, takeover),)
+        return (NewEntry("taken", _place(event), about, takeover),)
 
-    def _arrived(self, now_us: int, event: Json) -> tuple[Draft, ...]:
+    def _arrived(self, now_us: int, event: Json) -> tuple[NewEntry, ...]:
         """What runs here now never stopped."""
         resource = event["resource"]
         source = self._sources.get(resource, "")
         if not source or not self._is_ours(event):
             return ()
         takeover = Takeover(resource, "", Outage(now_us, MOVED, source), self._view_us, self._decided_us, 0, now_us)
-        return (Draft("taken", _place(event), (), takeover),)
+        return (NewEntry("taken", _place(event), (), takeover),)
 
-    def _failed(self, now_us: int, event: Json, service: Service) -> tuple[Draft, ...]:
+    def _failed(self, now_us: int, event: Json, service: ResourceFacts) -> tuple[NewEntry, ...]:
         resource, operation, node = event["resource"], event["operation"], event["node"]
         reason, outage = shortened(event.get("reason") or ""), self._outages.get(resource)
         if operation == "monitor" and outage is None and not self._is_served(service, node):
@@ -299,10 +299,10 @@ class HistoryObserver:
         if not self._is_ours(event):
             return ()
         facts = {name: event[name] for name in ("resource", "operation", "interval_ms", "rc")}
-        return (Draft("failed", {**facts, **_reason(event), **_place(event), **({"output": output} if output else {})}),)
+        return (NewEntry("failed", {**facts, **_reason(event), **_place(event), **({"output": output} if output else {})}),)
 
 
-def _checked(outage: Outage, node: str, service: Service) -> Outage:
+def _checked(outage: Outage, node: str, service: ResourceFacts) -> Outage:
     """A move away from a node where a check fails that succeeds here was made for that. So was a stop of what starts there again
     when the check succeeds."""
     against = dict(service.against)

@@ -8,7 +8,7 @@ from standfast.base.durations import duration
 from standfast.base.report import error, notice
 from standfast.history.failover_list import failovers, find, story, unserved
 from standfast.history.history_entries import Entry, Signs
-from standfast.history.history_observer import REMEMBERED_MAX, REPEAT_US, Draft, HistoryObserver, Service
+from standfast.history.history_observer import REMEMBERED_MAX, REPEAT_US, HistoryObserver, NewEntry, ResourceFacts
 from standfast.history.history_text import sentence, told_once
 
 MS = 1000
@@ -25,7 +25,7 @@ class Watched:
         self.view(0, members, joined=members)
         self.said.clear()
 
-    def take(self, at_ms: float, drafts: tuple[Draft, ...]) -> None:
+    def take(self, at_ms: float, drafts: tuple[NewEntry, ...]) -> None:
         for draft in drafts:
             number = len(self.said) + 1
             self.said.append(Entry(self.observer.local, number, int(at_ms * MS), draft.kind, draft.facts(self.signs)))
@@ -46,7 +46,7 @@ class Watched:
     ) -> None:
         event = {"kind": "action", "node": node, "resource": resource, "operation": operation, "interval_ms": 0, **more}
         asks = self.observer.asks_about(event)
-        service = Service(VIP if resource == "vip" else "", active_on) if asks else Service()
+        service = ResourceFacts(VIP if resource == "vip" else "", active_on) if asks else ResourceFacts()
         self.take(at_ms, self.observer.published(int(at_ms * MS), event, service))
 
     def decided(self, at_ms: float) -> None:
@@ -161,7 +161,7 @@ def test_a_move_because_a_check_failed_says_so_and_was_not_planned() -> None:
             "rc": 0,
             "interval_ms": 0,
         }
-        node.take(111, node.observer.published(111 * MS, event, Service(VIP, (), against)))
+        node.take(111, node.observer.published(111 * MS, event, ResourceFacts(VIP, (), against)))
         assert node.sentences == [f"vip (172.16.0.100) {told}"]
     assert unserved(node.said, 0, 10**9)[0].planned_s > 0
 
@@ -183,7 +183,7 @@ def test_an_address_that_waited_for_its_check_says_so() -> None:
             "interval_ms": 0,
         }
         assert node.observer.asks_about(event) or state == "done"
-        node.take(at_ms, node.observer.published(at_ms * MS, event, Service(VIP, (), against)))
+        node.take(at_ms, node.observer.published(at_ms * MS, event, ResourceFacts(VIP, (), against)))
     because = "because the check `true` fails on a: exit code 1, and started there again; not served for 4.90 s"
     assert node.sentences[-1] == f"vip (172.16.0.100) was stopped on a {because}"
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from lxml import etree
 
-from standfast.history.history_observer import Service, service_of
+from standfast.history.history_observer import ResourceFacts, service_of
 
 
 def record(resource: str, *operations: tuple[str, int, int]) -> str:
@@ -31,6 +31,6 @@ CIB = etree.fromstring(
 
 
 def test_the_address_and_where_it_is_active() -> None:
-    assert service_of(CIB, "vip") == Service("172.16.0.100", ("a",))
-    assert service_of(CIB, "web") == Service("", ("b",)), "stopped on a, found running on b"
-    assert service_of(CIB, "it's gone") == Service()
+    assert service_of(CIB, "vip") == ResourceFacts("172.16.0.100", ("a",))
+    assert service_of(CIB, "web") == ResourceFacts("", ("b",)), "stopped on a, found running on b"
+    assert service_of(CIB, "it's gone") == ResourceFacts()

@@ -42,7 +42,7 @@ from standfast.engine.engine_contract import Broadcast, Delivered, ViewInstalled
 from standfast.executor.agent_metadata import visible
 from standfast.history import entry_exchange
 from standfast.history.history_entries import ENTRIES_MAX, Entry, Row, Signs, entry_of_row, row_of, shortened, summary
-from standfast.history.history_observer import Draft, HistoryObserver, Service, service_of
+from standfast.history.history_observer import HistoryObserver, NewEntry, ResourceFacts, service_of
 from standfast.node import Node
 from standfast.runtime.api_server import Caller, Json, failure, success
 from standfast.runtime.local_host import share_priority
@@ -87,7 +87,7 @@ class HistoryRecorder:
         self._exchange: entry_exchange.EntryExchange | None = None
         self._store: Any = None
         self._thread = ThreadPoolExecutor(1, "history", initializer=share_priority)
-        self._waiting: list[tuple[int, Draft]] = []
+        self._waiting: list[tuple[int, NewEntry]] = []
         self._runs: dict[int, tuple[str, str]] = {}
         self._asked_for: dict[tuple[int, Any], tuple[str, Json, str]] = {}
         self._last_number = 0
@@ -183,7 +183,7 @@ class HistoryRecorder:
             return
         event = message.get("event", {})
         asks = self._observer.asks_about(event)
-        service = service_of(self._node.controller.cib.root, event["resource"]) if asks else Service()
+        service = service_of(self._node.controller.cib.root, event["resource"]) if asks else ResourceFacts()
         names = self._names() if event.get("kind") == "view" else {}
         self._alerts.published(_named(event, names), self._node.controller.cib.root, is_first=self._observer.is_first)
         for draft in self._observer.published(now_us, event, service):
@@ -213,9 +213,9 @@ class HistoryRecorder:
         return {**{str(node): managers.name(node) for node in (managers.view.members if managers.view else ())}, **known}
 
     def _write(self, kind: str, facts: Mapping[str, Any]) -> None:
-        self._keep(Draft(kind, facts))
+        self._keep(NewEntry(kind, facts))
 
-    def _keep(self, draft: Draft) -> None:
+    def _keep(self, draft: NewEntry) -> None:
         if len(self._waiting) < WAITING_MAX:
             self._waiting.append((time.time_ns() // 1000, draft))
         if "flush" not in self._timers:
@@ -255,7 +255,7 @@ class HistoryRecorder:
         store = HistoryStore(self._state_dir)
         return store, store.highest()
 
-    def _work(self, waiting: list[tuple[int, Draft]], names: Mapping[str, str]) -> None:
+    def _work(self, waiting: list[tuple[int, NewEntry]], names: Mapping[str, str]) -> None:
         signs = self._signs(names) if any(draft.about for _, draft in waiting) else {}
         rows = []
         for at_us, draft in waiting:

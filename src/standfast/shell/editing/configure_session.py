@@ -22,7 +22,6 @@ from standfast.compat.crm.grammar_tables import OP_ATTRIBUTES
 from standfast.compat.crm.missing_protection import CHECK_LEVEL
 from standfast.compat.crm.statement_parser import Definition, parse_text
 from standfast.shell.agent_lookup import providers
-from standfast.shell.command_table import usage_refused
 from standfast.shell.editing.configuration_attributes import PARAM, get, put
 from standfast.shell.running_cluster import Cluster
 from standfast.shell.shell_output import Output
@@ -207,8 +206,6 @@ def _only(found: list[etree._Element], path: str, item: Object) -> etree._Elemen
 
 def changed_group(configuration: Configuration, words: Sequence[str]) -> Definition:
     """The group's own statement with other members, so that everything that holds for it is checked. Raises Refused."""
-    if len(words) not in (3, 5) or words[1] not in ("add", "remove") or (len(words) == 5 and words[3] not in ("after", "before")):
-        raise usage_refused("modgroup GROUP add ID [after ID|before ID] | modgroup GROUP remove ID")
     found = configuration.find(words[0])
     if found is None or found.keyword != "group":
         raise Refused(error("crm.no-group", f"there is no group {words[0]}"))

@@ -204,7 +204,12 @@ class ConfigureLevel(Level):
         completes=("object",),
     )
     def do_modgroup(self, call: Call) -> bool:
-        definition = self._without_missing(changed_group(self.edit.now, call.words))
+        now = self.edit.now
+        match call.words:
+            case (_, "add" | "remove", _) | (_, "add" | "remove", _, "after" | "before", _):
+                definition = self._without_missing(changed_group(now, call.words))
+            case _:
+                raise usage_refused("modgroup GROUP add ID [after ID|before ID] | modgroup GROUP remove ID")
         self.edit.replace(editing.load(self.edit.now, [definition], editing.Method.UPDATE))
         return True
 
