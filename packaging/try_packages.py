@@ -124,7 +124,8 @@ class SystemdHost(Host):
     def close(self) -> None:
         """Power off, and forget its disk."""
         if self.responder is not None:
-            self.responder.close()
+            self.responder.kill()
+            self.responder.wait()
         self.do("stop")
         shutil.rmtree(self.root, ignore_errors=True)
         Path(f"{self.root}.console").unlink(missing_ok=True)

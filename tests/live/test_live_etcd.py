@@ -19,12 +19,12 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
+from tests.engine_contract_check import History
 
 from standfast.base.ids import US_PER_MS, NodeId
 from standfast.engine.engine_contract import PROMISES
 from standfast.lab import engine_clusters
 from standfast.lab.engine_clusters import Client
-from standfast.lab.engine_contract_check import History
 from standfast.lab.lab_network import Lab, is_possible, wait_until
 
 pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(180)]
@@ -154,7 +154,7 @@ class CarefulEtcd:
         )
         host.write(engine_clusters.CONF_PATH, text.encode())
         host.write(f"{FOLDER}/password", password.encode(), 0o400)
-        self.clients[name] = Client(host, NodeId(NODES.index(name) + 1), self.history, self.log(f"{name}-client"))
+        self.clients[name] = Client(host, NodeId(NODES.index(name) + 1), self.history.begin, self.log(f"{name}-client"))
         return self.clients[name]
 
     def agree(self, *names: str, timeout_s: float = 40) -> None:

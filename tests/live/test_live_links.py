@@ -6,9 +6,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 import pytest
+from tests.engine_contract_check import RecordedCluster
 
 from standfast.engine.engine_contract import ClientAbsent, QuorumChanged, ViewInstalled
-from standfast.lab.engine_clusters import Cluster
 from standfast.lab.lab_network import is_possible
 
 pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(180)]
@@ -18,16 +18,16 @@ HURT = "n1"
 
 
 @pytest.fixture
-def opened() -> Iterator[Cluster]:
+def opened() -> Iterator[RecordedCluster]:
     if not is_possible():
         pytest.skip("hosts are built out of namespaces: that needs root, unshare and setpriv (package util-linux)")
-    with Cluster("embedded", 3, links=LINKS) as cluster:
+    with RecordedCluster("embedded", 3, links=LINKS) as cluster:
         cluster.agree(*cluster.names)
         yield cluster
         cluster.check()
 
 
-def links_of(cluster: Cluster, name: str) -> dict[int, dict[str, bool]]:
+def links_of(cluster: RecordedCluster, name: str) -> dict[int, dict[str, bool]]:
     """What `corosync-cfgtool -s` shows: for each link, whether each other node is connected."""
     shown: dict[int, dict[str, bool]] = {}
     link = -1
@@ -40,18 +40,18 @@ def links_of(cluster: Cluster, name: str) -> dict[int, dict[str, bool]]:
     return shown
 
 
-def dead(cluster: Cluster, name: str) -> list[int]:
+def dead(cluster: RecordedCluster, name: str) -> list[int]:
     """The links on which this host hears nobody."""
     return [link for link, peers in links_of(cluster, name).items() if peers and not any(peers.values())]
 
 
-def turns(cluster: Cluster) -> int:
+def turns(cluster: RecordedCluster) -> int:
     """How often any client was told of another view, another quorum, or an absent manager."""
     kinds = (ViewInstalled, QuorumChanged, ClientAbsent)
     return sum(isinstance(event, kinds) for c in cluster.clients.values() for _, event in c.life.events)
 
 
-def cut(cluster: Cluster, links: list[int]) -> None:
+def cut(cluster: RecordedCluster, links: list[int]) -> None:
     """These are lost, the tool says so on both ends, and a message still reaches everybody."""
     for link in links:
         cluster.lab.cut_link(HURT, link)
@@ -64,13 +64,13 @@ def cut(cluster: Cluster, links: list[int]) -> None:
     cluster.wait(text, lambda: all(text.encode() in c.life.delivered() for c in cluster.clients.values()), 10)
 
 
-def heal(cluster: Cluster, links: list[int]) -> None:
+def heal(cluster: RecordedCluster, links: list[int]) -> None:
     for link in links:
         cluster.lab.cut_link(HURT, link, healed=True)
     cluster.wait(f"links {links} are back", lambda: not dead(cluster, HURT) and not dead(cluster, "n2"), 20)
 
 
-def test_links_are_lost_and_come_back_and_the_view_stays(opened: Cluster) -> None:
+def test_links_are_lost_and_come_back_and_the_view_stays(opened: RecordedCluster) -> None:
     opened.wait("all links are up", lambda: [len(links_of(opened, n)) for n in opened.names] == [LINKS] * 3, 20)
     opened.wait("nobody is deaf", lambda: not any(dead(opened, name) for name in opened.names), 20)
     before = turns(opened)

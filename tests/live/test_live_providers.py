@@ -1,7 +1,7 @@
 """The contract of the cluster layer (engine/engine_contract.py), held against all three engines: one suite, real daemons, real
 networks.
 
-Each test plays one story on one engine and then checks everything that every client was told (lab/engine_contract_check.py).
+Each test plays one story on one engine and then checks everything that every client was told (tests/engine_contract_check.py).
 """
 
 from __future__ import annotations
@@ -9,35 +9,35 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 import pytest
+from tests.engine_contract_check import RecordedCluster
 
 from standfast.engine.engine_contract import ClientAbsent, MembershipConfirmed, Stable, ViewInstalled
 from standfast.lab import engine_clusters
-from standfast.lab.engine_clusters import Cluster
-from standfast.lab.engine_contract_check import Life
+from standfast.lab.engine_clusters import Life
 from standfast.lab.lab_network import is_possible
 
 pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(180)]
 
 
 @pytest.fixture(params=engine_clusters.ENGINES)
-def opened(request: pytest.FixtureRequest) -> Iterator[Cluster]:
+def opened(request: pytest.FixtureRequest) -> Iterator[RecordedCluster]:
     """Three nodes in one quorate view."""
     if not is_possible():
         pytest.skip("hosts are built out of namespaces: that needs root, unshare and setpriv (package util-linux)")
     if reason := engine_clusters.missing(request.param):
         pytest.skip(reason)
-    with Cluster(request.param) as cluster:
+    with RecordedCluster(request.param) as cluster:
         cluster.agree("n1", "n2", "n3")
         cluster.wait("quorum", lambda: all(c.life.is_quorate for c in cluster.clients.values()))
         yield cluster
         cluster.check()
 
 
-def delivered_by(cluster: Cluster, names: list[str], payloads: set[bytes]) -> bool:
+def delivered_by(cluster: RecordedCluster, names: list[str], payloads: set[bytes]) -> bool:
     return all(payloads <= set(cluster.clients[name].life.delivered()) for name in names)
 
 
-def test_all_deliver_the_same_in_one_order_and_it_becomes_stable(opened: Cluster) -> None:
+def test_all_deliver_the_same_in_one_order_and_it_becomes_stable(opened: RecordedCluster) -> None:
     for n in range(20):
         for name, client in opened.clients.items():
             client.say(f"{name} says {n}")
@@ -66,7 +66,7 @@ def _pulse_with_others_us(life: Life) -> int:
     return furthest_us
 
 
-def test_pulses_come_and_end_when_a_node_is_cut_off_and_the_rest_goes_on(opened: Cluster) -> None:
+def test_pulses_come_and_end_when_a_node_is_cut_off_and_the_rest_goes_on(opened: RecordedCluster) -> None:
     cut = opened.clients["n3"]
     opened.wait("a pulse", lambda: cut.life.pulse_us > 0)
     life = cut.life
@@ -84,7 +84,7 @@ def test_pulses_come_and_end_when_a_node_is_cut_off_and_the_rest_goes_on(opened:
     opened.wait("delivered", lambda: delivered_by(opened, opened.names, {b"back again"}))
 
 
-def test_a_polite_leave_is_known_at_once_and_who_comes_back_is_taken_in(opened: Cluster) -> None:
+def test_a_polite_leave_is_known_at_once_and_who_comes_back_is_taken_in(opened: RecordedCluster) -> None:
     opened.clients["n2"].say("before")
     opened.wait("delivered", lambda: delivered_by(opened, opened.names, {b"before"}))
     opened.clients.pop("n2").leave()
@@ -96,7 +96,7 @@ def test_a_polite_leave_is_known_at_once_and_who_comes_back_is_taken_in(opened: 
     opened.wait("delivered", lambda: delivered_by(opened, opened.names, {b"after"}))
 
 
-def test_a_client_killed_while_its_host_lives_is_told_absent_or_leaves_and_comes_back(opened: Cluster) -> None:
+def test_a_client_killed_while_its_host_lives_is_told_absent_or_leaves_and_comes_back(opened: RecordedCluster) -> None:
     views = len([e for _, e in opened.clients["n1"].life.events if isinstance(e, ViewInstalled)])
     opened.clients.pop("n3").kill()
     if opened.history.promises.tells_absence:
@@ -113,7 +113,7 @@ def test_a_client_killed_while_its_host_lives_is_told_absent_or_leaves_and_comes
     opened.wait("delivered", lambda: delivered_by(opened, opened.names, {b"hello"}))
 
 
-def test_a_host_that_loses_power_is_lost_and_its_messages_are_all_or_nothing(opened: Cluster) -> None:
+def test_a_host_that_loses_power_is_lost_and_its_messages_are_all_or_nothing(opened: RecordedCluster) -> None:
     for n in range(200):
         opened.clients["n3"].say(f"last words {n}")
     client = opened.clients.pop("n3")
@@ -124,7 +124,7 @@ def test_a_host_that_loses_power_is_lost_and_its_messages_are_all_or_nothing(ope
     opened.wait("delivered", lambda: delivered_by(opened, ["n1", "n2"], {b"and on"}))
 
 
-def test_halves_of_a_cluster_never_both_have_quorum(opened: Cluster) -> None:
+def test_halves_of_a_cluster_never_both_have_quorum(opened: RecordedCluster) -> None:
     for name in ("n2", "n3"):
         opened.lab.silence(name)
     opened.wait(

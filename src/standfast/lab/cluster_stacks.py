@@ -1,7 +1,6 @@
-"""One class a stack, all driven alike: Standfast, and beside it the real Corosync with Pacemaker, and keepalived.
+"""The stacks that keep a failover IP alive in the lab, all driven alike: Standfast, Corosync with Pacemaker, and keepalived.
 
-Owns: the files each needs on the lab's hosts, how it is started, asked and told to move. Does not own: what is measured.
-The commands of a stack are found by the host's PATH: ours stand beside this Python, Debian's in /usr/sbin.
+The commands of a stack are found by the host's PATH: ours are beside this Python, Debian's in /usr/sbin.
 """
 
 from __future__ import annotations
@@ -42,7 +41,7 @@ class Stack:
     @classmethod
     def missing(cls) -> str:
         """Why it cannot run here; "" when it can."""
-        raise NotImplementedError
+        return ""
 
     def prepare(self) -> None:
         """Write the files of every host."""
@@ -54,7 +53,6 @@ class Stack:
             self.boot_host(host)
 
     def boot_host(self, host: Host) -> None:
-        """Start the daemons of one host."""
         raise NotImplementedError
 
     def configure(self) -> None:
@@ -88,7 +86,6 @@ class _OnCorosyncConf(Stack):
     """What reads corosync.conf, an authkey and crm's grammar."""
 
     def prepare(self) -> None:
-        """corosync.conf, authkey, and the crm text."""
         key = os.urandom(engine_clusters.KEY_BYTES)
         for host in self.lab.hosts.values():
             host.write(engine_clusters.CONF_PATH, engine_clusters.COROSYNC_CONF.encode())
@@ -96,7 +93,6 @@ class _OnCorosyncConf(Stack):
             host.write(engine_clusters.CRM_PATH, engine_clusters.CRM.encode())
 
     def one_shot(self) -> list[str]:
-        """`crm_attribute`."""
         return ["crm_attribute", "-t", "nodes", "-N", self._first().name, "-n", "bench", "-v"]
 
     def _first(self) -> Host:
@@ -113,17 +109,10 @@ class Standfast(_OnCorosyncConf):
     def __init__(self, lab: Lab) -> None:
         super().__init__(lab, path_of_commands())
 
-    @classmethod
-    def missing(cls) -> str:
-        """Always "": it is this project."""
-        return ""
-
     def boot_host(self, host: Host) -> None:
-        """`standfast node`."""
         host.start(["standfast", "node"], self.log(host))
 
     def configure(self) -> None:
-        """`crm configure load update` on the first node."""
         wait_until("all nodes online", self.is_settled, ONLINE_S)
         self._first().type(f"crm configure load update {engine_clusters.CRM_PATH}")
 
@@ -138,11 +127,9 @@ class Standfast(_OnCorosyncConf):
         return False
 
     def move(self, source: str, target: str) -> None:
-        """`crm resource migrate`."""
         self.lab.hosts[source].type(f"crm resource migrate ha-vip {target}")
 
     def unmove(self) -> None:
-        """`crm resource unmigrate`."""
         self._first().type("crm resource unmigrate ha-vip")
 
 
@@ -161,7 +148,6 @@ class OnCorosync(Standfast):
 
     @classmethod
     def missing(cls) -> str:
-        """Debian's daemon of that engine."""
         return engine_clusters.missing(cls.engine)
 
     def prepare(self) -> None:
@@ -205,7 +191,8 @@ class Pacemaker(_OnCorosyncConf):
         if lacking:
             return f"{', '.join(lacking)} not found: apt-get install corosync pacemaker crmsh resource-agents"
         with contextlib.suppress(OSError):
-            if len(Path("/proc/self/uid_map").read_text().split()) == 3 and _is_mapped(1):
+            mapped = [int(word) for word in Path("/proc/self/uid_map").read_text().split()]  # first inside, first outside, count
+            if len(mapped) == 3 and mapped[0] <= 1 < mapped[0] + mapped[2]:
                 return ""
         return "its daemons run as a user of their own, which a user namespace does not have: needs root"
 
@@ -219,7 +206,6 @@ class Pacemaker(_OnCorosyncConf):
             host.type("chmod 1777 /dev/shm")
 
     def boot_host(self, host: Host) -> None:
-        """corosync, then pacemakerd."""
         host.start(["sh", "-c", "corosync; sleep 0.5; exec pacemakerd"], self.log(host))
 
     def configure(self) -> None:
@@ -228,7 +214,6 @@ class Pacemaker(_OnCorosyncConf):
         self._first().type(f"crm -F configure load update {engine_clusters.CRM_PATH}")
 
     def is_settled(self) -> bool:
-        """crm_mon names all nodes online."""
         wanted = f"Online: [ {' '.join(sorted(self.lab.hosts))} ]"
         return all(wanted in host.type("crm_mon -1", check=False) for host in self.lab.hosts.values())
 
@@ -237,7 +222,6 @@ class Pacemaker(_OnCorosyncConf):
         self.lab.hosts[source].type(f"crm_resource -r ha-vip -M -N {target}")
 
     def unmove(self) -> None:
-        """`crm_resource --clear`."""
         self._first().type("crm_resource -r ha-vip -U")
 
 
@@ -250,7 +234,6 @@ class Keepalived(Stack):
 
     @classmethod
     def missing(cls) -> str:
-        """Debian's package."""
         return "" if _has("keepalived") else "keepalived not found: apt-get install keepalived"
 
     def prepare(self) -> None:
@@ -321,8 +304,3 @@ def online(host: Host) -> list[str]:
 
 def _has(command: str) -> bool:
     return shutil.which(command, path=SYSTEM_PATH) is not None
-
-
-def _is_mapped(uid: int) -> bool:
-    first, _, count = (int(word) for word in Path("/proc/self/uid_map").read_text().split()[:3])
-    return first <= uid < first + count

@@ -1,10 +1,6 @@
-"""The demo's steps: a cluster is set up as an administrator would type it, then one fault after the other.
+"""The demo's steps: a cluster is set up as an administrator would type it, then one fault follows the other.
 
-Owns: the steps, in order, and what each measured. Does not own: how it is shown (`Listener`).
-
-The demo on OpenStack: an address that the cluster has and nobody can reach, `crm openstack allow`, and what follows.
-
-Owns: the steps, in order. Does not own: the steps that are the same anywhere, the servers (openstack_servers.py).
+On OpenStack it begins with an address that the cluster has and nobody can reach, until `crm openstack allow`.
 """
 
 from __future__ import annotations
@@ -17,7 +13,7 @@ from dataclasses import field
 
 from standfast.base.dataclass import dataclass
 from standfast.lab import engine_clusters
-from standfast.lab.cluster_stacks import ON_ENGINES, FromBareHosts
+from standfast.lab.cluster_stacks import FromBareHosts
 from standfast.lab.lab_network import VIP, Host, wait_until
 from standfast.lab.openstack_servers import CLOUD, Project, dropped
 from standfast.lab.outage_measurements import BACK_S, WINDOW_S, Rig, delete_address
@@ -29,7 +25,7 @@ SEEN_S = 1.0
 
 
 @dataclass(slots=True)
-class Step:
+class DemoStep:
     """One step: what was typed (host, line), what it printed, and what came of it. `outage_s` is the longest gap in the client's
     answers; None where there was no service to interrupt yet, or where it never came back (then `is_ok` is False)."""
 
@@ -42,20 +38,15 @@ class Step:
     is_done: bool = False
 
 
-Chapter = tuple[str, Callable[[Step], None]]
+Chapter = tuple[str, Callable[[DemoStep], None]]
 
 
 class Listener:
     """Is told of the demo's progress. The base class ignores it."""
 
-    def began(self, step: Step) -> None:
-        """A step begins."""
-
-    def typed(self, host: str, line: str) -> None:
-        """Somebody types a line on a host."""
-
-    def ended(self, step: Step) -> None:
-        """A step has its result."""
+    def began(self, step: DemoStep) -> None: ...
+    def typed(self, host: str, line: str) -> None: ...
+    def ended(self, step: DemoStep) -> None: ...
 
 
 class Demonstration:
@@ -65,7 +56,7 @@ class Demonstration:
 
     def __init__(self, rig: Rig, listener: Listener, pause_s: float = PAUSE_S) -> None:
         self.rig = rig
-        self.steps: list[Step] = []
+        self.steps: list[DemoStep] = []
         self.saw_two_holders = False
         """Whether the client, within one step, got answers of one host, then of another, then of the first again."""
         self.states = dict.fromkeys(rig.lab.hosts, "off")
@@ -77,7 +68,7 @@ class Demonstration:
     def play(self) -> bool:
         """All steps; whether every one ended as it should."""
         for title, tell in self._chapters():
-            step = Step(title)
+            step = DemoStep(title)
             self.steps.append(step)
             self._listener.began(step)
             try:
@@ -93,7 +84,6 @@ class Demonstration:
         return all(step.is_ok for step in self.steps)
 
     def _chapters(self) -> list[Chapter]:
-        """Titles and what happens."""
         by_token = [("A bare host becomes a cluster with a failover IP", self._init), ("A second bare host joins it", self._join)]
         by_hand = [("Install the key and start both hosts", self._start), ("Configure the failover IP", self._configure)]
         return [
@@ -107,9 +97,7 @@ class Demonstration:
             ("kill -9 of the manager", self._kill),
         ]
 
-    # ---- steps ---------------------------------------------------------------------------------------------------
-
-    def _init(self, step: Step) -> None:
+    def _init(self, step: DemoStep) -> None:
         start_s = time.monotonic()
         host = self._hosts()[0]
         said = self._type(step, host, f"crm cluster init --vip {VIP}/24 --yes")
@@ -119,7 +107,7 @@ class Demonstration:
         first_s = self.rig.probe.first_answer_s(start_s)
         step.detail = f"served {first_s or 0:.1f} s after the command was typed"
 
-    def _join(self, step: Step) -> None:
+    def _join(self, step: DemoStep) -> None:
         start_s = time.monotonic()
         host = self._hosts()[1]
         self._say(step, host, f"crm cluster join <<< {self._token}")
@@ -129,7 +117,7 @@ class Demonstration:
         step.detail = f"both online after {time.monotonic() - start_s:.1f} s"
         self._measure(step, start_s)
 
-    def _start(self, step: Step) -> None:
+    def _start(self, step: DemoStep) -> None:
         first, second = self._hosts()
         self._type(step, first, "corosync-keygen")
         self._say(step, first, f"scp {engine_clusters.KEY_PATH} {second.name}:{engine_clusters.KEY_PATH}")
@@ -143,14 +131,14 @@ class Demonstration:
         step.detail = f"both online after {time.monotonic() - start_s:.1f} s"
         self._type(step, first, "crm status")
 
-    def _configure(self, step: Step) -> None:
+    def _configure(self, step: DemoStep) -> None:
         start_s = time.monotonic()
         self._type(step, self._hosts()[0], f"crm configure load update {engine_clusters.CRM_PATH}")
         self._served("")
         first_s = self.rig.probe.first_answer_s(start_s)
         step.detail = f"served {first_s:.1f} s after the command was typed" if first_s is not None else ""
 
-    def _cut(self, step: Step) -> None:
+    def _cut(self, step: DemoStep) -> None:
         host = self._active()
         start_s = time.monotonic()
         self._say(step, host, "(its cable is pulled)")
@@ -162,17 +150,14 @@ class Demonstration:
         lost_s = self.rig.watch.lost_s(host.name, start_s)
         step.detail = f"the lost host dropped the address after {((lost_s or start_s) - start_s) * 1000:.0f} ms" + step.detail
 
-    def _heal(self, step: Step) -> None:
+    def _heal(self, step: DemoStep) -> None:
         host = next(host for host in self._hosts() if self.states[host.name] == "cut off")
         start_s = time.monotonic()
         self._say(step, host, "(its cable is plugged in)")
         self.rig.lab.heal(host.name)
-        wait_until("both nodes online", self.rig.stack.is_settled, BACK_S)
-        self.states[host.name] = "up"
-        time.sleep(SEEN_S)
-        self._measure(step, start_s)
+        self._await_return(step, host, start_s)
 
-    def _move(self, step: Step) -> None:
+    def _move(self, step: DemoStep) -> None:
         source = self._active()
         target = next(host for host in self._hosts() if host is not source)
         start_s = time.monotonic()
@@ -181,7 +166,7 @@ class Demonstration:
         self._measure(step, start_s)
         self._type(step, source, "crm resource unmigrate ha-vip")
 
-    def _freeze(self, step: Step) -> None:
+    def _freeze(self, step: DemoStep) -> None:
         host = self._active()
         start_s = time.monotonic()
         self._say(step, host, "kill -STOP -1")
@@ -195,17 +180,14 @@ class Demonstration:
         step.detail = f"the other host serves after {back_s or 0:.1f} s; both held the address for {two_s:g} s" + step.detail
         step.is_ok = step.is_ok and not two_s
 
-    def _thaw(self, step: Step) -> None:
+    def _thaw(self, step: DemoStep) -> None:
         host = next(host for host in self._hosts() if self.states[host.name] == "frozen")
         start_s = time.monotonic()
         self._say(step, host, "kill -CONT -1")
         host.signal_all(signal.SIGCONT)
-        wait_until("both nodes online", self.rig.stack.is_settled, BACK_S)
-        self.states[host.name] = "up"
-        time.sleep(SEEN_S)
-        self._measure(step, start_s)
+        self._await_return(step, host, start_s)
 
-    def _delete(self, step: Step) -> None:
+    def _delete(self, step: DemoStep) -> None:
         host = self._active()
         start_s = time.monotonic()
         self._say(step, host, f"ip addr del {VIP} dev eth0")
@@ -214,7 +196,7 @@ class Demonstration:
         self._served("")
         self._measure(step, start_s)
 
-    def _kill(self, step: Step) -> None:
+    def _kill(self, step: DemoStep) -> None:
         host = self._active()
         start_s = time.monotonic()
         self._say(step, host, "pkill -9 sf-manager")
@@ -225,7 +207,11 @@ class Demonstration:
         self._measure(step, start_s)
         self._type(step, host, "crm status")
 
-    # ---- parts ---------------------------------------------------------------------------------------------------
+    def _await_return(self, step: DemoStep, host: Host, start_s: float) -> None:
+        wait_until("both nodes online", self.rig.stack.is_settled, BACK_S)
+        self.states[host.name] = "up"
+        time.sleep(SEEN_S)
+        self._measure(step, start_s)
 
     def _hosts(self) -> tuple[Host, Host]:
         first, second = self.rig.lab.hosts.values()
@@ -240,29 +226,20 @@ class Demonstration:
             raise TimeoutError(f"the client got no answers within {BACK_S:g} s")
         return host
 
-    def _measure(self, step: Step, start_s: float) -> None:
+    def _measure(self, step: DemoStep, start_s: float) -> None:
         step.outage_s = self.rig.probe.outage_s(start_s)
         order = self.rig.probe.served_by(start_s)
         if len(order) != len(set(order)):
             step.is_ok, self.saw_two_holders = False, True
             step.detail += f"; the client saw two hosts: {', '.join(order)}"
 
-    def _say(self, step: Step, host: Host, line: str) -> None:
+    def _say(self, step: DemoStep, host: Host, line: str) -> None:
         step.typed.append((host.name, line))
         self._listener.typed(host.name, line)
 
-    def _type(self, step: Step, host: Host, line: str) -> str:
+    def _type(self, step: DemoStep, host: Host, line: str) -> str:
         self._say(step, host, line)
         return host.type(line)
-
-
-def new_rig(engine: str = "embedded", *, is_bare: bool = False) -> Rig:
-    """The hosts, the switch and the client of the demo, on one of the three engines; `is_bare`: no file is on the hosts yet (with
-    our own engine only)."""
-    return Rig(FromBareHosts if is_bare and engine == "embedded" else ON_ENGINES[engine])
-
-
-# ---- openstack demo steps --------------------------------------------------------------------------------------------
 
 
 DEAD_S = 3.0
@@ -296,7 +273,7 @@ class OpenStackDemonstration(Demonstration):
             ("Delete the resource", self._remove),
         ]
 
-    def _boot(self, step: Step) -> None:
+    def _boot(self, step: DemoStep) -> None:
         start_s = time.monotonic()
         self._project.boot()
         self._project.plug()
@@ -306,20 +283,21 @@ class OpenStackDemonstration(Demonstration):
             f"{name} may send from {', '.join(port.addresses)}" for name, port in ports.items()
         )
 
-    def _configure(self, step: Step) -> None:
-        before = self._dropped()
+    def _configure(self, step: DemoStep) -> None:
+        before = dropped(self.rig.lab.switch) or 0
         self._type(step, self._hosts()[0], f"crm configure load update {engine_clusters.CRM_PATH}")
         wait_until("a host has the address", self.rig.watch.holders, BACK_S)
         start_s = time.monotonic()
         time.sleep(DEAD_S)
         answers = len(self.rig.probe.answers(start_s))
+        packets = (dropped(self.rig.lab.switch) or 0) - before
         step.detail = (
             f"{self.rig.watch.holders()[0]} has {VIP}; {answers} answers in {DEAD_S:g} s, "
-            f"the switch has dropped {self._dropped() - before} packets: the address is dead"
+            f"the switch has dropped {packets} packets: the address is dead"
         )
         step.is_ok = answers == 0
 
-    def _allow(self, step: Step) -> None:
+    def _allow(self, step: DemoStep) -> None:
         called, start_s = len(self._project.relay.requests), time.monotonic()
         self._type(step, self._hosts()[0], f"crm openstack allow ha-vip --cloud {CLOUD}")
         took_s = time.monotonic() - start_s
@@ -329,7 +307,7 @@ class OpenStackDemonstration(Demonstration):
         step.detail = f"{took_s:.1f} s, {calls} requests; the client's first answer after {first_s or 0:.1f} s"
         step.is_ok = all(port.allows(VIP) for port in self._project.ports().values())
 
-    def _keep(self, step: Step) -> None:
+    def _keep(self, step: DemoStep) -> None:
         first, second = self._hosts()
         start_s = time.monotonic()
         self._type(step, first, f"crm configure property openstack-cloud={CLOUD}")
@@ -339,7 +317,7 @@ class OpenStackDemonstration(Demonstration):
         vip = self._project.vips()[0]
         step.detail = f"no drift; {VIP} has a port of its own, {vip.id[:8]}, owner {vip.owner}"
 
-    def _cut(self, step: Step) -> None:
+    def _cut(self, step: DemoStep) -> None:
         before = self._records()
         called = len(self._project.relay.requests)
         super()._cut(step)
@@ -353,7 +331,7 @@ class OpenStackDemonstration(Demonstration):
         )
         step.is_ok = step.is_ok and is_same and not writes
 
-    def _overwrite(self, step: Step) -> None:
+    def _overwrite(self, step: DemoStep) -> None:
         name, start_s = self._active().name, time.monotonic()
         self._say(step, self.rig.lab.hosts[name], "(terraform apply, elsewhere)")
         self._project.overwrite_pairs(name, FOREIGN)
@@ -365,7 +343,7 @@ class OpenStackDemonstration(Demonstration):
         step.detail = f"back after {took_s:.1f} s; Terraform's {FOREIGN} {'stays' if has_both else 'is LOST'}" + step.detail
         step.is_ok = step.is_ok and has_both
 
-    def _remove(self, step: Step) -> None:
+    def _remove(self, step: DemoStep) -> None:
         first = self._hosts()[0]
         self._type(step, first, "crm resource stop ha-vip")
         self._type(step, first, "crm -w configure delete ha-vip")
@@ -374,8 +352,6 @@ class OpenStackDemonstration(Demonstration):
         step.detail = "its port and pairs are gone; left: " + "; ".join(
             f"{name} {', '.join(pairs) or 'none'}" for name, pairs in left.items()
         )
-
-    # ---- parts -------------------------------------------------------------------------------------------------------
 
     def _allowed(self) -> bool:
         return any(port.allows(VIP) for port in self._project.ports().values())
@@ -388,6 +364,3 @@ class OpenStackDemonstration(Demonstration):
 
     def _records(self) -> dict[str, int | None]:
         return {name: port.revision for name, port in self._project.ports().items()}
-
-    def _dropped(self) -> int:
-        return dropped(self.rig.lab.switch) or 0

@@ -1,12 +1,6 @@
-"""Clusters for the lab: their configuration files, and each of the three engines.
+"""Lab clusters on each of the three engines: their files, their daemons, and a client of the cluster layer on every host.
 
-Clusters on each of the three engines, in the lab: what each needs on its hosts, and a client of the cluster layer on every
-one.
-
-Owns: files and start of the engines' daemons (ours, corosync, etcd), the clients and what they were told. Does not own: what is
-promised (lab/engine_contract_check.py), what is measured (tools).
-
-The files of the cluster that the demo starts, the bench measures and the live tests type in: two hosts, one failover IP.
+COROSYNC_CONF and CRM are the cluster that the demo starts, the bench measures and the live tests use: two hosts, one failover IP.
 """
 
 from __future__ import annotations
@@ -21,25 +15,24 @@ import sys
 import threading
 import time
 from collections.abc import Callable
+from dataclasses import field
 from pathlib import Path
-from typing import Any
+from typing import Any, Self
 
-from standfast.base.ids import US_PER_MS, NodeId
+from standfast.base.dataclass import dataclass
+from standfast.base.ids import NodeId
 from standfast.config import cluster_config as config_model
 from standfast.engine.engine_contract import (
-    PROMISES,
     ClientAbsent,
     ClientEvent,
     Delivered,
     MembershipConfirmed,
-    Quorum,
     QuorumChanged,
-    Stable,
     View,
     ViewId,
     ViewInstalled,
 )
-from standfast.lab.engine_contract_check import History, Life
+from standfast.engine.engine_protocols import decode_event
 from standfast.lab.lab_network import Host, Lab, wait_until
 
 NAMES = ("test-node-1", "test-node-2")
@@ -97,9 +90,6 @@ KEY_PATH = "/etc/corosync/authkey"
 LOG_PATH = "/var/log/corosync/corosync.log"
 CRM_PATH = "/etc/corosync/ha-vip.crm"
 KEY_BYTES = 256
-
-
-# ---- engine clusters -------------------------------------------------------------------------------------------------
 
 
 ENGINES = ("embedded", "corosync", "etcd")
@@ -166,24 +156,64 @@ def _addresses(host: Host) -> str:
     return "".join(f"    ring{link}_addr: {address}\n" for link, address in enumerate((host.address, *host.further)))
 
 
-class Client:
-    """One client process on a host, and the events that it got, as lives in a History."""
+@dataclass(slots=True)
+class Life:
+    """What one client was told, with the instant of each event. `sent` are the payloads it broadcast, in order."""
 
-    def __init__(self, host: Host, node: NodeId, history: History, log: Path) -> None:
+    node: NodeId
+    events: list[tuple[int, ClientEvent]] = field(default_factory=list)
+    sent: list[bytes] = field(default_factory=list)
+    is_over: bool = False
+    left_us: int | None = None
+    """When it left of its own will: what it was promised ended there."""
+
+    @property
+    def view(self) -> View | None:
+        """The view in force."""
+        return next((e.view for _, e in reversed(self.events) if isinstance(e, ViewInstalled)), None)
+
+    @property
+    def is_quorate(self) -> bool:
+        """Whether it was told so last."""
+        for _, event in reversed(self.events):
+            if isinstance(event, ViewInstalled | QuorumChanged):
+                return event.quorum.quorate
+        return False
+
+    @property
+    def pulse_us(self) -> int:
+        """The furthest pulse."""
+        return max((e.until_us for _, e in self.events if isinstance(e, MembershipConfirmed)), default=0)
+
+    def delivered(self) -> list[bytes]:
+        """All payloads, in order."""
+        return [e.payload for _, e in self.events if isinstance(e, Delivered)]
+
+    def places(self, view: ViewId) -> dict[int, tuple[object, ...]]:
+        """What stands at each place of the order of this view."""
+        found: dict[int, tuple[object, ...]] = {}
+        for _, event in self.events:
+            match event:
+                case Delivered(of, seq, sender, payload) if of == view:
+                    found[seq] = (sender, payload)
+                case ClientAbsent(of, seq, node) if of == view and seq:
+                    found[seq] = (node,)
+        return found
+
+    def views(self) -> list[tuple[int, View]]:
+        """(instant, view), in order."""
+        return [(at_us, e.view) for at_us, e in self.events if isinstance(e, ViewInstalled)]
+
+
+class Client:
+    """One client process on a host, and the events that it got, in a new `Life` after each loss of the engine."""
+
+    def __init__(self, host: Host, node: NodeId, begin: Callable[[NodeId], Life], log: Path) -> None:
         self.host, self.node = host, node
-        self._history = history
-        self.life: Life = history.begin(node)
+        self._begin = begin
+        self.life = begin(node)
         self.filled: list[dict[str, Any]] = []
-        self._lock = threading.Lock()
-        argv = [
-            "env",
-            f"PATH={host.path}",
-            sys.executable,
-            "-m",
-            "standfast.lab.engine_test_client",
-            "-c",
-            CONF_PATH,
-        ]
+        argv = ["env", f"PATH={host.path}", sys.executable, "-m", "standfast.lab.engine_test_client", "-c", CONF_PATH]
         self._errors = log.open("ab")
         self.process = subprocess.Popen(
             host.command(argv), stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=self._errors, text=True, bufsize=1
@@ -199,7 +229,6 @@ class Client:
             self.process.stdin.flush()
 
     def say(self, text: str) -> None:
-        """Broadcast."""
         self.life.sent.append(text.encode())
         self.send(f"say {text}")
 
@@ -240,44 +269,22 @@ class Client:
         assert self.process.stdout is not None
         for line in self.process.stdout:
             fields = json.loads(line)
-            with self._lock:
-                if fields["kind"] == "lost":
-                    self.life.is_over = True
-                    self.life = self._history.begin(self.node)
-                elif fields["kind"] == "filled":
-                    self.filled.append(fields)
-                else:
-                    self.life.events.append((fields["at_us"], event_of(fields)))
-
-
-def event_of(fields: dict[str, Any]) -> ClientEvent:
-    """A printed line as the event that it was."""
-    view = ViewId(fields.get("seq", 0), NodeId(fields.get("coordinator", 0)))
-    place, reason = fields.get("place", 0), fields.get("reason", "")
-    match fields["kind"]:
-        case "view":
-            along = None if fields["transitional"] is None else tuple(fields["transitional"])
-            lists = (tuple(fields["members"]), tuple(fields["joined"]), tuple(fields["left"]), along)
-            return ViewInstalled(View(view, *lists), Quorum(fields["quorate"], 0, 0, 0, reason))
-        case "quorum":
-            return QuorumChanged(Quorum(fields["quorate"], 0, 0, 0, reason))
-        case "delivered":
-            return Delivered(view, place, NodeId(fields["sender"]), fields["payload"].encode())
-        case "stable":
-            return Stable(view, place)
-        case "absent":
-            return ClientAbsent(view, place, NodeId(fields["node"]))
-    return MembershipConfirmed(fields["until_us"])
+            if fields["kind"] == "lost":
+                self.life.is_over = True
+                self.life = self._begin(self.node)
+            elif fields["kind"] == "filled":
+                self.filled.append(fields)
+            else:
+                self.life.events.append((fields["at_us"], decode_event(bytes.fromhex(fields["encoded"]))))
 
 
 class Cluster:
-    """Nodes with one engine and a client each. Use as a context manager; `check` checks all of it against the contract."""
+    """Nodes with one engine and a client each. Use as a context manager. `begin` makes the record of what a client is told."""
 
-    def __init__(self, engine: str, count: int = 3, links: int = 1) -> None:
-        self.engine = engine
+    def __init__(self, engine: str, count: int = 3, links: int = 1, begin: Callable[[NodeId], Life] = Life) -> None:
+        self.engine, self._begin = engine, begin
         self.names = [f"n{n}" for n in range(1, count + 1)]
         self.lab = Lab([*self.names, *([STORE] if engine == "etcd" else [])], links=links)
-        self.history = History(PROMISES[engine], LEASE_MS * US_PER_MS, client_holds=engine != "embedded")
         self.clients: dict[str, Client] = {}
         try:
             self._start()
@@ -285,7 +292,7 @@ class Cluster:
             self.close()
             raise
 
-    def __enter__(self) -> Cluster:
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -300,8 +307,7 @@ class Cluster:
             host.write(CONF_PATH, text.encode())
             host.write(KEY_PATH, key, 0o400)
             start_daemons(self.engine, host, self.log(name))
-            if self.engine == "embedded":
-                host.start(["standfast", "engine"], self.log(name))
+            self.restart_engine(name)
             self.attach(name)
 
     def log(self, name: str) -> Path:
@@ -311,11 +317,11 @@ class Cluster:
     def attach(self, name: str) -> Client:
         """A new client on this host."""
         node = NodeId(self.names.index(name) + 1)
-        self.clients[name] = Client(self.lab.hosts[name], node, self.history, self.log(f"{name}-client"))
+        self.clients[name] = Client(self.lab.hosts[name], node, self._begin, self.log(f"{name}-client"))
         return self.clients[name]
 
     def restart_engine(self, name: str) -> None:
-        """The embedded engine leaves with its client: start another."""
+        """Start the embedded engine. It leaves with its client."""
         if self.engine == "embedded":
             self.lab.hosts[name].start(["standfast", "engine"], self.log(name))
 
@@ -334,15 +340,9 @@ class Cluster:
         return wait_until(f"{self.engine}: a view of {', '.join(names)}, not {self.views()}", agreed, timeout_s)
 
     def wait(self, what: str, condition: Callable[[], bool], timeout_s: float = 20.0) -> float:
-        """Wait for anything else."""
         return wait_until(f"{self.engine}: {what}", condition, timeout_s)
 
-    def check(self) -> None:
-        """Check everything that was seen against the contract."""
-        self.history.check()
-
     def close(self) -> None:
-        """Take it all down."""
         for client in self.clients.values():
             if client.process.poll() is None:
                 client.kill()

@@ -1,10 +1,9 @@
-"""One client of the cluster layer on a host, driven by lines: what the conformance suite and the bench of the engines talk to.
+"""One client of the cluster layer on a host, driven by lines: what the bench of the engines and their live tests talk to.
 
     python -m standfast.lab.engine_test_client -c FILE --run-dir DIR --state-dir DIR
 
-Reads `say TEXT`, `fill BYTES COUNT WINDOW` (messages of that size, so many on their way at once), `leave`, `quit`. Prints a
-JSON line for each event: {"at_us", "kind", ...}. With `fill`, messages are counted, not printed: {"kind": "filled", ...} says
-the result. Owns: that protocol. Does not own: the lines (runtime/), and any rule.
+It reads `say TEXT`, `fill BYTES COUNT WINDOW` (messages of that size, so many in flight at once), `leave` and `quit`. It prints a
+JSON line for each event, encoded as on the engine's socket. With `fill`, messages are only counted, and one line has the result.
 """
 
 from __future__ import annotations
@@ -18,6 +17,7 @@ import sys
 import time
 from typing import Any
 
+from standfast.base.message_frames import HEADER_BYTES
 from standfast.base.report import Refused, Report
 from standfast.daemon import connect_to_cluster_layer, paths_of
 from standfast.engine.engine_contract import (
@@ -32,6 +32,7 @@ from standfast.engine.engine_contract import (
     Stable,
     ViewInstalled,
 )
+from standfast.engine.engine_protocols import encode_event
 from standfast.runtime.manager.cluster_layer_connection import ClusterLayerConnection
 from standfast.runtime.node_start import prepare
 
@@ -46,7 +47,7 @@ class Filler:
     def __init__(self, size: int, count: int, window: int) -> None:
         self.size, self.count = max(size, _FILL.size), count
         self.window = window
-        self.sent = self.back = self.seen = 0
+        self.sent = self.back = 0
         self.latencies_us: list[int] = []
         self.first_us = self.last_us = 0
 
@@ -78,16 +79,15 @@ class Filler:
 
 
 class LineClient:
-    """The client. `seen` counts messages of all fillers, so that a client that only listens counts them, too."""
+    """Turns lines into requests, and events into lines."""
 
     def __init__(self, connection: ClusterLayerConnection) -> None:
         self._connection = connection
         self._filler: Filler | None = None
-        self._seen = 0
 
     async def run(self) -> None:
         """Until `quit`, or the end of the input."""
-        serving = asyncio.create_task(self._connection.serve(self._said, self._lost))
+        serving = asyncio.create_task(self._connection.serve(self._said, lambda reason: _print("lost", reason=reason)))
         reader = asyncio.StreamReader(limit=_LINE_BYTES_MAX)
         await asyncio.get_running_loop().connect_read_pipe(lambda: asyncio.StreamReaderProtocol(reader), sys.stdin)
         while line := await reader.readline():
@@ -117,24 +117,14 @@ class LineClient:
         match event:
             case Delivered(_, _, _, payload) if payload[:4] == _MARK:
                 self._filled(payload)
-            case ViewInstalled(view, quorum):
-                _print("view", **_view(view.id), members=view.members, joined=view.joined, left=view.left,
-                       transitional=view.transitional, quorate=quorum.quorate, reason=quorum.reason)  # fmt: skip
-            case QuorumChanged(quorum):
-                _print("quorum", quorate=quorum.quorate, reason=quorum.reason)
-            case Delivered(view, seq, sender, payload):
-                _print("delivered", **_view(view), place=seq, sender=sender, payload=payload.decode("utf-8", "replace"))
-            case Stable(view, seq):
-                if self._filler is None:
-                    _print("stable", **_view(view), place=seq)
-            case ClientAbsent(view, seq, node):
-                _print("absent", **_view(view), place=seq, node=node)
-            case MembershipConfirmed(until_us):
-                self._connection.say(Alive())
-                _print("pulse", until_us=until_us)
+            case Stable() if self._filler is not None:
+                pass
+            case ViewInstalled() | QuorumChanged() | Delivered() | Stable() | ClientAbsent() | MembershipConfirmed():
+                if isinstance(event, MembershipConfirmed):
+                    self._connection.say(Alive())
+                _print("event", encoded=encode_event(event)[HEADER_BYTES:].hex())
 
     def _filled(self, payload: bytes) -> None:
-        self._seen += 1
         filler = self._filler
         if filler is None:
             return
@@ -143,14 +133,6 @@ class LineClient:
         if filler.back == filler.count:
             self._filler = None
             _print("filled", **filler.result())
-
-    @staticmethod
-    def _lost(reason: str) -> None:
-        _print("lost", reason=reason)
-
-
-def _view(view: Any) -> dict[str, int]:
-    return {"seq": view.seq, "coordinator": view.coordinator}
 
 
 def _now_us() -> int:
@@ -168,7 +150,6 @@ def _tell(report: Report) -> None:
 
 
 def main(argv: list[str]) -> int:
-    """Run one client."""
     try:
         start = prepare(paths_of("client", argv))
 

@@ -1,12 +1,7 @@
-"""The network of the lab, and what is measured in it.
+"""The lab: a switch, hosts and a client in 172.16.0.0/24, and the two instruments that watch a failover IP there.
 
-A switch, hosts and a client: 172.16.0.0/24, and nothing beyond it.
-
-Which host's kernel has the failover IP, and since when: reported by netlink, so that no overlap is too short to be seen.
-
-What a client sees: a datagram to the failover IP every 2 ms, and which host answered each.
-
-The answering part runs on every host and answers from the address it was asked at; the asking part runs on the client.
+`HolderWatch` follows by netlink which kernel has the address, so that no overlap is too short to be seen. `Probe` is what a
+client sees: a datagram to the address every 2 ms, and which host answered it.
 """
 
 from __future__ import annotations
@@ -21,7 +16,7 @@ import tempfile
 import threading
 import time
 from bisect import bisect_left
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
 
 from standfast.base.dataclass import dataclass
@@ -55,7 +50,6 @@ mount --bind lab/shared "$0"
 
 @contextlib.contextmanager
 def opened(path: Path) -> Iterator[int]:
-    """The descriptor of a file or a folder."""
     descriptor = os.open(path, os.O_RDONLY)
     try:
         yield descriptor
@@ -74,7 +68,7 @@ class Host(Space):
         """Its addresses on the networks beyond the first."""
         self.path = path_of_commands()
         self.run(["sh", "-c", _FILES, str(shared)])
-        self.responder: Responder | None = None
+        self.responder: subprocess.Popen[bytes] | None = None
         self.daemons: list[subprocess.Popen[bytes]] = []
 
     def write(self, path: str, content: bytes, mode: int = 0o644) -> None:
@@ -84,7 +78,6 @@ class Host(Space):
         subprocess.run(command, input=content, check=True, timeout=30)
 
     def read(self, path: str) -> str:
-        """The text of a file of this host."""
         return self.run(["cat", path]).stdout
 
     def read_bytes(self, path: str) -> bytes:
@@ -116,10 +109,8 @@ class Host(Space):
 
     def close(self) -> None:
         """Power off."""
-        if self.responder is not None:
-            self.responder.close()
         super().close()
-        for daemon in self.daemons:
+        for daemon in filter(None, (self.responder, *self.daemons)):
             daemon.kill()
             daemon.wait()
 
@@ -137,13 +128,14 @@ class Lab:
         self._open: list[Space] = []
         self._watchers: list[Probe | HolderWatch] = []
         try:
-            self.switch = self._opened(Space("switch", host=False))
-            self.switch.run(["ip", "link", "add", "br0", "type", "bridge"])
-            self.switch.run(["ip", "link", "set", "br0", "up"])
+            self.switch = Space("switch", host=False)
+            self._open.append(self.switch)
+            self._add_bridge(0)
             self.hosts = {name: self._host(name, f"172.16.0.{10 * (n + 1)}") for n, name in enumerate(names)}
             self.others = {name: self._host(name, f"172.16.0.{150 + n}") for n, name in enumerate(others)}
-            self.client = self._opened(Space(client, host=False))
-            self._plug(self.client, CLIENT_IP)
+            self.client = Space(client, host=False)
+            self._open.append(self.client)
+            self._wire(self.client, 0, CLIENT_IP)
             for link in range(1, links):
                 self._further(link)
             self._introduce()
@@ -161,7 +153,7 @@ class Lab:
         """Start answering on all hosts and asking from the client."""
         for host in self.hosts.values():
             if host.responder is None:
-                host.responder = Responder(host)
+                host.responder = subprocess.Popen(_on_network(host, _ANSWER, host.name))
         self._watchers.append(probe := Probe(self.client, vip))
         return probe
 
@@ -218,7 +210,7 @@ class Lab:
     def _host(self, name: str, address: str) -> Host:
         host = Host(name, address, self.folder)
         self._open.append(host)
-        self._plug(host, address)
+        self._wire(host, 0, address)
         return host
 
     def _introduce(self) -> None:
@@ -228,17 +220,12 @@ class Lab:
         for host in (self.hosts | self.others).values():
             host.write("/etc/hosts", "".join(f"{line}\n" for line in lines).encode())
 
-    def _opened(self, space: Space) -> Space:
-        self._open.append(space)
-        return space
-
-    def _plug(self, space: Space, address: str) -> None:
-        self._wire(space, 0, address)
+    def _add_bridge(self, link: int) -> None:
+        self.switch.run(["ip", "link", "add", f"br{link}", "up", "type", "bridge"])
 
     def _further(self, link: int) -> None:
         """One more network between all the nodes."""
-        self.switch.run(["ip", "link", "add", f"br{link}", "type", "bridge"])
-        self.switch.run(["ip", "link", "set", f"br{link}", "up"])
+        self._add_bridge(link)
         for host in self.hosts.values():
             host.further.append(f"172.16.{link}.{host.address.rpartition('.')[2]}")
             self._wire(host, link, host.further[-1])
@@ -249,6 +236,12 @@ class Lab:
         self.switch.run(["ip", "link", "set", port, "master", f"br{link}", "up"])
         space.run(["ip", "addr", "add", f"{address}/24", "brd", "+", "dev", card])
         space.run(["ip", "link", "set", card, "up"])
+
+
+def _on_network(space: Space, program: str, *arguments: str) -> list[str]:
+    """A Python program on a host's network, but outside its pid namespace. It keeps running while the host is frozen, as the
+    kernel of a real host keeps answering."""
+    return ending_with_parent(["nsenter", "-t", str(space.pid), "-n", "--", sys.executable, "-uSc", _AHEAD + program, *arguments])
 
 
 def _port(name: str, link: int) -> str:
@@ -262,9 +255,8 @@ def path_of_commands() -> str:
     return f"{commands.parent}/client:{commands}:/usr/sbin:/usr/bin:/sbin:/bin"
 
 
-def wait_until(what: str, condition: object, timeout_s: float, interval_s: float = 0.02) -> float:
+def wait_until(what: str, condition: Callable[..., object], timeout_s: float, interval_s: float = 0.02) -> float:
     """Wait until `condition()` is true; returns the seconds waited, raises TimeoutError naming `what`."""
-    assert callable(condition)
     start_s = time.monotonic()
     while not condition():
         if time.monotonic() - start_s > timeout_s:
@@ -278,14 +270,14 @@ def is_possible() -> bool:
     return os.geteuid() == 0 and shutil.which("unshare") is not None and shutil.which("setpriv") is not None
 
 
-# ---- address watch ---------------------------------------------------------------------------------------------------
-
-
-_TELL = r"""
-import os, socket, struct, sys, time
-want = sys.argv[1]
-try: os.sched_setscheduler(0, os.SCHED_RR, os.sched_param(3))  # read late, the end of a hold would look late, too
+_AHEAD = r"""
+import os
+try: os.sched_setscheduler(0, os.SCHED_RR, os.sched_param(3))  # on a busy machine a delay here would look like a fault
 except OSError: pass  # not as root of a user namespace
+"""
+_TELL = r"""
+import socket, struct, sys, time
+want = sys.argv[1]
 s = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, 0)
 s.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 20)
 s.bind((0, 0x10 | 0x100))  # RTMGRP_IPV4_IFADDR, RTMGRP_IPV6_IFADDR
@@ -313,7 +305,7 @@ while True:
 
 
 @dataclass(frozen=True, slots=True)
-class Change:
+class HolderChange:
     """A host took the address or lost it (monotonic seconds)."""
 
     at_s: float
@@ -325,15 +317,13 @@ class HolderWatch:
     """Follows one address on several hosts from its construction until `close`."""
 
     def __init__(self, hosts: Mapping[str, Space], vip: str) -> None:
-        self._changes: list[Change] = []
+        self._changes: list[HolderChange] = []
         self._lock = threading.Lock()
         self._processes = []
         self._threads = []
         self._ready = threading.Semaphore(0)
         for name, host in hosts.items():
-            # Outside the host's pid namespace: it must see what the kernel does while the host is frozen.
-            command = ending_with_parent(["nsenter", "-t", str(host.pid), "-n", "--", sys.executable, "-uSc", _TELL, vip])
-            process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
+            process = subprocess.Popen(_on_network(host, _TELL, vip), stdout=subprocess.PIPE, text=True)
             thread = threading.Thread(target=self._read, args=(name, process), daemon=True)
             self._processes.append(process)
             self._threads.append(thread)
@@ -353,7 +343,7 @@ class HolderWatch:
             changes = list(self._changes)
         holding: set[str] = set()
         total_s, last_s = 0.0, since_s
-        for change in [*changes, Change(time.monotonic(), "", holds=False)]:
+        for change in [*changes, HolderChange(time.monotonic(), "", holds=False)]:
             if len(holding) > 1:
                 total_s += max(0.0, change.at_s - max(last_s, since_s))
             last_s = change.at_s
@@ -366,7 +356,6 @@ class HolderWatch:
             return next((c.at_s for c in self._changes if c.host == host and not c.holds and c.at_s >= since_s), None)
 
     def close(self) -> None:
-        """End it."""
         for process in self._processes:
             process.kill()
             process.wait()
@@ -386,24 +375,15 @@ class HolderWatch:
             if held != (holds == "1"):
                 held = not held
                 with self._lock:
-                    self._changes.append(Change(float(at), host, held))
+                    self._changes.append(HolderChange(float(at), host, held))
                     self._changes.sort(key=lambda change: change.at_s)
 
 
-# ---- client probe ----------------------------------------------------------------------------------------------------
-
-
-PORT = 7777
 INTERVAL_S = 0.002
 KEPT = 200_000
 PIPE_BYTES = 1 << 20
 """Answers of 50 s: on a busy machine this process may not read for seconds, and a full pipe would hold up who asks."""
 
-_AHEAD = r"""
-import os
-try: os.sched_setscheduler(0, os.SCHED_RR, os.sched_param(3))  # what a busy machine delays here would look like an outage
-except OSError: pass  # not as root of a user namespace
-"""
 _ANSWER = r"""
 import socket, struct, sys
 s = socket.socket(socket.AF_INET, socket.SOCK_DGRAM); s.setsockopt(socket.IPPROTO_IP, 8, 1); s.bind(("0.0.0.0", 7777))
@@ -449,21 +429,6 @@ def in_order_asked(answers: Iterable[Answered]) -> list[Answered]:
     """An answer shows who had the address when it was sent. The kernel of a host whose cable is pulled keeps what it cannot send
     (it asks for the client's MAC again), and sends it when the cable is back, seconds later."""
     return sorted(answers, key=lambda answer: answer.asked_s)
-
-
-class Responder:
-    """The answering part, on one host's network."""
-
-    def __init__(self, space: Space) -> None:
-        # Outside the host's pid namespace: a frozen host's kernel still answers, as a real one's does for what it serves.
-        inside = ["nsenter", "-t", str(space.pid), "-n", "--"]
-        command = [*inside, sys.executable, "-Sc", _AHEAD + _ANSWER, space.name]
-        self._process = subprocess.Popen(ending_with_parent(command))
-
-    def close(self) -> None:
-        """End it."""
-        self._process.kill()
-        self._process.wait()
 
 
 class Probe:
@@ -516,7 +481,6 @@ class Probe:
         return ""
 
     def close(self) -> None:
-        """End it."""
         self._process.kill()
         self._process.wait()
         self._thread.join(5)

@@ -1,13 +1,9 @@
 """The lab's hosts as servers of an OpenStack project: real records in Nova and Neutron, made and removed again.
 
-Owns: servers, their ports, the relay that lets hosts reach the API, the process that enforces the ports' addresses at the switch.
-Does not own: the services themselves (`./run test --openstack` and `./run demo --openstack` bring them up).
-
-What Neutron's agents do on a hypervisor, for the lab's switch: a port may send from its own addresses and its pairs only.
-
-Run as a program beside the lab (`python -m standfast.lab.openstack_servers CLOUD SWITCH-PID INTERFACE=PORT-ID ...`): it reads the
-ports from the API and writes nftables rules into the switch's namespace. What is enforced is egress, as Neutron's firewall does
-against spoofing: the source MAC, the source of IP, and the sender of ARP. While the API is away, the rules stay as they are.
+As a program (`python -m standfast.lab.openstack_servers CLOUD SWITCH-PID INTERFACE=PORT-ID ...`) it does for the lab's switch
+what Neutron's agents do on a hypervisor: a port may send only from its own addresses and its pairs. It reads the ports from
+the API and writes nftables rules on the source MAC, the source IP and the sender of ARP. While the API is away, the
+rules stay as they are.
 """
 
 from __future__ import annotations
@@ -161,9 +157,6 @@ class Project:
     @staticmethod
     def _interface(host: Host) -> str:
         return f"p-{host.name}"[:15]
-
-
-# ---- port security ---------------------------------------------------------------------------------------------------
 
 
 EVERY_S = 0.25

@@ -1,12 +1,6 @@
-"""What is measured on a stack, from the client's side where a client can see it; and the goals that Standfast has.
+"""What `bench failover` measures on a stack, from the client's side where a client can see it; and Standfast's goals.
 
-Owns: each fault, what counts as its result, in which order one run injects them. Does not own: how results are shown.
-All times are seconds, memory MiB, idle CPU per cent of one core. A result that did not come in time is None, and misses its goal.
-
-A busy host: endless loops on its processors while many resources are configured on it at once.
-
-Owns: the load, what is typed, what a person who asks for the status waits. Does not own: what a client sees (lab_network.py).
-The hosts of a lab share this machine's processors, so the loops burden all of them.
+Times are seconds, memory is MiB, idle CPU is % of one core. A result that did not come in time is None, and misses its goal.
 """
 
 from __future__ import annotations
@@ -32,7 +26,8 @@ ASK_EVERY_S = 0.5
 
 @dataclass(frozen=True, slots=True)
 class BusyHost:
-    """How much work there is at once."""
+    """Endless loops while many resources are configured at once. The hosts of a lab share this machine's processors, so the loops
+    burden all of them."""
 
     loops: int = 24
     resources: int = 100
@@ -73,9 +68,6 @@ class BusyHost:
 
     def _names(self) -> list[str]:
         return [f"busy-{number}" for number in range(self.resources)]
-
-
-# ---- outage measurements ---------------------------------------------------------------------------------------------
 
 
 BACK_S = 60.0
@@ -134,24 +126,20 @@ class Rig:
     def __init__(self, kind: type[Stack], load: BusyHost = BusyHost()) -> None:  # noqa: B008 frozen
         self.load = load
         self.lab = Lab(list(NAMES), others=kind.others)
-        self._ends = contextlib.ExitStack()
-        self._ends.callback(self.lab.close)
         try:
             self.stack = kind(self.lab)
             self.stack.prepare()
             self.probe: Probe = self.lab.probe()
-            self._ends.callback(self.probe.close)
             self.watch: HolderWatch = self.lab.watch()
-            self._ends.callback(self.watch.close)
         except BaseException:
-            self._ends.close()
+            self.lab.close()
             raise
 
     def __enter__(self) -> Rig:
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._ends.close()
+        self.lab.close()
 
     def cold(self) -> float | None:
         """Both nodes started at once; the configuration is typed as soon as both are online."""
@@ -179,7 +167,7 @@ class Rig:
         """A planned move to the other host."""
         source = self.settle()
         start_s = time.monotonic()
-        self.stack.move(source, self._other(source))
+        self.stack.move(source, next(name for name in self.lab.hosts if name != source))
         result = self._gap(start_s, not_from=source)
         self.stack.unmove()
         return {"move": result}
@@ -248,9 +236,6 @@ class Rig:
         back = self.probe.first_answer_s(start_s, not_from=source)
         host.signal_all(signal.SIGCONT)
         return {"freeze_back": back, "freeze_outage": outage, "freeze_two": two_s}
-
-    def _other(self, name: str) -> str:
-        return next(other for other in self.lab.hosts if other != name)
 
     def _first_answer(self, start_s: float) -> float | None:
         with contextlib.suppress(TimeoutError):

@@ -1,9 +1,6 @@
-"""A cluster of namespaces that stays up to be tried out: who its hosts are, how to get onto them, and faults by name.
+"""A cluster of namespaces that stays up to be tried out: how other terminals find it, get onto its hosts, and cause faults.
 
-Owns: the file by which other terminals find the cluster, and what each fault does. Does not own: the hosts' making
-(lab_network.py), the command line (tools/play.py).
-Everything is done from outside by `nsenter`, so that any terminal of the same user can do it. The namespaces die with the process
-that made them, and everything in them.
+Everything is done from outside by `nsenter`, so that any terminal of the same user can do it.
 """
 
 from __future__ import annotations

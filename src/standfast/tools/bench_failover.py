@@ -1,19 +1,12 @@
 """`./run bench failover`: outages as a client sees them, Standfast beside Pacemaker and keepalived, interleaved in one run.
 
-Owns: options, the table, the JSON. Does not own: what is measured (lab/outage_measurements.py) and on what
-(lab/cluster_stacks.py). Exit code 1 when a median of Standfast misses its goal.
+`bench engine`: ordered messages a second and their latency, on each engine. One member sends, always through the same client.
+Latency is from sending a message until it is delivered to its sender, with one in flight; the rate is with WINDOW in flight.
 
-`./run bench engine`: ordered messages a second and their latency, the embedded engine beside Corosync (and etcd) in one run.
+`bench membership`: one of many hosts dies; the time until the last survivor's client is told the view without it. All hosts share
+this machine's cores, so with many of them its load is measured too.
 
-Owns: the sizes, the numbers of members, the table. Does not own: the clusters (lab/engine_clusters.py), the client
-(lab/engine_test_client.py). All engines are driven through the same line by the same client; one member sends. Latency is from
-saying a message until it is delivered to its sender, with one message on its way; the rate is with WINDOW on their way.
-
-`./run bench membership`: one of many hosts dies; how long until all others have the new view.
-
-Owns: the faults, the table, Corosync's formula beside it. Does not own: the clusters (lab/engine_clusters.py).
-The time is from the fault until the last survivor's client has been told the view without the host. All hosts are namespaces of
-this machine and share its cores, so with many of them the machine's load is measured, too.
+The exit code is 1 when a median of Standfast misses its goal.
 """
 
 from __future__ import annotations
@@ -53,8 +46,7 @@ WAIT_S = 120.0
 Row = dict[str, Any]
 
 
-def bench_engines(runs: int, *, is_json: bool) -> int:
-    """Measure and print."""
+def _bench_engines(runs: int, *, is_json: bool) -> int:
     rows: list[Row] = []
     left_out = {engine: reason for engine in engine_clusters.ENGINES if (reason := engine_clusters.missing(engine))}
     for members in MEMBERS:
@@ -64,13 +56,23 @@ def bench_engines(runs: int, *, is_json: bool) -> int:
                     _tell(f"{members} members, run {run} of {runs}: {engine}")
                     rows += _measured(engine, members)
     if is_json:
-        document = {"bench": "engine", "version": __version__, "machine": {"kernel": platform.release()}, "runs": runs}
-        sys.stdout.write(json.dumps({**document, "results": rows, "left_out": left_out}, indent=1) + "\n")
+        _print_json("engine", runs, results=rows, left_out=left_out)
     else:
         _print_engines(rows)
         for reason in left_out.values():
             _tell(reason)
     return 0
+
+
+def _print_json(bench: str, runs: int, **more: object) -> None:
+    document = {"bench": bench, "version": __version__, "machine": {"kernel": platform.release()}, "runs": runs, **more}
+    print(json.dumps(document, indent=1))
+
+
+def _console(width: int) -> Console:
+    """As wide as the terminal; `width` for a pipe."""
+    console = Console()
+    return console if console.is_terminal else Console(width=width)
 
 
 def _measured(engine: str, members: int) -> list[Row]:
@@ -82,17 +84,8 @@ def _measured(engine: str, members: int) -> list[Row]:
         for size, count in SIZES:
             rate = _fill(cluster, sender, f"{size} {count} {WINDOW}")
             alone = _fill(cluster, sender, f"{size} {LATENCY_COUNT} 1")
-            rows.append(
-                {
-                    "engine": engine,
-                    "members": members,
-                    "bytes": size,
-                    "per_s": rate["per_s"],
-                    "latency_us": alone["latency_us_median"],
-                    "latency_us_p99": alone["latency_us_p99"],
-                }
-            )
-
+            latency = {"latency_us": alone["latency_us_median"], "latency_us_p99": alone["latency_us_p99"]}
+            rows.append({"engine": engine, "members": members, "bytes": size, "per_s": rate["per_s"], **latency})
     return rows
 
 
@@ -104,9 +97,6 @@ def _fill(cluster: Cluster, sender: Client, words: str) -> dict[str, Any]:
 
 
 def _print_engines(rows: Sequence[Row]) -> None:
-    console = Console()
-    if not console.is_terminal:
-        console = Console(width=110)
     table = Table(title="Ordered messages, one sender: messages/s (latency: median, 99th of 100)")
     table.add_column("members", justify="right")
     table.add_column("bytes", justify="right")
@@ -117,7 +107,7 @@ def _print_engines(rows: Sequence[Row]) -> None:
         for size, _ in SIZES:
             cells = [_middle([r for r in rows if (r["engine"], r["members"], r["bytes"]) == (e, members, size)]) for e in present]
             table.add_row(str(members), str(size), *cells)
-    console.print(table)
+    _console(110).print(table)
 
 
 def _middle(rows: Sequence[Row]) -> str:
@@ -125,9 +115,6 @@ def _middle(rows: Sequence[Row]) -> str:
         return "-"
     middle = sorted(rows, key=lambda row: row["per_s"])[len(rows) // 2]
     return f"{middle['per_s']:,.0f} ({middle['latency_us'] / 1000:.2f}, {middle['latency_us_p99'] / 1000:.2f} ms)"
-
-
-# ---- bench membership ------------------------------------------------------------------------------------------------
 
 
 NODES_MAX = 16
@@ -139,27 +126,26 @@ START_S, NEW_VIEW_S, BACK_S, CALM_S = 120.0, 30.0, 120.0, 3.0
 TOKEN_MS, COEFFICIENT_MS, CONSENSUS = 3000, 650, 1.2
 
 
-def corosync_s(nodes: int) -> float:
+def _corosync_s(nodes: int) -> float:
     """What Corosync 3.1 needs at its defaults: token with its coefficient, then consensus (corosync.conf(5))."""
     return (TOKEN_MS + COEFFICIENT_MS * max(0, nodes - 2)) * (1 + CONSENSUS) / 1000
 
 
-def bench_membership(nodes: int, runs: int, *, is_json: bool) -> int:
+def _bench_membership(nodes: int, runs: int, *, is_json: bool) -> int:
     """Measure and print; 1 when a median misses the goal."""
     rows: list[Row] = []
     with Cluster("embedded", nodes) as cluster:
         started_s = cluster.agree(*cluster.names, timeout_s=START_S)
-        _say(f"{nodes} nodes have one view {started_s:.1f} s after the last was started")
+        _tell(f"{nodes} nodes have one view {started_s:.1f} s after the last was started")
         for run in range(runs):
             for number, fault in enumerate(MEMBERSHIP_FAULTS):
                 victim = cluster.names[(2 * run + number) % nodes]
                 time.sleep(CALM_S)
                 took_s = _lost(cluster, victim, fault)
-                _say(f"run {run + 1} of {runs}: {victim} {fault}: {took_s * 1000:.0f} ms")
+                _tell(f"run {run + 1} of {runs}: {victim} {fault}: {took_s * 1000:.0f} ms")
                 rows.append({"nodes": nodes, "fault": fault, "victim": victim, "seconds": round(took_s, 3)})
     if is_json:
-        document = {"bench": "membership", "version": __version__, "machine": {"kernel": platform.release()}, "runs": runs}
-        sys.stdout.write(json.dumps({**document, "corosync_seconds": corosync_s(nodes), "results": rows}, indent=1) + "\n")
+        _print_json("membership", runs, corosync_seconds=_corosync_s(nodes), results=rows)
     else:
         _print_membership(rows, nodes)
     return int(any(statistics.median(_times(rows, fault)) > GOAL_S for fault in MEMBERSHIP_FAULTS))
@@ -172,7 +158,7 @@ def _lost(cluster: Cluster, victim: str, fault: str) -> float:
     if fault == "silent":
         cluster.lab.silence(victim)
     else:
-        _kill_engine(cluster, victim)
+        cluster.lab.hosts[victim].signal_all(signal.SIGKILL, "sf-engine")
 
     cluster.agree(*others, timeout_s=NEW_VIEW_S)
     installed_us = [
@@ -189,12 +175,6 @@ def _lost(cluster: Cluster, victim: str, fault: str) -> float:
     return (max(installed_us) - start_us) / 1e6
 
 
-def _kill_engine(cluster: Cluster, victim: str) -> None:
-    """kill -9 of the engine, by its number outside of its host's own numbering."""
-    for pid in cluster.lab.hosts[victim].named("sf-engine"):
-        os.kill(pid, signal.SIGKILL)
-
-
 def _times(rows: list[Row], fault: str) -> list[float]:
     return [row["seconds"] for row in rows if row["fault"] == fault]
 
@@ -204,15 +184,8 @@ def _print_membership(rows: list[Row], nodes: int) -> None:
     for fault in MEMBERSHIP_FAULTS:
         times = _times(rows, fault)
         middle, worst = f"{statistics.median(times) * 1000:.0f} ms", f"{max(times) * 1000:.0f} ms"
-        table.add_row(str(nodes), fault, middle, worst, str(len(times)), f"{GOAL_S:g} s", f"{corosync_s(nodes):.1f} s")
+        table.add_row(str(nodes), fault, middle, worst, str(len(times)), f"{GOAL_S:g} s", f"{_corosync_s(nodes):.1f} s")
     Console().print(table)
-
-
-def _say(text: str) -> None:
-    sys.stderr.write(f"bench: {text}\n")
-
-
-# ---- bench failover --------------------------------------------------------------------------------------------------
 
 
 EXIT_MISSED = 1
@@ -233,9 +206,9 @@ def main(argv: Sequence[str] | None = None) -> int:
 
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(EXIT_INTERRUPTED))
     if options.subject == "engine":
-        return bench_engines(options.runs, is_json=options.json)
+        return _bench_engines(options.runs, is_json=options.json)
     if options.subject == "membership":
-        return bench_membership(options.nodes, options.runs, is_json=options.json)
+        return _bench_membership(options.nodes, options.runs, is_json=options.json)
 
     kinds = [ON_ENGINES[options.engine] if name == OURS else STACKS[name] for name in options.stack]
     missing = {kind.name: reason for kind in kinds if (reason := kind.missing())}
@@ -324,9 +297,7 @@ def _one(kind: type[Stack], faults: frozenset[str], load: BusyHost, label: str, 
 
 
 def _print_table(values: Values, kinds: list[type[Stack]], failures: list[str]) -> None:
-    console = Console()
-    if not console.is_terminal:
-        console = Console(width=120)
+    console = _console(120)
     table = Table(title="What a client sees: medians (all values)", caption="two nodes in network namespaces, no tuning")
     table.add_column("measure", no_wrap=True)
     for kind in kinds:
@@ -393,13 +364,20 @@ def _options(words: Sequence[str]) -> argparse.Namespace:
     parser.add_argument("--stack", type=_some_of(STACKS), default=list(STACKS), metavar="NAME,...", help=", ".join(STACKS))
     parser.add_argument("--fault", type=_some_of(FAULTS), default=list(FAULTS), metavar="NAME,...", help=", ".join(FAULTS))
     load = BusyHost()
-    parser.add_argument("--loops", type=_count_or_none, default=load.loops, metavar="N", help="endless loops with busy")
+    parser.add_argument(
+        "--loops",
+        type=lambda text: 0 if text == "0" else _count(text),
+        default=load.loops,
+        metavar="N",
+        help="endless loops with busy",
+    )
     parser.add_argument("--resources", type=_count, default=load.resources, metavar="N", help="what it configures at once")
-    most = NODES_MAX
-    parser.add_argument("--nodes", type=_count, default=most, metavar="N", help=f"how many hosts, 3 to {most} (membership)")
+    parser.add_argument(
+        "--nodes", type=_count, default=NODES_MAX, metavar="N", help=f"how many hosts, 3 to {NODES_MAX} (membership)"
+    )
     options = parser.parse_args(words)
-    if not 3 <= options.nodes <= most:
-        parser.error(f"--nodes {options.nodes}: 3 to {most}")
+    if not 3 <= options.nodes <= NODES_MAX:
+        parser.error(f"--nodes {options.nodes}: 3 to {NODES_MAX}")
     return options
 
 
@@ -407,10 +385,6 @@ def _count(text: str) -> int:
     if not text.isdigit() or int(text) < 1:
         raise argparse.ArgumentTypeError(f"{text}: one at least")
     return int(text)
-
-
-def _count_or_none(text: str) -> int:
-    return 0 if text == "0" else _count(text)
 
 
 def _some_of(allowed: Sequence[str] | dict[str, Any]) -> Any:

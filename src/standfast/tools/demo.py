@@ -1,6 +1,5 @@
-"""`./run demo`: two hosts, one failover IP, and what goes wrong with it; live in the terminal, or as one JSON document.
+"""`standfast demo`: shows the steps of lab/demo_steps.py, live in the terminal or as one JSON document.
 
-Owns: how the story is shown. Does not own: the story (lab/demo_steps.py) and the hosts it plays on (lab/).
 Everything it makes (processes, namespaces, files) ends with it, however it ends.
 """
 
@@ -25,11 +24,12 @@ from rich.text import Text
 
 from standfast import __version__
 from standfast.base.exit_codes import EXIT_ERROR, EXIT_INTERRUPTED, EXIT_USAGE
-from standfast.lab.cluster_stacks import ON_ENGINES
-from standfast.lab.demo_steps import PAUSE_S, Demonstration, Listener, OpenStackDemonstration, Step, new_rig
+from standfast.lab.cluster_stacks import ON_ENGINES, FromBareHosts
+from standfast.lab.demo_steps import PAUSE_S, Demonstration, DemoStep, Listener, OpenStackDemonstration
 from standfast.lab.lab_network import CLIENT_IP, VIP, is_possible
 from standfast.lab.namespaces import enter_user_namespace
 from standfast.lab.openstack_servers import Project
+from standfast.lab.outage_measurements import Rig
 
 LANE_S = 6.0
 CELL_S = 0.1
@@ -71,7 +71,8 @@ def _play(options: argparse.Namespace) -> int:
     listener = Listener() if is_json else PlainLines()
     is_live = console.is_terminal and not is_json
     with contextlib.ExitStack() as ends:
-        rig = ends.enter_context(new_rig(options.engine, is_bare=not options.openstack))
+        is_bare = options.engine == "embedded" and not options.openstack
+        rig = ends.enter_context(Rig(FromBareHosts if is_bare else ON_ENGINES[options.engine]))
         heard = Listener() if is_live else listener
         if options.openstack:
             demonstration: Demonstration = OpenStackDemonstration(rig, ends.enter_context(Project(rig.lab)), heard, pause_s)
@@ -95,16 +96,13 @@ def _play(options: argparse.Namespace) -> int:
 class PlainLines(Listener):
     """The story as lines, for a pipe or a log."""
 
-    def began(self, step: Step) -> None:
-        """Its title."""
+    def began(self, step: DemoStep) -> None:
         self._line(f"== {step.title}")
 
     def typed(self, host: str, line: str) -> None:
-        """A prompt and the line."""
         self._line(f"   {typed(host, line)}")
 
-    def ended(self, step: Step) -> None:
-        """What came of it."""
+    def ended(self, step: DemoStep) -> None:
         self._line(f"   {result(step)}" + (f"; served by {step.holder}" if step.holder else ""))
 
     @staticmethod
@@ -113,7 +111,7 @@ class PlainLines(Listener):
         sys.stdout.flush()
 
 
-def result(step: Step) -> str:
+def result(step: DemoStep) -> str:
     """A step's result in words."""
     gap = "" if step.outage_s is None else f"longest gap {shown(step.outage_s)}"
     words = "; ".join(part for part in (gap, step.detail.removeprefix("; ")) if part)
@@ -149,9 +147,6 @@ def as_json(demonstration: Demonstration) -> dict[str, Any]:
             for step in demonstration.steps
         ],
     }
-
-
-# ---- the live picture --------------------------------------------------------------------------------------------------
 
 
 def picture(demonstration: Demonstration) -> Group:
@@ -231,7 +226,7 @@ def typed(host: str, line: str) -> str:
     return f"{host}{' ' if line.startswith('(') else '# '}{line}"
 
 
-def _mark(step: Step) -> Text:
+def _mark(step: DemoStep) -> Text:
     return Text("●", "yellow") if not step.is_done else Text("✓", "green") if step.is_ok else Text("✗", "red")
 
 

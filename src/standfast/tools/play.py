@@ -1,8 +1,4 @@
-"""`standfast play`: a cluster to play with, on this machine, out of namespaces. It ends without a trace.
-
-Owns: the command line, and the prompt of the terminal that it was started in. Does not own: hosts and faults
-(lab/play_cluster.py).
-"""
+"""`standfast play`: the command line and the prompt of a cluster to play with (lab/play_cluster.py). It ends without a trace."""
 
 from __future__ import annotations
 

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from tests.engine_contract_check import History
 from tests.repeats import examples
 
 from standfast.base.byte_reader import Malformed
@@ -49,7 +50,7 @@ from standfast.engine.engine_contract import (
 )
 from standfast.engine.engine_effects import Persist, Requested, ToClient
 from standfast.engine.view_numbers import SEQ_FILE
-from standfast.lab.engine_contract_check import History, Life
+from standfast.lab.engine_clusters import Life
 
 A, B, C = NodeId(1), NodeId(2), NodeId(3)
 MS = 1000

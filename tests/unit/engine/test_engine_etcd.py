@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from tests.engine_contract_check import History
 
 from standfast.base.byte_reader import Malformed
 from standfast.base.effects import SetTimer, TimerFired
@@ -34,7 +35,7 @@ from standfast.engine.etcd_effects import (
 )
 from standfast.engine.etcd_engine import EtcdEngine
 from standfast.engine.view_numbers import SEQ_FILE
-from standfast.lab.engine_contract_check import History, Life
+from standfast.lab.engine_clusters import Life
 
 A, B, C = NodeId(1), NodeId(2), NodeId(3)
 MS, TTL_S = 1000, 5

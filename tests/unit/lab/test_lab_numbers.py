@@ -10,7 +10,7 @@ import pytest
 
 from standfast.config.parse_corosync_conf import parse_config
 from standfast.lab import engine_clusters
-from standfast.lab.lab_network import Answered, Change, HolderWatch, Probe
+from standfast.lab.lab_network import Answered, HolderChange, HolderWatch, Probe
 from standfast.lab.outage_measurements import MEASURES, Measure
 from standfast.tools import bench_failover
 
@@ -40,7 +40,7 @@ def probe_of(*answers: tuple[float, str]) -> Probe:
 
 def watch_of(*changes: tuple[float, str, bool]) -> HolderWatch:
     watch = HolderWatch({}, "172.16.0.100")
-    watch._changes += [Change(*change) for change in changes]
+    watch._changes += [HolderChange(*change) for change in changes]
     return watch
 
 

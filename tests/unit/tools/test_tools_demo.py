@@ -8,7 +8,7 @@ from typing import cast
 import pytest
 from rich.console import Console
 
-from standfast.lab.demo_steps import Demonstration, OpenStackDemonstration, Step
+from standfast.lab.demo_steps import Demonstration, DemoStep, OpenStackDemonstration
 from standfast.tools.demo import fitting_summary
 
 ONE, TWO = "test-node-1", "test-node-2"
@@ -27,7 +27,7 @@ def played(kind: type[Demonstration]) -> Demonstration:
     steps = []
     for at, title in enumerate(titles):
         detail = DETAILS[at // 2] if at % 2 == 0 else ""
-        steps.append(Step(title, [(ONE, f"crm configure load update /root/{at}.crm")], 0.464, TWO, detail, is_done=True))
+        steps.append(DemoStep(title, [(ONE, f"crm configure load update /root/{at}.crm")], 0.464, TWO, detail, is_done=True))
     return cast("Demonstration", SimpleNamespace(steps=steps, saw_two_holders=False, states={ONE: "up", TWO: "up"}))
 
 

@@ -13,10 +13,10 @@ from dataclasses import field, replace
 from itertools import combinations
 
 from standfast.base.dataclass import dataclass
-from standfast.base.ids import NodeId
+from standfast.base.ids import US_PER_MS, NodeId
 from standfast.engine.engine_contract import (
+    PROMISES,
     ClientAbsent,
-    ClientEvent,
     Delivered,
     Guarantees,
     MembershipConfirmed,
@@ -26,58 +26,10 @@ from standfast.engine.engine_contract import (
     ViewId,
     ViewInstalled,
 )
+from standfast.lab.engine_clusters import LEASE_MS, Cluster, Life
 
 PLACES = 1 << 62
 """Beyond every place of an order."""
-
-
-@dataclass(slots=True)
-class Life:
-    """What one client was told, with the instant of each event. `sent` are the payloads it broadcast, in order."""
-
-    node: NodeId
-    events: list[tuple[int, ClientEvent]] = field(default_factory=list)
-    sent: list[bytes] = field(default_factory=list)
-    is_over: bool = False
-    left_us: int | None = None
-    """When it left of its own will: what it was promised ended there."""
-
-    @property
-    def view(self) -> View | None:
-        """The view in force."""
-        return next((e.view for _, e in reversed(self.events) if isinstance(e, ViewInstalled)), None)
-
-    @property
-    def is_quorate(self) -> bool:
-        """Whether it was told so last."""
-        for _, event in reversed(self.events):
-            if isinstance(event, ViewInstalled | QuorumChanged):
-                return event.quorum.quorate
-        return False
-
-    @property
-    def pulse_us(self) -> int:
-        """The furthest pulse."""
-        return max((e.until_us for _, e in self.events if isinstance(e, MembershipConfirmed)), default=0)
-
-    def delivered(self) -> list[bytes]:
-        """All payloads, in order."""
-        return [e.payload for _, e in self.events if isinstance(e, Delivered)]
-
-    def places(self, view: ViewId) -> dict[int, tuple[object, ...]]:
-        """What stands at each place of the order of this view."""
-        found: dict[int, tuple[object, ...]] = {}
-        for _, event in self.events:
-            match event:
-                case Delivered(of, seq, sender, payload) if of == view:
-                    found[seq] = (sender, payload)
-                case ClientAbsent(of, seq, node) if of == view and seq:
-                    found[seq] = (node,)
-        return found
-
-    def views(self) -> list[tuple[int, View]]:
-        """(instant, view), in order."""
-        return [(at_us, e.view) for at_us, e in self.events if isinstance(e, ViewInstalled)]
 
 
 class History:
@@ -181,6 +133,18 @@ class History:
                 if nth:
                     assert life.node not in view.joined
                 assert all(node in view.members for node in view.joined)
+
+
+class RecordedCluster(Cluster):
+    """A live cluster with the history of all its clients."""
+
+    def __init__(self, engine: str, count: int = 3, links: int = 1) -> None:
+        self.history = History(PROMISES[engine], LEASE_MS * US_PER_MS, client_holds=engine != "embedded")
+        super().__init__(engine, count, links, self.history.begin)
+
+    def check(self) -> None:
+        """Check everything that was seen against the contract."""
+        self.history.check()
 
 
 @dataclass(slots=True)
