@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Container, Iterator
-from contextlib import AbstractContextManager, ExitStack, contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
 from functools import partial
 from itertools import groupby
@@ -46,8 +46,7 @@ from tests.differential.known_inputs import (
 )
 
 from standfast.scheduler.memory import Colocation
-from standfast.scheduler.placement import assign_resources, clone_placement, colocation_scores
-from standfast.scheduler.placement.colocation_scores import add_this_with, add_with_this
+from standfast.scheduler.placement import colocation_scores
 
 AFTER_STATUS = ("scores", "transition", "execution", "revised", "graph")
 
@@ -307,18 +306,14 @@ DECISIONS = (
 def _first_colocation_repeated() -> Iterator[None]:
     """Of several colocations that a member of a group or clone takes over from it, only the first, as often as there are any."""
 
-    def repeated(found: list[Colocation], more: list[Colocation], add: Callable[[list[Colocation], Colocation], None]) -> None:
+    def repeated(found: list[Colocation], more: list[Colocation], as_primary: bool) -> None:
         if not found:
             found.extend(more)
             return
         for _ in more:
-            add(found, more[0])
+            colocation_scores.add_colocation(found, more[0], as_primary)
 
-    with ExitStack() as patches:
-        for name, add in (("extend_this_with", add_this_with), ("extend_with_this", add_with_this)):
-            for module in (clone_placement, assign_resources, colocation_scores):
-                if hasattr(module, name):
-                    patches.enter_context(patch.object(module, name, partial(repeated, add=add)))
+    with patch.object(colocation_scores, "add_colocations", repeated):
         yield
 
 

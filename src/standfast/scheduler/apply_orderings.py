@@ -10,7 +10,8 @@ from __future__ import annotations
 
 from standfast.base.cib_values import INFINITY
 from standfast.base.report import warning
-from standfast.scheduler.actions.action_table import find_by_key, find_task, get_action, members_newest, relate, set_reason
+from standfast.scheduler.actions.action_table import find_all, find_by_key, find_task, get_action, members_newest, relate
+from standfast.scheduler.actions.current_locations import assigned_to
 from standfast.scheduler.build_graph import waits_for
 from standfast.scheduler.cluster_options import Role, is_true
 from standfast.scheduler.flags_and_records import ALWAYS, MIGRATABLE, MIGRATION_ABORT, ON_PATH, OPTIONAL, PSEUDO, RUNNABLE, Order
@@ -24,10 +25,8 @@ def apply_orderings(cluster: Cluster) -> None:
     for order in cluster.orderings:
         if order.first_rsc is not None:
             _order_first(cluster, order.first_rsc, order)
-        elif order.then_rsc is not None:
-            _order_after(order.first, order.then_rsc, order)
-        elif order.first is not None and order.then is not None:
-            relate(order.first, order.then, order.flags)
+        elif order.first is not None:
+            _order_after(order.first, order)
     for op in list(reversed(cluster.actions)):
         block_dependents(cluster, op)
     order_probes(cluster)
@@ -42,48 +41,31 @@ def _split(key: str, rsc_id: str) -> tuple[str, int]:
     return task, int(interval) if interval.isdigit() else 0
 
 
-def _find(rsc: Resource, key: str, owner: Resource) -> list[Op]:
-    found = find_by_key(rsc, key, None)
-    if not found:
-        # The ordering may have been made for another resource's key (such as an instance's parent).
-        task, interval = _split(key, owner.id)
-        found = find_by_key(rsc, op_key(rsc.id, task, interval), None)
-    found.reverse()
-    return found
+def _find(rsc: Resource, key: str) -> list[Op]:
+    # The ordering may have been made for another resource's key (such as an instance's parent).
+    return find_by_key(rsc, key, None) or find_by_key(rsc, op_key(rsc.id, *_split(key, rsc.id)), None)
 
 
 def _order_first(cluster: Cluster, rsc: Resource, order: Ordering) -> None:
-    firsts = [order.first] if order.first is not None else list(reversed(_find(rsc, order.first_key, rsc)))
+    firsts = [order.first] if order.first is not None else _find(rsc, order.first_key)
     if not firsts and rsc is not order.then_rsc:
         task, interval = _split(order.first_key, rsc.id)
-        role = state(rsc)
+        role = _highest_role(rsc)
         if not ((role == Role.STOPPED and task == "stop") or (role == Role.UNPROMOTED and task == "demote")):
             firsts = [get_action(cluster, rsc, task, None, optional=True, interval_ms=interval)]
-    then_rsc = order.then_rsc
-    if then_rsc is None:
-        if order.then is None:
-            return
-        then_rsc = order.then.rsc
     for first in firsts:
-        if then_rsc is None:
-            assert order.then is not None
-            relate(first, order.then, order.flags)
-        else:
-            _order_after(first, then_rsc, order)
+        _order_after(first, order)
 
 
-def _order_after(first: Op | None, rsc: Resource, order: Ordering) -> None:
-    flags = order.flags
-    thens = [order.then] if order.then is not None else list(reversed(_find(rsc, order.then_key, rsc)))
-    if first is not None and first.rsc is rsc and first.flags & MIGRATION_ABORT:
+def _order_after(first: Op, order: Ordering) -> None:
+    rsc, flags = order.then_rsc, order.flags
+    if first.rsc is rsc and first.flags & MIGRATION_ABORT:
         flags &= ~Order.FIRST_IMPLIES_THEN
-    if first is None and not flags & Order.FIRST_IMPLIES_THEN:
-        return
-    for then in thens:
-        if first is not None:
+    if order.then is not None:
+        relate(first, order.then, flags)
+    elif rsc is not None:
+        for then in _find(rsc, order.then_key):
             relate(first, then, flags)
-        else:
-            then.flags &= ~RUNNABLE
 
 
 def _is_circular(cluster: Cluster, op: Op, relation: Relation) -> bool:
@@ -107,11 +89,7 @@ def _disable_invalid(cluster: Cluster) -> None:
         if relation.op is start:
             return True
         relation.op.flags |= ON_PATH
-        found = False
-        for before in reversed(relation.op.before):
-            found = loops(start, relation.op, before)
-            if found:
-                break
+        found = any(loops(start, relation.op, before) for before in reversed(relation.op.before))
         relation.op.flags &= ~ON_PATH
         return found
 
@@ -127,7 +105,7 @@ def order_probes(cluster: Cluster) -> None:
     restarts = any(op.task in ("stop", "demote") and not op.flags & PSEUDO for op in cluster.actions)
     for rsc in cluster.resources:
         for leaf in primitives(rsc):
-            for probe in reversed(find_by_key(leaf, op_key(leaf.id, "monitor"), None)):
+            for probe in reversed(find_all(leaf, "monitor")):
                 for after in list(reversed(probe.after)):
                     _order_starts(probe, after)
                     if restarts:  # otherwise there is nothing to find further down
@@ -163,7 +141,7 @@ def _order_restarts(cluster: Cluster, probe: Op, after: Op) -> None:
         rsc = op.rsc
         if rsc is not None and rsc.variant == Variant.PRIMITIVE and rsc is not probe.rsc:
             opposite = {"start": "stop", "promote": "demote"}.get(op.task)
-            for then in reversed(find_by_key(rsc, op_key(rsc.id, opposite), None)) if opposite else ():
+            for then in reversed(find_all(rsc, opposite)) if opposite else ():
                 if not then.flags & PSEUDO:
                     relate(probe, then, Order.ORDERED)
         waiting += _followers(cluster, probe.rsc, op)
@@ -189,25 +167,23 @@ def _followers(cluster: Cluster, probed: Resource, op: Op) -> list[Op]:
     return found
 
 
+def _is_stop(op: Op | None, key: str) -> bool:
+    return key.endswith("_stop_0") if op is None else op.task == "stop"
+
+
 def _order_after_stop(order: Ordering) -> None:
     if order.flags == Order.NONE or order.first_rsc is None or order.first_rsc is order.then_rsc:
         return
-    if order.first is not None:
-        if order.first.task != "stop":
-            return
-    elif not order.first_key.endswith("_stop_0"):
+    if not _is_stop(order.first, order.first_key):
         return
-
-    if order.then_rsc is not None and order.first_rsc.launcher is order.then_rsc:
+    if order.then_rsc is not None and order.first_rsc.launcher is order.then_rsc and _is_stop(order.then, order.then_key):
         # No probe inside a launcher that stops: it may be for after its start, which would make a cycle.
-        then_task = order.then.task if order.then is not None else ""
-        if then_task == "stop" or (order.then is None and order.then_key.endswith("_stop_0")):
-            return
+        return
 
     flags = Order.ORDERED | order.flags & (Order.IF_FIRST_UNMIGRATABLE | Order.IF_ON_SAME_NODE)
     if order.flags in (Order.IF_REQUIRED_ON_SAME_NODE, Order.IF_ON_SAME_NODE_OR_TARGET):
         flags = order.flags
-    probes = find_by_key(order.first_rsc, op_key(order.first_rsc.id, "monitor"), None)
+    probes = find_all(order.first_rsc, "monitor")
     if order.then is not None:
         thens = [order.then]
     elif order.then_rsc is not None:
@@ -257,14 +233,14 @@ def clear_because(op: Op, flag: int, cause: Op) -> None:
     op.flags &= ~flag
     if op.rsc is not cause.rsc:
         subject = "" if cause.rsc is None else f" {cause.rsc.id}"
-        set_reason(op, f"{_WORDS[flag]}{subject} {cause.task}", overwrite=False)
+        op.reason = op.reason or f"{_WORDS[flag]}{subject} {cause.task}"
 
 
 def _asymmetric(first: Op, then: Op) -> None:
     if then.rsc is None or first.flags & RUNNABLE:
         return
     if then.flags & OPTIONAL:
-        role = state(then.rsc)
+        role = _highest_role(then.rsc)
         if role == Role.STOPPED and then.task == "stop":
             return
         if role >= Role.STARTED and then.task == "start" and then.node is not None and then.rsc.active_nodes == [then.node]:
@@ -273,11 +249,8 @@ def _asymmetric(first: Op, then: Op) -> None:
     clear_because(then, RUNNABLE, first)
 
 
-def state(rsc: Resource, current: bool = True) -> Role:
-    """The highest role of a resource's members (its own, for a primitive)."""
-    if rsc.children:
-        return max(state(child, current) for child in rsc.children)
-    return rsc.role if current else rsc.next_role
+def _highest_role(rsc: Resource) -> Role:
+    return max(leaf.role for leaf in primitives(rsc))
 
 
 def _restart(first: Op, then: Op, wanted: int) -> None:
@@ -287,9 +260,7 @@ def _restart(first: Op, then: Op, wanted: int) -> None:
     stops = wanted & RUNNABLE and not then.flags & RUNNABLE and then.rsc.managed and first.rsc is then.rsc
     if not restarts and not stops:
         return
-    if first.flags & RUNNABLE:
-        clear_because(first, OPTIONAL, then)
-    if not then.flags & OPTIONAL:
+    if first.flags & RUNNABLE or not then.flags & OPTIONAL:
         clear_because(first, OPTIONAL, then)
     if not then.flags & MIGRATABLE:
         clear_because(first, MIGRATABLE, then)
@@ -297,9 +268,8 @@ def _restart(first: Op, then: Op, wanted: int) -> None:
         clear_because(then, RUNNABLE, first)
 
 
-def update_ordered(cluster: Cluster, first: Op, then: Op, node: Node | None, flags: int, wanted: int, kind: int) -> int:
+def update_ordered(cluster: Cluster, first: Op, then: Op, _node: Node | None, flags: int, wanted: int, kind: int) -> int:
     """Let one kind of ordering change two actions of primitives; `flags` are the first's, `wanted` those that count."""
-    del node
     then_before, first_before = then.flags, first.flags
     if kind & Order.ASYMMETRIC:
         _asymmetric(first, then)
@@ -334,7 +304,7 @@ def _change_first(first: Op, then: Op, flags: int, wanted: int, kind: int) -> No
         if not then.flags & MIGRATABLE:
             clear_because(first, MIGRATABLE, then)
     if kind & Order.UNMIGRATABLE_THEN_BLOCKS and wanted & OPTIONAL:
-        if not then.has(MIGRATABLE | RUNNABLE):
+        if not (then.flags & MIGRATABLE and then.flags & RUNNABLE):
             clear_because(first, RUNNABLE, then)
         if not then.flags & OPTIONAL:
             clear_because(first, OPTIONAL, then)
@@ -362,12 +332,6 @@ def group_update_ordered(cluster: Cluster, first: Op, then: Op, node: Node | Non
         if member_op is not None:
             changed |= member.act().update_ordered(cluster, first, member_op, node, flags, wanted, kind)
     return changed
-
-
-def primitive_action_flags(op: Op, node: Node | None) -> int:
-    """The flags of a primitive's action, unchanged."""
-    del node
-    return op.flags
 
 
 def group_action_flags(op: Op, node: Node | None) -> int:
@@ -437,25 +401,13 @@ def update_action(cluster: Cluster, then: Op) -> None:
             update_action(cluster, relation.op)
 
 
-def group_location(rsc: Resource) -> Node | None:
-    """The one node that all members are assigned to, if it is one entry only (as Pacemaker counts)."""
-    found: list[Node] = []
-    for child in rsc.children:
-        if child.children:
-            inner = group_location(child)
-            found += [] if inner is None else [inner]
-        elif child.assigned is not None and child.assigned not in found:
-            found.append(child.assigned)
-    return found[0] if len(found) == 1 else None
-
-
 def _update_pair(cluster: Cluster, relation: Relation, then: Op, changed: int) -> int:
     first = relation.op
     first_node, then_node = first.node, then.node
     if first.rsc is not None and first.rsc.variant == Variant.GROUP and first.task == "start":
-        first_node = group_location(first.rsc)
+        first_node = assigned_to(first.rsc)
     if then.rsc is not None and then.rsc.variant == Variant.GROUP and then.task == "start":
-        then_node = group_location(then.rsc)
+        then_node = assigned_to(then.rsc)
     if relation.flags & Order.IF_ON_SAME_NODE and None not in (first_node, then_node) and first_node is not then_node:
         relation.flags = Order.NONE
         return changed
@@ -569,7 +521,7 @@ def _block(cluster: Cluster, rsc: Resource, task: str, cause: Resource) -> None:
     for op in reversed(rsc.actions):
         if op.flags & RUNNABLE and op.task == task:
             op.flags &= ~RUNNABLE
-            set_reason(op, f"colocation with {cause.id}", overwrite=False)
+            op.reason = op.reason or f"colocation with {cause.id}"
             block_dependents(cluster, op)
             update_action(cluster, op)
     for child in rsc.children:

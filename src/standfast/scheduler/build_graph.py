@@ -1,23 +1,11 @@
-"""The transition graph, built from the actions that were decided.
+"""Builds the transition graph from the decided actions: which go in, their inputs, their attributes, and why each is done.
 
-The transition graph from the actions that were decided: resources in order, each one's newest action first.
-
-The transition graph: typed actions and their inputs, and its XML in Pacemaker's form.
-
-Which actions go into the graph, and which of their relations become inputs.
-
-Where an unfencing and the stops before it wait for each other.
-
-What runs on a node without access stops before the node gets it, and probes of what needs access come after. The stop of a
-group's member waits for the probe of another member that has none yet: each waits for the next, and nothing is ever started or
-stopped. A stop need not know what a probe will find, so it goes first. Pacemaker's transition ends there (docs/adr/0012).
-
-A sentence for each action: why it is done.
+Resources come in their order, and each one's newest action first.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -27,7 +15,7 @@ from standfast.scheduler.actions.clone_actions import create_notifications
 from standfast.scheduler.actions.current_locations import current_node
 from standfast.scheduler.actions.operation_settings import host_address, meta_name, rsc_params
 from standfast.scheduler.cluster_options import FEATURE_SET, Role, int_or, interval_ms
-from standfast.scheduler.decision import Action, ActionKind, Graph
+from standfast.scheduler.decision import Action, ActionKind, Graph, followers_of, reachable
 from standfast.scheduler.flags_and_records import (
     ALWAYS,
     DEDUPLICATED,
@@ -39,7 +27,7 @@ from standfast.scheduler.flags_and_records import (
     RUNNABLE,
     Order,
 )
-from standfast.scheduler.memory import BundleData, Cluster, Node, Op, Relation, Resource, Variant, op_key
+from standfast.scheduler.memory import Cluster, Node, Op, Relation, Resource, Variant, lineage, op_key
 
 MAINTENANCE_NODES = "maintenance_nodes"
 CIRCLE: Final = ("scheduler.circle", "orderings form a circle")
@@ -63,7 +51,6 @@ def build_graph(cluster: Cluster) -> Graph:
         cluster_delay_ms=interval_ms(cluster.option("cluster-delay")),
         stonith_timeout_ms=interval_ms(cluster.option("fencing-timeout")),
         failed_start_offset="INFINITY" if cluster.start_failure_fatal else "1",
-        failed_stop_offset="INFINITY",
         batch_limit=int_or(cluster.option("batch-limit"), 0),
         migration_limit=limit if limit > 0 else -1,
         recheck_by_s=cluster.recheck_by_s or None,
@@ -75,37 +62,20 @@ def _executable(cluster: Cluster, actions: list[Action]) -> list[Action]:
 
     Pacemaker leaves them in, and its transition then ends early; without them the same actions are carried out (docs/adr/0012).
     """
-    possible = _possible(actions)
+    possible = reachable(actions)
     if len(possible) < len(actions) and cluster.unfencing:
         actions = without_unfencing_circles(actions)
-        possible = _possible(actions)
+        possible = reachable(actions)
     if len(possible) == len(actions):
         return actions
-    in_circle = {action.id for action in actions} - _possible(actions, known=frozenset(action.id for action in actions))
+    ids = {action.id for action in actions}
+    in_circle = ids - reachable(actions, known=ids)
     for action in actions:
         if action.id not in possible:
             what = f"{action.operation_key} on {action.node}" if action.node else action.operation_key
             code, why_not = CIRCLE if action.id in in_circle else BLOCKED
             cluster.tell(warning(code, f"{what} is left out", why_not))
     return [action for action in actions if action.id in possible]
-
-
-def _possible(actions: list[Action], known: frozenset[int] | None = None) -> set[int]:
-    """The actions whose turn comes, by id. With `known`, nobody waits for what is not among these."""
-    waiting = {action.id: sum(known is None or needed in known for needed in action.inputs) for action in actions}
-    followers: dict[int, list[int]] = {}
-    for action in actions:
-        for needed in action.inputs:
-            followers.setdefault(needed, []).append(action.id)
-    ready = [action_id for action_id, count in waiting.items() if count == 0]
-    possible = set(ready)
-    while ready:
-        for follower in followers.get(ready.pop(), ()):
-            waiting[follower] -= 1
-            if waiting[follower] == 0:
-                possible.add(follower)
-                ready.append(follower)
-    return possible
 
 
 def _maintenance_of(cluster: Cluster) -> tuple[tuple[str, str], ...]:
@@ -123,7 +93,10 @@ def _add_resource(cluster: Cluster, rsc: Resource, actions: list[Action]) -> Non
         for child in rsc.children:
             _add_resource(cluster, child, actions)
     if rsc.replicas is not None:
-        _add_bundle(cluster, rsc.replicas, actions)
+        # The bundle's own pseudo-actions come with those of no resource.
+        inside = [] if rsc.replicas.clone is None else [rsc.replicas.clone]
+        for part in (*inside, *(one for replica in rsc.replicas.all for one in replica.implied)):
+            _add_resource(cluster, part, actions)
         return
     for op in reversed(rsc.actions):
         _add(cluster, op, actions)
@@ -131,20 +104,10 @@ def _add_resource(cluster: Cluster, rsc: Resource, actions: list[Action]) -> Non
         _add_resource(cluster, child, actions)
 
 
-def _add_bundle(cluster: Cluster, data: BundleData, actions: list[Action]) -> None:
-    """What runs inside, then each replica; the bundle's own pseudo-actions come with those of no resource."""
-    if data.clone is not None:
-        _add_resource(cluster, data.clone, actions)
-    for replica in data.all:
-        for one in (replica.ip, replica.container, replica.remote):
-            if one is not None:
-                _add_resource(cluster, one, actions)
-
-
 def _deduplicate(op: Op) -> None:
     """One relation per action, by id; `before` stays in order, as it is read from the end."""
     merged: dict[int, Relation] = {}
-    newest_first = list(reversed(op.before))
+    newest_first = op.before[::-1]
     for relation in sorted(newest_first, key=lambda r: r.op.id):
         kept = merged.get(relation.op.id)
         if kept is None:
@@ -182,18 +145,17 @@ def _kind(op: Op) -> ActionKind:
 def _action(cluster: Cluster, op: Op, inputs: tuple[int, ...]) -> Action:
     kind = _kind(op)
     rsc = op.rsc
-    placed = op.node is not None and (kind != ActionKind.PSEUDO or op.task == "stonith")
-    if placed and op.node is not None:
-        op.meta["on_node"], op.meta["on_node_uuid"] = op.node.name, op.node.id
-    priority = max(0 if rsc is None else rsc.priority, op.priority)
-    gateway = router(op) if placed else None
+    node = op.node if kind != ActionKind.PSEUDO or op.task == "stonith" else None
+    if node is not None:
+        op.meta["on_node"], op.meta["on_node_uuid"] = node.name, node.id
+    gateway = None if node is None else router(op)
     return Action(
         id=op.id,
         kind=kind,
         operation=op.task,
         operation_key=_operation_key(op),
-        node=op.node.name if placed and op.node is not None else "",
-        node_id=op.node.id if placed and op.node is not None else "",
+        node="" if node is None else node.name,
+        node_id="" if node is None else node.id,
         resource="" if rsc is None else _xml_id(rsc),
         long_id="" if rsc is None else _long_id(rsc),
         internal_key="" if rsc is None or not rsc.history_id else op.key,
@@ -201,10 +163,10 @@ def _action(cluster: Cluster, op: Op, inputs: tuple[int, ...]) -> Action:
         interval_ms=int_or(op.meta.get("interval"), 0),
         attributes=_attributes(cluster, op),
         inputs=inputs,
-        priority=max(priority, 0),
+        priority=max(0 if rsc is None else rsc.priority, op.priority, 0),
         timeout_ms=int_or(op.meta.get("timeout"), 0) + int_or(op.meta.get("start-delay"), 0),
         router_node="" if gateway is None else gateway.name,
-        downed=_downed(op) if placed else (),
+        downed=() if node is None else _downed(op, node),
         maintenance=_maintenance_of(cluster) if op.task == MAINTENANCE_NODES else (),
         why=why(op),
         shutdown_lock_s=_lock_time(op),
@@ -255,15 +217,12 @@ def _lock_time(op: Op) -> int:
     return rsc.lock_time_s
 
 
-def _downed(op: Op) -> tuple[str, ...]:
+def _downed(op: Op, node: Node) -> tuple[str, ...]:
     """Ids of the nodes that an action brings down: a fenced one's guests with it, and the remote node of a closed connection."""
-    if op.node is None:
-        return ()
     if op.task == "do_shutdown":
-        return (op.node.id,)
+        return (node.id,)
     if op.task == "stonith" and op.meta.get("stonith_action", "on") != "on":
-        guests = (rsc.id for rsc in op.node.running if rsc.connection and rsc.launcher is not None)
-        return (op.node.id, *guests)
+        return (node.id, *(rsc.id for rsc in node.running if rsc.connection and rsc.launcher is not None))
     if op.rsc is not None and op.rsc.connection and op.task == "stop":
         migrates = any(r.op.rsc is op.rsc and r.op.task == "migrate_from" for r in op.before)
         return () if migrates else (op.rsc.id,)
@@ -301,17 +260,14 @@ def _rsc_meta(rsc: Resource, found: dict[str, str]) -> None:
         found["CRM_meta_remote_node"] = rsc.meta["remote-node"]
     if "external-ip" in rsc.meta:
         found["pcmk_external_ip"] = rsc.meta["external-ip"]
-    owner: Resource | None = rsc
-    while owner is not None:
+    for owner in lineage(rsc):
         if owner.launcher is not None:
             found["CRM_meta_container"] = owner.launcher.id
-        owner = owner.parent
 
     clone = rsc.top()
-    if clone.clone is None:
-        return
-
     data = clone.clone
+    if data is None:
+        return
     found["CRM_meta_globally_unique"] = "true" if clone.unique else "false"
     found["CRM_meta_notify"] = "true" if clone.notify else "false"
     found["CRM_meta_clone_max"], found["CRM_meta_clone_node_max"] = str(data.max), str(data.node_max)
@@ -349,7 +305,7 @@ def belongs(op: Op) -> bool:
     """Whether an action is to be carried out (or, a pseudo-action, waited for)."""
     if not op.flags & RUNNABLE or (op.flags & OPTIONAL and not op.flags & ALWAYS):
         return False
-    if op.rsc is not None and not op.rsc.managed and op.task != "monitor" and op.meta.get("interval", "0") == "0":
+    if op.rsc is not None and not op.rsc.managed and op.task != "monitor" and not op.is_recurring:
         return False
     if op.flags & PSEUDO or op.task in ("stonith", "do_shutdown"):
         return True
@@ -385,33 +341,28 @@ def waits_for(op: Op, relation: Relation) -> bool:
             relation.flags = Order.NONE
             return False
         return True
-    if (
-        first.rsc is not None
-        and first.rsc is not op.rsc
-        and first.rsc.failed
-        and not first.rsc.managed
-        and first.key.endswith("_stop_0")
-        and op.rsc is not None
-        and op.rsc.variant == Variant.CLONE
-    ):
+    is_stuck = first.rsc is not None and first.rsc is not op.rsc and first.rsc.failed and not first.rsc.managed
+    if is_stuck and first.key.endswith("_stop_0") and op.rsc is not None and op.rsc.variant == Variant.CLONE:
         return False
 
     return not (first.flags & OPTIONAL and not first.flags & (ALWAYS | GRAPHED) and not belongs(first))
 
 
 def without_unfencing_circles(actions: list[Action]) -> list[Action]:
-    """The same actions; stops that an unfencing waits for don't wait for probes after it."""
-    inputs = {action.id: action.inputs for action in actions}
-    followers: dict[int, list[int]] = {}
-    for action in actions:
-        for needed in action.inputs:
-            followers.setdefault(needed, []).append(action.id)
+    """The same actions; stops that an unfencing waits for don't wait for probes after it.
+
+    What runs on a node without access stops before the node gets it, and probes of what needs access come after. The stop of a
+    group's member waits for the probe of another member, which closes a circle. A stop need not know what a probe will find, so
+    it goes first. Pacemaker's transition ends there (docs/adr/0012).
+    """
+    inputs, followers = {action.id: action.inputs for action in actions}, followers_of(actions)
     probes = {action.id for action in actions if action.operation == "monitor" and action.interval_ms == 0}
     free: dict[int, set[int]] = {}
-    for unfencing in [action for action in actions if _is_unfencing(action)]:
-        after = _reached(unfencing.id, followers) & probes
-        for needed in _reached(unfencing.id, inputs):
-            free.setdefault(needed, set()).update(after)
+    for action in actions:
+        if action.operation == "stonith" and ("CRM_meta_stonith_action", "on") in action.attributes:
+            after = reached_from([action.id], followers) & probes
+            for needed in reached_from([action.id], inputs):
+                free.setdefault(needed, set()).update(after)
     return [
         replace(action, inputs=tuple(needed for needed in action.inputs if needed not in free[action.id]))
         if action.operation == "stop" and action.id in free
@@ -420,19 +371,14 @@ def without_unfencing_circles(actions: list[Action]) -> list[Action]:
     ]
 
 
-def _is_unfencing(action: Action) -> bool:
-    return action.operation == "stonith" and ("CRM_meta_stonith_action", "on") in action.attributes
-
-
-def _reached(start: int, ways: dict[int, tuple[int, ...]] | dict[int, list[int]]) -> set[int]:
+def reached_from(starts: Iterable[int], ways: Mapping[int, Sequence[int]]) -> set[int]:
+    """The actions that one or more steps along `ways` lead to."""
     found: set[int] = set()
-    left: list[int] = [start]
+    left = list(starts)
     while left:
-        following: Iterable[int] = ways.get(left.pop(), ())
-        for one in following:
-            if one not in found:
-                found.add(one)
-                left.append(one)
+        new = set(ways.get(left.pop(), ())) - found
+        found |= new
+        left += new
     return found
 
 

@@ -10,37 +10,30 @@ from enum import Enum, auto
 from lxml import etree
 
 from standfast.base.cib_values import INFINITY, parse_score
-from standfast.base.report import error, warning
+from standfast.base.report import warning
 from standfast.scheduler.actions.action_table import new_ordering, order_tasks, pseudo_op
-from standfast.scheduler.cluster_options import Role, int_or, is_true, parse_bool, parse_role
-from standfast.scheduler.flags_and_records import Order
+from standfast.scheduler.cluster_options import Role, int_or, is_true, parse_bool
+from standfast.scheduler.flags_and_records import Order, ProbeMode
 from standfast.scheduler.location_constraints import (
     complain,
     expand_tags,
     find_resource,
-    health_location,
     ignored,
     missing,
     references,
     remark,
+    role_filter,
+    set_members,
     unpack_location,
     unpack_ticket,
 )
-from standfast.scheduler.memory import Cluster, Colocation, Resource, Variant
-from standfast.scheduler.placement.colocation_scores import add_this_with, add_with_this
-from standfast.scheduler.placement.score_changes import add_scores
+from standfast.scheduler.memory import Cluster, Colocation, Location, Resource, Variant
+from standfast.scheduler.placement.colocation_scores import add_colocation
+from standfast.scheduler.placement.score_changes import add_scores, score_text
 from standfast.scheduler.rules import resolve
 
-INVERSE = {
-    "start": "stop",
-    "stop": "start",
-    "promote": "demote",
-    "demote": "promote",
-    "promoted": "demoted",
-    "demoted": "promoted",
-    "running": "stopped",
-    "stopped": "running",
-}
+INVERSE = {"start": "stop", "promote": "demote", "promoted": "demoted", "running": "stopped"}
+INVERSE |= {down: up for up, down in INVERSE.items()}
 
 
 TASKS = frozenset(("start", "stop", "promote", "demote"))
@@ -88,9 +81,7 @@ def _symmetry(cluster: Cluster, element: etree._Element, parent_kind: OrderKind,
     if stated and kind == OrderKind.SERIALIZE:
         what = f"Ignoring symmetrical for '{element.get('id')}' because not valid with kind of 'Serialize'"
         remark(cluster, element, what)
-    if stated is not None:
-        return Symmetry.SYMMETRIC if stated and kind != OrderKind.SERIALIZE else Symmetry.ASYMMETRIC
-    return Symmetry.ASYMMETRIC if kind == OrderKind.SERIALIZE else Symmetry.SYMMETRIC
+    return Symmetry.ASYMMETRIC if stated is False or kind == OrderKind.SERIALIZE else Symmetry.SYMMETRIC
 
 
 def _flags(kind: OrderKind, first_task: str, symmetry: Symmetry) -> int:
@@ -131,9 +122,8 @@ def unpack_ordering(cluster: Cluster, constraint: etree._Element) -> None:
 
 
 def _order_pair(cluster: Cluster, constraint: etree._Element, kind: OrderKind, symmetry: Symmetry) -> None:
-    first, then = _end(cluster, constraint, "first"), None
-    if first is not None:
-        then = _end(cluster, constraint, "then")
+    first = _end(cluster, constraint, "first")
+    then = None if first is None else _end(cluster, constraint, "then")
     if first is None or then is None:
         return
 
@@ -150,7 +140,8 @@ def _order_pair(cluster: Cluster, constraint: etree._Element, kind: OrderKind, s
 
     least = _least_instances(cluster, first, constraint)
     if least > 0:
-        _order_least(cluster, constraint, first, first_task, then, then_task, flags, least)
+        name = f"clone-one-or-more:{constraint.get('id')}"
+        _order_least(cluster, name, least, [(instance, first_task) for instance in first.children], [(then, then_task)], flags)
     else:
         order_tasks(cluster, first, first_task, then, then_task, flags)
 
@@ -184,39 +175,27 @@ def _least_instances(cluster: Cluster, first: Resource, constraint: etree._Eleme
         return max(0, int_or(clone_min, 0))
     if parse_bool(constraint.get("require-all")) is not None:
         what = "Support for require-all in ordering constraints is deprecated and will be removed in a future release"
-        told = warning(
-            "scheduler.deprecated", f"{what} (use clone-min clone meta-attribute instead)", where=constraint.get("id") or ""
-        )
-        cluster.tell_once("require-all", told)
+        what += " (use clone-min clone meta-attribute instead)"
+        cluster.tell_once("require-all", warning("scheduler.deprecated", what, where=constraint.get("id") or ""))
     return 1 if parse_bool(constraint.get("require-all")) is False else 0
 
 
 def _order_least(
-    cluster: Cluster,
-    constraint: etree._Element,
-    first: Resource,
-    first_task: str,
-    then: Resource,
-    then_task: str,
-    flags: int,
-    least: int,
+    cluster: Cluster, name: str, least: int, before: list[tuple[Resource, str]], after: list[tuple[Resource, str]], flags: int
 ) -> None:
-    point = pseudo_op(cluster, f"clone-one-or-more:{constraint.get('id')}")
+    """Order tasks by way of a pseudo-action that is complete as soon as `least` of `before` are done."""
+    point = pseudo_op(cluster, name)
     point.required_runnable_before = least
-    for instance in first.children:
-        new_ordering(cluster, (instance, first_task), point, Order.MIN_RUNNABLE | Order.FIRST_IMPLIES_THEN_GRAPHED)
-    new_ordering(cluster, point, (then, then_task), flags | Order.UNRUNNABLE_FIRST_BLOCKS)
+    for first in before:
+        new_ordering(cluster, first, point, Order.MIN_RUNNABLE | Order.FIRST_IMPLIES_THEN_GRAPHED)
+    for then in after:
+        new_ordering(cluster, point, then, flags | Order.UNRUNNABLE_FIRST_BLOCKS)
 
 
 def _members(cluster: Cluster, resource_set: etree._Element) -> list[Resource] | None:
-    found = []
-    for ref in resource_set.iterchildren("resource_ref"):
-        rsc = find_resource(cluster, ref.get("id"))
-        if rsc is None:
-            complain(cluster, resource_set, f"{resource_set.get('id')}: No resource found for {ref.get('id')}")
-            return None
-        found.append(rsc)
-    return found
+    """None if one of them does not exist."""
+    found = list(set_members(cluster, resource_set))
+    return None if None in found else [rsc for rsc in found if rsc is not None]
 
 
 def _order_within(cluster: Cluster, constraint: etree._Element, resource_set: etree._Element, parent_kind: OrderKind) -> bool:
@@ -262,7 +241,8 @@ def _order_sets(cluster: Cluster, first: etree._Element, then: etree._Element, k
     require_all = parse_bool(first.get("require-all")) is not False or first_task in ("stop", "demote")
     flags = _flags(kind, first_task, symmetry)
     if not require_all:
-        _order_any(cluster, first, before, first_task, after, then_task, flags)
+        firsts, thens = [(rsc, first_task) for rsc in before], [(rsc, then_task) for rsc in after]
+        _order_least(cluster, f"one-or-more:{first.get('id')}", 1, firsts, thens, flags)
         return True
 
     inverse = symmetry == Symmetry.INVERSE
@@ -277,24 +257,6 @@ def _order_sets(cluster: Cluster, first: etree._Element, then: etree._Element, k
     return True
 
 
-def _order_any(
-    cluster: Cluster,
-    first: etree._Element,
-    before: list[Resource],
-    first_task: str,
-    after: list[Resource],
-    then_task: str,
-    flags: int,
-) -> None:
-    """require-all=false: a pseudo-action that is complete as soon as one of `before` is done."""
-    point = pseudo_op(cluster, f"one-or-more:{first.get('id')}")
-    point.required_runnable_before = 1
-    for rsc in before:
-        new_ordering(cluster, (rsc, first_task), point, Order.MIN_RUNNABLE | Order.FIRST_IMPLIES_THEN_GRAPHED)
-    for rsc in after:
-        new_ordering(cluster, point, (rsc, then_task), flags | Order.UNRUNNABLE_FIRST_BLOCKS)
-
-
 def new_colocation(
     cluster: Cluster,
     source: str,
@@ -307,38 +269,25 @@ def new_colocation(
     explicit: bool = True,
 ) -> None:
     """Colocate two resources; a score of 0 means nothing, and what must be apart is ordered: stop before start."""
-    parsed = [_role(text) for text in roles]
+    parsed = [role_filter(text) for text in roles]
     if score == 0 or parsed[0] is None or parsed[1] is None:
         return
 
     if attribute:
         cluster.notes.asked.add(attribute)
     made = Colocation(source, score, dependent, primary, parsed[0], parsed[1], attribute or "#uname", influence, explicit)
-    add_this_with(dependent.this_with, made)
-    add_with_this(primary.with_this, made)
+    add_colocation(dependent.this_with, made, as_primary=False)
+    add_colocation(primary.with_this, made, as_primary=True)
     if score <= -INFINITY:
         _keep_apart(cluster, dependent, made.dependent_role, primary, made.primary_role)
         _keep_apart(cluster, primary, made.primary_role, dependent, made.dependent_role)
 
 
-def _role(text: str | None) -> Role | None:
-    if text is None:
-        return Role.UNKNOWN
-    role = parse_role(text)
-    if role == Role.UNKNOWN:
-        return None
-    return Role.UNKNOWN if role == Role.STARTED else role
-
-
 def _keep_apart(cluster: Cluster, first: Resource, first_role: Role, then: Resource, then_role: Role) -> None:
-    first_tasks = ["demote"] if first_role == Role.PROMOTED else ["stop"]
-    if first_role == Role.UNPROMOTED:
-        first_tasks.append("promote")
-    then_tasks = ["promote"] if then_role == Role.PROMOTED else ["start"]
-    if then_role == Role.UNPROMOTED:
-        then_tasks.append("demote")
-    for first_task in first_tasks:
-        for then_task in then_tasks:
+    leaving = {Role.PROMOTED: ["demote"], Role.UNPROMOTED: ["stop", "promote"]}.get(first_role, ["stop"])
+    entering = {Role.PROMOTED: ["promote"], Role.UNPROMOTED: ["start", "demote"]}.get(then_role, ["start"])
+    for first_task in leaving:
+        for then_task in entering:
             order_tasks(cluster, first, first_task, then, then_task, Order.IF_REQUIRED_ON_SAME_NODE)
 
 
@@ -395,19 +344,11 @@ def _colocate_pair(cluster: Cluster, constraint: etree._Element, score: int) -> 
     if parse_bool(constraint.get("symmetrical")):
         remark(cluster, constraint, "The colocation constraint 'symmetrical' attribute has been removed")
     roles = (constraint.get("rsc-role"), constraint.get("with-rsc-role"))
-    wrong = next((role for role in roles if _role(role) is None), None) if score != 0 else None
+    wrong = next((role for role in roles if role_filter(role) is None), None) if score != 0 else None
     if wrong is not None:
         complain(cluster, constraint, f"Ignoring constraint {constraint.get('id')}: Invalid role '{wrong}'")
-    new_colocation(
-        cluster,
-        constraint.get("id") or "",
-        score,
-        dependent,
-        primary,
-        roles,
-        constraint.get("node-attribute"),
-        _influence(cluster, constraint, dependent),
-    )
+    source, influence = constraint.get("id") or "", _influence(cluster, constraint, dependent)
+    new_colocation(cluster, source, score, dependent, primary, roles, constraint.get("node-attribute"), influence)
 
 
 def _members_so_far(cluster: Cluster, resource_set: etree._Element) -> list[Resource]:
@@ -511,7 +452,8 @@ def apply_node_health(cluster: Cluster) -> None:
                 health = add_scores(parse_score(value, 0, cluster.health_scores) or 0, health)
         for rsc in cluster.planned() if health else ():
             if health > 0 or not is_true(rsc.meta.get("allow-unhealthy-nodes")):
-                health_location(cluster, rsc, node, health)
+                sentence = f"the health of {node.name} ({strategy}) is {score_text(health)}"
+                cluster.locations.append(Location(strategy, rsc, ProbeMode.ALWAYS, Role.UNKNOWN, [(node, health)], sentence))
 
 
 def unpack_constraints(cluster: Cluster) -> None:
@@ -523,10 +465,9 @@ def unpack_constraints(cluster: Cluster) -> None:
         cluster.notes.about = constraint
         unpack = KINDS.get(constraint.tag)
         if constraint.get("id") is None or unpack is None:
-            kind = str(constraint.tag)
-            is_nameless = constraint.get("id") is None
+            kind, is_nameless = str(constraint.tag), constraint.get("id") is None
             what = f"Ignoring <{kind}> constraint without id" if is_nameless else f"Unsupported constraint type: {kind}"
-            cluster.tell(error("scheduler.constraint", what, where=constraint.get("id") or ""))
-            continue
-        unpack(cluster, constraint)
+            complain(cluster, constraint, what)
+        else:
+            unpack(cluster, constraint)
     cluster.notes.about = None

@@ -14,13 +14,13 @@ from dataclasses import replace
 
 from standfast.base.cib_values import parse_score
 from standfast.base.cluster_status import Ban, FailCount, NodeStatus, OperationStatus, ResourceStatus, Situation
-from standfast.scheduler.actions.action_table import find_by_key
+from standfast.scheduler.actions.action_table import find_all
 from standfast.scheduler.actions.current_locations import current_node, is_active
 from standfast.scheduler.actions.operation_settings import rsc_params
 from standfast.scheduler.cluster_options import ROLE_TEXT, Role, parse_int
 from standfast.scheduler.decision import Change
 from standfast.scheduler.flags_and_records import OPTIONAL, RUNNABLE
-from standfast.scheduler.memory import BundleData, Cluster, Location, Node, Op, Resource, Variant, op_key, primitives
+from standfast.scheduler.memory import BundleData, Cluster, Location, Node, Op, Resource, Variant, primitives
 from standfast.scheduler.unpack.fail_counts import fail_count
 from standfast.scheduler.unpack.history_entries import HistoryEntry
 from standfast.scheduler.unpack.unpack_resources import is_disabled
@@ -323,7 +323,7 @@ class _Summary:
         self.moving = current is not None and target is not None and current is not target
 
     def _find(self, task: str, node: Node | None) -> Op | None:
-        found = find_by_key(self.rsc, op_key(self.rsc.id, task), node)
+        found = find_all(self.rsc, task, node)
         return found[0] if found else None
 
     def _say(self, verb: str, origin: Node | None, target: Node | None, op: Op | None, source: Op | None = None) -> None:

@@ -1,12 +1,8 @@
-"""The scheduler's result, and the transition graph in it.
-
-The scheduler's result: scores, reasons, graph, summary. `plan.schedule(cib, now_s)` makes it.
-
-The transition graph as values. The controller runs it; scheduler/graph_text.py writes it as `crm_simulate -G` does.
-"""
+"""The scheduler's result as values: the transition graph that the controller runs, scores, reasons and the summary."""
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
 from enum import StrEnum
 
@@ -141,22 +137,31 @@ class Graph:
 
     def check(self) -> None:
         """Assert the invariant; cost is linear in actions and inputs."""
-        by_id = {action.id: action for action in self.actions}
-        assert len(by_id) == len(self.actions), "two actions share an id"
-        waiting = {a.id: len(set(a.inputs)) for a in self.actions}
-        followers: dict[int, list[int]] = {a.id: [] for a in self.actions}
+        ids = {action.id for action in self.actions}
+        assert len(ids) == len(self.actions), "two actions share an id"
         for action in self.actions:
-            for needed in sorted(set(action.inputs)):
-                assert needed in by_id, f"action {action.id} waits for {needed}, which is not in the graph"
-                followers[needed].append(action.id)
+            for needed in action.inputs:
+                assert needed in ids, f"action {action.id} waits for {needed}, which is not in the graph"
+        assert reachable(self.actions) == ids, "the graph has a cycle"
 
-        ready = [i for i, n in waiting.items() if n == 0]
-        done = 0
-        while ready:
-            current = ready.pop()
-            done += 1
-            for follower in followers[current]:
-                waiting[follower] -= 1
-                if waiting[follower] == 0:
-                    ready.append(follower)
-        assert done == len(self.actions), "the graph has a cycle"
+
+def followers_of(actions: Sequence[Action]) -> dict[int, list[int]]:
+    """The actions that wait for each action, by id."""
+    followers: dict[int, list[int]] = {}
+    for action in actions:
+        for needed in action.inputs:
+            followers.setdefault(needed, []).append(action.id)
+    return followers
+
+
+def reachable(actions: Sequence[Action], known: set[int] | None = None) -> set[int]:
+    """The ids of the actions whose turn comes. With `known`, inputs that are not among these are not waited for."""
+    waiting = {action.id: sum(known is None or needed in known for needed in action.inputs) for action in actions}
+    followers = followers_of(actions)
+    ready = [action_id for action_id, count in waiting.items() if count == 0]
+    for done in ready:  # the list grows on the way
+        for follower in followers.get(done, ()):
+            waiting[follower] -= 1
+            if waiting[follower] == 0:
+                ready.append(follower)
+    return set(ready)

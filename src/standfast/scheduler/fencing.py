@@ -13,7 +13,7 @@ from standfast.base.report import notice, warning
 from standfast.scheduler.actions.action_table import (
     can_fence,
     fence_op,
-    find_by_key,
+    find_all,
     find_task,
     new_action,
     new_ordering,
@@ -24,7 +24,7 @@ from standfast.scheduler.actions.clone_actions import notify_after_fencing
 from standfast.scheduler.actions.operation_settings import rsc_params
 from standfast.scheduler.cluster_options import Role, int_or, interval_ms
 from standfast.scheduler.flags_and_records import OPTIONAL, PSEUDO, RUNNABLE, Needs, Order
-from standfast.scheduler.memory import Cluster, Node, Op, Resource, Variant, op_key, primitives, walk
+from standfast.scheduler.memory import Cluster, Node, Op, Resource, Variant, lineage, primitives, walk
 from standfast.scheduler.placement.score_changes import add_scores
 
 
@@ -40,11 +40,14 @@ def schedule_fencing_and_shutdowns(cluster: Cluster) -> None:
     lost = False
     for node in cluster.nodes:
         if node.launcher is not None:
-            _recover_guest(cluster, node, managed)
+            if node.remote_reset and managed and can_fence(cluster, node):
+                _order_around(cluster, fence_guest(cluster, node), node)
             continue
         fencing: Op | None = None
         if managed and node.unclean and can_fence(cluster, node):
-            fencing = _fence(cluster, node)
+            fencing = fence_op(cluster, node, optional=False, reason="node is unclean")
+            cluster.tell(warning("scheduler.unclean", f"Scheduling node {node.name} for fencing"))
+            _order_around(cluster, fencing, node)
             if node is cluster.dc:
                 dc_down = fencing
             else:
@@ -65,39 +68,14 @@ def schedule_fencing_and_shutdowns(cluster: Cluster) -> None:
         _say_lost(cluster)
     if dc_down is not None:
         befores = fencings if cluster.concurrent_fencing else fencings[-1:]
-        if dc_down.task == "do_shutdown":
-            befores = [*reversed(shutdowns), *reversed(befores)]
-        for before in befores:
+        for before in [*reversed(shutdowns), *reversed(befores)] if dc_down.task == "do_shutdown" else befores:
             relate(before, dc_down, Order.ORDERED)
-
-
-def _recover_guest(cluster: Cluster, node: Node, managed: bool) -> None:
-    if node.remote_reset and managed and can_fence(cluster, node):
-        _order_everything(cluster, fence_guest(cluster, node))
-
-
-def _fence(cluster: Cluster, node: Node) -> Op:
-    fencing = fence_op(cluster, node, None, optional=False, reason="node is unclean", delay=False)
-    cluster.tell(warning("scheduler.unclean", f"Scheduling node {node.name} for fencing"))
-    _order_everything(cluster, fencing)
-    return fencing
-
-
-def _order_everything(cluster: Cluster, fencing: Op) -> None:
-    for rsc in cluster.resources:
-        for leaf in primitives(rsc):
-            _order_vs_fencing(cluster, leaf, fencing)
 
 
 def _say_lost(cluster: Cluster) -> None:
     if not cluster.fencing_enabled:
-        cluster.tell(
-            warning(
-                "scheduler.integrity",
-                "Resource functionality and data integrity cannot be guaranteed "
-                "(configure, enable, and test fencing to correct this)",
-            )
-        )
+        what = "Resource functionality and data integrity cannot be guaranteed"
+        cluster.tell(warning("scheduler.integrity", f"{what} (configure, enable, and test fencing to correct this)"))
     elif not cluster.quorate:
         what = "Unclean nodes will not be fenced until quorum is attained or no-quorum-policy is set to ignore"
         cluster.tell(notice("scheduler.fencing", what))
@@ -109,25 +87,22 @@ def _shutdown(cluster: Cluster, node: Node) -> Op:
     for op in reversed(cluster.actions):
         if op.node is not node or op.task != "stop" or op.rsc is None or op.rsc.maintenance or node.maintenance:
             continue
-        if not op.rsc.managed and not op.rsc.blocked:
-            continue
-        op.flags &= ~OPTIONAL
-        new_ordering(cluster, op, down, Order.ORDERED | Order.UNRUNNABLE_FIRST_BLOCKS)
+        if op.rsc.managed or op.rsc.blocked:
+            op.flags &= ~OPTIONAL
+            new_ordering(cluster, op, down, Order.ORDERED | Order.UNRUNNABLE_FIRST_BLOCKS)
     down.meta["op_no_wait"] = "true"
     return down
 
 
-def _order_vs_fencing(cluster: Cluster, rsc: Resource, fencing: Op) -> None:
-    if not rsc.managed:
-        return
-    target = fencing.node
-    assert target is not None
-    for op in reversed(rsc.actions):
-        if op.needs == Needs.FENCING:
-            relate(fencing, op, Order.ORDERED)
-        elif op.needs == Needs.QUORUM and op.task == "start" and target.id in rsc.allowed and not _is_known(rsc, target):
-            relate(fencing, op, Order.ORDERED | Order.UNRUNNABLE_FIRST_BLOCKS)
-    _imply_stops(cluster, rsc, fencing, target)
+def _order_around(cluster: Cluster, fencing: Op, target: Node) -> None:
+    """What needs fencing waits for it, and so does the start of anything that may be active on the target unnoticed."""
+    for rsc in (leaf for top in cluster.resources for leaf in primitives(top) if leaf.managed):
+        for op in reversed(rsc.actions):
+            if op.needs == Needs.FENCING:
+                relate(fencing, op, Order.ORDERED)
+            elif op.needs == Needs.QUORUM and op.task == "start" and target.id in rsc.allowed and not _is_known(rsc, target):
+                relate(fencing, op, Order.ORDERED | Order.UNRUNNABLE_FIRST_BLOCKS)
+        _imply_stops(cluster, rsc, fencing, target)
 
 
 def _is_known(rsc: Resource, node: Node) -> bool:
@@ -141,7 +116,7 @@ def _is_known(rsc: Resource, node: Node) -> bool:
 
 def _imply_stops(cluster: Cluster, rsc: Resource, fencing: Op, target: Node) -> None:
     """Stops and demotions on a fenced node are done by fencing it."""
-    stops = find_by_key(rsc, op_key(rsc.id, "stop"), target)
+    stops = find_all(rsc, "stop", target)
     # A guest's "fencing" is just the stop of its launcher: what is on it always waits for that.
     ordered = rsc.needs_fencing or target.launcher is not None
     bundled = rsc.bundle() is not None
@@ -159,7 +134,7 @@ def _imply_stops(cluster: Cluster, rsc: Resource, fencing: Op, target: Node) -> 
             order = "after" if ordered else "because"
             cluster.tell(notice("scheduler.fencing", f"the stop of {rsc.id} is implied {order} {target.name} is fenced"))
 
-    for demote in reversed(find_by_key(rsc, op_key(rsc.id, "demote"), target)):
+    for demote in reversed(find_all(rsc, "demote", target)):
         if demote.node is not None and (not demote.node.online or demote.node.unclean or rsc.failed):
             demote.flags |= PSEUDO | RUNNABLE
             if ordered and not bundled:
@@ -173,20 +148,16 @@ def fence_guest(cluster: Cluster, node: Node) -> Op:
     assert connection is not None
     stop = find_task(launcher, "stop", None)
     operation = "off" if find_task(launcher, "start", None) is None else "reboot"
-    fencing = fence_op(cluster, node, operation, optional=False, reason="guest is unclean", delay=False)
+    fencing = fence_op(cluster, node, operation, optional=False, reason="guest is unclean")
     fencing.flags |= PSEUDO | RUNNABLE
     implied = Order.UNRUNNABLE_FIRST_BLOCKS | Order.FIRST_IMPLIES_THEN
     if stop is not None and stop.flags & PSEUDO and stop.node is not None:
-        host_fencing = fence_op(cluster, stop.node, None, optional=False, reason="", delay=False)
-        relate(host_fencing, fencing, implied)
+        relate(fence_op(cluster, stop.node, optional=False), fencing, implied)
     elif stop is not None:
         relate(stop, fencing, implied)
-    else:
-        # The launcher seems stopped, perhaps because its history was cleaned: wait for the connection's stop, which waits
-        # for the launcher's probe.
-        stop = find_task(connection, "stop", None)
-        if stop is not None:
-            relate(stop, fencing, Order.ORDERED)
+    elif (stop := find_task(connection, "stop", None)) is not None:
+        # The launcher seems stopped, perhaps because its history was cleaned. The connection's stop waits for its probe.
+        relate(stop, fencing, Order.ORDERED)
 
     return fencing
 
@@ -218,9 +189,7 @@ def _device(cluster: Cluster, rsc: Resource) -> FenceDevice | None:
 
 def _scores(cluster: Cluster, rsc: Resource) -> dict[str, int]:
     """The scores from location constraints alone: a device whose start failed somewhere is still better than none."""
-    owners: list[Resource] = [rsc]
-    while owners[-1].parent is not None:
-        owners.append(owners[-1].parent)
+    owners = lineage(rsc)
     scores = {} if not cluster.symmetric else {node.id: 0 for node in cluster.nodes}
     for location in cluster.locations:
         if location.rsc in owners and location.role in (Role.UNKNOWN, Role.STARTED):

@@ -25,7 +25,8 @@ from standfast.scheduler.constraints import new_colocation
 from standfast.scheduler.flags_and_records import OPTIONAL, PSEUDO, RUNNABLE, Order
 from standfast.scheduler.memory import Cluster, Node, Op, Replica, Resource, Variant
 from standfast.scheduler.placement.choose_node import assign_resource, counts, order_loads
-from standfast.scheduler.placement.instance_placement import compatible_instance, data_of, instance_number, instances_of
+from standfast.scheduler.placement.colocation_scores import role_holder
+from standfast.scheduler.placement.instance_placement import compatible_instance, instance_number, instances_of
 from standfast.scheduler.placement.score_changes import ban
 
 
@@ -58,13 +59,7 @@ def group_constraints(cluster: Cluster, group: Resource) -> None:
     for member in group.children:
         _member(cluster, group, member, previous, promotable)
         if member.active_nodes:
-            if (
-                group.ordered
-                and previous is not None
-                and not previous.active_nodes
-                and last_active is not None
-                and last_active.active_nodes
-            ):
+            if group.ordered and previous is not None and not previous.active_nodes and last_active is not None:
                 order_tasks(cluster, member, "stop", last_active, "stop", Order.ORDERED)
             last_active = member
         previous = member
@@ -92,20 +87,14 @@ def _member(cluster: Cluster, group: Resource, member: Resource, previous: Resou
     order_tasks(cluster, group, "start", member, "start", Order.THEN_IMPLIES_FIRST_GRAPHED)
     order_tasks(cluster, member, "start", group, "running", up)
     if not group.ordered:
-        _unordered(cluster, group, member, promotable)
+        flags = Order.FIRST_IMPLIES_THEN | Order.UNRUNNABLE_FIRST_BLOCKS | Order.THEN_IMPLIES_FIRST_GRAPHED
+        for task in ("start", "promote") if promotable else ("start",):
+            order_tasks(cluster, group, task, member, task, flags)
     elif previous is None:
-        order_tasks(cluster, group, "start", member, "start", Order.NONE)
-        if promotable:
-            order_tasks(cluster, group, "promote", member, "promote", Order.NONE)
+        for task in ("start", "promote") if promotable else ("start",):
+            order_tasks(cluster, group, task, member, task, Order.NONE)
     else:
         _after(cluster, member, previous, promotable)
-
-
-def _unordered(cluster: Cluster, group: Resource, member: Resource, promotable: bool) -> None:
-    flags = Order.FIRST_IMPLIES_THEN | Order.UNRUNNABLE_FIRST_BLOCKS | Order.THEN_IMPLIES_FIRST_GRAPHED
-    order_tasks(cluster, group, "start", member, "start", flags)
-    if promotable:
-        order_tasks(cluster, group, "promote", member, "promote", flags)
 
 
 def _after(cluster: Cluster, member: Resource, previous: Resource, promotable: bool) -> None:
@@ -195,17 +184,11 @@ def clone_constraints(cluster: Cluster, clone: Resource) -> None:
 
 def order_clone_restarts(cluster: Cluster, clone: Resource) -> None:
     """Down before up: the order of the pseudo-actions of a promotable clone, or of a bundle with one inside."""
-    pairs = (
-        ("stopped", "start"),
-        ("stopped", "promote"),
-        ("demoted", "stop"),
-        ("demoted", "start"),
-        ("demoted", "promote"),
-        ("running", "promote"),
-        ("demote", "demoted"),
-    )
-    for first, then in pairs:
-        order_tasks(cluster, clone, first, clone, then, Order.ORDERED)
+    followers = {"stopped": ("start", "promote"), "demoted": ("stop", "start", "promote"), "running": ("promote",)}
+    for first, tasks in followers.items():
+        for then in tasks:
+            order_tasks(cluster, clone, first, clone, then, Order.ORDERED)
+    order_tasks(cluster, clone, "demote", clone, "demoted", Order.ORDERED)
 
 
 def _promotable(cluster: Cluster, clone: Resource, ordered: bool) -> None:
@@ -294,11 +277,8 @@ def _paired(op: Op, instance: Resource, task: str, node: Node | None, is_first: 
     """An instance's action that is interleaved. Of a bundle, what others wait for is what runs inside, but for stops; and
     what waits is the container, but for changes of role."""
     inside = op.task not in ("stop", "stopped") if is_first else op.task in ("promote", "promoted", "demote", "demoted")
-    bundle = instance.bundle() if inside and instance.replica_container else None
-    for replica in () if bundle is None or bundle.replicas is None else bundle.replicas.all:
-        if replica.container is instance and replica.child is not None:
-            return find_task(replica.child, task, None)
-    return find_task(instance, task, node)
+    holder = role_holder(instance) if inside else instance
+    return find_task(holder, task, node if holder is instance else None)
 
 
 def _update_interleaved(cluster: Cluster, first: Op, then: Op, node: Node | None, wanted: int, kind: int) -> int:
@@ -331,7 +311,7 @@ _CONTAINER_TASKS = ("monitor", "stop", "stopped", "start", "running", "do_shutdo
 
 def bundle_constraints(cluster: Cluster, bundle: Resource) -> None:
     """A bundle's own orderings, and those of its replicas."""
-    data = data_of(bundle)
+    data = bundle.bundle_data()
     for replica in data.all:
         _replica(cluster, bundle, replica)
     clone = data.clone
@@ -376,13 +356,12 @@ def _replica(cluster: Cluster, bundle: Resource, replica: Replica) -> None:
 def bundle_action_flags(op: Op, node: Node | None) -> int:
     """A bundle's pseudo-action is derived from its containers' actions, or from those of what runs inside."""
     assert op.rsc is not None
-    data = data_of(op.rsc)
+    data = op.rsc.bundle_data()
     if data.clone is not None and op.task not in _CONTAINER_TASKS:
         return collective_action_flags(op, data.clone.children, node)
     return collective_action_flags(op, data.containers, node)
 
 
-_MIGRATIONS = ("migrate_to", "migrate_from")
 # Tasks that Pacemaker distinguishes; all others ("cancel", "delete", ...) are "unspecified" there.
 _KNOWN = ("monitor", "start", "running", "stop", "stopped", "promote", "promoted", "demote", "demoted", "notify", "notified")
 
@@ -444,7 +423,7 @@ def order_remote_actions(cluster: Cluster) -> None:
                 if other.task == "stop" and other.node is not op.node:
                     new_ordering(cluster, (connection, "start"), other, Order.ORDERED)
 
-        task = "stop" if op.task in _MIGRATIONS else op.task
+        task = "stop" if op.task in ("migrate_to", "migrate_from") else op.task
         if connection.launcher is not None:
             _order_on_guest(cluster, op, task, connection, connection.launcher)
         else:
@@ -459,10 +438,6 @@ def _before_stop(cluster: Cluster, op: Op, then: Resource, flags: int = Order.NO
     new_ordering(cluster, op, (then, "stop"), Order.GUEST_ALLOWED | flags)
 
 
-def _is_recurring(op: Op) -> bool:
-    return op.meta.get("interval", "0") != "0"
-
-
 def _order_on_remote(cluster: Cluster, op: Op, task: str, connection: Resource, node: Node) -> None:
     state = connection_state(connection, node)
     if state == ConnectionState.ALIVE and waits_for_connection(cluster, node):
@@ -470,12 +445,17 @@ def _order_on_remote(cluster: Cluster, op: Op, task: str, connection: Resource, 
     if task in ("start", "promote"):
         _after_start(cluster, connection, op, Order.FIRST_IMPLIES_THEN if state == ConnectionState.FAILED else Order.NONE)
     elif task == "stop":
-        _order_stop(cluster, op, connection, node, state)
+        if state == ConnectionState.FAILED:  # fencing will imply the stop
+            fence_node(cluster, node, "resources are active but connection is unrecoverable")
+        elif state == ConnectionState.ALIVE or connection.next_role == Role.STOPPED:
+            _before_stop(cluster, op, connection, Order.THEN_IMPLIES_FIRST)
+        else:
+            _after_start(cluster, connection, op)
     elif task == "demote":
         # Otherwise the stop's ordering ensures it.
         if state in (ConnectionState.SKIPPED, ConnectionState.UNKNOWN):
             _after_start(cluster, connection, op)
-    elif _is_recurring(op):
+    elif op.is_recurring:
         _after_start(cluster, connection, op, Order.FIRST_IMPLIES_THEN)
     else:
         if task == "monitor" and state == ConnectionState.FAILED:
@@ -485,16 +465,6 @@ def _order_on_remote(cluster: Cluster, op: Op, task: str, connection: Resource, 
             _before_stop(cluster, op, connection, Order.UNRUNNABLE_FIRST_BLOCKS)
         else:
             _after_start(cluster, connection, op)
-
-
-def _order_stop(cluster: Cluster, op: Op, connection: Resource, node: Node, state: ConnectionState) -> None:
-    if state == ConnectionState.FAILED:
-        # Fencing will imply the stop.
-        fence_node(cluster, node, "resources are active but connection is unrecoverable")
-    elif state == ConnectionState.ALIVE or connection.next_role == Role.STOPPED:
-        _before_stop(cluster, op, connection, Order.THEN_IMPLIES_FIRST)
-    else:
-        _after_start(cluster, connection, op)
 
 
 def _order_on_guest(cluster: Cluster, op: Op, task: str, connection: Resource, launcher: Resource) -> None:
@@ -507,7 +477,7 @@ def _order_on_guest(cluster: Cluster, op: Op, task: str, connection: Resource, l
         # With a failed launcher, its stop implies this.
         if not launcher.failed:
             _before_stop(cluster, op, connection)
-    elif not _is_recurring(op):
+    elif not op.is_recurring:
         _after_start(cluster, connection, op)
     elif task in _KNOWN:
         _after_start(cluster, connection, op, Order.FIRST_IMPLIES_THEN)

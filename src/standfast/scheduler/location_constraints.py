@@ -1,16 +1,12 @@
-"""Location constraints, tickets, and what the ids in constraints mean.
+"""Location and ticket constraints, and what the ids in any constraint mean: resources, or tags and templates that name several.
 
-rsc_location: scores of resources on nodes, by node, by pattern, by set and by rule.
-
-What ids in constraints mean: resources, or tags and templates that name several.
-
-rsc_ticket: resources that need a ticket of a multi-site cluster, and the effect of its loss.
+An rsc_location scores resources on nodes by node, pattern, set or rule. An rsc_ticket ties them to a site that holds the ticket.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from copy import deepcopy
 
 from lxml import etree
@@ -21,9 +17,9 @@ from standfast.scheduler.actions.action_table import fence_node
 from standfast.scheduler.actions.operation_settings import rsc_params
 from standfast.scheduler.cluster_options import BAD_VALUE, Role, is_true, parse_role
 from standfast.scheduler.flags_and_records import ProbeMode, RscTicket, Ticket
-from standfast.scheduler.memory import Cluster, Location, Node, Resource, walk
+from standfast.scheduler.memory import Cluster, Location, Node, Resource, primitives, walk
 from standfast.scheduler.placement.colocation_scores import node_attribute
-from standfast.scheduler.placement.score_changes import add_location, score_text
+from standfast.scheduler.placement.score_changes import add_location
 from standfast.scheduler.rules import Subject, expand, passes, resolve
 
 
@@ -68,6 +64,37 @@ def missing(cluster: Cluster, constraint: etree._Element, name: str) -> None:
     ignored(cluster, constraint, f"resource '{name}' does not exist")
 
 
+def role_filter(text: str | None) -> Role | None:
+    """The role that a constraint is limited to: UNKNOWN for any (Started too), None if the name is invalid."""
+    role = parse_role(text)
+    if text is not None and role == Role.UNKNOWN:
+        return None
+    return Role.UNKNOWN if role == Role.STARTED else role
+
+
+def set_members(cluster: Cluster, resource_set: etree._Element) -> Iterator[Resource | None]:
+    """The members of a set. The first that does not exist is reported, and ends them with None."""
+    for ref in resource_set.iterchildren("resource_ref"):
+        rsc = find_resource(cluster, ref.get("id"))
+        if rsc is None:
+            complain(cluster, resource_set, f"{resource_set.get('id')}: No resource found for {ref.get('id')}")
+            yield None
+            return
+        yield rsc
+
+
+def _in_sets(cluster: Cluster, constraint: etree._Element) -> Iterator[tuple[etree._Element, Resource]]:
+    """Each set of a constraint with each of its members, up to the first reference that means nothing."""
+    for element in constraint.iterchildren("resource_set"):
+        resource_set = resolve(cluster, element)
+        if resource_set is None:
+            return
+        for rsc in set_members(cluster, resource_set):
+            if rsc is None:
+                return
+            yield resource_set, rsc
+
+
 def _expand_tags_in_sets(cluster: Cluster, constraint: etree._Element) -> etree._Element | None:
     """The constraint, copied with the tags in its resource sets replaced by what they name if there are any; None if a
     reference means nothing."""
@@ -102,11 +129,10 @@ def _replace_tags(cluster: Cluster, resource_set: etree._Element) -> None:
         names = None if find_resource(cluster, ref.get("id")) is not None else references(cluster, ref.get("id") or "")
         if names is None:
             continue
-        place = resource_set.index(ref)
-        for offset, name in enumerate(names):
+        for name in names:
             copied = deepcopy(ref)
             copied.set("id", name)
-            resource_set.insert(place + 1 + offset, copied)
+            ref.addprevious(copied)
         resource_set.remove(ref)
 
 
@@ -183,24 +209,10 @@ def unpack_location(cluster: Cluster, constraint: etree._Element) -> None:
     if expanded is None:
         return
 
-    sets = list(expanded.iterchildren("resource_set"))
-    for resource_set in sets:
-        resolved = resolve(cluster, resource_set)
-        if resolved is None or not _unpack_set(cluster, expanded, resolved):
-            return
-
-    if not sets:
+    for resource_set, rsc in _in_sets(cluster, expanded):
+        _apply_to(cluster, expanded, rsc, resource_set.get("role"), resource_set.get("score"), ())
+    if expanded.find("resource_set") is None:
         _unpack_simple(cluster, constraint)
-
-
-def _unpack_set(cluster: Cluster, constraint: etree._Element, resource_set: etree._Element) -> bool:
-    for ref in resource_set.iterchildren("resource_ref"):
-        rsc = find_resource(cluster, ref.get("id"))
-        if rsc is None:
-            complain(cluster, resource_set, f"{resource_set.get('id')}: No resource found for {ref.get('id')}")
-            return False
-        _apply_to(cluster, constraint, rsc, resource_set.get("role"), resource_set.get("score"), ())
-    return True
 
 
 def _unpack_simple(cluster: Cluster, constraint: etree._Element) -> None:
@@ -225,10 +237,8 @@ def _unpack_simple(cluster: Cluster, constraint: etree._Element) -> None:
 
     for rsc in list(cluster.resources):
         match = compiled.search(rsc.id)
-        if invert and match is None:
-            _apply_to(cluster, constraint, rsc, None, None, ())
-        elif not invert and match is not None:
-            groups = tuple(g or "" for g in (match.group(0), *match.groups()))
+        if (match is None) == invert:
+            groups = () if match is None else (match.group(0), *match.groups(""))
             _apply_to(cluster, constraint, rsc, None, None, groups)
 
 
@@ -239,13 +249,9 @@ def _posix(pattern: str) -> str:
 
 
 def _role(text: str | None) -> Role | None:
-    """The role filter: only Promoted and Stopped filter; None when the name is not known."""
-    if text is None:
-        return Role.UNKNOWN
-    role = parse_role(text)
-    if role == Role.UNKNOWN:
-        return None
-    return Role.UNKNOWN if role in (Role.STARTED, Role.UNPROMOTED) else role
+    """Only Promoted and Stopped limit a location."""
+    role = role_filter(text)
+    return Role.UNKNOWN if role == Role.UNPROMOTED else role
 
 
 def _apply_to(
@@ -265,7 +271,7 @@ def _apply_to(
         wrong = f"'{text}' is not a valid score" if points is None else f"'{role or constraint.get('role')}' is not a valid role"
         complain(cluster, constraint, f"Ignoring location constraint {constraint.get('id')} because {wrong}")
         return
-    _add(cluster, constraint, constraint.get("id") or "", rsc, wanted, [(node, points)])
+    _add_constraint(cluster, constraint, constraint.get("id") or "", rsc, wanted, [(node, points)])
 
 
 def _apply_rule(cluster: Cluster, constraint: etree._Element, rsc: Resource, groups: tuple[str, ...]) -> None:
@@ -310,10 +316,10 @@ def _apply_rule(cluster: Cluster, constraint: etree._Element, rsc: Resource, gro
         scores.append((node, points))
 
     scores.reverse()
-    _add(cluster, constraint, rule.get("id") or "", rsc, wanted, scores)
+    _add_constraint(cluster, constraint, rule.get("id") or "", rsc, wanted, scores)
 
 
-def _add(
+def _add_constraint(
     cluster: Cluster, constraint: etree._Element, source: str, rsc: Resource, role: Role, scores: list[tuple[Node, int]]
 ) -> None:
     mode = _MODES.get((constraint.get("resource-discovery") or "always").lower())
@@ -329,13 +335,6 @@ def _add(
     made = Location(source, rsc, mode, role, scores, sentence)
     cluster.locations.append(made)
     rsc.locations.append(made)
-
-
-def health_location(cluster: Cluster, rsc: Resource, node: Node, points: int) -> None:
-    """Add the scores of a node's health, as a location constraint would."""
-    strategy = cluster.option("node-health-strategy")
-    sentence = f"the health of {node.name} ({strategy}) is {score_text(points)}"
-    cluster.locations.append(Location(strategy, rsc, ProbeMode.ALWAYS, Role.UNKNOWN, [(node, points)], sentence))
 
 
 POLICIES = ("stop", "demote", "fence", "freeze")
@@ -363,37 +362,25 @@ def unpack_ticket(cluster: Cluster, constraint: etree._Element) -> None:
     if expanded is None:
         return
 
-    sets = list(expanded.iterchildren("resource_set"))
-    for element in sets:
-        resolved = resolve(cluster, element)
-        if resolved is None:
-            return
-        for ref in resolved.iterchildren("resource_ref"):
-            rsc = find_resource(cluster, ref.get("id"))
-            if rsc is None:
-                complain(cluster, resolved, f"{resolved.get('id')}: No resource found for {ref.get('id')}")
-                return
-            _new(cluster, constraint, rsc, ticket, resolved.get("role"))
+    for resource_set, member in _in_sets(cluster, expanded):
+        _need_ticket(cluster, constraint, member, ticket, resource_set.get("role"))
+    if expanded.find("resource_set") is not None:
+        return
 
-    if not sets:
-        name = constraint.get("rsc")
-        rsc = find_resource(cluster, name)
-        if rsc is None:
-            if name is None:
-                complain(cluster, constraint, f"Ignoring constraint '{constraint.get('id')}' without resource")
-            else:
-                missing(cluster, constraint, name)
-        else:
-            _new(cluster, constraint, rsc, ticket, constraint.get("rsc-role"))
+    name = constraint.get("rsc")
+    if name is None:
+        complain(cluster, constraint, f"Ignoring constraint '{constraint.get('id')}' without resource")
+    elif (rsc := find_resource(cluster, name)) is None:
+        missing(cluster, constraint, name)
+    else:
+        _need_ticket(cluster, constraint, rsc, ticket, constraint.get("rsc-role"))
 
 
-def _new(cluster: Cluster, constraint: etree._Element, rsc: Resource, ticket: Ticket, role_text: str | None) -> None:
-    role = parse_role(role_text)
-    if role_text is not None and role == Role.UNKNOWN:
+def _need_ticket(cluster: Cluster, constraint: etree._Element, rsc: Resource, ticket: Ticket, role_text: str | None) -> None:
+    role = role_filter(role_text)
+    if role is None:
         complain(cluster, constraint, f"Ignoring constraint {constraint.get('id')}: Invalid role '{role_text}'")
         return
-    if role == Role.STARTED:
-        role = Role.UNKNOWN
     policy = (constraint.get("loss-policy") or "").lower()
     if policy == "fence" and not cluster.fencing_enabled:
         what = f"Resetting 'loss-policy' for ticket '{ticket.id}' to 'stop' because fencing is not configured"
@@ -404,16 +391,12 @@ def _new(cluster: Cluster, constraint: etree._Element, rsc: Resource, ticket: Ti
     made = RscTicket(ticket, policy, role)
     rsc.tickets.append(made)
     if not ticket.granted or ticket.standby:
-        _apply(cluster, rsc, made)
+        for leaf in primitives(rsc):
+            _lose_ticket(cluster, leaf, made)
 
 
-def _apply(cluster: Cluster, rsc: Resource, need: RscTicket) -> None:
-    """Apply the effect of a ticket that is missing, or on standby, to a resource."""
-    if rsc.children:
-        for child in rsc.children:
-            _apply(cluster, child, need)
-        return
-
+def _lose_ticket(cluster: Cluster, rsc: Resource, need: RscTicket) -> None:
+    """Apply the effect of a ticket that is missing, or on standby, to a primitive."""
     strict = need.role != Role.PROMOTED or need.policy == "stop"
     if need.ticket.granted:
         if strict:

@@ -105,10 +105,6 @@ class Allowed:
     probe_mode: ProbeMode = ProbeMode.ALWAYS
     count: int = 0
 
-    def copy(self) -> Allowed:
-        """An independent copy; the node is shared."""
-        return Allowed(self.node, self.score, self.probe_mode, self.count)
-
 
 @dataclass(eq=False, slots=True)
 class ScoreWalk:
@@ -231,6 +227,10 @@ class Resource:
         assert data is not None
         return data
 
+    def bundle_data(self) -> BundleData:
+        assert self.replicas is not None
+        return self.replicas
+
     def is_inside(self, other: Resource) -> bool:
         """Whether `other` is an ancestor."""
         rsc = self.parent
@@ -282,9 +282,9 @@ class Op:
     before: list[Relation] = field(default_factory=list)
     after: list[Relation] = field(default_factory=list)
 
-    def has(self, flag: int) -> bool:
-        """Whether all bits of `flag` are set."""
-        return self.flags & flag == flag
+    @property
+    def is_recurring(self) -> bool:
+        return self.meta.get("interval", "0") != "0"
 
 
 @dataclass(eq=False, slots=True)
@@ -357,7 +357,6 @@ class Notification:
     post: Op | None = None
     post_done: Op | None = None
     lists: dict[str, list[Told]] = field(default_factory=lambda: {name: [] for name in NOTIFIED_LISTS})
-    allowed: dict[str, Allowed] | None = None
     keys: dict[str, str] = field(default_factory=dict)
 
 
@@ -372,6 +371,11 @@ class Replica:
     remote: Resource | None = None
     node: Node | None = None
     address: str | None = None
+
+    @property
+    def implied(self) -> list[Resource]:
+        """Its address, container and connection, as far as it has them."""
+        return [one for one in (self.ip, self.container, self.remote) if one is not None]
 
 
 @dataclass(eq=False, slots=True)
@@ -407,16 +411,8 @@ class Methods(Protocol):
     def internal_constraints(self, cluster: Cluster, rsc: Resource) -> None:
         """Create the orderings and colocations that `rsc` implies."""
 
-    def apply_coloc_score(
-        self, cluster: Cluster, dependent: Resource, primary: Resource, colocation: Colocation, for_dependent: bool
-    ) -> int:
-        """Apply a colocation to the dependent's scores or priority; returns the priority's change."""
-
-    def with_this(self, rsc: Resource, orig: Resource, found: list[Colocation]) -> None:
-        """Collect colocations of others with `orig` that `rsc` contributes."""
-
-    def this_with(self, rsc: Resource, orig: Resource, found: list[Colocation]) -> None:
-        """Collect colocations of `orig` with others that `rsc` contributes."""
+    def colocate_with(self, cluster: Cluster, dependent: Resource, primary: Resource, colocation: Colocation) -> int:
+        """Apply a colocation with `primary`, which is of this kind, to the dependent; returns the change of its priority."""
 
     def add_colocated_scores(
         self, cluster: Cluster, walk: ScoreWalk, source: Resource, colocation: Colocation | None, factor: float
@@ -502,9 +498,7 @@ class Cluster:
     orderings: list[Ordering] = field(default_factory=list)
     locations: list[Location] = field(default_factory=list)
     values: dict[str, dict[Node, str]] = field(default_factory=dict)  # of attributes, by node (placement/colocation_scores.py)
-    draws: dict[Resource, dict[tuple[Colocation, float], Draw | None]] = field(
-        default_factory=dict
-    )  # placement/colocation_scores.py
+    draws: dict[Resource, dict[tuple[Colocation, float], Draw | None]] = field(default_factory=dict)
     draw_users: dict[Resource, dict[Resource, None]] = field(default_factory=dict)  # whose `Draw` contains a resource's
     known: ParseCache = field(default_factory=ParseCache)
     notes: RunNotes = field(default_factory=RunNotes)
@@ -518,11 +512,9 @@ class Cluster:
     notices: dict[str, Report] = field(default_factory=dict)
 
     def option(self, name: str) -> str:
-        """An option's value in effect."""
         return self.options[name]
 
     def flag(self, name: str) -> bool:
-        """A boolean option in effect."""
         return self.options[name] == "true"
 
     def find_node(self, name: str | None) -> Node | None:
@@ -593,8 +585,7 @@ def lineage(rsc: Resource) -> list[Resource]:
 
 def primitives(rsc: Resource) -> Iterator[Resource]:
     """The leaves of a resource."""
-    if rsc.children:
-        for child in rsc.children:
-            yield from primitives(child)
-    else:
+    if not rsc.children:
         yield rsc
+    for child in rsc.children:
+        yield from primitives(child)

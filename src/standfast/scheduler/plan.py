@@ -1,23 +1,7 @@
-"""The list of phases. `schedule` is the interface of this package: a pure function of the CIB (with status) and the time.
+"""The phases of a plan, in order. `schedule` is a pure function of the CIB (with status) and the time.
 
+What differs between the kinds of resources stands in one table, so that no phase has to check the kind.
 Pacemaker: lib/pacemaker/pcmk_scheduler.c, pcmk__schedule_actions.
-
-What differs between the kinds of resources in each phase: one table, so that no phase has to check the kind.
-
-Recursion limit for long chains: as Pacemaker does, the scheduler follows colocations and orderings by recursion.
-
-A chain of a thousand resources is legal, and goes some thousand calls deep. Python's limit of 1000 frames guards against
-endless recursion, not against deep recursion: since 3.11 calls between Python functions take no C stack. So the limit is
-raised while a plan is made, by no more than the size of the input can need, and put back.
-
-Invariants of every plan, whatever the input. Tests and simulations call `broken` on what was decided.
-
-1. The graph is closed and has no cycle (`Graph.check`).
-2. Nothing starts where it is banned.
-3. No instance starts twice.
-
-Two more are about runs, not about one plan, and tests check them: the same CIB gives the same bytes under any hash seed, and a
-plan applied to its own result leaves nothing to do.
 """
 
 from __future__ import annotations
@@ -36,13 +20,7 @@ from standfast.scheduler import unchanged
 from standfast.scheduler.actions.changed_definitions import check_deferred, clear_removed_failcounts, handle_config_changes
 from standfast.scheduler.actions.clone_actions import create_bundle_actions, create_clone_actions, probe_bundle, probe_clone
 from standfast.scheduler.actions.primitive_actions import create_group_actions, create_primitive_actions, probe, schedule_probes
-from standfast.scheduler.apply_orderings import (
-    apply_orderings,
-    group_action_flags,
-    group_update_ordered,
-    primitive_action_flags,
-    update_ordered,
-)
+from standfast.scheduler.apply_orderings import apply_orderings, group_action_flags, group_update_ordered, update_ordered
 from standfast.scheduler.build_graph import build_graph
 from standfast.scheduler.constraints import apply_node_health, unpack_constraints
 from standfast.scheduler.current_status import situation_of, summarize, with_constraints
@@ -60,17 +38,19 @@ from standfast.scheduler.implied_orderings import (
 )
 from standfast.scheduler.location_constraints import unpack_ticket_states
 from standfast.scheduler.memory import Cluster, Colocation, Location, Methods, Node, Op, Resource, ScoreWalk, Variant, walk
-from standfast.scheduler.placement import assign_resources as group_placement
-from standfast.scheduler.placement import clone_placement, colocation_scores
-from standfast.scheduler.placement.assign_resources import apply_location, apply_node_criteria, assign_primitive, assign_resources
-from standfast.scheduler.placement.colocation_scores import add_colocated_scores
-from standfast.scheduler.placement.instance_placement import (
-    apply_bundle_location,
-    assign_bundle,
-    bundle_this_with,
-    bundle_with_this,
-    colocate_with_bundle,
+from standfast.scheduler.placement.assign_resources import (
+    add_group_scores,
+    apply_group_location,
+    apply_location,
+    apply_node_criteria,
+    assign_group,
+    assign_primitive,
+    assign_resources,
+    colocate_with_group,
 )
+from standfast.scheduler.placement.clone_placement import apply_clone_location, assign_clone, colocate_with_clone
+from standfast.scheduler.placement.colocation_scores import add_colocated_scores, colocate_with_primitive
+from standfast.scheduler.placement.instance_placement import apply_bundle_location, assign_bundle, colocate_with_bundle
 from standfast.scheduler.placement.score_changes import add_scores
 from standfast.scheduler.unchanged import UnchangedResources, ids_of
 from standfast.scheduler.unpack.history_entries import ParseCache
@@ -187,16 +167,14 @@ def schedule(cib: etree._Element, now_s: int, utc_offset_s: int = 0, *, connects
 
 
 @dataclass(frozen=True, slots=True)
-class Table:
+class _MethodTable:
     """One kind's functions; the fields are those of `Methods`."""
 
     assign: Callable[[Cluster, Resource, Node | None, bool], Node | None]
     create_actions: Callable[[Cluster, Resource], None]
     create_probe: Callable[[Cluster, Resource, Node], bool]
     internal_constraints: Callable[[Cluster, Resource], None]
-    apply_coloc_score: Callable[[Cluster, Resource, Resource, Colocation, bool], int]
-    with_this: Callable[[Resource, Resource, list[Colocation]], None]
-    this_with: Callable[[Resource, Resource, list[Colocation]], None]
+    colocate_with: Callable[[Cluster, Resource, Resource, Colocation], int]
     add_colocated_scores: Callable[[Cluster, ScoreWalk, Resource, Colocation | None, float], None]
     apply_location: Callable[[Cluster, Resource, Location], None]
     action_flags: Callable[[Op, Node | None], int]
@@ -204,53 +182,45 @@ class Table:
 
 
 METHODS: dict[Variant, Methods] = {
-    Variant.PRIMITIVE: Table(
+    Variant.PRIMITIVE: _MethodTable(
         assign=assign_primitive,
         create_actions=create_primitive_actions,
         create_probe=probe,
         internal_constraints=primitive_constraints,
-        apply_coloc_score=colocation_scores.apply_coloc_score,
-        with_this=colocation_scores.with_this,
-        this_with=colocation_scores.this_with,
+        colocate_with=colocate_with_primitive,
         add_colocated_scores=add_colocated_scores,
         apply_location=apply_location,
-        action_flags=primitive_action_flags,
+        action_flags=lambda op, _node: op.flags,
         update_ordered=update_ordered,
     ),
-    Variant.GROUP: Table(
-        assign=group_placement.assign_group,
+    Variant.GROUP: _MethodTable(
+        assign=assign_group,
         create_actions=create_group_actions,
         create_probe=probe,
         internal_constraints=group_constraints,
-        apply_coloc_score=group_placement.apply_coloc_score,
-        with_this=group_placement.with_this,
-        this_with=group_placement.this_with,
-        add_colocated_scores=group_placement.add_colocated_scores,
-        apply_location=group_placement.apply_group_location,
+        colocate_with=colocate_with_group,
+        add_colocated_scores=add_group_scores,
+        apply_location=apply_group_location,
         action_flags=group_action_flags,
         update_ordered=group_update_ordered,
     ),
-    Variant.CLONE: Table(
-        assign=clone_placement.assign_clone,
+    Variant.CLONE: _MethodTable(
+        assign=assign_clone,
         create_actions=create_clone_actions,
         create_probe=probe_clone,
         internal_constraints=clone_constraints,
-        apply_coloc_score=clone_placement.apply_coloc_score,
-        with_this=clone_placement.with_this,
-        this_with=clone_placement.this_with,
+        colocate_with=colocate_with_clone,
         add_colocated_scores=add_colocated_scores,
-        apply_location=clone_placement.apply_clone_location,
+        apply_location=apply_clone_location,
         action_flags=clone_action_flags,
         update_ordered=clone_update_ordered,
     ),
-    Variant.BUNDLE: Table(
+    Variant.BUNDLE: _MethodTable(
         assign=assign_bundle,
         create_actions=create_bundle_actions,
         create_probe=probe_bundle,
         internal_constraints=bundle_constraints,
-        apply_coloc_score=colocate_with_bundle,
-        with_this=bundle_with_this,
-        this_with=bundle_this_with,
+        colocate_with=colocate_with_bundle,
         add_colocated_scores=add_colocated_scores,
         apply_location=apply_bundle_location,
         action_flags=bundle_action_flags,
@@ -259,14 +229,12 @@ METHODS: dict[Variant, Methods] = {
 }
 
 
-SKIPPED: Methods = Table(
+SKIPPED: Methods = _MethodTable(
     assign=unchanged.take_turn,
     create_actions=unchanged.use_numbers,
-    create_probe=unchanged.no_probe,
+    create_probe=lambda *_: False,  # its state is known on every node
     internal_constraints=unchanged.nothing,
-    apply_coloc_score=unchanged.no_change,
-    with_this=unchanged.nothing,
-    this_with=unchanged.nothing,
+    colocate_with=unchanged.no_change,
     add_colocated_scores=unchanged.nothing,
     apply_location=unchanged.nothing,
     action_flags=unchanged.no_change,
@@ -288,7 +256,11 @@ FRAMES = 10_000
 
 @contextmanager
 def deep_calls(elements: int) -> Iterator[None]:
-    """Let calls go as deep as a CIB of this many elements may need."""
+    """Let calls go as deep as a CIB of this many elements may need.
+
+    Like Pacemaker, the scheduler follows colocations and orderings by recursion, and a chain of a thousand resources is legal.
+    Since Python 3.11 calls between Python functions take no C stack, so the limit only guards against endless recursion.
+    """
     before = sys.getrecursionlimit()
     sys.setrecursionlimit(max(before, FRAMES + FRAMES_PER_ELEMENT * elements))
     try:
@@ -302,7 +274,11 @@ _PROMOTION_ONLY = "__stateful_without_ticket__"
 
 
 def broken(cluster: Cluster, graph: Graph) -> list[str]:
-    """The invariants that a decided cluster and its graph break, as text; the graph's own invariant is asserted."""
+    """The invariants that a decided cluster and its graph break, as text, for tests and simulations.
+
+    The graph is closed and has no cycle (asserted), nothing starts where it is banned, and no instance starts twice. Tests check
+    two more across runs: a CIB gives the same bytes under any hash seed, and a plan applied to its result leaves nothing to do.
+    """
     graph.check()
     graphed = {action.id for action in graph.actions}
     starts = [

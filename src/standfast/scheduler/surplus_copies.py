@@ -27,9 +27,10 @@ from lxml import etree
 
 from standfast.base.dataclass import dataclass
 from standfast.base.report import notice
+from standfast.scheduler.build_graph import reached_from
 from standfast.scheduler.cluster_options import Role
 from standfast.scheduler.constraints import unpack_constraints
-from standfast.scheduler.decision import Action, ActionKind, Graph, Plan
+from standfast.scheduler.decision import Action, ActionKind, Graph, Plan, followers_of
 from standfast.scheduler.memory import Cluster, Node, Resource, Variant
 from standfast.scheduler.plan import schedule, set_methods, unpack
 from standfast.scheduler.unpack.history_entries import HistoryEntry
@@ -208,18 +209,11 @@ def _letting_go(graph: Graph, copies: frozenset[str]) -> Graph:
     """The stops of the copies and what has to come before them, as far as all of it only lets go. Of two connections to a remote
     node the other one goes on with what runs there: nothing is asked through this one."""
     there = {action.id for action in graph.actions if action.node in copies}
-    rest = [action for action in graph.actions if action.id not in there]
-    by_id = {action.id: replace(action, inputs=tuple(i for i in action.inputs if i not in there)) for action in rest}
-    graph = replace(graph, actions=tuple(by_id.values()))
+    rest = (action for action in graph.actions if action.id not in there)
+    graph = replace(graph, actions=tuple(replace(one, inputs=tuple(i for i in one.inputs if i not in there)) for one in rest))
     ends = [action for action in graph.actions if action.operation in ("stop", "demote") and action.resource in copies]
-    waiting = [action.id for action in ends]
-    needed: set[int] = set()
-    while waiting:
-        needed.add(found := waiting.pop())
-        waiting += [before for before in by_id[found].inputs if before not in needed]
+    needed = {action.id for action in ends}
+    needed |= reached_from(needed, {action.id: action.inputs for action in graph.actions})
     dropped = {action.id for action in graph.actions if not _lets_go(action)}
-    size = -1
-    while size != len(dropped):
-        size = len(dropped)
-        dropped.update(action.id for action in graph.actions if not dropped.isdisjoint(action.inputs))
+    dropped |= reached_from(dropped, followers_of(graph.actions))
     return replace(graph, actions=tuple(action for action in graph.actions if action.id in needed - dropped))

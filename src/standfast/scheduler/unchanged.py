@@ -262,11 +262,6 @@ def nothing(*_: object, **__: object) -> None:
     """Most phases do nothing: it has no actions, all that it is colocated with is settled too, and its node is known."""
 
 
-def no_probe(*_: object, **__: object) -> bool:
-    """No probe: its state is known on every node."""
-    return False
-
-
 def no_change(*_: object, **__: object) -> int:
     """No change of priority, and no action."""
     return 0

@@ -18,15 +18,6 @@ from standfast.scheduler.flags_and_records import ON_DC, OPTIONAL, PARAMS_SET, P
 from standfast.scheduler.memory import Cluster, Node, Op, Ordering, Relation, Resource, op_key, primitives
 
 
-def action_needs(rsc: Resource, task: str) -> Needs:
-    """Starts and promotions wait for fencing or quorum as the resource's `requires` says; all else needs nothing."""
-    if task not in ("start", "promote"):
-        return Needs.NOTHING
-    if rsc.needs_fencing:
-        return Needs.FENCING
-    return Needs.QUORUM if rsc.needs_quorum else Needs.NOTHING
-
-
 def new_action(
     cluster: Cluster, rsc: Resource | None, key: str, task: str, node: Node | None, optional: bool, interval_ms: int = 0
 ) -> Op:
@@ -40,7 +31,8 @@ def new_action(
         if config is None and "_notify_" in key:
             config = find_config(rsc, "notify", 0, include_disabled=True)
         meta = action_meta(cluster, rsc, node, task, interval_ms, config)
-        needs = action_needs(rsc, task)
+        if task in ("start", "promote"):  # these wait for what the resource's `requires` says
+            needs = Needs.FENCING if rsc.needs_fencing else Needs.QUORUM if rsc.needs_quorum else Needs.NOTHING
 
     op = Op(cluster.next_action_id, key, task, rsc, node, flags, meta, config=config, needs=needs)
     cluster.next_action_id += 1
@@ -69,11 +61,14 @@ def find_by_key(rsc: Resource, key: str, node: Node | None) -> list[Op]:
     return found
 
 
+def find_all(rsc: Resource, task: str, node: Node | None = None) -> list[Op]:
+    """`find_by_key` for a task with interval 0."""
+    return find_by_key(rsc, op_key(rsc.id, task), node)
+
+
 def find_exact(rsc: Resource, key: str, node: Node | None) -> list[Op]:
     """Actions with `key` that are already on `node`, oldest first; none without a node."""
-    if node is None:
-        return []
-    return [op for op in rsc.actions_by_key.get(key, ()) if op.node is node]
+    return [] if node is None else [op for op in rsc.actions_by_key.get(key, ()) if op.node is node]
 
 
 def find_task(rsc: Resource, task: str, node: Node | None) -> Op | None:
@@ -105,18 +100,7 @@ def relate(first: Op, then: Op, flags: int) -> bool:
     return True
 
 
-def set_reason(op: Op, reason: str, overwrite: bool) -> None:
-    """Give an action its cause; an existing one stays unless it is to be replaced."""
-    if overwrite or not op.reason:
-        op.reason = reason
-
-
-def new_ordering(
-    cluster: Cluster,
-    first: Op | tuple[Resource, str],
-    then: Op | tuple[Resource, str],
-    flags: int,
-) -> None:
+def new_ordering(cluster: Cluster, first: Op | tuple[Resource, str], then: Op | tuple[Resource, str], flags: int) -> None:
     """Order `first` before `then`; each is an action, or a resource and an operation key (TASK alone for interval 0)."""
     first_op, first_owner, first_key = _end(first)
     then_op, then_owner, then_key = _end(then)
@@ -231,11 +215,11 @@ def _apply_quorum(cluster: Cluster, op: Op, rsc: Resource) -> None:
     policy = effective_policy(cluster, rsc)
     if policy == QuorumPolicy.STOP:
         op.flags &= ~RUNNABLE
-        set_reason(op, "no quorum", overwrite=True)
+        op.reason = "no quorum"
     elif policy == QuorumPolicy.FREEZE:
         if not is_active(rsc, everywhere=True) or rsc.next_role > rsc.role:
             op.flags &= ~RUNNABLE
-            set_reason(op, "quorum freeze", overwrite=True)
+            op.reason = "quorum freeze"
     else:
         op.flags |= RUNNABLE
 
@@ -250,16 +234,6 @@ def effective_policy(cluster: Cluster, rsc: Resource) -> QuorumPolicy:
         rsc.next_role = min(rsc.next_role, Role.UNPROMOTED)
         return QuorumPolicy.IGNORE
     return QuorumPolicy.STOP
-
-
-def start_action(cluster: Cluster, rsc: Resource, node: Node | None, optional: bool) -> Op:
-    """The start of `rsc` on `node`."""
-    return get_action(cluster, rsc, "start", node, optional)
-
-
-def stop_action(cluster: Cluster, rsc: Resource, node: Node | None, optional: bool) -> Op:
-    """The stop of `rsc` on `node`."""
-    return get_action(cluster, rsc, "stop", node, optional)
 
 
 def pseudo_op(cluster: Cluster, name: str) -> Op:
@@ -280,17 +254,16 @@ def rsc_pseudo_op(cluster: Cluster, rsc: Resource, task: str, optional: bool = T
     return op
 
 
-def can_fence(cluster: Cluster, node: Node | None) -> bool:
+def can_fence(cluster: Cluster, node: Node) -> bool:
     """Whether this partition may fence `node` now: fencing on, a device there, and quorum (or the target is a member here).
     A guest is fenced by recovering its launcher, which needs its host online or fenced."""
-    launcher = None if node is None else node.launcher
-    if launcher is not None:
-        return all(host.online or can_fence(cluster, host) for host in launcher.active_nodes)
+    if node.launcher is not None:
+        return all(host.online or can_fence(cluster, host) for host in node.launcher.active_nodes)
     if not cluster.fencing_enabled or not cluster.have_fencing:
         return False
     if cluster.quorate or cluster.policy == QuorumPolicy.IGNORE:
         return True
-    if node is None or not node.online:
+    if not node.online:
         return False
     if node.kind != "remote" or cluster.fence_remote_without_quorum or node.remote is None:
         return True
@@ -298,16 +271,14 @@ def can_fence(cluster: Cluster, node: Node | None) -> bool:
     return all(entry.node.online for entry in node.remote.allowed.values())
 
 
-def fence_op(cluster: Cluster, node: Node, operation: str | None, optional: bool, reason: str, delay: bool) -> Op:
+def fence_op(cluster: Cluster, node: Node, operation: str = "", *, optional: bool, reason: str = "", delay: bool = False) -> Op:
     """The fencing action of a node (one per operation), made required unless `optional` or fencing is impossible."""
     operation = operation or cluster.fencing_action
     key = f"stonith-{node.name}-{operation}"
     op = cluster.singletons.get(key)
     if op is None:
         op = new_action(cluster, None, key, "stonith", node, optional=True)
-        op.meta["on_node"] = node.name
-        op.meta["on_node_uuid"] = node.id
-        op.meta["stonith_action"] = operation
+        op.meta.update(on_node=node.name, on_node_uuid=node.id, stonith_action=operation)
         if cluster.unfencing and _add_device_digests(cluster, op, node):
             optional = False
 
@@ -315,9 +286,7 @@ def fence_op(cluster: Cluster, node: Node, operation: str | None, optional: bool
         op.meta["priority-fencing-delay"] = str(_delay_s(cluster, node))
     if not optional and can_fence(cluster, node):
         op.flags &= ~OPTIONAL
-        set_reason(op, reason, overwrite=False)
-    elif reason and not op.reason:
-        op.reason = reason
+    op.reason = op.reason or reason
 
     return op
 
@@ -361,19 +330,23 @@ def fence_node(cluster: Cluster, node: Node, reason: str, priority_delay: bool =
     """Mark a node unclean and prepare its fencing; reports what will happen to it."""
     if node.launcher is not None:
         _recover_launcher(cluster, node, node.launcher, reason)
-        return
-    if node.kind == "remote" and node.remote is not None and node.remote.removed_launched:
+    elif node.kind != "remote":
+        if not node.unclean:
+            node.unclean = True
+            fence_op(cluster, node, optional=True, reason=reason, delay=priority_delay)
+            _say_fenced(cluster, node, "Cluster", reason)
+    elif node.remote is not None and node.remote.removed_launched:
         # A guest whose launcher is no longer configured: it is down already, its connection has to go.
         node.remote.failed = node.remote.stop_if_failed = True
-        return
-    if node.kind == "remote":
-        _fence_remote(cluster, node, reason)
-        return
-    if node.unclean:
-        return
-    node.unclean = True
-    fence_op(cluster, node, None, optional=True, reason=reason, delay=priority_delay)
-    _say_fenced(cluster, node, "Cluster", reason)
+    else:
+        if node.remote is not None and not node.remote.managed:
+            what = f"Not fencing remote node {node.name} (otherwise would because {reason}): connection is unmanaged"
+            cluster.tell(notice("scheduler.unclean", what))
+        elif not node.remote_reset:
+            node.remote_reset = True
+            _say_fenced(cluster, node, "Remote", reason)
+        node.unclean = True
+        fence_op(cluster, node, optional=True, reason=reason)
 
 
 def _say_fenced(cluster: Cluster, node: Node, kind: str, reason: str) -> None:
@@ -401,37 +374,17 @@ def waits_for_connection(cluster: Cluster, node: Node) -> bool:
     return node.is_remote and node.remote is not None and node.remote.failed and not cluster.fencing_enabled
 
 
-def _fence_remote(cluster: Cluster, node: Node, reason: str) -> None:
-    if node.remote is not None and not node.remote.managed:
-        what = f"Not fencing remote node {node.name} (otherwise would because {reason}): connection is unmanaged"
-        cluster.tell(notice("scheduler.unclean", what))
-    elif not node.remote_reset:
-        node.remote_reset = True
-        _say_fenced(cluster, node, "Remote", reason)
-    node.unclean = True
-    fence_op(cluster, node, None, optional=True, reason=reason, delay=False)
-
-
-def is_unfenced(node: Node) -> bool:
-    """Whether a node was unfenced since it joined."""
-    return node.attrs.get("#node-unfenced", "0") != "0"
-
-
-def _unfence_op(cluster: Cluster, node: Node, optional: bool, reason: str = "") -> Op:
-    return fence_op(cluster, node, "on", optional=optional, reason=reason, delay=False)
-
-
 def trigger_unfencing(cluster: Cluster, rsc: Resource | None, node: Node, reason: str) -> None:
     """Unfence `node`, if `rsc` is what needs that: a fencing device that changed, or None for another reason. A device that
     changed where nothing can be done unfences every node that it may run on."""
     if not cluster.unfencing or (rsc is not None and not rsc.fence_device):
         return
     if _can_be_unfenced(node):
-        _unfence_op(cluster, node, optional=False, reason=reason)
+        fence_op(cluster, node, "on", optional=False, reason=reason)
     elif rsc is not None:
         for entry in rsc.allowed.values():
             if _can_be_unfenced(entry.node):
-                _unfence_op(cluster, entry.node, optional=False, reason=reason)
+                fence_op(cluster, entry.node, "on", optional=False, reason=reason)
 
 
 def _can_be_unfenced(node: Node) -> bool:
@@ -445,15 +398,15 @@ def order_vs_unfencing(cluster: Cluster, rsc: Resource, node: Node, op: Op, flag
     """
     if not rsc.needs_unfencing and not (rsc.fence_device and cluster.unfencing):
         return
-    relate(_unfence_op(cluster, node, optional=True), op, flags)
-    if not is_unfenced(node):
+    relate(fence_op(cluster, node, "on", optional=True), op, flags)
+    if node.attrs.get("#node-unfenced", "0") == "0":
         trigger_unfencing(cluster, None, node, f"required by {rsc.id} {op.task}")
 
 
 def order_stop_before_unfencing(cluster: Cluster, rsc: Resource, stop: Op, node: Node) -> None:
     """What runs on a node that is not unfenced stops before the unfencing."""
     if rsc.needs_unfencing:
-        relate(stop, _unfence_op(cluster, node, optional=True), Order.THEN_IMPLIES_FIRST)
+        relate(stop, fence_op(cluster, node, "on", optional=True), Order.THEN_IMPLIES_FIRST)
 
 
 def order_restarts(cluster: Cluster, rsc: Resource) -> None:
@@ -461,6 +414,6 @@ def order_restarts(cluster: Cluster, rsc: Resource) -> None:
     if rsc.fence_device or not cluster.unfencing or not rsc.needs_unfencing:
         return
     for entry in sorted(rsc.allowed.values(), key=lambda entry: name_key(entry.node.name)):
-        unfence = _unfence_op(cluster, entry.node, optional=True)
+        unfence = fence_op(cluster, entry.node, "on", optional=True)
         new_ordering(cluster, (rsc, "stop"), unfence, Order.ORDERED | Order.IF_ON_SAME_NODE)
         new_ordering(cluster, unfence, (rsc, "start"), Order.FIRST_IMPLIES_SAME_NODE_THEN | Order.IF_ON_SAME_NODE)

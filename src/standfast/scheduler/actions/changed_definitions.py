@@ -1,10 +1,9 @@
-"""Changes of configuration: operations that ran with other parameters than those of today, agents that were replaced,
-resources that were removed."""
+"""Changes of the configuration: operations that ran with other parameters, agents that were replaced, and removed resources."""
 
 from __future__ import annotations
 
 from standfast.base.report import notice
-from standfast.scheduler.actions.action_table import get_action, new_ordering, order_tasks, set_reason, trigger_unfencing
+from standfast.scheduler.actions.action_table import get_action, new_ordering, order_tasks, trigger_unfencing
 from standfast.scheduler.actions.operation_settings import (
     compare_digest,
     find_config,
@@ -12,8 +11,8 @@ from standfast.scheduler.actions.operation_settings import (
     only_private_changed,
     restart_digest,
 )
-from standfast.scheduler.actions.primitive_actions import reschedule, schedule_cancel
-from standfast.scheduler.flags_and_records import Order
+from standfast.scheduler.actions.primitive_actions import schedule_cancel
+from standfast.scheduler.flags_and_records import RESCHEDULE, Order
 from standfast.scheduler.memory import Cluster, Node, Resource, Variant, walk
 from standfast.scheduler.unpack.fail_counts import clear_failcount, fail_count
 from standfast.scheduler.unpack.history_entries import History, HistoryEntry
@@ -47,31 +46,28 @@ def _process(cluster: Cluster, rsc: Resource, node: Node, history: History, *, i
     if rsc.removed:
         top = rsc.top()
         if top.variant != Variant.CLONE or top.unique:
-            schedule_cleanup(cluster, rsc, node, optional=False)
+            schedule_cleanup(cluster, rsc, node)
         return
 
     active = node in rsc.active_nodes
     if is_exchanged:
-        _agent_changed(cluster, rsc, node, active)
-        schedule_cleanup(cluster, rsc, node, optional=False)
+        trigger_unfencing(cluster, rsc, node, "Device definition changed")
+        if active:
+            cluster.tell(notice("scheduler.agent-changed", f"{rsc.id} on {node.name} is restarted", "its agent changed"))
+            get_action(cluster, rsc, "stop", node, optional=False)
+            rsc.start_pending = True
+        schedule_cleanup(cluster, rsc, node)
 
-    if not active:
-        return
     start, stop = history.active_range
-    if start < stop:
+    if not active or start < stop:
         return
-
-    for index, entry in enumerate(history.ordered):
-        if index < start:
-            continue
+    for entry in history.ordered[max(start, 0) :]:
         if entry.interval_ms > 0 and (rsc.maintenance or node.maintenance):
             schedule_cancel(cluster, rsc, entry.raw_call, entry.task, entry.interval_ms, node)
         elif entry.interval_ms > 0 or entry.task in ("monitor", "start", "promote", "migrate_from"):
             if needs_host_address(cluster, rsc):
                 cluster.deferred_checks.append((rsc, node, entry, True))
-                continue
-            changed = _check_entry(cluster, rsc, node, entry)
-            if changed and fail_count(cluster, node, rsc).count != 0:
+            elif _check_entry(cluster, rsc, node, entry) and fail_count(cluster, node, rsc).count != 0:
                 clear_failcount(cluster, rsc, node, "action definition changed")
 
 
@@ -85,22 +81,12 @@ def check_deferred(cluster: Cluster) -> None:
             clear_failcount(cluster, rsc, node, "resource parameters have changed")
 
 
-def _agent_changed(cluster: Cluster, rsc: Resource, node: Node, active: bool) -> None:
-    trigger_unfencing(cluster, rsc, node, "Device definition changed")
-    if active:
-        cluster.tell(notice("scheduler.agent-changed", f"{rsc.id} on {node.name} is restarted", "its agent changed"))
-        get_action(cluster, rsc, "stop", node, optional=False)
-        rsc.start_pending = True
-
-
-def schedule_cleanup(cluster: Cluster, rsc: Resource, node: Node, optional: bool) -> None:
+def schedule_cleanup(cluster: Cluster, rsc: Resource, node: Node) -> None:
     """Clear the history of a removed or exchanged resource on `node`."""
-    if rsc.failed or node.unclean or not node.online:
-        return
-    flag = Order.FIRST_IMPLIES_THEN if optional else Order.ORDERED
-    get_action(cluster, rsc, "delete", node, optional)
-    order_tasks(cluster, rsc, "stop", rsc, "delete", flag)
-    order_tasks(cluster, rsc, "delete", rsc, "start", flag)
+    if not rsc.failed and not node.unclean and node.online:
+        get_action(cluster, rsc, "delete", node, optional=False)
+        order_tasks(cluster, rsc, "stop", rsc, "delete", Order.ORDERED)
+        order_tasks(cluster, rsc, "delete", rsc, "start", Order.ORDERED)
 
 
 def _check_entry(cluster: Cluster, rsc: Resource, node: Node, entry: HistoryEntry) -> bool:
@@ -115,16 +101,14 @@ def _check_entry(cluster: Cluster, rsc: Resource, node: Node, entry: HistoryEntr
     if interval == 0 and task in ("monitor", "migrate_from", "promote"):
         task = "start"
     digest = compare_digest(cluster, rsc, node, entry)
-    result = digest.result
-    if result == "match":
-        return False
-    if only_private_changed(entry, digest):
+    if digest.result == "match" or only_private_changed(entry, digest):
         return False
 
-    if result == "restart":
+    if digest.result == "restart":
         _force_restart(cluster, rsc, task, interval, node)
     elif interval > 0:
-        reschedule(cluster, rsc, task, interval, node)
+        trigger_unfencing(cluster, rsc, node, "Device parameters changed (reschedule)")
+        get_action(cluster, rsc, task, node, optional=True, interval_ms=interval).flags |= RESCHEDULE
     elif restart_digest(cluster, entry) is not None:
         trigger_unfencing(cluster, rsc, node, "Device parameters changed (reload)")
         _schedule_reload(cluster, rsc, node)
@@ -135,8 +119,7 @@ def _check_entry(cluster: Cluster, rsc: Resource, node: Node, entry: HistoryEntr
 
 
 def _force_restart(cluster: Cluster, rsc: Resource, task: str, interval: int, node: Node) -> None:
-    required = get_action(cluster, rsc, task, None, optional=False, interval_ms=interval)
-    set_reason(required, "resource definition change", overwrite=True)
+    get_action(cluster, rsc, task, None, optional=False, interval_ms=interval).reason = "resource definition change"
     trigger_unfencing(cluster, rsc, node, "Device parameters changed")
 
 
@@ -149,19 +132,15 @@ def _schedule_reload(cluster: Cluster, rsc: Resource, node: Node) -> None:
         return
     rsc.reload = True
     reload = get_action(cluster, rsc, "reload-agent", node, optional=False)
-    set_reason(reload, "resource definition change", overwrite=False)
+    reload.reason = reload.reason or "resource definition change"
     new_ordering(cluster, reload, (rsc, "stop"), Order.ORDERED | Order.THEN_CANCELS_FIRST)
     new_ordering(cluster, reload, (rsc, "demote"), Order.ORDERED | Order.THEN_CANCELS_FIRST)
 
 
 def clear_removed_failcounts(cluster: Cluster) -> None:
     """Clear the failures of resources that are no longer configured."""
-    if not cluster.stop_removed:
-        return
-    for rsc in cluster.resources:
-        if not rsc.removed:
-            continue
-        for node in cluster.nodes:
+    for rsc in cluster.resources if cluster.stop_removed else ():
+        for node in cluster.nodes if rsc.removed else ():
             if node.online and fail_count(cluster, node, rsc).count:
                 op = clear_failcount(cluster, rsc, node, "it is removed")
                 new_ordering(cluster, op, (rsc, "stop"), Order.ORDERED)

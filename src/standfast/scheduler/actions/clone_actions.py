@@ -1,16 +1,13 @@
-"""Actions of clones: their instances', and the clone's own pseudo-actions around them.
+"""The actions of clones and bundles: those of their instances or replicas, their own pseudo-actions, probes and notifications.
 
-Actions of bundles: their replicas', the bundle's own pseudo-actions, and probes of containers before anything in them.
-
-Notifications (notify=true): instances are notified before and after others start, stop, are promoted or demoted.
-
-Pacemaker: lib/pengine/pe_notif.c.
+With notify=true, instances are told before and after others start, stop, or change role (Pacemaker: lib/pengine/pe_notif.c).
 """
 
 from __future__ import annotations
 
 from standfast.base.cib_values import INFINITY
 from standfast.scheduler.actions.action_table import (
+    find_all,
     find_by_key,
     find_task,
     keyed_action,
@@ -23,19 +20,8 @@ from standfast.scheduler.actions.action_table import (
 from standfast.scheduler.actions.current_locations import assigned_to, current_node
 from standfast.scheduler.cluster_options import Role, name_key
 from standfast.scheduler.flags_and_records import MIGRATABLE, OPTIONAL, PSEUDO, RUNNABLE, Order, ProbeMode
-from standfast.scheduler.memory import (
-    NOTIFIED_LISTS,
-    Cluster,
-    Node,
-    Notification,
-    Op,
-    Replica,
-    Resource,
-    Told,
-    op_key,
-    primitives,
-)
-from standfast.scheduler.placement.instance_placement import data_of, instance_number
+from standfast.scheduler.memory import NOTIFIED_LISTS, Cluster, Node, Notification, Op, Replica, Resource, Told, primitives
+from standfast.scheduler.placement.instance_placement import instance_number
 
 
 def _changes(instances: list[Resource]) -> tuple[bool, bool, bool, bool]:
@@ -55,13 +41,10 @@ def create_instance_actions(cluster: Cluster, owner: Resource, instances: list[R
         instance.act().create_actions(cluster, instance)
     starting, stopping, restarting, active = _changes(instances)
     start = rsc_pseudo_op(cluster, owner, "start", optional=not starting)
-    started = rsc_pseudo_op(cluster, owner, "running", optional=not starting, runnable=False)
-    started.priority = INFINITY
-    if active or starting:
-        started.flags |= RUNNABLE
+    started = rsc_pseudo_op(cluster, owner, "running", optional=not starting, runnable=active or starting)
     stop = rsc_pseudo_op(cluster, owner, "stop", optional=not stopping)
     stopped = rsc_pseudo_op(cluster, owner, "stopped", optional=not stopping)
-    stopped.priority = INFINITY
+    started.priority = stopped.priority = INFINITY
     if not restarting:
         stop.flags |= MIGRATABLE
     return start, started, stop, stopped
@@ -70,22 +53,22 @@ def create_instance_actions(cluster: Cluster, owner: Resource, instances: list[R
 def create_clone_actions(cluster: Cluster, clone: Resource) -> None:
     """Actions of every instance and the clone's pseudo-actions."""
     start, started, stop, stopped = create_instance_actions(cluster, clone, clone.children)
-    notify = clone.notifications
-    _prepare(cluster, clone, notify, "start", start, started)
-    _prepare(cluster, clone, notify, "stop", stop, stopped)
-    _order(notify, "stop", "start")
+    _prepare(cluster, clone, "start", start, started)
+    _prepare(cluster, clone, "stop", stop, stopped)
+    _order(clone, "stop", "start")
     if clone.promotable:
         _create_promotable(cluster, clone)
 
 
-def _prepare(cluster: Cluster, clone: Resource, notify: dict[str, Notification], task: str, op: Op, done: Op) -> None:
-    if clone.notify and task not in notify:
-        notify[task] = action_notifications(cluster, clone, task, op, done)
+def _prepare(cluster: Cluster, clone: Resource, task: str, op: Op, done: Op) -> None:
+    if clone.notify and task not in clone.notifications:
+        clone.notifications[task] = action_notifications(cluster, clone, task, op, done)
 
 
-def _order(notify: dict[str, Notification], first: str, then: str) -> None:
-    if first in notify and then in notify:
-        done, pre = notify[first].post_done, notify[then].pre
+def _order(clone: Resource, first: str, then: str) -> None:
+    """The notifications of one task end before those of another begin."""
+    if first in clone.notifications and then in clone.notifications:
+        done, pre = clone.notifications[first].post_done, clone.notifications[then].pre
         if done is not None and pre is not None:
             relate(done, pre, Order.ORDERED)
 
@@ -97,18 +80,25 @@ def _create_promotable(cluster: Cluster, clone: Resource) -> None:
         for leaf in primitives(instance):
             required = {op.task for op in leaf.actions if not op.flags & OPTIONAL}
             promoting, demoting = promoting or "promote" in required, demoting or "demote" in required
-    notify = clone.notifications
     for task, done_task, any_of_them in (("promote", "promoted", promoting), ("demote", "demoted", demoting)):
         op = rsc_pseudo_op(cluster, clone, task, optional=not any_of_them)
         done = rsc_pseudo_op(cluster, clone, done_task, optional=not any_of_them)
         done.priority = INFINITY
-        _prepare(cluster, clone, notify, task, op, done)
+        _prepare(cluster, clone, task, op, done)
     for first in ("stop", "start", "demote"):
-        _order(notify, first, "promote")
-    _order(notify, "demote", "start")
-    _order(notify, "demote", "stop")
+        _order(clone, first, "promote")
+    _order(clone, "demote", "start")
+    _order(clone, "demote", "stop")
     for instance in clone.children:
         instance.priority = clone.priority
+
+
+def probe_each(cluster: Cluster, resources: list[Resource], node: Node) -> bool:
+    """Probe all of these on a node; returns whether any probe was made."""
+    created = False
+    for rsc in resources:
+        created |= rsc.act().create_probe(cluster, rsc, node)
+    return created
 
 
 def probe_clone(cluster: Cluster, clone: Resource, node: Node) -> bool:
@@ -119,10 +109,7 @@ def probe_clone(cluster: Cluster, clone: Resource, node: Node) -> bool:
         return False
     clone.children.sort(key=instance_number)
     if clone.unique:
-        created = False
-        for instance in clone.children:
-            created |= instance.act().create_probe(cluster, instance, node)
-        return created
+        return probe_each(cluster, clone.children, node)
     for instance in clone.children:
         if any(node.id in leaf.probed for leaf in primitives(instance)):
             return instance.act().create_probe(cluster, instance, node)
@@ -132,11 +119,10 @@ def probe_clone(cluster: Cluster, clone: Resource, node: Node) -> bool:
 
 def create_bundle_actions(cluster: Cluster, bundle: Resource) -> None:
     """Actions of every replica, of what runs inside, and the bundle's pseudo-actions."""
-    data = data_of(bundle)
+    data = bundle.bundle_data()
     for replica in data.all:
-        for one in (replica.ip, replica.container, replica.remote):
-            if one is not None:
-                one.act().create_actions(cluster, one)
+        for one in replica.implied:
+            one.act().create_actions(cluster, one)
     create_instance_actions(cluster, bundle, data.containers)
     if data.clone is None:
         return
@@ -150,21 +136,18 @@ def create_bundle_actions(cluster: Cluster, bundle: Resource) -> None:
 def probe_bundle(cluster: Cluster, bundle: Resource, node: Node) -> bool:
     """Probe what is not known of each replica on a node."""
     created = False
-    for replica in data_of(bundle).all:
+    for replica in bundle.bundle_data().all:
         created |= _probe_replica(cluster, bundle, replica, node)
     return created
 
 
 def _probe_replica(cluster: Cluster, bundle: Resource, replica: Replica, node: Node) -> bool:
-    created = False
-    if replica.ip is not None:
-        created |= replica.ip.act().create_probe(cluster, replica.ip, node)
-    if replica.child is not None and replica.node is node:
-        created |= replica.child.act().create_probe(cluster, replica.child, node)
+    inside = replica.child if replica.node is node else None
+    created = probe_each(cluster, [one for one in (replica.ip, inside) if one is not None], node)
     container = replica.container
     if container.act().create_probe(cluster, container, node):
         created = True
-        for other in data_of(bundle).all if data_of(bundle).per_host == 1 else ():
+        for other in bundle.bundle_data().all if bundle.bundle_data().per_host == 1 else ():
             # No second replica on a host before it is known that there is none: ports might be taken.
             if other is not replica:
                 flags = Order.ORDERED | Order.IF_ON_SAME_NODE
@@ -172,7 +155,7 @@ def _probe_replica(cluster: Cluster, bundle: Resource, replica: Replica, node: N
 
     remote = replica.remote
     if remote is not None and remote.act().create_probe(cluster, remote, node):
-        for probe in find_by_key(remote, op_key(remote.id, "monitor"), node)[:1]:
+        for probe in find_all(remote, "monitor", node)[:1]:
             created = True
             # The connection's address may be its host's name, which is known once the container has a place.
             new_ordering(cluster, (container, "start"), probe, Order.NESTED_REMOTE_PROBE)
@@ -191,10 +174,8 @@ def _point(cluster: Cluster, rsc: Resource, op: Op, task: str, kind: str, about:
     if not op.flags & OPTIONAL:
         made.flags &= ~OPTIONAL
     made.flags |= PSEUDO
-    made.meta["notify_key_type"] = kind
-    made.meta["notify_key_operation"] = op.task
-    made.meta["notify_type"] = "pre" if kind.endswith("pre") else "post"
-    made.meta["notify_operation"] = about
+    when = "pre" if kind.endswith("pre") else "post"
+    made.meta.update(notify_key_type=kind, notify_key_operation=op.task, notify_type=when, notify_operation=about)
     return made
 
 
@@ -228,30 +209,23 @@ def create_notifications(cluster: Cluster, clone: Resource) -> None:
     for task in ("start", "stop", "promote", "demote"):
         notification = clone.notifications.get(task)
         if notification is not None:
-            collect(clone, notification, activity=True)
+            for leaf in primitives(clone):
+                collect(leaf, notification, activity=True)
             _fill_keys(cluster, clone, notification)
-            create_notify_actions(cluster, clone, notification)
+            for leaf in primitives(clone):
+                create_notify_actions(cluster, leaf, notification)
 
 
 def collect(rsc: Resource, notification: Notification, activity: bool) -> None:
-    """The present role of each instance and, with `activity`, the actions planned for it."""
-    if notification.allowed is None:
-        notification.allowed = rsc.allowed
-    if rsc.children:
-        for child in rsc.children:
-            collect(child, notification, activity)
-        return
-
+    """List a primitive by its present role and, with `activity`, by the actions planned for it."""
     lists = notification.lists
     entry: Told = (rsc, rsc.active_nodes[0] if rsc.active_nodes else None)
     if rsc.role == Role.STOPPED:
         lists["inactive"].append(entry)
     elif rsc.role != Role.UNKNOWN:
         lists["active"].append(entry)
-        if rsc.role == Role.UNPROMOTED:
-            lists["unpromoted"].append(entry)
-        elif rsc.role == Role.PROMOTED:
-            lists["promoted"].append(entry)
+        if rsc.role > Role.STARTED:
+            lists[rsc.role.name.lower()].append(entry)
 
     for op in rsc.actions if activity else ():
         if op.flags & OPTIONAL or op.node is None or op.task not in ("start", "stop", "promote", "demote"):
@@ -285,7 +259,7 @@ def _fill_keys(cluster: Cluster, clone: Resource, notification: Notification) ->
         if old is not None:
             keys[f"notify_{old}_resource"], keys[f"notify_{old}_uname"] = resources, nodes
 
-    available = sorted((notification.allowed or {}).values(), key=lambda entry: name_key(entry.node.name))
+    available = sorted(clone.allowed.values(), key=lambda entry: name_key(entry.node.name))
     keys["notify_available_uname"] = " ".join(entry.node.name for entry in available) or " "
     keys["notify_all_uname"] = " ".join(node.name for node in cluster.nodes) or " "
     if clone.meta.get("container-attribute-target") == "host":
@@ -299,12 +273,7 @@ def _fill_keys(cluster: Cluster, clone: Resource, notification: Notification) ->
 
 
 def create_notify_actions(cluster: Cluster, rsc: Resource, notification: Notification) -> None:
-    """The notify actions of one resource (its members) for one task."""
-    if rsc.children:
-        for child in rsc.children:
-            create_notify_actions(cluster, child, notification)
-        return
-
+    """The notify actions of one primitive for one task."""
     for op in rsc.actions:
         if not op.flags & OPTIONAL and op.node is not None and op.task in ("start", "stop", "promote", "demote"):
             op.meta.update(notification.keys)
@@ -355,7 +324,7 @@ def _notify_after(cluster: Cluster, rsc: Resource, node: Node, notification: Not
     if notification.post_done is None:
         return
     for monitor in reversed(rsc.actions):
-        if monitor.meta.get("interval", "0") != "0" and monitor.task != "cancel":
+        if monitor.is_recurring and monitor.task != "cancel":
             relate(notification.post_done, monitor, Order.ORDERED)
 
 
@@ -367,4 +336,5 @@ def notify_after_fencing(cluster: Cluster, stop: Op, rsc: Resource, fencing: Op)
     collect(rsc, notification, activity=False)
     notification.keys["notify_stop_resource"] = rsc.id
     notification.keys["notify_stop_uname"] = stop.node.name
-    create_notify_actions(cluster, rsc.top(), notification)
+    for leaf in primitives(rsc.top()):
+        create_notify_actions(cluster, leaf, notification)

@@ -1,9 +1,7 @@
-"""Configuration of operations: `op` elements, their meta-attributes with defaults, on-fail, parameters.
+"""What is configured for an operation: its `op` element, meta-attributes with defaults, on-fail, parameters and their digests.
 
-Digests of operations' parameters: has the definition changed since the operation ran?
-
-op-digest covers all parameters; CRM_meta_* are left out but for the timeout of recurring operations (Pacemaker:
-lib/pengine/pe_digest.c).
+Digests tell whether the definition has changed since the operation ran. op-digest covers all parameters; of CRM_meta_* it covers
+only the timeout of a recurring operation (Pacemaker: lib/pengine/pe_digest.c).
 """
 
 from __future__ import annotations
@@ -28,26 +26,18 @@ from standfast.scheduler.cluster_options import (
 )
 from standfast.scheduler.flags_and_records import Digest, OnFail
 from standfast.scheduler.iso8601_dates import parse_date
-from standfast.scheduler.memory import Cluster, Node, Resource, op_key
+from standfast.scheduler.memory import Cluster, Node, Resource, lineage, op_key
 from standfast.scheduler.rules import Subject, compare_versions, nvpairs
 from standfast.scheduler.unpack.history_entries import HistoryEntry
 
 
 def find_config(rsc: Resource, task: str, interval: int, include_disabled: bool) -> etree._Element | None:
     """The `op` with this name and interval (ms). migrate_to and migrate_from fall back on `migrate`."""
-    found = _find_exact(rsc, task, interval, include_disabled)
-    if found is None and task in ("migrate_to", "migrate_from"):
-        found = _find_exact(rsc, "migrate", 0, include_disabled)
-    return found
-
-
-def _find_exact(rsc: Resource, task: str, interval: int, include_disabled: bool) -> etree._Element | None:
     for op in rsc.ops_xml:
-        if not include_disabled and parse_bool(op.get("enabled")) is False:
-            continue
-        if op.get("name") == task and interval_ms(op.get("interval")) == interval:
+        is_it = op.get("name") == task and interval_ms(op.get("interval")) == interval
+        if is_it and (include_disabled or parse_bool(op.get("enabled")) is not False):
             return op
-    return None
+    return find_config(rsc, "migrate", 0, include_disabled) if task in ("migrate_to", "migrate_from") else None
 
 
 def rsc_params(cluster: Cluster, rsc: Resource, node: Node | None) -> dict[str, str]:
@@ -56,11 +46,9 @@ def rsc_params(cluster: Cluster, rsc: Resource, node: Node | None) -> dict[str, 
     cached = rsc.params.get(name)
     if cached is None:
         cached = {}
-        owner: Resource | None = rsc
         subject = Subject(node_attrs=None if node is None else node.attrs)
-        while owner is not None:
+        for owner in lineage(rsc):
             nvpairs(cluster, owner.xml, "instance_attributes", subject, cached)
-            owner = owner.parent
         rsc.params[name] = cached
     return cached
 
@@ -100,15 +88,11 @@ def action_meta(
         if timeout is not None:
             meta["timeout"] = timeout
 
-    meta["timeout"] = str(_timeout_ms(meta.get("timeout")))
+    timeout_ms = parse_ms(meta["timeout"]) if "timeout" in meta else None
+    meta["timeout"] = str(DEFAULT_TIMEOUT_MS if timeout_ms is None or timeout_ms <= 0 else min(timeout_ms, INT_MAX))
     _validate_on_fail(cluster, rsc, task, config, meta)
     _set_start_delay(cluster, config, interval, meta)
     return meta
-
-
-def _timeout_ms(text: str | None) -> int:
-    value = None if text is None else parse_ms(text)
-    return DEFAULT_TIMEOUT_MS if value is None or value <= 0 else min(value, INT_MAX)
 
 
 def _set_start_delay(cluster: Cluster, config: etree._Element | None, interval: int, meta: dict[str, str]) -> None:
@@ -134,15 +118,9 @@ def _set_start_delay(cluster: Cluster, config: etree._Element | None, interval: 
 
 
 def _most_frequent_monitor(rsc: Resource) -> etree._Element | None:
-    best: etree._Element | None = None
-    best_ms = 0
-    for op in rsc.ops_xml:
-        interval = interval_ms(op.get("interval"))
-        if op.get("name") != "monitor" or interval == 0 or parse_bool(op.get("enabled")) is False:
-            continue
-        if best is None or interval < best_ms:
-            best, best_ms = op, interval
-    return best
+    enabled = (op for op in rsc.ops_xml if op.get("name") == "monitor" and parse_bool(op.get("enabled")) is not False)
+    intervals = {op: interval for op in enabled if (interval := interval_ms(op.get("interval")))}
+    return min(intervals, key=intervals.__getitem__, default=None)
 
 
 def _is_promoted_monitor(op: etree._Element) -> bool:
@@ -198,13 +176,8 @@ def _check_on_fail(cluster: Cluster, rsc: Resource, task: str, value: str) -> No
 
 
 def _reset_on_fail(cluster: Cluster, rsc: Resource, task: str, value: str | None, where: str) -> None:
-    cluster.tell(
-        error(
-            "scheduler.on-fail",
-            f"Resetting 'on-fail' for {rsc.id} {task} action to default value because '{value}' is not allowed for {where}",
-            where=rsc.id,
-        )
-    )
+    what = f"Resetting 'on-fail' for {rsc.id} {task} action to default value because '{value}' is not allowed for {where}"
+    cluster.tell(error("scheduler.on-fail", what, where=rsc.id))
 
 
 def parse_on_fail(cluster: Cluster, rsc: Resource, task: str, interval: int, value: str | None) -> OnFail:
@@ -264,9 +237,7 @@ def host_address(cluster: Cluster, rsc: Resource) -> str | None:
     if bundle is None or bundle.replicas is None or not needs_host_address(cluster, rsc):
         return None
     container = next((replica.container for replica in bundle.replicas.all if replica.remote is rsc), None)
-    if container is None:
-        return None
-    node = container.assigned or current_node(container)
+    node = None if container is None else container.assigned or current_node(container)
     return None if node is None else node.name
 
 

@@ -15,7 +15,7 @@ from standfast.base.dataclass import dataclass
 from standfast.base.report import error, notice
 from standfast.scheduler.actions.action_table import (
     fence_node,
-    find_by_key,
+    find_all,
     find_exact,
     get_action,
     new_ordering,
@@ -24,11 +24,8 @@ from standfast.scheduler.actions.action_table import (
     order_vs_unfencing,
     relate,
     rsc_pseudo_op,
-    set_reason,
-    start_action,
-    stop_action,
-    trigger_unfencing,
 )
+from standfast.scheduler.actions.clone_actions import probe_each
 from standfast.scheduler.actions.current_locations import active_node
 from standfast.scheduler.actions.operation_settings import find_config
 from standfast.scheduler.cluster_options import Role, interval_ms, is_true, parse_role
@@ -47,10 +44,6 @@ from standfast.scheduler.flags_and_records import (
 from standfast.scheduler.implied_orderings import connection_failed, contained_connection
 from standfast.scheduler.memory import Cluster, Node, Op, Resource, Variant, op_key
 
-# The last argument of a step: whether its actions are optional.
-REQUIRED = False
-Step = Callable[[Cluster, Resource, Node | None, bool], None]
-
 
 def _expected_there(rsc: Resource, node: Node | None) -> bool:
     """multiple-active=stop_unexpected: the instance where the resource belongs is left running."""
@@ -65,18 +58,18 @@ def _stop(cluster: Cluster, rsc: Resource, _node: Node | None, optional: bool) -
             if current is rsc.migration_target and current is rsc.assigned:
                 continue
             optional = False
-        stop = stop_action(cluster, rsc, current, optional)
+        stop = get_action(cluster, rsc, "stop", current, optional)
         if rsc.assigned is None:
-            set_reason(stop, "node availability", overwrite=True)
+            stop.reason = "node availability"
         elif rsc.restarting and rsc.stop_unexpected:
-            set_reason(stop, "being multiply active", overwrite=True)
+            stop.reason = "being multiply active"
         if not rsc.managed:
             stop.flags &= ~RUNNABLE
         order_stop_before_unfencing(cluster, rsc, stop, current)
 
 
 def _start(cluster: Cluster, rsc: Resource, node: Node | None, optional: bool) -> None:
-    start = start_action(cluster, rsc, node, optional=True)
+    start = get_action(cluster, rsc, "start", node, optional=True)
     if node is not None:
         order_vs_unfencing(cluster, rsc, node, start, Order.FIRST_IMPLIES_THEN)
     if start.flags & RUNNABLE and not optional:
@@ -103,43 +96,29 @@ def _demote(cluster: Cluster, rsc: Resource, _node: Node | None, optional: bool)
 
 
 _S, _R, _U, _P = Role.STOPPED, Role.STARTED, Role.UNPROMOTED, Role.PROMOTED
-# (role now, role wanted): the role after the next step.
-NEXT_ROLE: dict[tuple[Role, Role], Role] = {
-    (Role.UNKNOWN, _S): _S,
-    (Role.UNKNOWN, _R): _S,
-    (Role.UNKNOWN, _U): _S,
-    (Role.UNKNOWN, _P): _S,
-    (_S, _S): _S,
-    (_S, _R): _R,
-    (_S, _U): _U,
-    (_S, _P): _U,
-    (_R, _S): _S,
-    (_R, _R): _R,
-    (_R, _U): _U,
-    (_R, _P): _P,
-    (_U, _S): _S,
-    (_U, _R): _S,
-    (_U, _U): _U,
-    (_U, _P): _P,
-    (_P, _S): _U,
-    (_P, _R): _U,
-    (_P, _U): _U,
-    (_P, _P): _P,
-}
+# (role now, role wanted): the role in between, if there is one.
+_VIA = {(_S, _P): _U, (_U, _R): _S, (_P, _S): _U, (_P, _R): _U} | {(Role.UNKNOWN, wanted): _S for wanted in Role}
 # (role now, role after the step): the function that does it; a missing pair needs none.
-STEPS: dict[tuple[Role, Role], Step] = {
+_STEPS: dict[tuple[Role, Role], Callable[[Cluster, Resource, Node | None, bool], None]] = {
     (Role.UNKNOWN, _S): _stop,
     (_S, _R): _start,
     (_S, _U): _start,
     (_R, _S): _stop,
     (_R, _P): _promote,
     (_U, _S): _stop,
-    (_U, _R): _stop,
     (_U, _P): _promote,
-    (_P, _S): _demote,
-    (_P, _R): _demote,
     (_P, _U): _demote,
 }
+
+
+def _step(cluster: Cluster, rsc: Resource, role: Role, wanted: Role, node: Node | None, optional: bool) -> Role:
+    """Make the actions of one step from `role` towards `wanted`. Returns the role after it, `wanted` if no step is left."""
+    following = _VIA.get((role, wanted), wanted)
+    step = _STEPS.get((role, following))
+    if step is None:
+        return wanted
+    step(cluster, rsc, node, optional)
+    return following
 
 
 def _restart(cluster: Cluster, rsc: Resource, current: Node | None, need_stop: bool, need_promote: bool) -> None:
@@ -147,31 +126,11 @@ def _restart(cluster: Cluster, rsc: Resource, current: Node | None, need_stop: b
     rsc.restarting = True
     role = rsc.role
     while role != Role.STOPPED:
-        following = NEXT_ROLE.get((role, Role.STOPPED), Role.STOPPED)
-        step = STEPS.get((role, following))
-        if step is None:
-            break
-        step(cluster, rsc, current, not need_stop)
-        role = following
+        role = _step(cluster, rsc, role, Role.STOPPED, current, optional=not need_stop)
     while rsc.role <= rsc.next_role and role != rsc.role and not rsc.blocked:
-        following = NEXT_ROLE.get((role, rsc.role), Role.STOPPED)
-        step = STEPS.get((role, following))
-        if step is None:
-            break
-        step(cluster, rsc, rsc.assigned, not (need_stop or (following == Role.PROMOTED and need_promote)))
-        role = following
+        promotes = need_promote and role == Role.UNPROMOTED
+        role = _step(cluster, rsc, role, rsc.role, rsc.assigned, optional=not (need_stop or promotes))
     rsc.restarting = False
-
-
-def _change_role(cluster: Cluster, rsc: Resource) -> None:
-    role = rsc.role
-    while role != rsc.next_role:
-        following = NEXT_ROLE.get((role, rsc.next_role), Role.STOPPED)
-        step = STEPS.get((role, following))
-        if step is None:
-            break
-        step(cluster, rsc, rsc.assigned, REQUIRED)
-        role = following
 
 
 def create_primitive_actions(cluster: Cluster, rsc: Resource) -> None:
@@ -180,48 +139,43 @@ def create_primitive_actions(cluster: Cluster, rsc: Resource) -> None:
         rsc.next_role = Role.STOPPED if rsc.assigned is None else Role.STARTED
     current, count, clean = active_node(rsc)
     for source in reversed(rsc.dangling_sources):
-        abort_dangling(cluster, rsc, source)
+        # The migration ended on its target, but was never stopped on its source.
+        get_action(cluster, rsc, "stop", source, optional=False).flags |= MIGRATION_ABORT
     moving = current is not None and rsc.assigned is not None and current is not rsc.assigned and rsc.next_role >= Role.STARTED
     migrate = moving and current is not None and can_migrate(rsc, current)
     need_stop = moving
     twice = False
-    if migrate and count == 2 and rsc.migration_source is not None and _migration_goes_on(rsc, current):
-        pass
-    elif rsc.migration_source is not None or rsc.migration_target is not None:
+    if rsc.migration_source is None and rsc.migration_target is None:
+        twice = (count if rsc.needs_fencing else clean) > 1
+    elif not (migrate and count == 2 and current is rsc.migration_source and rsc.assigned is rsc.migration_target):
         cluster.tell(notice("scheduler.migration", f"{rsc.id} is recovered", "its migration can't go on", where=rsc.id))
         need_stop = True
         rsc.migration_source = rsc.migration_target = None
         migrate = False
-    else:
-        twice = (count if rsc.needs_fencing else clean) > 1
 
     rsc.stop_unexpected = False
     if twice:
         need_stop = _active_twice(cluster, rsc, count) or need_stop
     if rsc.start_pending:
-        start_action(cluster, rsc, rsc.assigned, optional=True).flags |= ALWAYS
+        get_action(cluster, rsc, "start", rsc.assigned, optional=True).flags |= ALWAYS
     need_promote = False
     if not moving:
         if rsc.failed:
-            if rsc.stop_if_failed:
-                need_stop = True
-            elif rsc.next_role == Role.PROMOTED:
-                need_promote = True
+            need_stop = need_stop or rsc.stop_if_failed
+            need_promote = not rsc.stop_if_failed and rsc.next_role == Role.PROMOTED
         elif rsc.blocked:
             need_stop = True
         elif rsc.role > Role.STARTED and current is not None and rsc.assigned is not None:
-            start = start_action(cluster, rsc, rsc.assigned, optional=True)
+            start = get_action(cluster, rsc, "start", rsc.assigned, optional=True)
             need_stop = need_stop or not start.flags & OPTIONAL
 
     _restart(cluster, rsc, current, need_stop, need_promote)
-    _change_role(cluster, rsc)
+    role = rsc.role
+    while role != rsc.next_role:
+        role = _step(cluster, rsc, role, rsc.next_role, rsc.assigned, optional=False)
     create_recurring(cluster, rsc)
     if migrate and current is not None:
         create_migration(cluster, rsc, current)
-
-
-def _migration_goes_on(rsc: Resource, current: Node | None) -> bool:
-    return rsc.migration_target is not None and current is rsc.migration_source and rsc.assigned is rsc.migration_target
 
 
 MULTIPLE_TEXT = {
@@ -233,10 +187,8 @@ MULTIPLE_TEXT = {
 
 
 def _active_twice(cluster: Cluster, rsc: Resource, count: int) -> bool:
-    what = (
-        f"{rsc.agent[0] or 'Untyped'} resource {rsc.id} might be active on {count} nodes ({MULTIPLE_TEXT[rsc.multiple_active]})"
-    )
-    cluster.tell(error("scheduler.active-twice", what))
+    what = f"{rsc.agent[0] or 'Untyped'} resource {rsc.id} might be active on {count} nodes"
+    cluster.tell(error("scheduler.active-twice", f"{what} ({MULTIPLE_TEXT[rsc.multiple_active]})"))
     rsc.stop_unexpected = rsc.multiple_active == MultipleActive.STOP_UNEXPECTED
     return rsc.multiple_active in (MultipleActive.STOP_START, MultipleActive.STOP_UNEXPECTED)
 
@@ -259,30 +211,21 @@ def can_migrate(rsc: Resource, current: Node) -> bool:
     return not current.unclean and rsc.assigned is not None and not rsc.assigned.unclean
 
 
-def abort_dangling(cluster: Cluster, rsc: Resource, source: Node) -> None:
-    """A migration that ended on its target but was never stopped on its source."""
-    stop_action(cluster, rsc, source, optional=False).flags |= MIGRATION_ABORT
-
-
-def _mark(op: Op, source: Node, target: Node) -> None:
-    op.meta["migrate_source"] = source.name
-    op.meta["migrate_target"] = target.name
-
-
 def create_migration(cluster: Cluster, rsc: Resource, current: Node) -> None:
     """The two actions of a migration (only the second, if the first is done), replacing start and stop."""
     assert rsc.assigned is not None
-    start = start_action(cluster, rsc, rsc.assigned, optional=True)
-    stop = stop_action(cluster, rsc, current, optional=True)
-    migrate_to: Op | None = None
-    if rsc.migration_target is None:
-        migrate_to = get_action(cluster, rsc, "migrate_to", current, optional=True)
+    start = get_action(cluster, rsc, "start", rsc.assigned, optional=True)
+    stop = get_action(cluster, rsc, "stop", current, optional=True)
+    migrate_to = get_action(cluster, rsc, "migrate_to", current, optional=True) if rsc.migration_target is None else None
     migrate_from = get_action(cluster, rsc, "migrate_from", rsc.assigned, optional=True)
     start.flags |= MIGRATABLE | PSEUDO
     stop.flags |= MIGRATABLE
     migrate_from.flags |= MIGRATABLE
+    ends = {"migrate_source": current.name, "migrate_target": rsc.assigned.name}
+    migrate_from.meta |= ends
     blocks = Order.ORDERED | Order.UNMIGRATABLE_THEN_BLOCKS
     if migrate_to is not None:
+        migrate_to.meta |= ends if rsc.connection else {**ends, "record-pending": "true"}
         migrate_to.flags |= MIGRATABLE
         migrate_to.needs = start.needs
         order_tasks(cluster, rsc, "monitor", rsc, "migrate_to", Order.ORDERED)
@@ -293,11 +236,6 @@ def create_migration(cluster: Cluster, rsc: Resource, current: Node) -> None:
 
     order_tasks(cluster, rsc, "migrate_from", rsc, "stop", blocks)
     order_tasks(cluster, rsc, "migrate_from", rsc, "start", blocks | Order.FIRST_ELSE_THEN)
-    if migrate_to is not None:
-        _mark(migrate_to, current, rsc.assigned)
-        if not rsc.connection:
-            migrate_to.meta["record-pending"] = "true"
-    _mark(migrate_from, current, rsc.assigned)
 
 
 def schedule_probes(cluster: Cluster) -> None:
@@ -341,10 +279,7 @@ def probe(cluster: Cluster, rsc: Resource, node: Node) -> bool:
     if not _can_host(rsc, node):
         return False
     if rsc.children:
-        created = False
-        for child in rsc.children:
-            created |= child.act().create_probe(cluster, child, node)
-        return created
+        return probe_each(cluster, rsc.children, node)
     if rsc.removed or node.id in rsc.probed or (rsc.launcher is not None and not rsc.connection):
         return False
 
@@ -384,7 +319,6 @@ AFTER = Order.FIRST_IMPLIES_THEN | Order.UNRUNNABLE_FIRST_BLOCKS
 class Recurring:
     """One configured recurring operation; role UNKNOWN means any active role but Promoted."""
 
-    id: str
     name: str
     interval_ms: int
     role: Role
@@ -398,7 +332,7 @@ def create_recurring(cluster: Cluster, rsc: Resource) -> None:
     start: Op | None = None
     node = rsc.assigned
     if node is not None and not node.maintenance and (rsc.next_role != Role.STOPPED or not rsc.managed):
-        start = start_action(cluster, rsc, node, optional=True)
+        start = get_action(cluster, rsc, "start", node, optional=True)
     for element in rsc.ops_xml:
         op = _read(cluster, rsc, element)
         if op is None:
@@ -414,11 +348,8 @@ def _read(cluster: Cluster, rsc: Resource, element: etree._Element) -> Recurring
         return None
 
     op_id, name = element.get("id") or "", element.get("name") or ""
-    same = [
-        other
-        for other in rsc.ops_xml
-        if other.get("name") == name and interval_ms(other.get("interval")) == interval and other.get("id")
-    ]
+    twins = (other for other in rsc.ops_xml if other.get("name") == name and other.get("id"))
+    same = [other for other in twins if interval_ms(other.get("interval")) == interval]
     role = parse_role(element.get("role"))
     what = ""
     if not op_id:
@@ -437,7 +368,7 @@ def _read(cluster: Cluster, rsc: Resource, element: etree._Element) -> Recurring
     if find_config(rsc, name, interval, include_disabled=False) is None:
         return None
 
-    return Recurring(op_id, name, interval, role, op_key(rsc.id, name, interval))
+    return Recurring(name, interval, role, op_key(rsc.id, name, interval))
 
 
 def _runs_already(rsc: Resource, node: Node | None, key: str, start: Op) -> bool:
@@ -498,7 +429,7 @@ def _for_inactive(cluster: Cluster, rsc: Resource, node: Node | None, op: Recurr
         monitor = get_action(cluster, rsc, op.name, other, bool(known), op.interval_ms)
         monitor.meta["op_target_rc"] = "7"
         if rsc.managed:
-            for probe in find_by_key(rsc, op_key(rsc.id, "monitor"), other):
+            for probe in find_all(rsc, "monitor", other):
                 relate(probe, monitor, Order.UNRUNNABLE_FIRST_BLOCKS)
         _order_after_stops(cluster, rsc, other, monitor)
         if not other.online or other.unclean:
@@ -518,10 +449,8 @@ def _order_after_stops(cluster: Cluster, rsc: Resource, node: Node, monitor: Op)
 def new_cancel(cluster: Cluster, rsc: Resource, task: str, interval: int, node: Node | None) -> Op:
     """The action that cancels a recurring operation."""
     op = get_action(cluster, rsc, "cancel", node, optional=False, interval_ms=interval, key_task=task)
-    op.task = "cancel"
-    op.cancel_task = task
-    op.meta["operation"] = task
-    op.meta["interval"] = str(interval)
+    op.task, op.cancel_task = "cancel", task
+    op.meta.update(operation=task, interval=str(interval))
     return op
 
 
@@ -531,9 +460,3 @@ def schedule_cancel(cluster: Cluster, rsc: Resource, call_id: str | None, task: 
     if call_id is not None:
         op.meta["call-id"] = call_id
     new_ordering(cluster, (rsc, "stop"), op, Order.ORDERED)
-
-
-def reschedule(cluster: Cluster, rsc: Resource, task: str, interval: int, node: Node) -> None:
-    """Run a recurring operation anew, because its definition changed."""
-    trigger_unfencing(cluster, rsc, node, "Device parameters changed (reschedule)")
-    get_action(cluster, rsc, task, node, optional=True, interval_ms=interval).flags |= RESCHEDULE

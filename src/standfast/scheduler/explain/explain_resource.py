@@ -18,7 +18,7 @@ from lxml import etree
 from standfast.base import node_attributes
 from standfast.base.dataclass import dataclass
 from standfast.base.unknown_names import no_such_resource
-from standfast.scheduler.actions.action_table import find_by_key
+from standfast.scheduler.actions.action_table import find_all
 from standfast.scheduler.cluster_options import Role, is_true
 from standfast.scheduler.decision import Change
 from standfast.scheduler.explain import suggested_changes
@@ -26,7 +26,7 @@ from standfast.scheduler.explain.explain_nodes import UNPROMOTED, place_of, unpr
 from standfast.scheduler.explain.explanation import Asking, Cause, Cure, Edit, Explanation, Place, failure_text, listed
 from standfast.scheduler.flags_and_records import OPTIONAL, RUNNABLE, MultipleActive, Order, QuorumPolicy
 from standfast.scheduler.iso8601_dates import from_epoch
-from standfast.scheduler.memory import Cluster, Op, Resource, Variant, lineage, op_key, primitives, walk
+from standfast.scheduler.memory import Cluster, Op, Resource, Variant, lineage, primitives, walk
 from standfast.scheduler.plan import decide, unpack
 
 BLOCKED = "why.blocked"
@@ -158,7 +158,7 @@ def _quorum(ask: Asking, rsc: Resource) -> list[Cause]:
 
 
 def _first(rsc: Resource, task: str) -> Op | None:
-    found = find_by_key(rsc, op_key(rsc.id, task), rsc.assigned)
+    found = find_all(rsc, task, rsc.assigned)
     return found[0] if found else None
 
 

@@ -1,47 +1,32 @@
-"""Assignment of resources and groups to nodes, and what changes their scores before it.
+"""Assigns each resource a node, or none, in order of priority, and applies what changes scores before that.
 
-Assignment, in order of priority: each resource gets a node, or none.
-
-Groups in placement: members follow the first, whose scores include the preferences of all.
-
-What changes scores before assignment: shutdown locks, location constraints, stickiness, discovery.
-
-migration-threshold: a resource that failed too often on a node is banned from it until it is cleaned up.
+Shutdown locks, location constraints, stickiness, discovery and migration-threshold come first. A group's members follow the first
+one, whose scores include the preferences of all.
 """
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from standfast.base.cib_values import INFINITY
 from standfast.base.report import error, notice, warning
-from standfast.scheduler.actions.action_table import find_by_key, get_action
+from standfast.scheduler.actions.action_table import find_all, get_action
 from standfast.scheduler.actions.current_locations import current_node
 from standfast.scheduler.cluster_options import Role, ms_to_s, name_key, parse_int
 from standfast.scheduler.decision import Score
 from standfast.scheduler.flags_and_records import ProbeMode, QuorumPolicy
-from standfast.scheduler.memory import (
-    Allowed,
-    Cluster,
-    Colocation,
-    Location,
-    Node,
-    Resource,
-    ScoreWalk,
-    Variant,
-    op_key,
-    primitives,
-)
+from standfast.scheduler.memory import Allowed, Cluster, Colocation, Location, Node, Resource, ScoreWalk, Variant, primitives
 from standfast.scheduler.placement.choose_node import assign_best, assign_resource, best_first, counts, note_load, sort_resources
 from standfast.scheduler.placement.colocation_scores import (
     add_dependent_scores,
-    add_this_with,
     all_this_with,
     all_with_this,
-    extend_this_with,
-    extend_with_this,
+    colocate_with_each,
+    colocate_with_primitive,
     forget_draws,
 )
 from standfast.scheduler.placement.score_changes import add_location, add_scores, any_available, ban, copy_table, note, withdraw
-from standfast.scheduler.unpack.fail_counts import any_failures, launched_fail_count
+from standfast.scheduler.unpack.fail_counts import any_failures, fail_count
 
 
 def assign_resources(cluster: Cluster) -> None:
@@ -155,7 +140,7 @@ def _apply_this_with(cluster: Cluster, rsc: Resource, colocation: Colocation) ->
     primary = colocation.primary
     if primary.unassigned:
         primary.act().assign(cluster, primary, None, stop_if_fail=True)
-    rsc.act().apply_coloc_score(cluster, rsc, primary, colocation, for_dependent=True)
+    follow_primary(cluster, rsc, primary, colocation)
     if archive is not None and not any_available(rsc.allowed):
         rsc.allowed = archive
         withdraw(cluster, written, (rsc,))
@@ -183,21 +168,27 @@ def assign_group(cluster: Cluster, group: Resource, prefer: Node | None, stop_if
 def apply_group_location(cluster: Cluster, group: Resource, location: Location) -> None:
     """A group's location counts for the group and its first member (for every member, if they are not colocated)."""
     apply_location(cluster, group, location)
-    zeroed = Location(
-        location.id, location.rsc, location.probe_mode, location.role, [(n, 0) for n, _ in reversed(location.scores)], ""
-    )
+    zeroed = replace(location, scores=[(node, 0) for node, _ in reversed(location.scores)], sentence="")
     for index, member in enumerate(group.children):
         used = zeroed if group.colocated and index > 0 else location
         member.act().apply_location(cluster, member, used)
 
 
-def apply_coloc_score(
-    cluster: Cluster, dependent: Resource, primary: Resource, colocation: Colocation, for_dependent: bool
-) -> int:
-    """A colocation of a group, or with one."""
-    if for_dependent:
-        return _group_with(cluster, dependent, primary, colocation)
-    return _with_group(cluster, dependent, primary, colocation)
+def follow_primary(cluster: Cluster, dependent: Resource, primary: Resource, colocation: Colocation) -> int:
+    """Apply a colocation to a dependent primitive or group; returns the change of its priority."""
+    if dependent.variant != Variant.GROUP:
+        return primary.act().colocate_with(cluster, dependent, primary, colocation)
+    change = 0
+    if dependent.colocated:
+        change = follow_primary(cluster, dependent.children[0], primary, colocation)
+    elif colocation.score >= INFINITY:
+        return _cannot(cluster, colocation, dependent)
+    else:
+        for member in dependent.children:
+            change = add_scores(change, colocate_with_primitive(cluster, member, primary, colocation))
+    if change:
+        dependent.priority = add_scores(change, dependent.priority)
+    return change
 
 
 def _cannot(cluster: Cluster, colocation: Colocation, group: Resource) -> int:
@@ -208,72 +199,17 @@ def _cannot(cluster: Cluster, colocation: Colocation, group: Resource) -> int:
     return 0
 
 
-def _group_with(cluster: Cluster, group: Resource, primary: Resource, colocation: Colocation) -> int:
-    change = 0
-    if group.colocated:
-        member = group.children[0]
-        change = member.act().apply_coloc_score(cluster, member, primary, colocation, for_dependent=True)
-    elif colocation.score >= INFINITY:
-        return _cannot(cluster, colocation, group)
-    else:
-        for member in group.children:
-            change = add_scores(change, member.act().apply_coloc_score(cluster, member, primary, colocation, for_dependent=False))
-    if change:
-        group.priority = add_scores(change, group.priority)
-    return change
-
-
-def _with_group(cluster: Cluster, dependent: Resource, group: Resource, colocation: Colocation) -> int:
+def colocate_with_group(cluster: Cluster, dependent: Resource, group: Resource, colocation: Colocation) -> int:
     if group.unassigned:
         return 0
     if group.colocated:
-        member = group.children[-1] if colocation.score >= INFINITY else group.children[0]
-        return member.act().apply_coloc_score(cluster, dependent, member, colocation, for_dependent=False)
+        return colocate_with_primitive(cluster, dependent, group.children[-1 if colocation.score >= INFINITY else 0], colocation)
     if colocation.score >= INFINITY:
         return _cannot(cluster, colocation, group)
-    change = 0
-    for member in group.children:
-        change = add_scores(change, member.act().apply_coloc_score(cluster, dependent, member, colocation, for_dependent=False))
-    return change
+    return colocate_with_each(cluster, dependent, group.children, colocation)
 
 
-def with_this(group: Resource, orig: Resource, found: list[Colocation]) -> None:
-    """What is colocated with a group is colocated with its last member."""
-    if orig is not group and orig is not group.children[-1]:
-        return
-    extend_with_this(found, group.with_this)
-    if group.parent is not None:
-        group.parent.act().with_this(group.parent, orig, found)
-    if group.colocated:
-        for member in group.children:
-            if member is not orig:
-                member.act().with_this(member, orig, found)
-
-
-def this_with(group: Resource, orig: Resource, found: list[Colocation]) -> None:
-    """A group's colocations are its first member's; later members only need them if one before them is unmanaged."""
-    if group is orig or orig is group.children[0]:
-        extend_this_with(found, group.this_with)
-        if group.parent is not None:
-            group.parent.act().this_with(group.parent, orig, found)
-        if group.colocated:
-            for member in group.children:
-                if member is not orig:
-                    member.act().this_with(member, orig, found)
-        return
-    for member in group.children:
-        if member is orig:
-            return
-        if not member.managed:
-            for colocation in group.this_with:
-                if colocation.score == INFINITY:
-                    add_this_with(found, colocation)
-            return
-
-
-def add_colocated_scores(
-    cluster: Cluster, walk: ScoreWalk, group: Resource, colocation: Colocation | None, factor: float
-) -> None:
+def add_group_scores(cluster: Cluster, walk: ScoreWalk, group: Resource, colocation: Colocation | None, factor: float) -> None:
     """A group's preferences are those of its first member, which include the others' (of the last, when a walk starts here)."""
     if group.updating_nodes:
         return
@@ -296,7 +232,8 @@ def apply_node_criteria(cluster: Cluster) -> None:
 
     planned = cluster.planned()
     for rsc in cluster.each(planned):
-        _apply_stickiness(cluster, rsc)
+        for leaf in primitives(rsc):
+            _apply_stickiness(cluster, leaf)
     for node in cluster.nodes:
         failures = any_failures(node)
         for rsc in cluster.each(planned):
@@ -325,17 +262,11 @@ def apply_location(cluster: Cluster, rsc: Resource, location: Location) -> None:
 
 
 def _apply_stickiness(cluster: Cluster, rsc: Resource) -> None:
-    if rsc.children:
-        for child in rsc.children:
-            _apply_stickiness(cluster, child)
-        return
-    if not rsc.managed or rsc.stickiness < 1 or len(rsc.active_nodes) != 1:
-        return
-    node = rsc.active_nodes[0]
-    if not cluster.symmetric and node.id not in rsc.allowed:
+    if rsc.managed and rsc.stickiness > 0 and len(rsc.active_nodes) == 1:
+        node = rsc.active_nodes[0]
         # In an opt-in cluster, a resource whose node is no longer allowed must not stay there.
-        return
-    add_location(cluster, rsc, node, rsc.stickiness, "stickiness")
+        if cluster.symmetric or node.id in rsc.allowed:
+            add_location(cluster, rsc, node, rsc.stickiness, "stickiness")
 
 
 def _apply_exclusive(cluster: Cluster, rsc: Resource, node: Node) -> None:
@@ -376,19 +307,21 @@ def threshold_reached(cluster: Cluster, rsc: Resource, node: Node) -> bool:
     """Whether migration-threshold bans a resource from a node."""
     if rsc.ban_after_failures == 0 or rsc.ignore_failure:
         return False
-    count = launched_fail_count(cluster, node, rsc)
+    count = fail_count(cluster, node, rsc).count
+    # What runs inside counts too, except in a bundle's container, whose connection may be on another node.
+    for launched in rsc.launched if rsc.bundle() is None else ():
+        count = add_scores(count, fail_count(cluster, node, launched).count)
     return count > 0 and rsc.ban_after_failures - count <= 0
 
 
 def ban_if_reached(cluster: Cluster, rsc: Resource, node: Node, banned: set[str]) -> None:
     """Ban what failed too often. `banned` are the ids of what was banned from this node already: one member, or instance, is
     enough for all of a clone, and a thousand of them would make a million entries."""
-    if find_by_key(rsc, op_key(rsc.id, "clear_failcount"), node):
+    if find_all(rsc, "clear_failcount", node) or not threshold_reached(cluster, rsc, node):
         return
-    if threshold_reached(cluster, rsc, node):
-        owner = rsc if rsc.unique else rsc.top()
-        if owner.id not in banned:
-            banned.add(owner.id)
-            why = "due to reaching migration threshold (clean up resource to allow again)"
-            cluster.tell(warning("scheduler.threshold", f"{owner.id} cannot run on {node.name} {why}"))
-            add_location(cluster, owner, node, -INFINITY, "__fail_limit__")
+    owner = rsc if rsc.unique else rsc.top()
+    if owner.id not in banned:
+        banned.add(owner.id)
+        why = "due to reaching migration threshold (clean up resource to allow again)"
+        cluster.tell(warning("scheduler.threshold", f"{owner.id} cannot run on {node.name} {why}"))
+        add_location(cluster, owner, node, -INFINITY, "__fail_limit__")

@@ -1,14 +1,7 @@
 """The choice of a node: best score, then fewest resources, then where the resource is, then the name.
 
-A node that came back just now (`calm_from_s`) is the last choice, whatever its score, for all that does not run there.
-
-The order in which Pacemaker walks through the nodes of a table.
-
-Nearly everything it decides is sorted first. Where several nodes have as much room (and no resource fits on any), the first one
-met wins, which is the first in a hash table of GLib keyed by node ids: the same on every host and in every run, so people see it
-as Pacemaker's decision. Collisions are resolved as in a table into which the ids are put in the order given.
-
-Capacities: what nodes provide, what resources and all that must be with them need (placement-strategy other than default).
+A node that has just come back (`calm_from_s`) is the last choice, whatever its score, for everything that does not run there.
+With a placement-strategy other than default, a node needs the capacity for a resource and for all that must be with it.
 """
 
 from __future__ import annotations
@@ -53,7 +46,6 @@ def best_first(cluster: Cluster, entries: list[Allowed], active: Node | None) ->
     sorting decides, and the algorithm.
     """
     strategy = cluster.option("placement-strategy")
-    minimal, balanced = strategy == "minimal", strategy == "balanced"
 
     def by_score(a: Allowed) -> tuple[int, str]:
         return (-a.score if a.node.available() else INFINITY), a.node.name
@@ -71,19 +63,22 @@ def best_first(cluster: Cluster, entries: list[Allowed], active: Node | None) ->
             return -1 if capacity < 0 else 1
         return -1 if by_count(a) < by_count(b) else 1
 
-    if balanced:
+    if strategy == "balanced":
         return merge_sorted(entries, compare)
-    return sorted(entries, key=by_score if minimal else by_count)
+    return sorted(entries, key=by_score if strategy == "minimal" else by_count)
 
 
-def assign_best(cluster: Cluster, rsc: Resource, prefer: Node | None, stop_if_fail: bool) -> bool:
+def assign_best(cluster: Cluster, rsc: Resource, prefer: Node | None, stop_if_fail: bool) -> None:
     """Assign `rsc` to its best node; `prefer` wins among equals, then the node where it is active if the score is positive."""
     roomiest = ban_insufficient(cluster, rsc) if counts(cluster) else None
     prefer = prefer or roomiest
     if not rsc.unassigned:
-        return rsc.assigned is not None
+        return
 
-    nodes = _calm_first(rsc, _sorted(cluster, rsc.allowed, current_node(rsc)))
+    running = current_node(rsc)
+    nodes = _sorted(cluster, rsc.allowed, running)
+    if any(entry.node.calm_from_s for entry in nodes):
+        nodes.sort(key=lambda entry: 2 if entry.score < 0 or not entry.node.available() else is_put_off(rsc, entry.node))
     chosen: Allowed | None = None
     if prefer is not None and nodes and not is_put_off(rsc, prefer):
         chosen = rsc.allowed.get(prefer.id)
@@ -92,8 +87,7 @@ def assign_best(cluster: Cluster, rsc: Resource, prefer: Node | None, stop_if_fa
 
     if chosen is None and nodes:
         chosen = nodes[0]
-        unique_instance = rsc.parent is not None and rsc.parent.unique and rsc.parent.variant == 3
-        running = current_node(rsc)
+        unique_instance = rsc.parent is not None and rsc.parent.unique and rsc.parent.variant == Variant.CLONE
         stays = chosen.node is running
         if not unique_instance and chosen.score > 0 and chosen.node.available() and running is not None and running.available():
             for entry in nodes[1:]:
@@ -107,29 +101,11 @@ def assign_best(cluster: Cluster, rsc: Resource, prefer: Node | None, stop_if_fa
             cluster.notes.tied = True
 
     assign_resource(cluster, rsc, chosen, force=False, stop_if_fail=stop_if_fail)
-    return rsc.assigned is not None
 
 
 def is_put_off(rsc: Resource, node: Node) -> bool:
     """Whether a resource goes to this node only if there is no other."""
     return bool(node.calm_from_s) and node not in rsc.active_nodes
-
-
-def _calm_first(rsc: Resource, entries: list[Allowed]) -> list[Allowed]:
-    if not any(entry.node.calm_from_s for entry in entries):
-        return entries
-
-    def rank(entry: Allowed) -> int:
-        if entry.score < 0 or not entry.node.available():
-            return 2
-        return int(is_put_off(rsc, entry.node))
-
-    return sorted(entries, key=rank)
-
-
-def _may_take(node: Node) -> bool:
-    """Whether a node takes resources: guests are assumed to come up."""
-    return node.launcher is not None or node.available()
 
 
 def assign_resource(cluster: Cluster, rsc: Resource, chosen: Allowed | None, force: bool, stop_if_fail: bool) -> bool:
@@ -141,39 +117,27 @@ def assign_resource(cluster: Cluster, rsc: Resource, chosen: Allowed | None, for
             changed |= assign_resource(cluster, child, chosen, force, stop_if_fail)
         return changed
 
-    if not force and chosen is not None and (chosen.score < 0 or not _may_take(chosen.node)):
-        if stop_if_fail:
-            rsc.next_role = Role.STOPPED
+    # Guests are assumed to come up.
+    if not force and chosen is not None and (chosen.score < 0 or (chosen.node.launcher is None and not chosen.node.available())):
         chosen = None
 
-    node = None if chosen is None else chosen.node
-    changed = rsc.assigned is not node
+    changed = rsc.assigned is not (None if chosen is None else chosen.node)
     unassign_resource(rsc)
     rsc.unassigned = False
-    if node is None:
-        if stop_if_fail:
-            rsc.next_role = Role.STOPPED
-            _stop_scheduled(rsc)
-        return changed
-
-    rsc.assigned = node
-    node.assigned_count += 1
-    take(node, rsc, -1)
-    note_load(cluster, "pcmk__assign_resource", rsc, node)
     if chosen is not None:
+        rsc.assigned, rsc.assigned_score = chosen.node, chosen.score
         chosen.count += 1
-        rsc.assigned_score = chosen.score
-
+        chosen.node.assigned_count += 1
+        take(chosen.node, rsc, -1)
+        note_load(cluster, "pcmk__assign_resource", rsc, chosen.node)
+    elif stop_if_fail:
+        rsc.next_role = Role.STOPPED
+        for op in rsc.actions:  # made before the resource was found to have no node
+            if op.task == "stop":
+                op.flags &= ~OPTIONAL
+            elif op.task == "start" or (op.is_recurring and op.meta.get("op_target_rc") != "7"):
+                op.flags &= ~RUNNABLE
     return changed
-
-
-def _stop_scheduled(rsc: Resource) -> None:
-    """Actions made before the resource was found to have no node."""
-    for op in rsc.actions:
-        if op.task == "stop":
-            op.flags &= ~OPTIONAL
-        elif op.task == "start" or (op.meta.get("interval", "0") != "0" and op.meta.get("op_target_rc") != "7"):
-            op.flags &= ~RUNNABLE
 
 
 def unassign_resource(rsc: Resource) -> None:
@@ -203,7 +167,11 @@ def _hash(text: str) -> int:
 
 
 def table_order(keys: Iterable[str]) -> list[str]:
-    """The keys in the order of a walk through a table of them."""
+    """The keys in the order of a GLib hash table into which they were put in this order.
+
+    If several nodes have as much room, and a resource fits on none, Pacemaker takes the first in such a table of node ids. That
+    is the same on every host and in every run, so people see it as a decision.
+    """
     places: list[_Place | None] = [None] * 8
     occupied: set[int] = set()
     for count, key in enumerate(keys, 1):

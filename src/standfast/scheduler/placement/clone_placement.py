@@ -1,8 +1,6 @@
-"""Clones in placement: scores of the whole, then of each instance; colocations with and of clones.
+"""Clones in placement: the scores of the whole and of each instance, colocations with clones, and which instances are promoted.
 
-Promotable clones: which instances are promoted, by their agents' scores, locations and colocations of the role.
-
-Pacemaker: lib/pacemaker/pcmk_sched_promotable.c.
+Promotion goes by the agents' scores, and by locations and colocations of the role (Pacemaker: pcmk_sched_promotable.c).
 """
 
 from __future__ import annotations
@@ -25,27 +23,29 @@ from standfast.scheduler.memory import (
     Variant,
     any_of,
     primitives,
+    walk,
 )
-from standfast.scheduler.placement.assign_resources import apply_location, record_scores
+from standfast.scheduler.placement.assign_resources import apply_location, follow_primary, record_scores
 from standfast.scheduler.placement.choose_node import assign_resource
 from standfast.scheduler.placement.colocation_scores import (
     add_dependent_scores,
     all_this_with,
     all_with_this,
-    extend_this_with,
-    extend_with_this,
+    colocate_with_each,
     has_influence,
     node_attribute,
     node_value,
+    walk_from,
 )
 from standfast.scheduler.placement.instance_placement import (
     assign_instances,
     compare_instances,
     compatible_instance,
+    keep_with,
     sorted_instances,
     state_of,
 )
-from standfast.scheduler.placement.score_changes import add_scores, add_to, ban, copy_table, float32
+from standfast.scheduler.placement.score_changes import add_scores, add_to, ban, copy_table
 from standfast.scheduler.unpack.fail_counts import base_name
 from standfast.scheduler.unpack.history_entries import merge_sorted
 
@@ -90,8 +90,7 @@ def _may_interleave(cluster: Cluster, colocation: Colocation) -> bool:
     dependent, primary = colocation.dependent, colocation.primary
     if dependent.variant <= Variant.GROUP or not is_true(dependent.meta.get("interleave")):
         return False
-    counts = [_per_node(rsc) for rsc in (dependent, primary)]
-    if counts[0] != counts[1]:
+    if _per_node(dependent) != _per_node(primary):
         why = "because they do not support the same number of instances per node"
         what = f"Cannot interleave {dependent.id} and {primary.id} {why}"
         cluster.tell(error("scheduler.interleave", what, where=colocation.id))
@@ -99,9 +98,8 @@ def _may_interleave(cluster: Cluster, colocation: Colocation) -> bool:
     return True
 
 
-def apply_coloc_score(cluster: Cluster, dependent: Resource, clone: Resource, colocation: Colocation, for_dependent: bool) -> int:
+def colocate_with_clone(cluster: Cluster, dependent: Resource, clone: Resource, colocation: Colocation) -> int:
     """A colocation with a clone: with its promoted instances, with the instance beside it, or with any."""
-    assert not for_dependent
     if clone.unassigned:
         return 0
 
@@ -116,45 +114,20 @@ def apply_coloc_score(cluster: Cluster, dependent: Resource, clone: Resource, co
         return _interleave(cluster, dependent, clone, colocation)
     if colocation.score >= INFINITY:
         places = [assigned_to(one) for one in clone.children if not any_of(one, "blocked")]
-        for entry in dependent.allowed.values():
-            if entry.node not in places:
-                sentence = (
-                    f"{dependent.id} is colocated with {clone.id} ({colocation.id}), which has no instance on {entry.node.name}"
-                )
-                ban(cluster, dependent, entry, colocation.id, sentence)
+        keep_with(cluster, dependent, places, colocation, clone, "instance")
         return 0
 
-    change = 0
-    for instance in clone.children:
-        change = add_scores(
-            change, instance.act().apply_coloc_score(cluster, dependent, instance, colocation, for_dependent=False)
-        )
-
-    return change
+    return colocate_with_each(cluster, dependent, clone.children, colocation)
 
 
 def _interleave(cluster: Cluster, dependent: Resource, clone: Resource, colocation: Colocation) -> int:
     instance = compatible_instance(cluster, dependent, clone, Role.UNKNOWN, current=False)
     if instance is not None:
-        return dependent.act().apply_coloc_score(cluster, dependent, instance, colocation, for_dependent=True)
+        return follow_primary(cluster, dependent, instance, colocation)
     if colocation.score >= INFINITY:
         cluster.tell(notice("scheduler.interleave", f"{dependent.id} cannot run", f"no instance of {clone.id} goes with it"))
         assign_resource(cluster, dependent, None, force=True, stop_if_fail=True)
     return 0
-
-
-def with_this(clone: Resource, orig: Resource, found: list[Colocation]) -> None:
-    """What is colocated with a clone is colocated with each instance."""
-    extend_with_this(found, clone.with_this)
-    if clone.parent is not None:
-        clone.parent.act().with_this(clone.parent, orig, found)
-
-
-def this_with(clone: Resource, orig: Resource, found: list[Colocation]) -> None:
-    """A clone's colocations are those of each instance."""
-    extend_this_with(found, clone.this_with)
-    if clone.parent is not None:
-        clone.parent.act().this_with(clone.parent, orig, found)
 
 
 class Peers:
@@ -180,10 +153,8 @@ def _score_applies(rsc: Resource, node: Node, known: dict[str, Peers]) -> bool:
             known[name] = Peers(rsc)
         active = known[name].active.get(node.id)
         applies = active is rsc or (active is None and node.id in known[name].probed)
-    if not applies and (rsc.active_nodes or rsc.probed):
-        applies = node.id in rsc.probed or node in rsc.active_nodes
-        if not applies:
-            return False
+    if not applies and (rsc.active_nodes or rsc.probed) and node.id not in rsc.probed and node not in rsc.active_nodes:
+        return False
     entry = rsc.allowed.get(node.id)
     return entry is not None and entry.score >= 0
 
@@ -200,9 +171,7 @@ def promotion_score(rsc: Resource, node: Node, known: dict[str, Peers]) -> tuple
     value = node_attribute(node, f"master-{rsc.history_id or rsc.id}", rsc, assigned)
     if value is None and not rsc.unique:
         value = node_attribute(node, f"master-{base_name(rsc.id)}", rsc, assigned)
-    if value is None:
-        return 0, True
-    return parse_score(value) or 0, False
+    return (0, True) if value is None else (parse_score(value) or 0, False)
 
 
 def add_promotion_scores(cluster: Cluster, clone: Resource) -> None:
@@ -238,7 +207,9 @@ def set_instance_roles(cluster: Cluster, clone: Resource) -> None:
 
 def _set_priority(cluster: Cluster, clone: Resource, instance: Resource, known: dict[str, Peers]) -> None:
     if state_of(instance, current=True) == Role.STARTED:
-        _call_unpromoted(instance)
+        for part in walk([instance]):
+            if part.role == Role.STARTED:
+                part.role = Role.UNPROMOTED
     chosen = assigned_to(instance)
     if chosen is None:
         return
@@ -253,15 +224,8 @@ def _set_priority(cluster: Cluster, clone: Resource, instance: Resource, known: 
         if location.role == Role.PROMOTED and points is not None:
             instance.priority = add_scores(instance.priority, points)
     for colocation in all_this_with(instance):
-        instance.act().apply_coloc_score(cluster, instance, colocation.primary, colocation, for_dependent=True)
+        follow_primary(cluster, instance, colocation.primary, colocation)
     instance.promotion_priority = INFINITY if role == Role.PROMOTED else instance.priority
-
-
-def _call_unpromoted(rsc: Resource) -> None:
-    if rsc.role == Role.STARTED:
-        rsc.role = Role.UNPROMOTED
-    for child in rsc.children:
-        _call_unpromoted(child)
 
 
 def _sort(cluster: Cluster, clone: Resource) -> None:
@@ -279,17 +243,18 @@ def _sort(cluster: Cluster, clone: Resource) -> None:
                 entry.score = add_scores(instance.promotion_priority, entry.score)
     for colocation in all_with_this(clone):
         if colocation.primary_role == Role.PROMOTED and has_influence(colocation):
-            walk = ScoreWalk(clone, copy_table(clone.allowed), nonnegative=True, active=True)
-            dependent = colocation.dependent
-            factor = float32(colocation.score / INFINITY)
-            dependent.act().add_colocated_scores(cluster, walk, dependent, colocation, factor)
-            clone.allowed = walk.table or clone.allowed
+            promoted = ScoreWalk(clone, copy_table(clone.allowed), nonnegative=True, active=True)
+            clone.allowed = walk_from(cluster, promoted, colocation.dependent, colocation)
     require_promotion_tickets(cluster, clone)
-    goes_on = any(_is_healthy_primary(instance) for instance in clone.children)
+    healthy = (one for one in clone.children if one.managed and one.promotion_priority >= 0)
+    has_primary = any(state_of(one, current=True) == Role.PROMOTED for one in healthy)
     for instance in clone.children:
         chosen = assigned_to(instance)
         if not instance.managed and instance.next_role == Role.PROMOTED:
-            instance.promotion_priority = -1 if goes_on and _is_stuck(instance) else INFINITY
+            # After a split, an old primary that could not be stopped is still promoted. Pacemaker demotes the new one for it,
+            # and then neither serves.
+            is_stuck = any(leaf.blocked for leaf in primitives(instance))
+            instance.promotion_priority = -1 if has_primary and is_stuck else INFINITY
         elif chosen is None:
             instance.promotion_priority = -INFINITY
         elif instance.promotion_priority >= 0 and chosen.id in clone.allowed:
@@ -297,16 +262,6 @@ def _sort(cluster: Cluster, clone: Resource) -> None:
 
     clone.children = merge_sorted(clone.children, lambda a, b: _order_of_promotion(cluster, a, b))
     clone.updating_nodes = False
-
-
-def _is_healthy_primary(instance: Resource) -> bool:
-    return instance.managed and instance.promotion_priority >= 0 and state_of(instance, current=True) == Role.PROMOTED
-
-
-def _is_stuck(instance: Resource) -> bool:
-    """Whether it is promoted still because it could not be stopped. After a cut that is the old primary: the new one is not to be
-    demoted for it. Pacemaker does that, and then nobody serves."""
-    return any(leaf.blocked for leaf in primitives(instance))
 
 
 def _order_of_promotion(cluster: Cluster, a: Resource, b: Resource) -> int:
@@ -370,25 +325,15 @@ def _set_role(cluster: Cluster, clone: Resource, instance: Resource, promoted: i
     if place is not None and frozen:
         cluster.tell(notice("scheduler.freeze", f"{instance.id} is not promoted", "there is no quorum", where=instance.id))
         place = None
+    for part in walk([instance]):
+        if place is None:
+            part.next_role = Role.UNPROMOTED if located(part, assigned=True) else Role.STOPPED
+        elif part.next_role == Role.UNKNOWN:
+            part.next_role = Role.PROMOTED
     if place is None:
-        _next_unpromoted(instance)
         return 0
     place.count += 1
-    _next_promoted(instance)
     return 1
-
-
-def _next_unpromoted(rsc: Resource) -> None:
-    rsc.next_role = Role.UNPROMOTED if located(rsc, assigned=True) else Role.STOPPED
-    for child in rsc.children:
-        _next_unpromoted(child)
-
-
-def _next_promoted(rsc: Resource) -> None:
-    if rsc.next_role == Role.UNKNOWN:
-        rsc.next_role = Role.PROMOTED
-    for child in rsc.children:
-        _next_promoted(child)
 
 
 def follow_promotable(cluster: Cluster, clone: Resource, dependent: Resource, colocation: Colocation) -> None:
@@ -419,10 +364,8 @@ def follow_promotable(cluster: Cluster, clone: Resource, dependent: Resource, co
 
 def promotable_priority(cluster: Cluster, clone: Resource, dependent: Resource, colocation: Colocation) -> int:
     """Raise (or end) a dependent instance's chance of promotion by where `clone` is promoted; returns the change."""
-    instance = compatible_instance(
-        cluster, dependent, clone, colocation.primary_role, current=False, attribute=colocation.node_attribute
-    )
-    if instance is not None:
+    role, attribute = colocation.primary_role, colocation.node_attribute
+    if compatible_instance(cluster, dependent, clone, role, current=False, attribute=attribute) is not None:
         dependent.priority = add_scores(dependent.priority, colocation.score)
         return colocation.score
     if colocation.score >= INFINITY:

@@ -1,31 +1,20 @@
-"""Colocations in placement.
+"""Colocations in placement: in which order they count, which resources they affect, and what they add to scores.
 
-Colocation scores: in which order colocations count, which resources they affect, and what they add to scores.
+A dependent prefers (or avoids) its primary's node. Before that, the primary's scores get the node preferences of its dependents,
+scaled by the colocation's score (Pacemaker: lib/pacemaker/pcmk_sched_colocation.c, pcmk__add_colocated_node_scores).
 
-A dependent prefers (or avoids) its primary's node; before that, the primary's scores get the node preferences of its
-dependents, scaled by the colocation's score (Pacemaker: lib/pacemaker/pcmk_sched_colocation.c).
-
-What a colocation's dependent, and everything colocated with that in turn, adds to a primary's scores: computed once.
-
-Pacemaker walks from every primary to the end of its chain of dependents, so that a chain, or a group, costs the square of its
-length. Here the end of a chain is walked once: what it adds is kept (`Draw`) for all resources before it, until one of those in
-it has another table. The result must be the same: where adding step by step could differ, because a sum saturates on
-the way, or no node is left and Pacemaker undoes a step, `applied` gives None, and the walk along colocations goes step by step.
-
-Only primitives and groups of the top level are summed up (instances' tables change out of their turn), and only along chains that
-don't come back to themselves (there the start of the walk matters), in clusters without guest nodes (whose attributes are those
-of a host that is still to be chosen).
-
-The walk along colocations: the node preferences of dependents count for their primaries, scaled by the colocations' scores.
-
-Pacemaker: pcmk__add_colocated_node_scores and pcmk__add_dependent_scores of lib/pacemaker/pcmk_sched_colocation.c.
-
-Colocations as a primitive takes part in them.
+Pacemaker walks from every primary to the end of its chain of dependents, so a chain, or a group, costs the square of its length.
+Here the end of a chain is walked once, and what it adds (`Draw`) is kept until a resource in it has another table. The result
+must be the same. If a sum saturates on the way, or no node is left and Pacemaker undoes a step, `applied` gives None and the walk
+goes step by step. Only top-level primitives and groups are summed up, because instances' tables change out of their turn. Chains
+that come back to themselves are not, because the start of the walk matters there. Nor is anything in a cluster with guest nodes,
+whose attributes are those of a host that is still to be chosen.
 """
 
 from __future__ import annotations
 
 from enum import Enum, auto
+from itertools import takewhile
 
 from standfast.base.cib_values import INFINITY
 from standfast.scheduler.cluster_options import Role
@@ -52,56 +41,67 @@ def _compare(a: Resource, b: Resource) -> int:
     return (a.id > b.id) - (a.id < b.id)
 
 
-def _insert(found: list[Colocation], made: Colocation, key: str) -> None:
-    """Insert in order, before equals (as GLib's sorted insertion does)."""
-    rsc = made.dependent if key == "dependent" else made.primary
+def add_colocation(found: list[Colocation], made: Colocation, as_primary: bool) -> None:
+    """Insert by the importance of the resource at the other end, before equals (as GLib's sorted insertion does)."""
+    rsc = made.dependent if as_primary else made.primary
     for index, other in enumerate(found):
-        if _compare(rsc, other.dependent if key == "dependent" else other.primary) <= 0:
+        if _compare(rsc, other.dependent if as_primary else other.primary) <= 0:
             found.insert(index, made)
             return
     found.append(made)
 
 
-def add_this_with(found: list[Colocation], made: Colocation) -> None:
-    """Add a colocation of one dependent, ordered by its primaries' importance."""
-    _insert(found, made, "primary")
-
-
-def add_with_this(found: list[Colocation], made: Colocation) -> None:
-    """Add a colocation with one primary, ordered by its dependents' importance."""
-    _insert(found, made, "dependent")
-
-
-def extend_this_with(found: list[Colocation], more: list[Colocation]) -> None:
-    """Add several, in order."""
+def add_colocations(found: list[Colocation], more: list[Colocation], as_primary: bool) -> None:
     if not found:
         found.extend(more)
         return
     for colocation in more:
-        add_this_with(found, colocation)
-
-
-def extend_with_this(found: list[Colocation], more: list[Colocation]) -> None:
-    """Add several, in order."""
-    if not found:
-        found.extend(more)
-        return
-    for colocation in more:
-        add_with_this(found, colocation)
+        add_colocation(found, colocation, as_primary)
 
 
 def all_with_this(rsc: Resource) -> list[Colocation]:
     """Every colocation in which `rsc` is the primary, its parents' and members' included."""
-    found: list[Colocation] = []
-    rsc.act().with_this(rsc, rsc, found)
-    return found
+    return _collect(rsc, rsc, [], as_primary=True)
 
 
 def all_this_with(rsc: Resource) -> list[Colocation]:
     """Every colocation in which `rsc` is the dependent, its parents' and members' included."""
-    found: list[Colocation] = []
-    rsc.act().this_with(rsc, rsc, found)
+    return _collect(rsc, rsc, [], as_primary=False)
+
+
+def _collect(rsc: Resource, orig: Resource, found: list[Colocation], as_primary: bool) -> list[Colocation]:
+    """Add those colocations of `rsc` that count for `orig`, which is `rsc` itself, inside it, or in a group with it."""
+    own = rsc.with_this if as_primary else rsc.this_with
+    is_group = rsc.variant == Variant.GROUP
+    if rsc is not orig and not rsc.children:
+        for colocation in own:
+            if colocation.explicit:
+                add_colocation(found, colocation, as_primary)
+    elif is_group and rsc is not orig and orig is not rsc.children[-1 if as_primary else 0]:
+        # Others follow a group's last member, and its first follows others. A later member does so only behind an unmanaged one.
+        if own and not as_primary and not all(one.managed for one in takewhile(lambda one: one is not orig, rsc.children)):
+            for colocation in own:
+                if colocation.score == INFINITY:
+                    add_colocation(found, colocation, as_primary)
+    elif rsc.settled is None and (rsc.replicas is None or _shares(rsc, orig)):
+        add_colocations(found, own, as_primary)
+        if rsc.parent is not None:
+            _collect(rsc.parent, orig, found, as_primary)
+        for member in rsc.children if is_group and rsc.colocated else ():
+            if member is not orig:
+                _collect(member, orig, found, as_primary)
     return found
+
+
+def _shares(bundle: Resource, orig: Resource) -> bool:
+    """Whether a bundle's colocations are those of `orig`: the bundle's and its containers'; once roles are chosen, also
+    those of what runs inside."""
+    if orig is bundle or orig.replica_container:
+        return True
+    clone = bundle.bundle_data().clone
+    if clone is None or not clone.promotable or orig.top() is not clone:
+        return False
+    return clone.clone_data().constrained if orig is clone else not orig.unassigned
 
 
 def has_influence(colocation: Colocation, instance: Resource | None = None) -> bool:
@@ -113,7 +113,7 @@ def has_influence(colocation: Colocation, instance: Resource | None = None) -> b
     return colocation.influence or not primary.active_nodes
 
 
-def _role_holder(rsc: Resource) -> Resource:
+def role_holder(rsc: Resource) -> Resource:
     """Whose role counts: a container's is that of what runs inside."""
     bundle = rsc.bundle() if rsc.replica_container else None
     for replica in () if bundle is None or bundle.replicas is None else bundle.replicas.all:
@@ -126,7 +126,7 @@ def affects(dependent: Resource, primary: Resource, colocation: Colocation, prev
     """What `colocation` decides for `dependent` at this point of the assignment."""
     if not preview and primary.unassigned:
         return Affects.NOTHING
-    dependent_holder, primary_holder = _role_holder(dependent), _role_holder(primary)
+    dependent_holder, primary_holder = role_holder(dependent), role_holder(primary)
     parent, assigned = dependent_holder.parent, not dependent_holder.unassigned
     if colocation.dependent_role >= Role.UNPROMOTED and parent is not None and parent.promotable and assigned:
         return Affects.ROLE
@@ -221,7 +221,7 @@ def apply_to_priority(dependent: Resource, primary: Resource, colocation: Coloca
     """Roles: an instance gains or loses promotion priority by where the primary is; returns the change."""
     if dependent.assigned is None:
         return 0
-    if primary.assigned is not None and colocation.primary_role not in (Role.UNKNOWN, _role_holder(primary).next_role):
+    if primary.assigned is not None and colocation.primary_role not in (Role.UNKNOWN, role_holder(primary).next_role):
         return 0
     sign = 1
     attribute = colocation.node_attribute
@@ -244,13 +244,8 @@ def best_scores(cluster: Cluster, source: Resource, colocation: Colocation) -> d
     """The best score of `source` on available nodes, for each value of the colocation's attribute."""
     table = source.allowed
     parent = source.parent
-    if (
-        source is colocation.dependent
-        and colocation.explicit
-        and parent is not None
-        and parent.variant == Variant.GROUP
-        and source is not parent.children[0]
-    ):
+    is_later_member = parent is not None and parent.variant == Variant.GROUP and source is not parent.children[0]
+    if is_later_member and source is colocation.dependent and colocation.explicit:
         # A member placed by an explicit colocation must respect the locations of its group, which later members don't carry.
         table = copy_table(table)
         for location in reversed(cluster.locations):
@@ -274,14 +269,11 @@ def best_scores(cluster: Cluster, source: Resource, colocation: Colocation) -> d
     return best
 
 
-def _allowed_on_one(rsc: Resource) -> bool:
-    return sum(1 for entry in rsc.allowed.values() if entry.score >= 0) == 1
-
-
 def draws(colocation: Colocation, points: int) -> bool:
     """An anti-colocation with a resource that may not run there anyway adds nothing, except where the dependent has a
     single node left and the primary is not too sticky."""
-    return colocation.primary.stickiness < -points and has_influence(colocation) and _allowed_on_one(colocation.dependent)
+    table, is_loose = colocation.dependent.allowed, colocation.primary.stickiness < -points
+    return is_loose and has_influence(colocation) and sum(entry.score >= 0 for entry in table.values()) == 1
 
 
 def chained_factor(factor: float, chained: Colocation) -> float:
@@ -308,7 +300,11 @@ def applied(
         return None
     found = copy_table(table)
     for entry in found.values():
-        entry.score = _pulled(draw[entry.node], entry.score)
+        pull = draw[entry.node]
+        if pull.bans or entry.score <= -INFINITY:
+            entry.score = -INFINITY
+        else:
+            entry.score = INFINITY if pull.binds or entry.score >= INFINITY else entry.score + pull.total
     return found
 
 
@@ -324,12 +320,6 @@ def _is_plain_sum(pull: Pull, score: int, nonnegative: bool) -> bool:
     if nonnegative and (low < 0 if score >= 0 else high >= 0):
         return False
     return low > -INFINITY and high < INFINITY
-
-
-def _pulled(pull: Pull, score: int) -> int:
-    if pull.bans or score <= -INFINITY:
-        return -INFINITY
-    return INFINITY if pull.binds or score >= INFINITY else score + pull.total
 
 
 def forget_draws(cluster: Cluster, rsc: Resource) -> None:
@@ -388,20 +378,16 @@ def _own(cluster: Cluster, source: Resource, colocation: Colocation, factor: flo
 
 def _joined(first: Pull, then: Pull) -> Pull:
     """One after the other. (Most add nothing.)"""
-    if then is NOTHING or then == NOTHING:
+    if not any(then):
         return first
     total = first.total + then.total
     low, high = min(first.low, first.total + then.low), max(first.high, first.total + then.high)
     return Pull(total, low, high, first.bans or then.bans, first.binds or then.binds)
 
 
-NOTHING = Pull(0, 0, 0, bans=False, binds=False)
-
-
 def _add_matching(
     cluster: Cluster, table: dict[str, Allowed], source: Resource, walk: ScoreWalk, colocation: Colocation, factor: float
 ) -> None:
-    only_positive = walk.nonnegative
     best = best_scores(cluster, source, colocation)
     values = values_of(cluster, colocation.node_attribute, walk.target)
     scaled_points: dict[int, int] = {}
@@ -414,13 +400,10 @@ def _add_matching(
         if points not in scaled_points:
             scaled_points[points] = scaled(factor, points)
         new = add_scores(scaled_points[points], entry.score)
-        if only_positive and new < 0:
-            if entry.score > 0:
-                entry.score = HELD
-                continue
-            if entry.score == 0:
-                continue
-        entry.score = new
+        if not walk.nonnegative or new >= 0 or entry.score < 0:
+            entry.score = new
+        elif entry.score > 0:
+            entry.score = HELD
 
 
 def add_colocated_scores(
@@ -466,53 +449,33 @@ def add_colocated_scores(
     source.updating_nodes = False
 
 
+def walk_from(cluster: Cluster, walk: ScoreWalk, source: Resource, colocation: Colocation) -> dict[str, Allowed]:
+    """The walk's table with the preferences of `source`, which is one end of `colocation`."""
+    source.act().add_colocated_scores(cluster, walk, source, colocation, float32(colocation.score / INFINITY))
+    assert walk.table is not None
+    return walk.table
+
+
 def add_dependent_scores(cluster: Cluster, colocation: Colocation, primary: Resource) -> None:
     """Add the node preferences of the dependent of `colocation` to its primary's scores."""
     if not has_influence(colocation):
         return
     walk = ScoreWalk(primary, copy_table(primary.allowed), primary.variant == Variant.CLONE, active=True)
-    dependent = colocation.dependent
-    dependent.act().add_colocated_scores(cluster, walk, dependent, colocation, float32(colocation.score / INFINITY))
-    assert walk.table is not None
-    note_changes(cluster, primary, walk.table, colocation)
-    primary.allowed = walk.table
+    table = walk_from(cluster, walk, colocation.dependent, colocation)
+    note_changes(cluster, primary, table, colocation)
+    primary.allowed = table
 
 
-def apply_coloc_score(
-    cluster: Cluster, dependent: Resource, primary: Resource, colocation: Colocation, for_dependent: bool
-) -> int:
-    """Apply a colocation of a primitive dependent; its primary's kind decides how."""
-    if for_dependent:
-        return primary.act().apply_coloc_score(cluster, dependent, primary, colocation, for_dependent=False)
-    match affects(dependent, primary, colocation):
-        case Affects.ROLE:
-            return apply_to_priority(dependent, primary, colocation)
-        case Affects.LOCATION:
-            apply_to_scores(cluster, dependent, primary, colocation)
-        case Affects.NOTHING:
-            pass
-    return 0
+def colocate_with_primitive(cluster: Cluster, dependent: Resource, primary: Resource, colocation: Colocation) -> int:
+    affected = affects(dependent, primary, colocation)
+    if affected == Affects.LOCATION:
+        apply_to_scores(cluster, dependent, primary, colocation)
+    return apply_to_priority(dependent, primary, colocation) if affected == Affects.ROLE else 0
 
 
-def with_this(rsc: Resource, orig: Resource, found: list[Colocation]) -> None:
-    """Colocations with this primitive, and with its parent where that applies; for others, explicit ones only."""
-    if rsc is orig:
-        extend_with_this(found, rsc.with_this)
-        if rsc.parent is not None:
-            rsc.parent.act().with_this(rsc.parent, orig, found)
-    else:
-        for colocation in rsc.with_this:
-            if colocation.explicit:
-                add_with_this(found, colocation)
-
-
-def this_with(rsc: Resource, orig: Resource, found: list[Colocation]) -> None:
-    """Colocations of this primitive, and of its parent where that applies; for others, explicit ones only."""
-    if rsc is orig:
-        extend_this_with(found, rsc.this_with)
-        if rsc.parent is not None:
-            rsc.parent.act().this_with(rsc.parent, orig, found)
-    else:
-        for colocation in rsc.this_with:
-            if colocation.explicit:
-                add_this_with(found, colocation)
+def colocate_with_each(cluster: Cluster, dependent: Resource, parts: list[Resource], colocation: Colocation) -> int:
+    """An advisory colocation with a resource of several parts counts for each of them."""
+    change = 0
+    for part in parts:
+        change = add_scores(change, part.act().colocate_with(cluster, dependent, part, colocation))
+    return change

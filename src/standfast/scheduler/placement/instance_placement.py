@@ -6,6 +6,8 @@ other clone on the same node. Pacemaker: lib/pacemaker/pcmk_sched_instances.c an
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from standfast.base.cib_values import INFINITY
 from standfast.base.report import notice
 from standfast.scheduler.actions.current_locations import active_node, assigned_to, current_node, located
@@ -13,7 +15,6 @@ from standfast.scheduler.cluster_options import Role
 from standfast.scheduler.constraints import new_colocation
 from standfast.scheduler.memory import (
     Allowed,
-    BundleData,
     Cluster,
     Colocation,
     Location,
@@ -23,18 +24,19 @@ from standfast.scheduler.memory import (
     ScoreWalk,
     Variant,
     any_of,
+    walk,
 )
-from standfast.scheduler.placement.assign_resources import apply_location, record_scores, threshold_reached
+from standfast.scheduler.placement.assign_resources import apply_location, follow_primary, record_scores, threshold_reached
 from standfast.scheduler.placement.choose_node import assign_resource, sorted_nodes, unassign_resource
 from standfast.scheduler.placement.colocation_scores import (
     all_this_with,
     all_with_this,
-    extend_this_with,
-    extend_with_this,
+    colocate_with_each,
     has_influence,
     node_value,
+    walk_from,
 )
-from standfast.scheduler.placement.score_changes import add_location, add_scores, assign_score, ban, copy_table, float32, withdraw
+from standfast.scheduler.placement.score_changes import add_location, assign_score, ban, copy_table, withdraw
 from standfast.scheduler.unpack.history_entries import merge_sorted
 
 
@@ -47,10 +49,7 @@ def instance_number(rsc: Resource) -> int:
 def sorted_instances(cluster: Cluster, instances: list[Resource]) -> list[Resource]:
     """Instances in the order in which they are assigned."""
 
-    def compare(a: Resource, b: Resource) -> int:
-        return compare_instances(cluster, a, b)
-
-    return merge_sorted(instances, compare)
+    return merge_sorted(instances, lambda a, b: compare_instances(cluster, a, b))
 
 
 def top_allowed(instance: Resource, node: Node) -> Allowed | None:
@@ -101,12 +100,8 @@ def compare_instances(cluster: Cluster, a: Resource, b: Resource) -> int:
     if failed_a != failed_b:
         return 1 if failed_a else -1
 
-    return _by_colocation(cluster, a, b, node_a, node_b) or instance_number(a) - instance_number(b)
-
-
-def _by_colocation(cluster: Cluster, a: Resource, b: Resource, node_a: Node, node_b: Node) -> int:
-    score_a, score_b = (_colocated_score(cluster, rsc, node) for rsc, node in ((a, node_a), (b, node_b)))
-    return (score_b > score_a) - (score_b < score_a)
+    score_a, score_b = _colocated_score(cluster, a, node_a), _colocated_score(cluster, b, node_b)
+    return (score_b > score_a) - (score_b < score_a) or instance_number(a) - instance_number(b)
 
 
 def _colocated_score(cluster: Cluster, rsc: Resource, node: Node) -> int:
@@ -114,17 +109,10 @@ def _colocated_score(cluster: Cluster, rsc: Resource, node: Node) -> int:
     current = current_node(rsc) or node
     table = {current.id: Allowed(current, current.score)}
     for colocation in all_this_with(rsc):
-        other = colocation.primary
-        walk = ScoreWalk(rsc, table)
-        other.act().add_colocated_scores(cluster, walk, other, colocation, float32(colocation.score / INFINITY))
-        table = walk.table or table
+        table = walk_from(cluster, ScoreWalk(rsc, table), colocation.primary, colocation)
     for colocation in all_with_this(rsc):
-        if not has_influence(colocation, rsc):
-            continue
-        other = colocation.dependent
-        walk = ScoreWalk(rsc, table, nonnegative=True)
-        other.act().add_colocated_scores(cluster, walk, other, colocation, float32(colocation.score / INFINITY))
-        table = walk.table or table
+        if has_influence(colocation, rsc):
+            table = walk_from(cluster, ScoreWalk(rsc, table, nonnegative=True), colocation.dependent, colocation)
     return table[current.id].score
 
 
@@ -140,8 +128,6 @@ def assign_instances(cluster: Cluster, clone: Resource, instances: list[Resource
     for instance in instances:
         if assigned >= total:
             break
-        if not instance.unassigned:
-            continue
         current = _preferred(instance, optimal)
         if current is not None and _assign_early(cluster, instance, current, per_node, total - assigned):
             assigned += 1
@@ -200,7 +186,7 @@ def _assign_early(cluster: Cluster, instance: Resource, current: Node, per_node:
 
     parent = instance.parent
     assert parent is not None
-    parts = [instance, *_descendants(instance)]
+    parts = list(walk([instance]))
     saved = [copy_table(part.allowed) for part in parts]
     parent_table = parent.allowed
     parent.allowed = copy_table(parent_table)
@@ -228,10 +214,6 @@ def _assign_early(cluster: Cluster, instance: Resource, current: Node, per_node:
     return True
 
 
-def _descendants(rsc: Resource) -> list[Resource]:
-    return [part for child in rsc.children for part in (child, *_descendants(child))]
-
-
 def state_of(rsc: Resource, current: bool) -> Role:
     """The highest role of a resource's members (its own, for a primitive), now or wanted."""
     if rsc.replicas is not None:
@@ -254,41 +236,31 @@ def place_of(instance: Resource, role: Role, current: bool) -> Node | None:
     return places[0] if len(places) == 1 else None
 
 
-def matches(instance: Resource, node: Node, role: Role, current: bool, attribute: str | None = None) -> bool:
-    """Whether an instance has this role (UNKNOWN: any) on this node, now or as assigned; `attribute` compares nodes by value."""
-    place = place_of(instance, role, current)
-    if place is None or attribute is None:
-        return place is not None and place is node
-    return node_value(place, attribute, instance) == node_value(node, attribute, instance)
+def _first_on(nodes: Sequence[Node | None], instances: list[Resource], role: Role, current: bool) -> Resource | None:
+    """The first instance with this role on the first of `nodes` that has one."""
+    at = {place_of(instance, role, current): instance for instance in reversed(instances)}
+    return next((at[node] for node in nodes if node is not None and node in at), None)
 
 
 def compatible_instance(
     cluster: Cluster, match: Resource, clone: Resource, role: Role, current: bool, attribute: str | None = None
 ) -> Resource | None:
-    """The instance of `clone` on `match`'s node, or on the best node that `match` is allowed on."""
+    """The instance of `clone` on `match`'s node, or on the best node that it may use; `attribute` compares nodes by value."""
     places = located(match, current=current, assigned=not current)
     nodes = places if len(places) == 1 else [entry.node for entry in sorted_nodes(cluster, match.allowed, None)]
     if attribute is None:
-        at: dict[Node | None, Resource] = {}
-        for instance in instances_of(clone):
-            at.setdefault(place_of(instance, role, current), instance)
-        return next((at[node] for node in nodes if node in at), None)
+        return _first_on(nodes, instances_of(clone), role, current)
     for node in nodes:
         for instance in instances_of(clone):
-            if matches(instance, node, role, current, attribute):
+            place = place_of(instance, role, current)
+            if place is not None and node_value(place, attribute, instance) == node_value(node, attribute, instance):
                 return instance
     return None
 
 
-def data_of(bundle: Resource) -> BundleData:
-    """The bundle's replicas."""
-    assert bundle.replicas is not None
-    return bundle.replicas
-
-
 def assign_bundle(cluster: Cluster, bundle: Resource, prefer: Node | None, stop_if_fail: bool) -> Node | None:
     """Assign the containers, then addresses, connections and children, then the roles of what runs inside."""
-    data = data_of(bundle)
+    data = bundle.bundle_data()
     bundle.assigning = True
     record_scores(cluster, bundle, "pcmk__bundle_assign")
     assign_instances(cluster, bundle, sorted_instances(cluster, data.containers), data.max, data.per_host)
@@ -338,86 +310,50 @@ def _host(node: Node | None) -> Node | None:
 
 def _compatible_container(cluster: Cluster, dependent: Resource, bundle: Resource) -> Resource | None:
     """The container on the dependent's node or, before it has one, on the best of those it may run on."""
-    containers = data_of(bundle).containers
     chosen = _host(assigned_to(dependent))
-    if chosen is not None:
-        return next((one for one in containers if matches(one, chosen, Role.UNKNOWN, current=False)), None)
-    for entry in sorted_nodes(cluster, dependent.allowed, None):
-        node = _host(entry.node)
-        for one in containers if node is not None else ():
-            if node is not None and matches(one, node, Role.UNKNOWN, current=False):
-                return one
-    return None
+    nodes = [chosen] if chosen is not None else [_host(entry.node) for entry in sorted_nodes(cluster, dependent.allowed, None)]
+    return _first_on(nodes, bundle.bundle_data().containers, Role.UNKNOWN, current=False)
 
 
-def colocate_with_bundle(
-    cluster: Cluster, dependent: Resource, bundle: Resource, colocation: Colocation, for_dependent: bool
-) -> int:
+def colocate_with_bundle(cluster: Cluster, dependent: Resource, bundle: Resource, colocation: Colocation) -> int:
     """A colocation with a bundle is one with its containers; a role is that of what runs inside."""
-    assert not for_dependent
     if bundle.unassigned:
         return 0
     if colocation.dependent.variant > Variant.GROUP:
         container = _compatible_container(cluster, dependent, bundle)
         if container is not None:
-            return dependent.act().apply_coloc_score(cluster, dependent, container, colocation, for_dependent=True)
+            return follow_primary(cluster, dependent, container, colocation)
         if colocation.score >= INFINITY:
             why = f"no replica of {bundle.id} goes with it"
             cluster.tell(notice("scheduler.interleave", f"{dependent.id} cannot run", why, where=dependent.id))
             assign_resource(cluster, dependent, None, force=True, stop_if_fail=True)
         return 0
-    if colocation.score >= INFINITY:
-        _keep_with(cluster, dependent, bundle, colocation)
-        return 0
+    if colocation.score < INFINITY:
+        return colocate_with_each(cluster, dependent, bundle.bundle_data().containers, colocation)
 
-    change = 0
-    for one in data_of(bundle).containers:
-        change = add_scores(change, one.act().apply_coloc_score(cluster, dependent, one, colocation, for_dependent=False))
-    return change
-
-
-def _keep_with(cluster: Cluster, dependent: Resource, bundle: Resource, colocation: Colocation) -> None:
     hosts = []
-    for replica in data_of(bundle).all:
+    for replica in bundle.bundle_data().all:
         promoted = replica.child is not None and replica.child.next_role >= Role.PROMOTED
-        if any_of(replica.container, "blocked") or (colocation.primary_role >= Role.PROMOTED and not promoted):
-            continue
-        hosts.append(assigned_to(replica.container))
+        if not any_of(replica.container, "blocked") and (colocation.primary_role < Role.PROMOTED or promoted):
+            hosts.append(assigned_to(replica.container))
+    keep_with(cluster, dependent, hosts, colocation, bundle, "replica")
+    return 0
+
+
+def keep_with(
+    cluster: Cluster, dependent: Resource, places: list[Node | None], colocation: Colocation, primary: Resource, part: str
+) -> None:
+    """Ban a dependent from all nodes but `places`, where the primary has a `part`: an instance or a replica."""
     for entry in dependent.allowed.values():
-        if entry.node not in hosts:
-            sentence = (
-                f"{dependent.id} is colocated with {bundle.id} ({colocation.id}), which has no replica on {entry.node.name}"
-            )
-            ban(cluster, dependent, entry, colocation.id, sentence)
-
-
-def _shares(bundle: Resource, orig: Resource) -> bool:
-    """Whether a bundle's colocations are those of `orig`: the bundle's and its containers'; once roles are chosen, also
-    those of what runs inside."""
-    if orig is bundle or orig.replica_container:
-        return True
-    clone = data_of(bundle).clone
-    if clone is None or not clone.promotable or orig.top() is not clone:
-        return False
-    return clone.clone_data().constrained if orig is clone else not orig.unassigned
-
-
-def bundle_with_this(bundle: Resource, orig: Resource, found: list[Colocation]) -> None:
-    """Colocations of others with a bundle."""
-    if _shares(bundle, orig):
-        extend_with_this(found, bundle.with_this)
-
-
-def bundle_this_with(bundle: Resource, orig: Resource, found: list[Colocation]) -> None:
-    """Colocations of a bundle with others."""
-    if _shares(bundle, orig):
-        extend_this_with(found, bundle.this_with)
+        if entry.node not in places:
+            why = f"{dependent.id} is colocated with {primary.id} ({colocation.id}), which has no {part} on {entry.node.name}"
+            ban(cluster, dependent, entry, colocation.id, why)
 
 
 def apply_bundle_location(cluster: Cluster, bundle: Resource, location: Location) -> None:
     """A bundle's location counts for its containers and addresses; that of a role, for what runs inside."""
     apply_location(cluster, bundle, location)
-    data = data_of(bundle)
+    data = bundle.bundle_data()
     for replica in data.all:
         for one in (replica.container, replica.ip):
             if one is not None:

@@ -1,12 +1,7 @@
-"""Scores: their arithmetic, and every change to one.
+"""Scores: their arithmetic, and changes to them. Every change is made here or in colocation_scores.py, and leaves a Reason.
 
-Adding to scores: every change of a score on a node is made here or in colocation_constraints.py, and leaves a Reason.
-
-Score arithmetic: integers that saturate at +-1,000,000 ("INFINITY"), where minus infinity always wins.
-
-Properties (tested in tests/unit/scheduler/test_scheduler_scores.py): closed over [-INFINITY, INFINITY], commutative, zero is
-neutral, -INFINITY absorbs everything, +INFINITY absorbs everything but -INFINITY. It is not associative (a saturated sum loses
-the excess), so the order of additions is part of the algorithm.
+Scores are integers that saturate at +-1,000,000 ("INFINITY"). Addition is commutative, -INFINITY absorbs everything, and INFINITY
+everything else. It is not associative, because a saturated sum loses the excess, so the order of additions is part of the result.
 """
 
 from __future__ import annotations
@@ -127,7 +122,7 @@ def withdraw(cluster: Cluster, since: int, parts: Iterable[Resource]) -> None:
 
 def copy_table(table: dict[str, Allowed]) -> dict[str, Allowed]:
     """An independent copy of a table of allowed nodes."""
-    return {node_id: entry.copy() for node_id, entry in table.items()}
+    return {node_id: Allowed(entry.node, entry.score, entry.probe_mode, entry.count) for node_id, entry in table.items()}
 
 
 def any_available(table: dict[str, Allowed]) -> bool:
@@ -163,9 +158,4 @@ def scaled(factor: float, points: int) -> int:
     delta_f = float32(factor * points)
     # C adds 0.5 as a double before it truncates.
     delta = int(delta_f - 0.5) if delta_f < 0 else int(delta_f + 0.5)
-    if delta == 0 and points != 0:
-        if factor > 0.0:
-            return 1
-        if factor < 0.0:
-            return -1
-    return delta
+    return (factor > 0) - (factor < 0) if delta == 0 and points != 0 else delta

@@ -98,16 +98,6 @@ def fail_count(cluster: Cluster, node: Node, rsc: Resource, effective: bool = Tr
     return Fails(count, last if count > 0 else 0)
 
 
-def launched_fail_count(cluster: Cluster, node: Node, rsc: Resource) -> int:
-    """A resource's failures on a node, and those of what runs inside it (but for a bundle's container, whose connection may
-    be on another node)."""
-    count = fail_count(cluster, node, rsc).count
-    if rsc.bundle() is None:
-        for launched in rsc.launched:
-            count = add_scores(count, fail_count(cluster, node, launched).count)
-    return count
-
-
 def _is_operation(rest: str, unique: bool) -> bool:
     return re.fullmatch(r"#.+_[0-9]+" if unique else r"(:[0-9]+)?#.+_[0-9]+", rest) is not None
 
@@ -176,7 +166,7 @@ def is_expired(cluster: Cluster, rsc: Resource, node: Node, entry: HistoryEntry)
         behind = cluster.find_node(rsc.id) if rsc.reconnect_ms and cluster.fencing_enabled else None
         if behind is not None:
             # Only after the remote node was fenced, if it is to be.
-            fencing = fence_op(cluster, behind, None, optional=True, reason="", delay=False)
+            fencing = fence_op(cluster, behind, optional=True)
             relate(fencing, clear, Order.FIRST_IMPLIES_THEN)
 
     found_it = entry.is_probe and entry.rc in (e.RC_OK, e.RC_NOT_RUNNING, e.RC_PROMOTED, e.RC_DEGRADED, e.RC_DEGRADED_PROMOTED)

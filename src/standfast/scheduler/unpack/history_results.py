@@ -9,7 +9,7 @@ from standfast.base.cib_values import INFINITY
 from standfast.base.dataclass import dataclass
 from standfast.base.exit_codes import RESULT_TEXT
 from standfast.base.report import error, notice, warning
-from standfast.scheduler.actions.action_table import can_fence, stop_action
+from standfast.scheduler.actions.action_table import can_fence, get_action
 from standfast.scheduler.actions.current_locations import active_count
 from standfast.scheduler.actions.operation_settings import action_meta, find_config, parse_on_fail, role_after_failure
 from standfast.scheduler.cluster_options import Role
@@ -215,7 +215,7 @@ def _pending(cluster: Cluster, result: Result, walk: Walk) -> None:
     elif entry.task == "migrate_to" and result.node.unclean:
         target = cluster.find_node(entry.migrate_target)
         if target is not None:
-            stop_action(cluster, rsc, target, optional=False)
+            get_action(cluster, rsc, "stop", target, optional=False)
     if not rsc.pending_action and not entry.is_probe:
         rsc.pending_action = entry.task
         rsc.pending_node = result.node

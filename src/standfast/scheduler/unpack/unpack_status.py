@@ -7,7 +7,7 @@ from lxml import etree
 from standfast.base.cib_values import INFINITY
 from standfast.base.node_attributes import calm_from
 from standfast.base.report import error, notice, warning
-from standfast.scheduler.actions.action_table import fence_node, find_by_key, get_action, stop_action
+from standfast.scheduler.actions.action_table import fence_node, find_all, get_action
 from standfast.scheduler.actions.current_locations import current_node, located
 from standfast.scheduler.cluster_options import Role, int_or, is_true, ms_to_s, parse_bool, parse_int
 from standfast.scheduler.flags_and_records import OPTIONAL, OnFail, QuorumPolicy
@@ -45,7 +45,7 @@ def unpack_status(cluster: Cluster) -> None:
     for container in reversed(cluster.stop_needed):
         node = current_node(container)
         if node is not None:
-            stop_action(cluster, container, node, optional=False)
+            get_action(cluster, container, "stop", node, optional=False)
 
     for node in cluster.nodes:
         if node.kind != "remote":
@@ -470,7 +470,7 @@ def _apply_state(cluster: Cluster, rsc: Resource, node: Node, on_fail: OnFail) -
     elif ":" in rsc.history_id:
         rsc.history_id = ""
     else:
-        for stop in find_by_key(rsc, op_key(rsc.id, "stop"), node):
+        for stop in find_all(rsc, "stop", node):
             stop.flags |= OPTIONAL
 
     if rsc.role == Role.STOPPED and rsc.active_nodes and rsc.migration_target is not None and rsc.migration_source is node:
@@ -512,7 +512,7 @@ def _apply_on_fail(cluster: Cluster, rsc: Resource, node: Node, on_fail: OnFail,
         case OnFail.RESTART:
             if active:
                 rsc.failed = rsc.stop_if_failed = True
-                stop_action(cluster, rsc, node, optional=False)
+                get_action(cluster, rsc, "stop", node, optional=False)
         case OnFail.RESTART_CONTAINER:
             _restart_container(cluster, rsc, node, active)
         case OnFail.RESET_REMOTE:
@@ -527,9 +527,9 @@ def _restart_container(cluster: Cluster, rsc: Resource, node: Node, active: bool
         # A bundle's connection may run elsewhere than its container, whose place may not be known yet.
         cluster.stop_needed.append(rsc.launcher)
     elif rsc.launcher is not None:
-        stop_action(cluster, rsc.launcher, node, optional=False)
+        get_action(cluster, rsc.launcher, "stop", node, optional=False)
     elif active:
-        stop_action(cluster, rsc, node, optional=False)
+        get_action(cluster, rsc, "stop", node, optional=False)
 
 
 def _reset_remote(cluster: Cluster, rsc: Resource, node: Node, active: bool) -> None:
@@ -538,6 +538,6 @@ def _reset_remote(cluster: Cluster, rsc: Resource, node: Node, active: bool) -> 
     if cluster.fencing_enabled and behind is not None and behind.is_remote and not behind.remote_fenced:
         fence_node(cluster, behind, "remote connection is unrecoverable")
     if active:
-        stop_action(cluster, rsc, node, optional=False)
+        get_action(cluster, rsc, "stop", node, optional=False)
     if rsc.reconnect_ms:
         rsc.next_role = Role.STOPPED
