@@ -28,8 +28,8 @@ def apply_orderings(cluster: Cluster) -> None:
         elif order.first is not None:
             _order_after(order.first, order)
     for op in list(reversed(cluster.actions)):
-        block_dependents(cluster, op)
-    order_probes(cluster)
+        _block_dependents(cluster, op)
+    _order_probes(cluster)
     for op in list(reversed(cluster.actions)):
         update_action(cluster, op)
     _disable_invalid(cluster)
@@ -100,7 +100,7 @@ def _disable_invalid(cluster: Cluster) -> None:
                 relation.flags = Order.NONE
 
 
-def order_probes(cluster: Cluster) -> None:
+def _order_probes(cluster: Cluster) -> None:
     """Order restarts after probes of what they depend on, and what follows stops after probes."""
     restarts = any(op.task in ("stop", "demote") and not op.flags & PSEUDO for op in cluster.actions)
     for rsc in cluster.resources:
@@ -226,7 +226,7 @@ _ON_FIRST = Order.THEN_IMPLIES_FIRST | Order.PROMOTED_THEN_IMPLIES_FIRST | Order
 _ON_THEN = Order.FIRST_ELSE_THEN | Order.UNRUNNABLE_FIRST_BLOCKS | Order.FIRST_IMPLIES_THEN
 
 
-def clear_because(op: Op, flag: int, cause: Op) -> None:
+def _clear_because(op: Op, flag: int, cause: Op) -> None:
     """Clear a flag; the cause is kept as the reason if it is another resource's action."""
     if not op.flags & flag:
         return
@@ -245,8 +245,8 @@ def _asymmetric(first: Op, then: Op) -> None:
             return
         if role >= Role.STARTED and then.task == "start" and then.node is not None and then.rsc.active_nodes == [then.node]:
             return
-    clear_because(then, OPTIONAL, first)
-    clear_because(then, RUNNABLE, first)
+    _clear_because(then, OPTIONAL, first)
+    _clear_because(then, RUNNABLE, first)
 
 
 def _highest_role(rsc: Resource) -> Role:
@@ -261,11 +261,11 @@ def _restart(first: Op, then: Op, wanted: int) -> None:
     if not restarts and not stops:
         return
     if first.flags & RUNNABLE or not then.flags & OPTIONAL:
-        clear_because(first, OPTIONAL, then)
+        _clear_because(first, OPTIONAL, then)
     if not then.flags & MIGRATABLE:
-        clear_because(first, MIGRATABLE, then)
+        _clear_because(first, MIGRATABLE, then)
     if not first.flags & OPTIONAL and not first.flags & RUNNABLE:
-        clear_because(then, RUNNABLE, first)
+        _clear_because(then, RUNNABLE, first)
 
 
 def update_ordered(cluster: Cluster, first: Op, then: Op, _node: Node | None, flags: int, wanted: int, kind: int) -> int:
@@ -295,33 +295,33 @@ def _change_first(first: Op, then: Op, flags: int, wanted: int, kind: int) -> No
     """Changes to `first` that `then` requires."""
     if kind & Order.THEN_IMPLIES_FIRST and not then.flags & OPTIONAL:
         if wanted & OPTIONAL and not flags & OPTIONAL:
-            clear_because(first, OPTIONAL, then)
+            _clear_because(first, OPTIONAL, then)
         if flags & MIGRATABLE and not then.flags & MIGRATABLE:
-            clear_because(first, MIGRATABLE, then)
+            _clear_because(first, MIGRATABLE, then)
     promoted = then.rsc is not None and then.rsc.role == Role.PROMOTED
     if kind & Order.PROMOTED_THEN_IMPLIES_FIRST and promoted and wanted & OPTIONAL and not then.flags & OPTIONAL:
-        clear_because(first, OPTIONAL, then)
+        _clear_because(first, OPTIONAL, then)
         if not then.flags & MIGRATABLE:
-            clear_because(first, MIGRATABLE, then)
+            _clear_because(first, MIGRATABLE, then)
     if kind & Order.UNMIGRATABLE_THEN_BLOCKS and wanted & OPTIONAL:
         if not (then.flags & MIGRATABLE and then.flags & RUNNABLE):
-            clear_because(first, RUNNABLE, then)
+            _clear_because(first, RUNNABLE, then)
         if not then.flags & OPTIONAL:
-            clear_because(first, OPTIONAL, then)
+            _clear_because(first, OPTIONAL, then)
 
 
 def _change_then(first: Op, then: Op, flags: int, wanted: int, kind: int) -> None:
     """Changes to `then` that follow from `first`."""
     if kind & Order.FIRST_ELSE_THEN and wanted & OPTIONAL and not first.flags & RUNNABLE:
-        clear_because(then, MIGRATABLE, first)
+        _clear_because(then, MIGRATABLE, first)
         then.flags &= ~PSEUDO
     blocks = kind & Order.UNRUNNABLE_FIRST_BLOCKS and wanted & RUNNABLE
     if blocks and then.flags & RUNNABLE and not flags & RUNNABLE:
-        clear_because(then, RUNNABLE, first)
-        clear_because(then, MIGRATABLE, first)
+        _clear_because(then, RUNNABLE, first)
+        _clear_because(then, MIGRATABLE, first)
     requires = kind & Order.FIRST_IMPLIES_THEN and wanted & OPTIONAL
     if requires and then.flags & OPTIONAL and not flags & OPTIONAL and not first.flags & MIGRATABLE:
-        clear_because(then, OPTIONAL, first)
+        _clear_because(then, OPTIONAL, first)
 
 
 def group_update_ordered(cluster: Cluster, first: Op, then: Op, node: Node | None, flags: int, wanted: int, kind: int) -> int:
@@ -395,7 +395,7 @@ def update_action(cluster: Cluster, then: Op) -> None:
         changed = changed & ~CHANGED_THEN if last_flags == then.flags else changed | CHANGED_THEN
     if changed & CHANGED_THEN:
         if last_flags & RUNNABLE and not then.flags & RUNNABLE:
-            block_dependents(cluster, then)
+            _block_dependents(cluster, then)
         update_action(cluster, then)
         for relation in reversed(then.after):
             update_action(cluster, relation.op)
@@ -497,7 +497,7 @@ def _apply_to_point(first: Op, then: Op, first_flags: int, kind: int) -> int:
     return 0
 
 
-def block_dependents(cluster: Cluster, op: Op) -> None:
+def _block_dependents(cluster: Cluster, op: Op) -> None:
     """Resources colocated with one that can't start can't start either."""
     if op.flags & RUNNABLE or op.task not in ("start", "promote") or op.rsc is None:
         return
@@ -522,7 +522,7 @@ def _block(cluster: Cluster, rsc: Resource, task: str, cause: Resource) -> None:
         if op.flags & RUNNABLE and op.task == task:
             op.flags &= ~RUNNABLE
             op.reason = op.reason or f"colocation with {cause.id}"
-            block_dependents(cluster, op)
+            _block_dependents(cluster, op)
             update_action(cluster, op)
     for child in rsc.children:
         _block(cluster, child, task, cause)

@@ -64,7 +64,7 @@ def _executable(cluster: Cluster, actions: list[Action]) -> list[Action]:
     """
     possible = reachable(actions)
     if len(possible) < len(actions) and cluster.unfencing:
-        actions = without_unfencing_circles(actions)
+        actions = _without_unfencing_circles(actions)
         possible = reachable(actions)
     if len(possible) == len(actions):
         return actions
@@ -123,7 +123,7 @@ def _add(cluster: Cluster, op: Op, actions: list[Action]) -> None:
     if not op.flags & DEDUPLICATED:
         _deduplicate(op)
         op.flags |= DEDUPLICATED
-    if op.flags & GRAPHED or not belongs(op):
+    if op.flags & GRAPHED or not _belongs(op):
         return
     op.flags |= GRAPHED
     inputs = []
@@ -148,7 +148,7 @@ def _action(cluster: Cluster, op: Op, inputs: tuple[int, ...]) -> Action:
     node = op.node if kind != ActionKind.PSEUDO or op.task == "stonith" else None
     if node is not None:
         op.meta["on_node"], op.meta["on_node_uuid"] = node.name, node.id
-    gateway = None if node is None else router(op)
+    gateway = None if node is None else _router(op)
     return Action(
         id=op.id,
         kind=kind,
@@ -168,12 +168,12 @@ def _action(cluster: Cluster, op: Op, inputs: tuple[int, ...]) -> Action:
         router_node="" if gateway is None else gateway.name,
         downed=() if node is None else _downed(op, node),
         maintenance=_maintenance_of(cluster) if op.task == MAINTENANCE_NODES else (),
-        why=why(op),
+        why=_why(op),
         shutdown_lock_s=_lock_time(op),
     )
 
 
-def router(op: Op) -> Node | None:
+def _router(op: Op) -> Node | None:
     """The cluster node through which an action on a Pacemaker Remote node goes; None for any other."""
     node = op.node
     if node is None or node.kind != "remote" or node.remote is None or op.task == "stonith":
@@ -189,7 +189,7 @@ def router(op: Op) -> Node | None:
     return ended
 
 
-def guest_meta(op: Op) -> dict[str, str]:
+def _guest_meta(op: Op) -> dict[str, str]:
     """The guest's host as passed to an agent on a guest node: the present one for stops and demotions, else the next one."""
     launcher = None if op.node is None else op.node.launcher
     if launcher is None or op.rsc is None:
@@ -294,14 +294,14 @@ def _attributes(cluster: Cluster, op: Op) -> tuple[tuple[str, str], ...]:
             found.setdefault(meta_name(name), value)
     if rsc is not None:
         _rsc_meta(rsc, found)
-        found.update(guest_meta(op))
+        found.update(_guest_meta(op))
     return tuple(sorted(found.items()))
 
 
 _HARMLESS = Order.THEN_IMPLIES_FIRST_GRAPHED | Order.FIRST_IMPLIES_THEN_GRAPHED | Order.ORDERED
 
 
-def belongs(op: Op) -> bool:
+def _belongs(op: Op) -> bool:
     """Whether an action is to be carried out (or, a pseudo-action, waited for)."""
     if not op.flags & RUNNABLE or (op.flags & OPTIONAL and not op.flags & ALWAYS):
         return False
@@ -345,10 +345,10 @@ def waits_for(op: Op, relation: Relation) -> bool:
     if is_stuck and first.key.endswith("_stop_0") and op.rsc is not None and op.rsc.variant == Variant.CLONE:
         return False
 
-    return not (first.flags & OPTIONAL and not first.flags & (ALWAYS | GRAPHED) and not belongs(first))
+    return not (first.flags & OPTIONAL and not first.flags & (ALWAYS | GRAPHED) and not _belongs(first))
 
 
-def without_unfencing_circles(actions: list[Action]) -> list[Action]:
+def _without_unfencing_circles(actions: list[Action]) -> list[Action]:
     """The same actions; stops that an unfencing waits for don't wait for probes after it.
 
     What runs on a node without access stops before the node gets it, and probes of what needs access come after. The stop of a
@@ -382,7 +382,7 @@ def reached_from(starts: Iterable[int], ways: Mapping[int, Sequence[int]]) -> se
     return found
 
 
-def why(op: Op) -> str:
+def _why(op: Op) -> str:
     """The cause of an action as text."""
     where = "" if op.node is None else f" on {op.node.name}"
     rsc = op.rsc

@@ -3,8 +3,6 @@
 One more replica of the CIB: the same changes in the same order give the same document (cib/apply_change.py), and versions
 confirm it. What a change did not touch is not read again (history_entries.py); without a relevant change the last plan holds; and
 plans for expected changes can be prepared and stored, to be found by the document that they are for.
-
-Invariants (`check`): the document has the version that the last change gave; without a document, nothing is kept.
 """
 
 from __future__ import annotations
@@ -75,8 +73,13 @@ _PACK, _UNPACK = msgspec.msgpack.Encoder().encode, msgspec.msgpack.Decoder(Made)
 
 
 class Follower:
-    """See the module. `reused` and `ready` count the requests that were answered without planning, `left_out` the resources that
-    were skipped in the last plan that was made."""
+    """A copy of the CIB and its plans.
+
+    Invariants (`check`): the document has the version that the last change gave; without a document, nothing is kept.
+
+    `reused` and `ready` count the requests that were answered without planning, `left_out` the resources that were
+    skipped in the last plan that was made.
+    """
 
     def __init__(self) -> None:
         self._cib: Cib | None = None

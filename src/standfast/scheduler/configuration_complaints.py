@@ -1,14 +1,8 @@
 """Errors and warnings about a configuration, as `crm_verify` reports them.
 
-Three checks, in this order: the schema (cib/schema_validation.py), what the scheduler does not check while
-it plans, and what it reported while it planned. A document that does not conform is checked no
-further, as in Pacemaker (lib/pacemaker/pcmk_verify.c). Not every report of the scheduler is about the configuration: what it
-reports on the state of nodes and resources is left out, as Pacemaker does (pcmk__config_err against pcmk__sched_err).
-
-Errors and deprecated settings that change no decision at present: for checks of a configuration.
-
-Not part of a decision, to keep that fast. Owns: the feature set, rules in operations, fencing levels, histories that
-name one operation twice. (Pacemaker: lib/pengine/status.c; unpack.c, pcmk__validate_fencing_topology; pe__is_newer_op.)
+Three checks, in this order: the schema (cib/schema_validation.py), what changes no decision and so is left out of planning to
+keep it fast (`remarks`), and what the scheduler reports while it plans. As in Pacemaker (lib/pacemaker/pcmk_verify.c), a document
+that does not conform is checked no further, and reports on the state of nodes and resources are left out (pcmk__sched_err).
 """
 
 from __future__ import annotations
@@ -92,11 +86,11 @@ def verify(root: etree._Element, now_s: int, where: str = "cib") -> Verdict:
     if newer is not None:
         return Verdict((*found, newer))
 
-    found += [_placed(current, notice, where) for notice in complaints(current, now_s)]
+    found += [_placed(current, notice, where) for notice in _complaints(current, now_s)]
     return Verdict(tuple(dict.fromkeys(found)))
 
 
-def complaints(current: etree._Element, now_s: int) -> list[Report]:
+def _complaints(current: etree._Element, now_s: int) -> list[Report]:
     """Errors and warnings about the configuration of a document of the current schema, without lines."""
     # Without a status section there is nothing to plan, and only the text is checked.
     is_whole = current.find("status") is not None
@@ -120,8 +114,14 @@ def _placed(root: etree._Element, report: Report, where: str) -> Report:
 
 
 def remarks(root: etree._Element) -> Iterator[Report]:
-    """All such reports about a `cib` element, in the order of its sections."""
-    yield from _operation_rules(root)
+    """Errors and deprecated settings that change no decision: rules in operations, fencing levels, duplicate history entries.
+
+    Pacemaker: lib/pengine/status.c; unpack.c, pcmk__validate_fencing_topology; pe__is_newer_op.
+    """
+    found = root.xpath("(//op_defaults//expression|//op//expression)[1]")
+    if found:
+        what = "Support for rules with node attribute expressions in op or op_defaults is deprecated and will be dropped"
+        yield warning("scheduler.deprecated", f"{what} in a future release", where=found[0].get("id") or "")
     yield from _fencing_levels(root)
     yield from _histories(root)
 
@@ -133,13 +133,6 @@ def too_new(root: etree._Element) -> Report | None:
         return None
     what = f"Can't process CIB with feature set '{theirs}' greater than our own '{FEATURE_SET}'"
     return error("scheduler.feature-set", what)
-
-
-def _operation_rules(root: etree._Element) -> Iterator[Report]:
-    found = root.xpath("(//op_defaults//expression|//op//expression)[1]")
-    if found:
-        what = "Support for rules with node attribute expressions in op or op_defaults is deprecated and will be dropped"
-        yield warning("scheduler.deprecated", f"{what} in a future release", where=found[0].get("id") or "")
 
 
 def _fencing_levels(root: etree._Element) -> Iterator[Report]:

@@ -97,7 +97,7 @@ def _flags(kind: OrderKind, first_task: str, symmetry: Symmetry) -> int:
     return Order.ORDERED | Order.FIRST_IMPLIES_THEN | (Order.UNRUNNABLE_FIRST_BLOCKS if up else 0)
 
 
-def unpack_ordering(cluster: Cluster, constraint: etree._Element) -> None:
+def _unpack_ordering(cluster: Cluster, constraint: etree._Element) -> None:
     """One rsc_order: two resources, tags, or a chain of sets."""
     expanded = expand_tags(cluster, constraint, {"first": "first-action", "then": "then-action"}, all_become_sets=True)
     if expanded is None:
@@ -300,7 +300,7 @@ def _influence(cluster: Cluster, constraint: etree._Element, rsc: Resource) -> b
     return rsc.critical if stated is None else stated
 
 
-def unpack_colocation(cluster: Cluster, constraint: etree._Element) -> None:
+def _unpack_colocation(cluster: Cluster, constraint: etree._Element) -> None:
     """One rsc_colocation: two resources, tags, or chains of sets."""
     if _joins_two_tags(cluster, constraint):
         ignored(cluster, constraint, "two templates or tags cannot be colocated")
@@ -433,8 +433,8 @@ def _ends(resource_set: etree._Element, which: int) -> list[str | None]:
 
 KINDS = {
     "rsc_location": unpack_location,
-    "rsc_colocation": unpack_colocation,
-    "rsc_order": unpack_ordering,
+    "rsc_colocation": _unpack_colocation,
+    "rsc_order": _unpack_ordering,
     "rsc_ticket": unpack_ticket,
 }
 

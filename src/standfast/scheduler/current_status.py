@@ -1,10 +1,6 @@
-"""What the scheduler tells people: the situation as found, and the changes that it plans.
+"""What the scheduler tells people: the situation before anything is decided, and the changes that it plans.
 
-The situation: what status commands show, taken from working memory before anything is decided.
-
-The scheduler's output for people: the situation as found, the changes it plans, and why.
-
-The transition summary: one Change per line of `crm_simulate`'s "Transition Summary", with the same text.
+Each change is one line of `crm_simulate`'s "Transition Summary", with the same text.
 """
 
 from __future__ import annotations
@@ -21,7 +17,7 @@ from standfast.scheduler.cluster_options import ROLE_TEXT, Role, parse_int
 from standfast.scheduler.decision import Change
 from standfast.scheduler.flags_and_records import OPTIONAL, RUNNABLE
 from standfast.scheduler.memory import BundleData, Cluster, Location, Node, Op, Resource, Variant, primitives
-from standfast.scheduler.unpack.fail_counts import fail_count
+from standfast.scheduler.unpack.fail_counts import any_failures, fail_count
 from standfast.scheduler.unpack.history_entries import HistoryEntry
 from standfast.scheduler.unpack.unpack_resources import is_disabled
 
@@ -51,7 +47,7 @@ def situation_of(cluster: Cluster, *, shows_pending: bool = True) -> Situation:
         _operation(entry, rsc_id, node_name) for (node_name, rsc_id), entries in cluster.history.items() for entry in entries
     ]
     return Situation(
-        nodes=tuple(node_status(cluster, node) for node in cluster.nodes),
+        nodes=tuple(_node_status(cluster, node) for node in cluster.nodes),
         resources=tuple(
             _resource(cluster, rsc, shows_pending)
             for rsc in cluster.resources
@@ -84,7 +80,7 @@ def with_constraints(cluster: Cluster, found: Situation, locations: Sequence[Loc
     return replace(found, bans=bans, tickets=tickets)
 
 
-def node_status(cluster: Cluster, node: Node) -> NodeStatus:
+def _node_status(cluster: Cluster, node: Node) -> NodeStatus:
     """A node as status commands show it."""
     host = None if node.launcher is None else current_node(node.launcher)
     return NodeStatus(
@@ -246,9 +242,7 @@ def _operation(entry: HistoryEntry, rsc_id: str, node: str) -> OperationStatus:
 def _fail_counts(cluster: Cluster, leaves: list[Resource]) -> list[FailCount]:
     found = []
     for node in cluster.nodes:
-        if not any(name.startswith("fail-count-") for name in node.attrs):
-            continue
-        for leaf in leaves:
+        for leaf in leaves if any_failures(node) else ():
             cluster.notes.about = leaf.top()
             fails = fail_count(cluster, node, leaf)
             if fails.count:
@@ -283,7 +277,7 @@ def _leaves(rsc: Resource) -> Iterator[Resource]:
         yield from primitives(rsc)
         return
     for replica in rsc.replicas.all:
-        yield from (one for one in (replica.ip, replica.container, replica.remote, replica.child) if one is not None)
+        yield from replica.implied if replica.child is None else (*replica.implied, replica.child)
 
 
 def _resource_changes(rsc: Resource, changes: list[Change]) -> None:

@@ -41,7 +41,7 @@ def schedule_fencing_and_shutdowns(cluster: Cluster) -> None:
     for node in cluster.nodes:
         if node.launcher is not None:
             if node.remote_reset and managed and can_fence(cluster, node):
-                _order_around(cluster, fence_guest(cluster, node), node)
+                _order_around(cluster, _fence_guest(cluster, node), node)
             continue
         fencing: Op | None = None
         if managed and node.unclean and can_fence(cluster, node):
@@ -141,7 +141,7 @@ def _imply_stops(cluster: Cluster, rsc: Resource, fencing: Op, target: Node) -> 
                 relate(fencing, demote, Order.GUEST_ALLOWED | Order.ORDERED)
 
 
-def fence_guest(cluster: Cluster, node: Node) -> Op:
+def _fence_guest(cluster: Cluster, node: Node) -> Op:
     """The pseudo-action that marks a guest as down: after its launcher's stop, or the fencing that implies it."""
     launcher, connection = node.launcher, node.remote
     assert launcher is not None

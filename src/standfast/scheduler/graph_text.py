@@ -1,11 +1,7 @@
-"""The transition graph as XML and for dot(1).
+"""The transition graph as XML (`crm_simulate -G`, with Pacemaker's numbering) and for dot(1) (`crm_simulate -D`).
 
-The graph as XML, as `crm_simulate -G` writes it (Pacemaker's own numbering of synapses and actions).
-
-The actions as a graph for dot(1), as `crm_simulate -D` writes it: bold green what is to be done, dashed red what can't be,
-blue what need not be, orange pseudo-actions, purple what is not managed.
-
-Pacemaker: lib/pacemaker/pcmk_simulate.c, write_sim_dotfile.
+In a dot file, what is to be done is bold green, what can't be is dashed red, and what need not be is blue. Pseudo-actions are
+orange, and what is not managed is purple (Pacemaker: lib/pacemaker/pcmk_simulate.c, write_sim_dotfile).
 """
 
 from __future__ import annotations
@@ -103,13 +99,13 @@ def write_dot(cluster: Cluster, *, all_actions: bool = False, ids: bool = False)
         look = _look(op, all_actions)
         if look:
             drawn.add(op.id)
-            lines.append(f'"{action_name(op, ids=ids)}" [ {look}]')
+            lines.append(f'"{_action_name(op, ids=ids)}" [ {look}]')
     for op in newest_first:
         for relation in reversed(op.before):
             both_drawn = relation.op.id in drawn and op.id in drawn and relation.flags != Order.IF_ON_SAME_NODE_OR_TARGET
             if relation.graphed or (relation.flags != Order.NONE and (all_actions or both_drawn)):
                 style = "bold" if relation.graphed else "dashed"
-                first, then = action_name(relation.op, ids=ids), action_name(op, ids=ids)
+                first, then = _action_name(relation.op, ids=ids), _action_name(op, ids=ids)
                 lines.append(f'"{first}" -> "{then}" [ style = {style}]')
     return "\n".join([*lines, "}", ""])
 
@@ -122,16 +118,14 @@ def _look(op: Op, all_actions: bool) -> str:
         style, colour = "bold", "green"
     elif op.rsc is not None and not op.rsc.managed:
         font = "purple"
-        if not all_actions:
-            return ""
     elif op.flags & OPTIONAL:
         colour = "blue"
-        if not all_actions:
-            return ""
+    if not all_actions and (font == "purple" or colour == "blue"):
+        return ""
     return f'style={style} color="{colour}" fontcolor="{font}"'
 
 
-def action_name(op: Op, *, ids: bool = False) -> str:
+def _action_name(op: Op, *, ids: bool = False) -> str:
     """The label of an action: its key, and its node."""
     name = _name(op)
     return f"{name} ({op.id})" if ids else name

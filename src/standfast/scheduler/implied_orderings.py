@@ -43,9 +43,9 @@ def primitive_constraints(cluster: Cluster, rsc: Resource) -> None:
     order_restarts(cluster, rsc)
     if rsc.utilization and counts(cluster):
         order_loads(cluster, rsc)
-    order_with_launcher(cluster, rsc)
+    _order_with_launcher(cluster, rsc)
     if rsc.connection or rsc.fence_device:
-        avoid_remote_nodes(cluster, rsc)
+        _avoid_remote_nodes(cluster, rsc)
 
 
 def group_constraints(cluster: Cluster, group: Resource) -> None:
@@ -111,7 +111,7 @@ def _after(cluster: Cluster, member: Resource, previous: Resource, promotable: b
 PREFERRED = 10_000
 
 
-def order_with_launcher(cluster: Cluster, rsc: Resource) -> None:
+def _order_with_launcher(cluster: Cluster, rsc: Resource) -> None:
     """Start after the launcher and stop before it, where it is; or go to the node that the launcher makes."""
     launcher = rsc.launcher
     if launcher is None:
@@ -120,7 +120,7 @@ def order_with_launcher(cluster: Cluster, rsc: Resource) -> None:
     behind: Resource | None = None
     if rsc.connection:
         if not rsc.nesting_allowed:
-            avoid_remote_nodes(cluster, launcher)
+            _avoid_remote_nodes(cluster, launcher)
         # If the launcher's history was cleaned, a probe may find it: no recovery of the connection before that.
         order_tasks(cluster, launcher, "monitor", rsc, "stop", Order.ORDERED)
     elif launcher.connection:
@@ -146,7 +146,7 @@ def contained_connection(rsc: Resource) -> Resource | None:
     return next((launched for launched in rsc.launched if launched.connection), None)
 
 
-def avoid_remote_nodes(cluster: Cluster, rsc: Resource) -> None:
+def _avoid_remote_nodes(cluster: Cluster, rsc: Resource) -> None:
     """Keep a resource to cluster nodes."""
     for entry in rsc.allowed.values():
         if entry.node.remote is not None:
@@ -182,7 +182,7 @@ def clone_constraints(cluster: Cluster, clone: Resource) -> None:
         _promotable(cluster, clone, ordered)
 
 
-def order_clone_restarts(cluster: Cluster, clone: Resource) -> None:
+def _order_clone_restarts(cluster: Cluster, clone: Resource) -> None:
     """Down before up: the order of the pseudo-actions of a promotable clone, or of a bundle with one inside."""
     followers = {"stopped": ("start", "promote"), "demoted": ("stop", "start", "promote"), "running": ("promote",)}
     for first, tasks in followers.items():
@@ -192,7 +192,7 @@ def order_clone_restarts(cluster: Cluster, clone: Resource) -> None:
 
 
 def _promotable(cluster: Cluster, clone: Resource, ordered: bool) -> None:
-    order_clone_restarts(cluster, clone)
+    _order_clone_restarts(cluster, clone)
     previous: Resource | None = None
     for instance in clone.children:
         order_tasks(cluster, instance, "demote", instance, "promote", Order.ORDERED)
@@ -221,10 +221,10 @@ def _instance_task(op: Op) -> str:
 def clone_action_flags(op: Op, node: Node | None) -> int:
     """A clone's pseudo-action is derived from its instances' actions."""
     assert op.rsc is not None
-    return collective_action_flags(op, op.rsc.children, node)
+    return _collective_action_flags(op, op.rsc.children, node)
 
 
-def collective_action_flags(op: Op, instances: list[Resource], node: Node | None) -> int:
+def _collective_action_flags(op: Op, instances: list[Resource], node: Node | None) -> int:
     """A pseudo-action is required if some instance's action is, and runnable if any of them is."""
     task = _instance_task(op)
     flags = OPTIONAL | RUNNABLE | PSEUDO
@@ -327,7 +327,7 @@ def bundle_constraints(cluster: Cluster, bundle: Resource) -> None:
     if not clone.promotable:
         return
 
-    order_clone_restarts(cluster, bundle)
+    _order_clone_restarts(cluster, bundle)
     order_tasks(cluster, bundle, "demote", clone, "demote", down)
     order_tasks(cluster, clone, "demoted", bundle, "demoted", up)
     order_tasks(cluster, bundle, "promote", clone, "promote", down)
@@ -358,8 +358,8 @@ def bundle_action_flags(op: Op, node: Node | None) -> int:
     assert op.rsc is not None
     data = op.rsc.bundle_data()
     if data.clone is not None and op.task not in _CONTAINER_TASKS:
-        return collective_action_flags(op, data.clone.children, node)
-    return collective_action_flags(op, data.containers, node)
+        return _collective_action_flags(op, data.clone.children, node)
+    return _collective_action_flags(op, data.containers, node)
 
 
 # Tasks that Pacemaker distinguishes; all others ("cancel", "delete", ...) are "unspecified" there.
@@ -376,7 +376,7 @@ class ConnectionState(Enum):
     STOPPED = auto()
 
 
-def connection_state(connection: Resource, node: Node) -> ConnectionState:
+def _connection_state(connection: Resource, node: Node) -> ConnectionState:
     """The state of the connection to a remote node."""
     host = current_node(connection)
     if connection.next_role == Role.STOPPED or connection.assigned is None:
@@ -401,7 +401,7 @@ def connection_state(connection: Resource, node: Node) -> ConnectionState:
 
 def connection_failed(node: Node) -> bool:
     """Whether a remote node (no guest) can't be reached any more."""
-    return node.is_remote and node.remote is not None and connection_state(node.remote, node) == ConnectionState.FAILED
+    return node.is_remote and node.remote is not None and _connection_state(node.remote, node) == ConnectionState.FAILED
 
 
 def order_remote_actions(cluster: Cluster) -> None:
@@ -439,7 +439,7 @@ def _before_stop(cluster: Cluster, op: Op, then: Resource, flags: int = Order.NO
 
 
 def _order_on_remote(cluster: Cluster, op: Op, task: str, connection: Resource, node: Node) -> None:
-    state = connection_state(connection, node)
+    state = _connection_state(connection, node)
     if state == ConnectionState.ALIVE and waits_for_connection(cluster, node):
         state = ConnectionState.UNKNOWN
     if task in ("start", "promote"):

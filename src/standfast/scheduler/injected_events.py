@@ -83,21 +83,23 @@ def inject(cib: etree._Element, wanted: Injections, cluster: Cluster, now_s: int
     copy = deepcopy(cib)
     notes: list[Note] = []
     if wanted.quorum:
-        notes += set_quorum(copy, wanted.quorum)
+        notes += _set_quorum(copy, wanted.quorum)
     if wanted.watchdog:
-        notes += set_watchdog(copy, wanted.watchdog)
+        notes += _set_watchdog(copy, wanted.watchdog)
     for change, names in ((node_up, wanted.nodes_up), (node_down, wanted.nodes_down), (node_failed, wanted.nodes_failed)):
         for name in names:
             notes += change(copy, name)
 
-    for alter, tickets in (
-        (ticket_granted, wanted.tickets_granted),
-        (ticket_revoked, wanted.tickets_revoked),
-        (ticket_standby, wanted.tickets_standby),
-        (ticket_activated, wanted.tickets_activated),
+    for tickets, attribute, value, action, text in (
+        (wanted.tickets_granted, "granted", "true", "Granting", "Granting ticket {}"),
+        (wanted.tickets_revoked, "granted", "false", "Revoking", "Revoking ticket {}"),
+        (wanted.tickets_standby, "standby", "true", "Standby", "Making ticket {} standby"),
+        (wanted.tickets_activated, "standby", "false", "Activating", "Activating ticket {}"),
     ):
         for ticket in tickets:
-            notes += alter(copy, ticket)
+            ticket_state(copy, ticket).set(attribute, value)
+            _bump(copy)
+            notes.append(Note(text.format(ticket), "modify_ticket", (("action", action), ("ticket", ticket))))
 
     for spec in wanted.operations:
         notes += operation(copy, cluster, spec, now_s)
@@ -112,14 +114,14 @@ def _bump(cib: etree._Element) -> None:
     cib.set("num_updates", str((parse_int(cib.get("num_updates")) or 0) + 1))
 
 
-def set_quorum(cib: etree._Element, value: str) -> list[Note]:
+def _set_quorum(cib: etree._Element, value: str) -> list[Note]:
     """`have-quorum` as given."""
     cib.set("have-quorum", value)
     _bump(cib)
     return [Note(f"Setting quorum: {value}", "quorum", (("value", value),))]
 
 
-def set_watchdog(cib: etree._Element, value: str) -> list[Note]:
+def _set_watchdog(cib: etree._Element, value: str) -> list[Note]:
     """The option have-watchdog as given."""
     config = child(child(cib, "configuration"), "crm_config")
     found = next((pair for pair in config.iter("nvpair") if pair.get("name") == "have-watchdog"), None)
@@ -204,34 +206,11 @@ def _remote_names(rsc: etree._Element) -> tuple[str, ...]:
     return own + tuple(str(pair.get("value")) for pair in rsc.iterfind("meta_attributes/nvpair[@name='remote-node']"))
 
 
-def ticket_granted(cib: etree._Element, ticket: str) -> list[Note]:
-    """A ticket is granted to this site."""
-    return _ticket(cib, ticket, "granted", "true", "Granting", f"Granting ticket {ticket}")
-
-
-def ticket_revoked(cib: etree._Element, ticket: str) -> list[Note]:
-    """A ticket is revoked from this site."""
-    return _ticket(cib, ticket, "granted", "false", "Revoking", f"Revoking ticket {ticket}")
-
-
-def ticket_standby(cib: etree._Element, ticket: str) -> list[Note]:
-    """A ticket is put on standby."""
-    return _ticket(cib, ticket, "standby", "true", "Standby", f"Making ticket {ticket} standby")
-
-
-def ticket_activated(cib: etree._Element, ticket: str) -> list[Note]:
-    """A ticket on standby is activated."""
-    return _ticket(cib, ticket, "standby", "false", "Activating", f"Activating ticket {ticket}")
-
-
-def _ticket(cib: etree._Element, ticket: str, attribute: str, value: str, action: str, text: str) -> list[Note]:
+def ticket_state(cib: etree._Element, ticket: str) -> etree._Element:
+    """The ticket's <ticket_state>, made if there is none."""
     tickets = child(child(cib, "status"), "tickets")
     found = next((state for state in tickets.iterchildren("ticket_state") if state.get("id") == ticket), None)
-    if found is None:
-        found = etree.SubElement(tickets, "ticket_state", id=ticket)
-    found.set(attribute, value)
-    _bump(cib)
-    return [Note(text, "modify_ticket", (("action", action), ("ticket", ticket)))]
+    return etree.SubElement(tickets, "ticket_state", id=ticket) if found is None else found
 
 
 # ---- results of operations ----------------------------------------------------------------------------------------------
@@ -264,17 +243,10 @@ def operation(cib: etree._Element, cluster: Cluster, spec: str, now_s: int) -> l
     infinite = found.task == "stop" or (found.task == "start" and cluster.start_failure_fatal)
     notes += count_failure(state, found.resource, found.task, found.interval_ms, found.rc, now_s, infinite=infinite)
     history = resource_history(state, found.resource, found.resource, rsc.agent)
-    result = Result(str(history.get("id")), found.task, found.interval_ms, found.rc, 0, found.node, now_s)
+    result = OperationResult(str(history.get("id")), found.task, found.interval_ms, found.rc, 0, found.node, now_s)
     record(history, result, "Simulated action result")
     _bump(cib)
     return notes
-
-
-def fail(
-    cib: etree._Element, cluster: Cluster, resource: str, task: str, node: str, now_s: int, interval_ms: int = 0, rc: int = 1
-) -> list[Note]:
-    """The operation `task` of a resource failed on a node: `operation` without the need to write a spec."""
-    return operation(cib, cluster, f"{op_key(resource, task, interval_ms)}@{node}={rc}", now_s)
 
 
 def count_failure(
@@ -323,7 +295,7 @@ def resource_history(state: etree._Element, resource: str, preferred: str, agent
 
 
 @dataclass(frozen=True, slots=True)
-class Result:
+class OperationResult:
     """The result of an operation. `resource` is its name in the key; `migration` is (source, target) of a live migration."""
 
     resource: str
@@ -338,7 +310,7 @@ class Result:
     migration: tuple[str, str] | None = None
 
 
-def record(history: etree._Element, result: Result, exit_reason: str) -> None:
+def record(history: etree._Element, result: OperationResult, exit_reason: str) -> None:
     """Write a result as the controller does: a failure as the last one, and one-time operations as the last operation too."""
     task = "start" if result.task in ("reload", "reload-agent") else result.task
     key = op_key(result.resource, task, result.interval_ms)

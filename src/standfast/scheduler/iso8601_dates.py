@@ -1,15 +1,10 @@
-"""Dates, durations and periods of ISO 8601.
+"""Dates, durations and periods of ISO 8601. A moment is seconds since 1970 (UTC).
 
-ISO 8601 dates of rules, as seconds since the epoch: calendar, ordinal and week dates, times with offsets, durations.
+Calendar, ordinal and week dates are read as Pacemaker reads them (lib/common/iso8601.c): from the left, ignoring any text after
+them. A time without a zone, and a date specification, mean the coordinator's local time, whose offset from UTC is an argument.
+A date alone begins at midnight UTC.
 
-Read as Pacemaker reads them (lib/common/iso8601.c): from the left, and any text after a date or time is ignored. A time
-without a zone is the coordinator's local time, a date alone begins at midnight UTC; date specifications use the
-coordinator's local time. Its offset from UTC is an argument.
-
-ISO 8601 durations and periods, and dates as text: for printing and adding.
-
-A moment is seconds since 1970 (UTC). `P1Y2M3W4DT5H6M7S`; a period is START/END, START/DURATION, DURATION/END, or one of
-them alone, which then starts now.
+A duration is `P1Y2M3W4DT5H6M7S`. A period is START/END, START/DURATION, DURATION/END, or one of them alone, which starts now.
 """
 
 from __future__ import annotations

@@ -153,7 +153,7 @@ def expand_tags(
     names = [constraint.get(end) for end in ends]
     if expanded is not constraint or None in names:
         return constraint if expanded is None else expanded
-    if not all(known(cluster, constraint, name) for name in names if name is not None):
+    if not all(_known(cluster, constraint, name) for name in names if name is not None):
         return None
     if all(find_resource(cluster, name) is not None for name in names):
         return constraint
@@ -185,7 +185,7 @@ def _to_set(cluster: Cluster, constraint: etree._Element, attribute: str, conver
     return created
 
 
-def known(cluster: Cluster, constraint: etree._Element, name: str) -> bool:
+def _known(cluster: Cluster, constraint: etree._Element, name: str) -> bool:
     """Whether `name` is a resource, tag or template; reports it if not."""
     if find_resource(cluster, name) is not None or references(cluster, name) is not None:
         return True

@@ -116,7 +116,7 @@ def notices_of_unpacking(root: etree._Element, now_s: int) -> tuple[Report, ...]
 
 def decide(cluster: Cluster) -> Plan:
     """Every phase after unpacking, in order; `cluster` can't be used for another run."""
-    with deep_calls(len(cluster.ids) + len(cluster.history)):
+    with _deep_calls(len(cluster.ids) + len(cluster.history)):
         return _decide(cluster)
 
 
@@ -255,7 +255,7 @@ FRAMES = 10_000
 
 
 @contextmanager
-def deep_calls(elements: int) -> Iterator[None]:
+def _deep_calls(elements: int) -> Iterator[None]:
     """Let calls go as deep as a CIB of this many elements may need.
 
     Like Pacemaker, the scheduler follows colocations and orderings by recursion, and a chain of a thousand resources is legal.

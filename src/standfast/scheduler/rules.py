@@ -1,10 +1,4 @@
-"""Rules: whether nvpair sets and constraints apply at a time, on a node, to a resource. Source: Pacemaker_Explained, "Rules".
-
-Is a rule in effect at a moment? As `crm_rule --check`, with Pacemaker's limits and messages.
-
-Like Pacemaker it checks only rules with exactly one date_expression, wherever they stand (constraints, options, defaults), and
-evaluates that expression; a date_spec must name years and no moon, since nothing else distinguishes "not yet" from "no longer".
-"""
+"""Rules: whether nvpair sets and constraints apply at a time, on a node, to a resource. Source: Pacemaker_Explained, "Rules"."""
 
 from __future__ import annotations
 
@@ -71,14 +65,7 @@ def passes(cluster: Cluster, rule: etree._Element, subject: Subject, depth: int 
         cluster.tell(told)
         return True
 
-    for condition in conditions:
-        passed = _condition(cluster, condition, subject, depth)
-        if passed and boolean == "or":
-            return True
-        if not passed and boolean == "and":
-            return False
-
-    return boolean == "and"
+    return (all if boolean == "and" else any)(_condition(cluster, condition, subject, depth) for condition in conditions)
 
 
 def find_element(cluster: Cluster, element_id: str) -> etree._Element | None:
@@ -221,7 +208,7 @@ def compare(a: str | None, b: str | None, kind: str) -> int:
     if a is None:
         return -1
     if kind == "version":
-        return _sign(_version(a), _version(b))
+        return compare_versions(a, b)
     if kind == "integer":
         x, y = parse_int(a), parse_int(b)
         if x is not None and y is not None:
@@ -242,13 +229,10 @@ def _version(text: str) -> list[int]:
     return parts
 
 
-def _sign(a: list[int], b: list[int]) -> int:
-    return (a > b) - (a < b)
-
-
 def compare_versions(a: str, b: str) -> int:
     """-1, 0 or 1 for dotted versions; missing parts count as 0."""
-    return _sign(_version(a), _version(b))
+    x, y = _version(a), _version(b)
+    return (x > y) - (x < y)
 
 
 def _date(cluster: Cluster, expression: etree._Element) -> bool:
@@ -328,16 +312,12 @@ def _duration_end(cluster: Cluster, expression: etree._Element, duration: etree.
         text = duration.get(name)
         amount = 0 if text is None else parse_int(text)
         if amount is None or not -INT_MAX - 1 <= amount <= INT_MAX:
-            fault = "Unable to parse CIB XML" if amount is None and _is_no_number(text) else "Numerical result out of range"
+            fault = "Unable to parse CIB XML" if amount is None else "Numerical result out of range"
             _complain(cluster, expression, f"because duration {duration.get('id')} attribute {name} is invalid: {fault}")
             return None
         amounts[name] = amount
     seconds = sum(amounts[name] * unit for name, unit in UNITS_S.items())
     return add_calendar(start, amounts["years"], amounts["months"], seconds)
-
-
-def _is_no_number(text: str | None) -> bool:
-    return re.match(r"\s*[+-]?\d", text or "", re.ASCII) is None
 
 
 def _date_spec(cluster: Cluster, expression: etree._Element, spec: etree._Element) -> bool:
@@ -438,7 +418,11 @@ class Answer(NamedTuple):
 
 
 def check_rule(root: Element, rule_id: str, now_s: int) -> Answer:
-    """For the rule with that id in a `cib` element."""
+    """Whether a rule of a `cib` element is in effect, as `crm_rule --check` says, with Pacemaker's limits and messages.
+
+    The rule must have exactly one date_expression. A date_spec must name years and no moon, because nothing else distinguishes
+    "not yet" from "no longer".
+    """
     found = [rule for rule in root.iter("rule") if rule.get("id") == rule_id]
     if not found:
         return Answer(Effect.NO_SUCH, "Rule not found")
@@ -478,9 +462,7 @@ def _effect(expression: Element, now_s: int) -> Effect:
 
 
 def _end_of(start: int, duration: Element) -> int:
-    seconds = 0
-    for name, unit in (("weeks", 604_800), ("days", 86_400), ("hours", 3600), ("minutes", 60), ("seconds", 1)):
-        seconds += max(-(10**9), min(10**9, int_or(duration.get(name), 0))) * unit
+    seconds = sum(max(-(10**9), min(10**9, int_or(duration.get(name), 0))) * unit for name, unit in UNITS_S.items())
     return add_calendar(start, int_or(duration.get("years"), 0), int_or(duration.get("months"), 0), seconds)
 
 

@@ -26,7 +26,7 @@ from standfast.scheduler.decision import Action, ActionKind, Graph, Plan
 from standfast.scheduler.injected_events import (
     Injections,
     Note,
-    Result,
+    OperationResult,
     count_failure,
     inject,
     node_state,
@@ -40,7 +40,7 @@ from standfast.scheduler.plan import decide, unpack
 
 
 @dataclass(frozen=True, slots=True)
-class Outcome:
+class Execution:
     """The CIB after a graph was carried out, what was done, in order, and whether every action left out has a reason (an action
     that was to fail is one)."""
 
@@ -78,7 +78,7 @@ class Simulation:
     notes: tuple[Note, ...] | None
     cluster: Cluster | None = field(default=None, repr=False)
     plan: Plan | None = None
-    outcome: Outcome | None = None
+    outcome: Execution | None = None
     after: Situation | None = None
 
     @property
@@ -130,31 +130,29 @@ def _clock(cib: etree._Element, request: Request, now_s: int) -> tuple[int, str]
 
 def execute(
     cib: etree._Element, graph: Graph, now_s: int, known: frozenset[str] = frozenset(), failing: Sequence[str] = ()
-) -> Outcome:
+) -> Execution:
     """Carry out a graph on a copy of `cib`, pass by pass over its actions as the controller does. After a failure only
     pseudo-actions and actions of infinite priority go on.
 
     `known` holds the names under which resources were found in the history: instances are printed, and recorded, by
     their number where the plain name is not among them.
     """
-    stage = _Stage(deepcopy(cib), now_s, known, failing, graph.failed_start_offset, graph.failed_stop_offset)
+    stage = _Stage(deepcopy(cib), graph, now_s, known, failing)
     waiting = list(graph.actions)
     while waiting:
         left = [action for action in waiting if not (stage.is_ready(action) and stage.perform(action))]
         if len(left) == len(waiting):
             break
         waiting = left
-    return Outcome(stage.cib, tuple(stage.notes), not waiting or stage.aborted)
+    return Execution(stage.cib, tuple(stage.notes), not waiting or stage.aborted)
 
 
 class _Stage:
     """A copy of the CIB on which actions are carried out. `done` never holds an action whose result was a failure."""
 
-    def __init__(
-        self, cib: etree._Element, now_s: int, known: frozenset[str], failing: Sequence[str], start_offset: str, stop_offset: str
-    ) -> None:
+    def __init__(self, cib: etree._Element, graph: Graph, now_s: int, known: frozenset[str], failing: Sequence[str]) -> None:
         self.cib, self.now_s, self.known, self.failing = cib, now_s, known, failing
-        self.offsets = {"start": start_offset, "stop": stop_offset}
+        self.offsets = {"start": graph.failed_start_offset, "stop": graph.failed_stop_offset}
         self.notes: list[Note] = []
         self.done: set[int] = set()
         self.aborted = False
@@ -207,7 +205,7 @@ class _Stage:
         expected_rc = int_or(params.get("CRM_meta_op_target_rc"), 0)
         rc = self._failure(action, name)
         ends = ("CRM_meta_migrate_source", "CRM_meta_migrate_target")
-        result = Result(
+        result = OperationResult(
             resource=action.resource,
             task=task,
             interval_ms=interval_ms,

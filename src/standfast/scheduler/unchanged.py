@@ -4,7 +4,6 @@ A resource is settled when the last run found nothing to do about it. As long as
 next run would find the same, so it is skipped, and only what it does to *others* is repeated: the nodes' counts go up, numbers of
 actions are used.
 
-
 Invariant, and why it is complete: what is kept of a resource is what a run over the whole document as it is now would find. The
 decision about resources that belong together is a function of
 
@@ -19,14 +18,6 @@ decision about resources that belong together is a function of
 
 Actions of resources that don't belong together meet only where an action belongs to no resource: fencing, shutdown, unfencing. A
 run that has one of those skips nothing. Capacities, shutdown locks, Pacemaker Remote nodes and bundles: the same.
-
-Which settled resources can be skipped now, by what was written since the last run.
-
-Which resources of a configuration belong together: those that constraints link, directly or not.
-
-Which resources were settled in a finished run: no required action, no report, no use of the time, and no shared actions.
-
-The placeholder of a settled resource in a run: it is not unpacked, and in each phase affects others as before.
 """
 
 from __future__ import annotations
@@ -40,7 +31,7 @@ from standfast.base.dataclass import dataclass
 from standfast.scheduler.cluster_options import interval_ms
 from standfast.scheduler.decision import Plan
 from standfast.scheduler.flags_and_records import GRAPHED, OPTIONAL, Settled
-from standfast.scheduler.memory import Cluster, Node, Resource, Skipped, Variant, primitives, walk
+from standfast.scheduler.memory import Cluster, Node, Resource, Skipped, Variant, any_of, primitives, walk
 from standfast.scheduler.placement.choose_node import counts
 from standfast.scheduler.unpack.fail_counts import base_name
 from standfast.scheduler.unpack.history_entries import History, ParseCache
@@ -73,8 +64,11 @@ class LinkedResources:
 
 
 class ConstraintLinks:
-    """See the module. `simple`: every name in a constraint is that of one resource, or of a tag of resources, and every id is
-    there once; what else a configuration may say is not analysed, and nothing is skipped then."""
+    """Which resources belong together, because constraints link them directly or not.
+
+    `simple`: every name in a constraint is that of one resource, or of a tag of resources, and every id is there once. Other
+    configurations are not analysed, and nothing is skipped in them.
+    """
 
     def __init__(self, root: etree._Element) -> None:
         self.simple = True
@@ -152,7 +146,7 @@ class ConstraintLinks:
         return [top for top in self.tops.values() if top in wanted]
 
 
-def is_plain(cluster: Cluster) -> bool:
+def _is_plain(cluster: Cluster) -> bool:
     """Whether resources that don't belong together can be planned independently at all."""
     return not (
         counts(cluster)
@@ -164,27 +158,25 @@ def is_plain(cluster: Cluster) -> bool:
     )
 
 
-def find_settled(cluster: Cluster, plan: Plan, links: ConstraintLinks) -> dict[etree._Element, tuple[Resource, Settled]]:
+def _find_settled(cluster: Cluster, plan: Plan, links: ConstraintLinks) -> dict[etree._Element, tuple[Resource, Settled]]:
     """Each resource of this run that was settled, as were all that belong to it; by element."""
     unsettled = cluster.notes.unsettled
     told = {change.subject for change in plan.changes}
     found: dict[etree._Element, tuple[Resource, Settled]] = {}
     planned = {rsc.id: rsc for rsc in cluster.resources if rsc.settled is None and not rsc.removed}
-    for name in planned:
-        element = links.tops.get(name)
+    for rsc_id in planned:
+        element = links.tops.get(rsc_id)
         linked = None if element is None else links.by_top[element]
         if element is None or linked is None or element in found or linked.tops[0] is not element:
             continue
-        members = [planned.get(top.get("id") or "") for top in linked.tops]
-        parts = [part for member in members if member is not None for part in walk([member])]
-        if None in members or not unsettled.isdisjoint((*members, *linked.constraints, *linked.tops)):
+        members = [planned[name] for top in linked.tops if (name := top.get("id") or "") in planned]
+        if len(members) < len(linked.tops) or not unsettled.isdisjoint((*members, *linked.constraints, *linked.tops)):
             continue
+        parts = list(walk(members))
         if all(_is_settled(part, told) for part in parts) and _is_closed(parts):
-            all_settled = [_settled_of(cluster, member) for member in members if member is not None]
-            if None not in all_settled:
-                for top, member, settled in zip(linked.tops, members, all_settled, strict=True):
-                    if member is not None and settled is not None:
-                        found[top] = member, settled
+            settled = [(member, one) for member in members if (one := _settled_of(cluster, member)) is not None]
+            if len(settled) == len(members):
+                found.update(zip(linked.tops, settled, strict=True))
 
     return found
 
@@ -226,18 +218,10 @@ class WronglySkippedError(Exception):
         self.names = names
 
 
-def placeholder_of(rsc: Resource, settled: Settled) -> Resource:
-    """The placeholder for `rsc`."""
-    placeholder = Resource(rsc.id, Variant.PRIMITIVE, rsc.xml, None)
-    placeholder.settled = settled
-    placeholder.priority = rsc.priority
-    placeholder.managed = any_managed(rsc)
-    return placeholder
-
-
-def any_managed(rsc: Resource) -> bool:
-    """Whether a resource, or anything in it, is managed."""
-    return rsc.managed or any(any_managed(child) for child in rsc.children)
+def _placeholder_of(rsc: Resource, settled: Settled) -> Resource:
+    """What stands for a skipped resource in a run: it is not unpacked, and affects others in each phase as before."""
+    managed = any_of(rsc, "managed")
+    return Resource(rsc.id, Variant.PRIMITIVE, rsc.xml, None, settled=settled, priority=rsc.priority, managed=managed)
 
 
 def take_turn(cluster: Cluster, rsc: Resource, *_: object, **__: object) -> None:
@@ -289,7 +273,7 @@ class _View:
 
 
 class UnchangedResources:
-    """See the module. Bounded by the document: one entry for each of its resources, histories and nodes at most."""
+    """The settled resources that can be skipped. Bounded by one entry for each resource, history and node of the document."""
 
     def __init__(self) -> None:
         self._links: ConstraintLinks | None = None
@@ -430,7 +414,7 @@ class UnchangedResources:
     # ---- in a run, and after it ------------------------------------------------------------------------------------
 
     def look(self, cluster: Cluster) -> None:
-        """Compare what was unpacked with the last run's. Raises Disturbed if a resource was skipped that had to be planned."""
+        """Compare what was unpacked with the last run's. Raises WronglySkippedError if a skipped resource has to be planned."""
         view = self._see(cluster)
         before, self._view = self._view, view
         if not self._skippable:
@@ -464,13 +448,13 @@ class UnchangedResources:
             numbers.pop(row, None)
             if number:
                 numbers[row] = number
-        if not is_plain(cluster) or not links.simple:
+        if not _is_plain(cluster) or not links.simple:
             found = bool(self._skippable)
             self._skippable.clear()
             return not found
         if not cluster.notes.general:
-            for top, (rsc, settled) in find_settled(cluster, plan, links).items():
-                self._skippable[top] = _Skippable(links.by_top[top], placeholder_of(rsc, settled))
+            for top, (rsc, settled) in _find_settled(cluster, plan, links).items():
+                self._skippable[top] = _Skippable(links.by_top[top], _placeholder_of(rsc, settled))
         return True
 
     def _see(self, cluster: Cluster) -> _View:
@@ -485,7 +469,7 @@ class UnchangedResources:
         for top, skippable in self._skippable.items():
             assert skippable.placeholder.settled is not None
             assert top in skippable.linked.tops
-            assert all(other in self._skippable for other in skippable.linked.tops), "who belongs together all_settled together"
+            assert all(other in self._skippable for other in skippable.linked.tops), "linked resources are skipped together"
 
 
 def _owned(attribute: str) -> str:

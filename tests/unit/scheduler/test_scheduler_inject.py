@@ -193,13 +193,6 @@ def test_quorum_and_watchdog_are_set() -> None:
     assert [note.text for note in found.notes or ()] == ["Setting quorum: 0", "Setting watchdog: true"]
 
 
-def test_fail_is_the_spec_without_the_spelling() -> None:
-    one, other = settled(), settled()
-    events.fail(one, unpack(one, NOW_S), "ha-vip", "monitor", "n1", NOW_S, interval_ms=10_000, rc=7)
-    events.operation(other, unpack(other, NOW_S), "ha-vip_monitor_10000@n1=7", NOW_S)
-    assert etree.tostring(one) == etree.tostring(other)
-
-
 def test_nothing_given_to_inject_is_changed() -> None:
     root = settled()
     before = etree.tostring(root)

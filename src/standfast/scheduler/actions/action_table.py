@@ -212,7 +212,7 @@ def _update_runnable(cluster: Cluster, op: Op, rsc: Resource) -> None:
 
 
 def _apply_quorum(cluster: Cluster, op: Op, rsc: Resource) -> None:
-    policy = effective_policy(cluster, rsc)
+    policy = _effective_policy(cluster, rsc)
     if policy == QuorumPolicy.STOP:
         op.flags &= ~RUNNABLE
         op.reason = "no quorum"
@@ -224,7 +224,7 @@ def _apply_quorum(cluster: Cluster, op: Op, rsc: Resource) -> None:
         op.flags |= RUNNABLE
 
 
-def effective_policy(cluster: Cluster, rsc: Resource) -> QuorumPolicy:
+def _effective_policy(cluster: Cluster, rsc: Resource) -> QuorumPolicy:
     """no-quorum-policy as it applies to this resource now; "demote" limits roles of promotable ones and stops the rest."""
     if cluster.quorate:
         return QuorumPolicy.IGNORE

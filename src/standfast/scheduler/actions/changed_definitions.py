@@ -46,7 +46,7 @@ def _process(cluster: Cluster, rsc: Resource, node: Node, history: History, *, i
     if rsc.removed:
         top = rsc.top()
         if top.variant != Variant.CLONE or top.unique:
-            schedule_cleanup(cluster, rsc, node)
+            _schedule_cleanup(cluster, rsc, node)
         return
 
     active = node in rsc.active_nodes
@@ -56,7 +56,7 @@ def _process(cluster: Cluster, rsc: Resource, node: Node, history: History, *, i
             cluster.tell(notice("scheduler.agent-changed", f"{rsc.id} on {node.name} is restarted", "its agent changed"))
             get_action(cluster, rsc, "stop", node, optional=False)
             rsc.start_pending = True
-        schedule_cleanup(cluster, rsc, node)
+        _schedule_cleanup(cluster, rsc, node)
 
     start, stop = history.active_range
     if not active or start < stop:
@@ -81,7 +81,7 @@ def check_deferred(cluster: Cluster) -> None:
             clear_failcount(cluster, rsc, node, "resource parameters have changed")
 
 
-def schedule_cleanup(cluster: Cluster, rsc: Resource, node: Node) -> None:
+def _schedule_cleanup(cluster: Cluster, rsc: Resource, node: Node) -> None:
     """Clear the history of a removed or exchanged resource on `node`."""
     if not rsc.failed and not node.unclean and node.online:
         get_action(cluster, rsc, "delete", node, optional=False)

@@ -35,7 +35,7 @@ def _changes(instances: list[Resource]) -> tuple[bool, bool, bool, bool]:
     return starting, stopping, restarting, active
 
 
-def create_instance_actions(cluster: Cluster, owner: Resource, instances: list[Resource]) -> tuple[Op, Op, Op, Op]:
+def _create_instance_actions(cluster: Cluster, owner: Resource, instances: list[Resource]) -> tuple[Op, Op, Op, Op]:
     """Actions of every instance (of a bundle: container), and start, running, stop and stopped of the whole."""
     for instance in instances:
         instance.act().create_actions(cluster, instance)
@@ -52,7 +52,7 @@ def create_instance_actions(cluster: Cluster, owner: Resource, instances: list[R
 
 def create_clone_actions(cluster: Cluster, clone: Resource) -> None:
     """Actions of every instance and the clone's pseudo-actions."""
-    start, started, stop, stopped = create_instance_actions(cluster, clone, clone.children)
+    start, started, stop, stopped = _create_instance_actions(cluster, clone, clone.children)
     _prepare(cluster, clone, "start", start, started)
     _prepare(cluster, clone, "stop", stop, stopped)
     _order(clone, "stop", "start")
@@ -62,7 +62,7 @@ def create_clone_actions(cluster: Cluster, clone: Resource) -> None:
 
 def _prepare(cluster: Cluster, clone: Resource, task: str, op: Op, done: Op) -> None:
     if clone.notify and task not in clone.notifications:
-        clone.notifications[task] = action_notifications(cluster, clone, task, op, done)
+        clone.notifications[task] = _action_notifications(cluster, clone, task, op, done)
 
 
 def _order(clone: Resource, first: str, then: str) -> None:
@@ -123,7 +123,7 @@ def create_bundle_actions(cluster: Cluster, bundle: Resource) -> None:
     for replica in data.all:
         for one in replica.implied:
             one.act().create_actions(cluster, one)
-    create_instance_actions(cluster, bundle, data.containers)
+    _create_instance_actions(cluster, bundle, data.containers)
     if data.clone is None:
         return
     data.clone.act().create_actions(cluster, data.clone)
@@ -179,7 +179,7 @@ def _point(cluster: Cluster, rsc: Resource, op: Op, task: str, kind: str, about:
     return made
 
 
-def action_notifications(cluster: Cluster, rsc: Resource, task: str, op: Op | None, done: Op | None) -> Notification:
+def _action_notifications(cluster: Cluster, rsc: Resource, task: str, op: Op | None, done: Op | None) -> Notification:
     """The four pseudo-actions around `op` (its start) and `done` (its end)."""
     made = Notification(task)
     if op is not None:
@@ -210,13 +210,13 @@ def create_notifications(cluster: Cluster, clone: Resource) -> None:
         notification = clone.notifications.get(task)
         if notification is not None:
             for leaf in primitives(clone):
-                collect(leaf, notification, activity=True)
+                _collect(leaf, notification, activity=True)
             _fill_keys(cluster, clone, notification)
             for leaf in primitives(clone):
-                create_notify_actions(cluster, leaf, notification)
+                _create_notify_actions(cluster, leaf, notification)
 
 
-def collect(rsc: Resource, notification: Notification, activity: bool) -> None:
+def _collect(rsc: Resource, notification: Notification, activity: bool) -> None:
     """List a primitive by its present role and, with `activity`, by the actions planned for it."""
     lists = notification.lists
     entry: Told = (rsc, rsc.active_nodes[0] if rsc.active_nodes else None)
@@ -272,7 +272,7 @@ def _fill_keys(cluster: Cluster, clone: Resource, notification: Notification) ->
                 point.flags &= ~OPTIONAL
 
 
-def create_notify_actions(cluster: Cluster, rsc: Resource, notification: Notification) -> None:
+def _create_notify_actions(cluster: Cluster, rsc: Resource, notification: Notification) -> None:
     """The notify actions of one primitive for one task."""
     for op in rsc.actions:
         if not op.flags & OPTIONAL and op.node is not None and op.task in ("start", "stop", "promote", "demote"):
@@ -332,9 +332,9 @@ def notify_after_fencing(cluster: Cluster, stop: Op, rsc: Resource, fencing: Op)
     """Instances elsewhere are notified of a stop that fencing implies, after the fencing."""
     if not rsc.notify or stop.node is None:
         return
-    notification = action_notifications(cluster, rsc, "stop", None, fencing)
-    collect(rsc, notification, activity=False)
+    notification = _action_notifications(cluster, rsc, "stop", None, fencing)
+    _collect(rsc, notification, activity=False)
     notification.keys["notify_stop_resource"] = rsc.id
     notification.keys["notify_stop_uname"] = stop.node.name
     for leaf in primitives(rsc.top()):
-        create_notify_actions(cluster, leaf, notification)
+        _create_notify_actions(cluster, leaf, notification)

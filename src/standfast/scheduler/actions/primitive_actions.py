@@ -128,7 +128,7 @@ def _restart(cluster: Cluster, rsc: Resource, current: Node | None, need_stop: b
     while role != Role.STOPPED:
         role = _step(cluster, rsc, role, Role.STOPPED, current, optional=not need_stop)
     while rsc.role <= rsc.next_role and role != rsc.role and not rsc.blocked:
-        promotes = need_promote and role == Role.UNPROMOTED
+        promotes = need_promote and role > Role.STOPPED
         role = _step(cluster, rsc, role, rsc.role, rsc.assigned, optional=not (need_stop or promotes))
     rsc.restarting = False
 
@@ -142,7 +142,7 @@ def create_primitive_actions(cluster: Cluster, rsc: Resource) -> None:
         # The migration ended on its target, but was never stopped on its source.
         get_action(cluster, rsc, "stop", source, optional=False).flags |= MIGRATION_ABORT
     moving = current is not None and rsc.assigned is not None and current is not rsc.assigned and rsc.next_role >= Role.STARTED
-    migrate = moving and current is not None and can_migrate(rsc, current)
+    migrate = moving and current is not None and _can_migrate(rsc, current)
     need_stop = moving
     twice = False
     if rsc.migration_source is None and rsc.migration_target is None:
@@ -173,9 +173,9 @@ def create_primitive_actions(cluster: Cluster, rsc: Resource) -> None:
     role = rsc.role
     while role != rsc.next_role:
         role = _step(cluster, rsc, role, rsc.next_role, rsc.assigned, optional=False)
-    create_recurring(cluster, rsc)
+    _create_recurring(cluster, rsc)
     if migrate and current is not None:
-        create_migration(cluster, rsc, current)
+        _create_migration(cluster, rsc, current)
 
 
 MULTIPLE_TEXT = {
@@ -204,14 +204,14 @@ def create_group_actions(cluster: Cluster, group: Resource) -> None:
         rsc_pseudo_op(cluster, group, task)
 
 
-def can_migrate(rsc: Resource, current: Node) -> bool:
+def _can_migrate(rsc: Resource, current: Node) -> bool:
     """Whether a move from `current` may be a live migration."""
     if not rsc.migratable or not rsc.managed or rsc.failed or rsc.start_pending:
         return False
     return not current.unclean and rsc.assigned is not None and not rsc.assigned.unclean
 
 
-def create_migration(cluster: Cluster, rsc: Resource, current: Node) -> None:
+def _create_migration(cluster: Cluster, rsc: Resource, current: Node) -> None:
     """The two actions of a migration (only the second, if the first is done), replacing start and stop."""
     assert rsc.assigned is not None
     start = get_action(cluster, rsc, "start", rsc.assigned, optional=True)
@@ -325,7 +325,7 @@ class Recurring:
     key: str
 
 
-def create_recurring(cluster: Cluster, rsc: Resource) -> None:
+def _create_recurring(cluster: Cluster, rsc: Resource) -> None:
     """Schedule, keep or cancel each recurring operation of a primitive; none for what is blocked or in maintenance."""
     if rsc.blocked or rsc.maintenance:
         return
@@ -404,7 +404,7 @@ def _for_active(cluster: Cluster, rsc: Resource, start: Op, node: Node | None, o
 
 
 def _cancel_for_role(cluster: Cluster, rsc: Resource, node: Node | None, op: Recurring) -> None:
-    cancel = new_cancel(cluster, rsc, op.name, op.interval_ms, node)
+    cancel = _new_cancel(cluster, rsc, op.name, op.interval_ms, node)
     after = ""
     if rsc.role in (Role.UNPROMOTED, Role.STARTED):
         after = {Role.PROMOTED: "promote", Role.STOPPED: "stop"}.get(rsc.next_role, "")
@@ -422,7 +422,7 @@ def _for_inactive(cluster: Cluster, rsc: Resource, node: Node | None, op: Recurr
         known = find_exact(rsc, op.key, other)
         if other is node:
             if known:
-                cancel = new_cancel(cluster, rsc, op.name, op.interval_ms, node)
+                cancel = _new_cancel(cluster, rsc, op.name, op.interval_ms, node)
                 if rsc.next_role in (Role.STARTED, Role.UNPROMOTED):
                     new_ordering(cluster, cancel, (rsc, "start"), Order.UNRUNNABLE_FIRST_BLOCKS)
             continue
@@ -446,7 +446,7 @@ def _order_after_stops(cluster: Cluster, rsc: Resource, node: Node, monitor: Op)
             new_ordering(cluster, stop, monitor, AFTER)
 
 
-def new_cancel(cluster: Cluster, rsc: Resource, task: str, interval: int, node: Node | None) -> Op:
+def _new_cancel(cluster: Cluster, rsc: Resource, task: str, interval: int, node: Node | None) -> Op:
     """The action that cancels a recurring operation."""
     op = get_action(cluster, rsc, "cancel", node, optional=False, interval_ms=interval, key_task=task)
     op.task, op.cancel_task = "cancel", task
@@ -456,7 +456,7 @@ def new_cancel(cluster: Cluster, rsc: Resource, task: str, interval: int, node: 
 
 def schedule_cancel(cluster: Cluster, rsc: Resource, call_id: str | None, task: str, interval: int, node: Node) -> None:
     """Cancel an operation that runs but is no longer wanted, after a stop if there is one."""
-    op = new_cancel(cluster, rsc, task, interval, node)
+    op = _new_cancel(cluster, rsc, task, interval, node)
     if call_id is not None:
         op.meta["call-id"] = call_id
     new_ordering(cluster, (rsc, "stop"), op, Order.ORDERED)

@@ -12,7 +12,7 @@ from standfast.scheduler.actions.current_locations import assigned_to, located
 from standfast.scheduler.cluster_options import ROLE_TEXT, Role, int_or
 from standfast.scheduler.decision import Reason
 from standfast.scheduler.explain import suggested_changes
-from standfast.scheduler.explain.explanation import Asking, Cause, Entry, Place, failure_text, listed, times
+from standfast.scheduler.explain.explanation import Asking, Cause, Place, ScorePart, failure_text, listed, times
 from standfast.scheduler.memory import Colocation, Node, Resource, lineage, primitives
 from standfast.scheduler.placement.choose_node import is_put_off
 from standfast.scheduler.placement.clone_placement import promotion_score
@@ -51,7 +51,7 @@ def place_of(ask: Asking, rsc: Resource, node: Node) -> Place:
     is_usable = node.available() and score >= 0
     if is_usable and is_put_off(rsc, node) and rsc.assigned is not node and score >= rsc.assigned_score:
         is_usable, causes = False, [_came_back(ask, rsc, node)]
-    shown = tuple(Entry(r.points, r.source, r.sentence) for r in ledger)
+    shown = tuple(ScorePart(r.points, r.source, r.sentence) for r in ledger)
     return Place(node.name, score, is_usable, _clause(score, causes, ledger), tuple(causes), shown)
 
 

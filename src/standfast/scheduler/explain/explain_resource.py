@@ -1,10 +1,6 @@
-"""The interface of this package: explain one resource of one CIB.
+"""Explains one resource of one CIB: the causes that count on every node, each node as a place, and what remedies would achieve.
 
 A remedy's result is planned on an edited copy of the CIB, at most TRIALS_MAX times; nothing outside is touched.
-
-Causes that affect a resource on every node: maintenance, fencing, quorum, target-role, blocks, what it waits for.
-
-In the order in which they decide: the first one that holds would keep the resource where it is even if all others were gone.
 """
 
 from __future__ import annotations
@@ -36,8 +32,8 @@ _DEPTH_MAX = 8
 _GOES_UP = ("start", "running", "promote", "promoted", "load_stopped", "stonith", "stop", "demote")
 
 
-def causes_of(ask: Asking, rsc: Resource) -> tuple[Cause, ...]:
-    """Every cause that counts everywhere, most decisive first, each once."""
+def _causes_of(ask: Asking, rsc: Resource) -> tuple[Cause, ...]:
+    """Every cause that counts everywhere, each once. The first would keep the resource where it is even without the others."""
     found: dict[str, Cause] = {}
     for look in _LOOKS:
         for cause in look(ask, rsc):
@@ -270,7 +266,7 @@ def explain_of(question: Question, ask: Asking, name: str, trials_max: int = TRI
     """Explain a resource from a decision made before; at most `trials_max` remedies are tried for each of its primitives."""
     if len(ask.cluster.nodes) * len(ask.cluster.resources) > LARGE:
         trials_max = min(trials_max, TRIALS_LARGE_MAX)
-    return tuple(_explain(question, ask, leaf, trials_max) for leaf in shown_leaves(ask.cluster, name))
+    return tuple(_explain(question, ask, leaf, trials_max) for leaf in _shown_leaves(ask.cluster, name))
 
 
 def in_short(question: Question, names: Iterable[str]) -> dict[str, tuple[str, str]]:
@@ -290,7 +286,7 @@ def names_of(cluster: Cluster) -> tuple[str, ...]:
     return tuple(dict.fromkeys(rsc.xml_id or rsc.id for rsc in walk(cluster.resources)))
 
 
-def shown_leaves(cluster: Cluster, name: str) -> list[Resource]:
+def _shown_leaves(cluster: Cluster, name: str) -> list[Resource]:
     """The primitives to explain for a resource: of idle instances of one anonymous clone, the first."""
     top = [rsc for rsc in walk(cluster.resources) if rsc.id == name] or [r for r in walk(cluster.resources) if r.xml_id == name]
     if not top:
@@ -309,7 +305,7 @@ def shown_leaves(cluster: Cluster, name: str) -> list[Resource]:
 
 def _explain(question: Question, ask: Asking, rsc: Resource, trials_max: int) -> Explanation:
     cluster = ask.cluster
-    causes = [*causes_of(ask, rsc), *unpromoted(ask, rsc)]
+    causes = [*_causes_of(ask, rsc), *unpromoted(ask, rsc)]
 
     never = "remote" if rsc.connection or rsc.fence_device else ""
     nodes = sorted((node for node in cluster.nodes if node.kind != never), key=lambda node: node.name)
@@ -335,7 +331,7 @@ def _explain(question: Question, ask: Asking, rsc: Resource, trials_max: int) ->
         if rsc.blocked:  # what a start elsewhere would wait for is no matter now
             causes = [cause for cause in causes if cause.code == BLOCKED]
         shown = tuple(replace(place, clause="", causes=()) for place in places)
-    explanation = Explanation(rsc.id, verdict_of(rsc, change), active, target, tuple(causes), shown, ())
+    explanation = Explanation(rsc.id, _verdict_of(rsc, change), active, target, tuple(causes), shown, ())
     return replace(explanation, cures=_Trials(question, rsc.id, trials_max).cures(explanation))
 
 
@@ -376,7 +372,7 @@ def _is_blocked(change: Change | None) -> bool:
     return change is not None and change.verb == "Start" and "blocked" in change.reason
 
 
-def verdict_of(rsc: Resource, change: Change | None) -> str:
+def _verdict_of(rsc: Resource, change: Change | None) -> str:
     """`ha-vip runs on node2`, `... and is about to move to node1`, `ha-vip runs nowhere`."""
     active = [node.name for node in rsc.active_nodes]
     runs = f"{rsc.id} runs on {listed(active)}" if active else f"{rsc.id} runs nowhere"
@@ -407,7 +403,7 @@ def _blamed(ask: Asking, causes: list[Cause], rsc: Resource) -> list[Cause]:
         seen.add(name)
         other = next((r for r in walk(ask.cluster.resources) if r.id == name), None)
         for leaf in [] if other is None else list(primitives(other))[:BLAMED_MAX]:
-            own = [*causes_of(ask, leaf)]
+            own = [*_causes_of(ask, leaf)]
             if leaf.assigned is None:
                 own += [cause for node in ask.cluster.nodes for cause in place_of(ask, leaf, node).causes]
             for cause in own:

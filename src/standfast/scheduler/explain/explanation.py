@@ -1,7 +1,4 @@
-"""The parts of an explanation. Plain values: text, JSON and the web render the same.
-
-Text for results of operations, times, lists.
-"""
+"""The parts of an explanation, and words for results, counts and lists. Plain values: text, JSON and the web render the same."""
 
 from __future__ import annotations
 
@@ -58,7 +55,7 @@ class Cause:
 
 
 @dataclass(frozen=True, slots=True)
-class Entry:
+class ScorePart:
     """One part of a score."""
 
     points: int
@@ -76,7 +73,7 @@ class Place:
     usable: bool
     clause: str
     causes: tuple[Cause, ...] = ()
-    ledger: tuple[Entry, ...] = ()
+    ledger: tuple[ScorePart, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,7 +123,7 @@ def _clauses(places: Iterable[Place]) -> list[str]:
     for place in places:
         if place.clause:
             shared.setdefault(place.clause, []).append(place.node)
-    return [f"{listed(nodes)} {plural(text) if len(nodes) > 1 else text}" for text, nodes in shared.items()]
+    return [f"{listed(nodes)} {_plural(text) if len(nodes) > 1 else text}" for text, nodes in shared.items()]
 
 
 def _in_short(place: Place) -> Place:
@@ -148,7 +145,7 @@ def listed(words: Sequence[str], conjunction: str = "and") -> str:
     return f"{', '.join(words[:-1])} {conjunction} {words[-1]}"
 
 
-def plural(predicate: str) -> str:
+def _plural(predicate: str) -> str:
     """A predicate about several nodes."""
     for one, many in (("is ", "are "), ("has ", "have "), ("takes ", "take ")):
         if predicate.startswith(one):

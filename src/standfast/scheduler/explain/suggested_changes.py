@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator
 from lxml import etree
 
 from standfast.scheduler.explain.explanation import Edit
+from standfast.scheduler.injected_events import child, ticket_state
 from standfast.scheduler.unpack.fail_counts import base_name
 
 
@@ -60,7 +61,7 @@ def option(name: str, value: str) -> Edit:
         for pair in pairs:
             pair.set("value", value)
         if not pairs:
-            config = _path(root, "configuration", "crm_config")
+            config = child(child(root, "configuration"), "crm_config")
             first = config.find("cluster_property_set")
             if first is None:
                 first = etree.SubElement(config, "cluster_property_set", id="cib-bootstrap-options")
@@ -122,15 +123,7 @@ def without_node_attributes(node: str, names: Iterable[str]) -> Edit:
 def ticket(name: str) -> Edit:
     """`crm_ticket --grant` and `--activate`."""
 
-    def apply(root: etree._Element) -> None:
-        tickets = _path(root, "status", "tickets")
-        state = next((t for t in tickets.iterchildren("ticket_state") if t.get("id") == name), None)
-        if state is None:
-            state = etree.SubElement(tickets, "ticket_state", id=name)
-        state.set("granted", "true")
-        state.set("standby", "false")
-
-    return apply
+    return lambda root: ticket_state(root, name).attrib.update({"granted": "true", "standby": "false"})
 
 
 def _elements(root: etree._Element) -> Iterator[etree._Element]:
@@ -151,12 +144,3 @@ def _remove(element: etree._Element) -> None:
     parent = element.getparent()
     if parent is not None:
         parent.remove(element)
-
-
-def _path(root: etree._Element, *tags: str) -> etree._Element:
-    """A descendant by its path, made where it is missing."""
-    here = root
-    for tag in tags:
-        child = here.find(tag)
-        here = etree.SubElement(here, tag) if child is None else child
-    return here

@@ -40,7 +40,7 @@ class Supposition:
 
 
 @dataclass(frozen=True, slots=True)
-class Step:
+class ResourceForecast:
     """What happens to a resource: the nodes where it is active before and after, and the sentence."""
 
     resource: str
@@ -56,7 +56,7 @@ class Forecast:
 
     supposed: tuple[str, ...]
     nodes: tuple[str, ...]
-    steps: tuple[Step, ...]
+    steps: tuple[ResourceForecast, ...]
     lost: tuple[str, ...]
     untouched: int
     complete: bool
@@ -237,7 +237,9 @@ def _places(cluster: Cluster) -> dict[str, dict[str, Role]]:
     return found
 
 
-def _step(name: str, before: dict[str, dict[str, Role]], after: dict[str, dict[str, Role]], changes: list[Change]) -> Step | None:
+def _step(
+    name: str, before: dict[str, dict[str, Role]], after: dict[str, dict[str, Role]], changes: list[Change]
+) -> ResourceForecast | None:
     """The sentence about one resource; None when nothing happens to it."""
     was, becomes = before.get(name, {}), after.get(name, {})
     change = next((c for c in changes if c.subject == name or c.subject.rpartition(":")[0] == name), None)
@@ -262,21 +264,23 @@ def _step(name: str, before: dict[str, dict[str, Role]], after: dict[str, dict[s
         return None
 
     because = f" ({change.reason})" if change is not None and change.reason else ""
-    return Step(name, tuple(was), tuple(becomes), f"{name} {listed(parts)}{because}")
+    return ResourceForecast(name, tuple(was), tuple(becomes), f"{name} {listed(parts)}{because}")
 
 
-def _newly_blocked(was: Cluster, becomes: Cluster, after: dict[str, dict[str, Role]], told: list[str]) -> list[Step]:
+def _newly_blocked(was: Cluster, becomes: Cluster, after: dict[str, dict[str, Role]], told: list[str]) -> list[ResourceForecast]:
     """Resources that are blocked then and were not before, unless it was mentioned already."""
     old = {_name(rsc) for rsc in walk(was.resources) if rsc.blocked}
     new = dict.fromkeys(_name(rsc) for rsc in walk(becomes.resources) if rsc.blocked and not rsc.children)
     return [
-        Step(name, tuple(after[name]), tuple(after[name]), f"{name} is blocked on {listed(list(after[name]))}: nobody moves it")
+        ResourceForecast(
+            name, tuple(after[name]), tuple(after[name]), f"{name} is blocked on {listed(list(after[name]))}: nobody moves it"
+        )
         for name in new
         if name not in old and name not in told and name in after
     ]
 
 
-def _lost(question: Question, steps: list[Step], after: dict[str, dict[str, Role]]) -> tuple[str, ...]:
+def _lost(question: Question, steps: list[ResourceForecast], after: dict[str, dict[str, Role]]) -> tuple[str, ...]:
     """Why what ran before runs nowhere in the end."""
     names = [step.resource for step in steps if step.resource in after]
     if not names:

@@ -59,7 +59,7 @@ def best_first(cluster: Cluster, entries: list[Allowed], active: Node | None) ->
         y = b.score if b.node.available() else -INFINITY
         if x != y:
             return -1 if x > y else 1
-        if (capacity := compare_capacities(a.node, b.node)) != 0:
+        if (capacity := _compare_capacities(a.node, b.node)) != 0:
             return -1 if capacity < 0 else 1
         return -1 if by_count(a) < by_count(b) else 1
 
@@ -70,7 +70,7 @@ def best_first(cluster: Cluster, entries: list[Allowed], active: Node | None) ->
 
 def assign_best(cluster: Cluster, rsc: Resource, prefer: Node | None, stop_if_fail: bool) -> None:
     """Assign `rsc` to its best node; `prefer` wins among equals, then the node where it is active if the score is positive."""
-    roomiest = ban_insufficient(cluster, rsc) if counts(cluster) else None
+    roomiest = _ban_insufficient(cluster, rsc) if counts(cluster) else None
     prefer = prefer or roomiest
     if not rsc.unassigned:
         return
@@ -128,7 +128,7 @@ def assign_resource(cluster: Cluster, rsc: Resource, chosen: Allowed | None, for
         rsc.assigned, rsc.assigned_score = chosen.node, chosen.score
         chosen.count += 1
         chosen.node.assigned_count += 1
-        take(chosen.node, rsc, -1)
+        _take(chosen.node, rsc, -1)
         note_load(cluster, "pcmk__assign_resource", rsc, chosen.node)
     elif stop_if_fail:
         rsc.next_role = Role.STOPPED
@@ -147,7 +147,7 @@ def unassign_resource(rsc: Resource) -> None:
         unassign_resource(child)
     if not rsc.children and rsc.assigned is not None:
         rsc.assigned.assigned_count -= 1
-        take(rsc.assigned, rsc, 1)
+        _take(rsc.assigned, rsc, 1)
         rsc.assigned = None
 
 
@@ -219,7 +219,7 @@ def _number(table: dict[str, str], name: str) -> int:
     return max(-INT_MAX - 1, min(INT_MAX, int_or(table.get(name), 0)))
 
 
-def compare_capacities(a: Node, b: Node) -> int:
+def _compare_capacities(a: Node, b: Node) -> int:
     """Negative if `a` has more left than `b`, by the number of attributes in which it has."""
     result = 0
     for name in {**a.utilization, **b.utilization}:
@@ -228,7 +228,7 @@ def compare_capacities(a: Node, b: Node) -> int:
     return result
 
 
-def take(node: Node, rsc: Resource, sign: int) -> None:
+def _take(node: Node, rsc: Resource, sign: int) -> None:
     """Take a resource's needs from a node's capacity (sign -1), or give them back (1)."""
     for name in rsc.utilization:
         node.utilization[name] = str(_number(node.utilization, name) + sign * _number(rsc.utilization, name))
@@ -295,7 +295,7 @@ def _add_needs(rsc: Resource, everything: list[Resource], needs: dict[str, str])
             _add_needs(rsc.children[0], everything, needs)
 
 
-def ban_insufficient(cluster: Cluster, rsc: Resource) -> Node | None:
+def _ban_insufficient(cluster: Cluster, rsc: Resource) -> Node | None:
     """Ban nodes without room for a resource and what must be with it; if no node has, those without room for itself, and
     the node with most room left is returned to be preferred."""
     everything: list[Resource] = []
@@ -318,7 +318,7 @@ def _roomiest(rsc: Resource, usable: list[Allowed]) -> Node | None:
     best: Node | None = None
     for key in table_order(rsc.allowed):
         node = rsc.allowed[key].node
-        if key in places and (best is None or compare_capacities(node, best) < 0):
+        if key in places and (best is None or _compare_capacities(node, best) < 0):
             best = node
     return best
 

@@ -56,7 +56,7 @@ def assign_clone(cluster: Cluster, clone: Resource, prefer: Node | None, stop_if
         return None
     clone.assigning = True
     if clone.promotable:
-        add_promotion_scores(cluster, clone)
+        _add_promotion_scores(cluster, clone)
     for colocation in all_this_with(clone):
         primary = colocation.primary
         primary.act().assign(cluster, primary, prefer, stop_if_fail)
@@ -68,7 +68,7 @@ def assign_clone(cluster: Cluster, clone: Resource, prefer: Node | None, stop_if
     data = clone.clone_data()
     assign_instances(cluster, clone, list(clone.children), data.max, data.node_max)
     if clone.promotable:
-        set_instance_roles(cluster, clone)
+        _set_instance_roles(cluster, clone)
     clone.assigning = clone.unassigned = False
     return None
 
@@ -105,10 +105,10 @@ def colocate_with_clone(cluster: Cluster, dependent: Resource, clone: Resource, 
 
     if clone.promotable and colocation.primary_role != Role.UNKNOWN:
         if dependent.unassigned:
-            follow_promotable(cluster, clone, dependent, colocation)
+            _follow_promotable(cluster, clone, dependent, colocation)
             return 0
         if colocation.dependent_role == Role.PROMOTED:
-            return promotable_priority(cluster, clone, dependent, colocation)
+            return _promotable_priority(cluster, clone, dependent, colocation)
 
     if _may_interleave(cluster, colocation):
         return _interleave(cluster, dependent, clone, colocation)
@@ -174,7 +174,7 @@ def promotion_score(rsc: Resource, node: Node, known: dict[str, Peers]) -> tuple
     return (0, True) if value is None else (parse_score(value) or 0, False)
 
 
-def add_promotion_scores(cluster: Cluster, clone: Resource) -> None:
+def _add_promotion_scores(cluster: Cluster, clone: Resource) -> None:
     """Instances prefer nodes where they could be promoted; those with the best score come first."""
     data = clone.clone_data()
     if data.scores_added:
@@ -192,7 +192,7 @@ def add_promotion_scores(cluster: Cluster, clone: Resource) -> None:
             instance.priority = max(instance.priority, score)
 
 
-def set_instance_roles(cluster: Cluster, clone: Resource) -> None:
+def _set_instance_roles(cluster: Cluster, clone: Resource) -> None:
     """Promote as many of the best instances as promoted-max allows."""
     for entry in clone.allowed.values():
         entry.count = 0
@@ -336,7 +336,7 @@ def _set_role(cluster: Cluster, clone: Resource, instance: Resource, promoted: i
     return 1
 
 
-def follow_promotable(cluster: Cluster, clone: Resource, dependent: Resource, colocation: Colocation) -> None:
+def _follow_promotable(cluster: Cluster, clone: Resource, dependent: Resource, colocation: Colocation) -> None:
     """Raise a dependent's scores where instances of `clone` will have the colocation's role."""
     places: dict[str, int] = {}
     role = colocation.primary_role.name.lower()
@@ -362,7 +362,7 @@ def follow_promotable(cluster: Cluster, clone: Resource, dependent: Resource, co
                 add_to(cluster, dependent, entry, chosen, colocation.id, sentence)
 
 
-def promotable_priority(cluster: Cluster, clone: Resource, dependent: Resource, colocation: Colocation) -> int:
+def _promotable_priority(cluster: Cluster, clone: Resource, dependent: Resource, colocation: Colocation) -> int:
     """Raise (or end) a dependent instance's chance of promotion by where `clone` is promoted; returns the change."""
     role, attribute = colocation.primary_role, colocation.node_attribute
     if compatible_instance(cluster, dependent, clone, role, current=False, attribute=attribute) is not None:

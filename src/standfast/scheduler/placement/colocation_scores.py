@@ -51,7 +51,7 @@ def add_colocation(found: list[Colocation], made: Colocation, as_primary: bool) 
     found.append(made)
 
 
-def add_colocations(found: list[Colocation], more: list[Colocation], as_primary: bool) -> None:
+def _add_colocations(found: list[Colocation], more: list[Colocation], as_primary: bool) -> None:
     if not found:
         found.extend(more)
         return
@@ -84,7 +84,7 @@ def _collect(rsc: Resource, orig: Resource, found: list[Colocation], as_primary:
                 if colocation.score == INFINITY:
                     add_colocation(found, colocation, as_primary)
     elif rsc.settled is None and (rsc.replicas is None or _shares(rsc, orig)):
-        add_colocations(found, own, as_primary)
+        _add_colocations(found, own, as_primary)
         if rsc.parent is not None:
             _collect(rsc.parent, orig, found, as_primary)
         for member in rsc.children if is_group and rsc.colocated else ():
@@ -146,10 +146,10 @@ def node_attribute(node: Node | None, attribute: str, rsc: Resource, assigned: b
     launcher = node.launcher
     if launcher is None or rsc.meta.get("container-attribute-target", "").lower() != "host":
         return node.attrs.get(attribute)
-    return host_attribute(launcher, attribute, assigned)
+    return _host_attribute(launcher, attribute, assigned)
 
 
-def host_attribute(launcher: Resource, attribute: str, assigned: bool) -> str | None:
+def _host_attribute(launcher: Resource, attribute: str, assigned: bool) -> str | None:
     """An attribute of the node where a launcher is to be, or is now."""
     host = launcher.assigned
     if not assigned:
@@ -166,7 +166,7 @@ def node_value(node: Node | None, attribute: str, rsc: Resource) -> str:
     bundle = rsc.bundle()
     inside = bundle is not None and bundle.replicas is not None and rsc.top() is bundle.replicas.clone
     if node is not None and node.is_bundle_node and inside and node.launcher is not None:
-        value = host_attribute(node.launcher, attribute, assigned=True)
+        value = _host_attribute(node.launcher, attribute, assigned=True)
     else:
         value = node_attribute(node, attribute, rsc)
     return ("" if node is None else "\0none") if value is None else value.lower()
@@ -182,7 +182,7 @@ def values_of(cluster: Cluster, attribute: str, rsc: Resource) -> dict[Node, str
     return plain | {node: node_value(node, attribute, rsc) for node in guests if node not in plain} if guests else plain
 
 
-def apply_to_scores(cluster: Cluster, dependent: Resource, primary: Resource, colocation: Colocation) -> None:
+def _apply_to_scores(cluster: Cluster, dependent: Resource, primary: Resource, colocation: Colocation) -> None:
     """The primary has been placed: raise or lower the dependent's scores there."""
     score = colocation.score
     if primary.assigned is None and score < 0:
@@ -199,11 +199,11 @@ def apply_to_scores(cluster: Cluster, dependent: Resource, primary: Resource, co
         elif score >= INFINITY:
             entry.score = -INFINITY
     if abs(score) >= INFINITY or any_available(table):
-        note_changes(cluster, dependent, table, colocation)
+        _note_changes(cluster, dependent, table, colocation)
         dependent.allowed = table
 
 
-def note_changes(cluster: Cluster, rsc: Resource, table: dict[str, Allowed], colocation: Colocation) -> None:
+def _note_changes(cluster: Cluster, rsc: Resource, table: dict[str, Allowed], colocation: Colocation) -> None:
     """The reasons for a table that replaces a resource's own."""
     if not cluster.tells:
         return
@@ -217,7 +217,7 @@ def note_changes(cluster: Cluster, rsc: Resource, table: dict[str, Allowed], col
             note(cluster, rsc, entry.node, change, colocation.id, sentence)
 
 
-def apply_to_priority(dependent: Resource, primary: Resource, colocation: Colocation) -> int:
+def _apply_to_priority(dependent: Resource, primary: Resource, colocation: Colocation) -> int:
     """Roles: an instance gains or loses promotion priority by where the primary is; returns the change."""
     if dependent.assigned is None:
         return 0
@@ -240,7 +240,7 @@ HELD = -100 * INFINITY
 """Marks a score that would have become negative on a node where only positive ones may be added."""
 
 
-def best_scores(cluster: Cluster, source: Resource, colocation: Colocation) -> dict[str, int]:
+def _best_scores(cluster: Cluster, source: Resource, colocation: Colocation) -> dict[str, int]:
     """The best score of `source` on available nodes, for each value of the colocation's attribute."""
     table = source.allowed
     parent = source.parent
@@ -269,14 +269,14 @@ def best_scores(cluster: Cluster, source: Resource, colocation: Colocation) -> d
     return best
 
 
-def draws(colocation: Colocation, points: int) -> bool:
+def _draws(colocation: Colocation, points: int) -> bool:
     """An anti-colocation with a resource that may not run there anyway adds nothing, except where the dependent has a
     single node left and the primary is not too sticky."""
     table, is_loose = colocation.dependent.allowed, colocation.primary.stickiness < -points
     return is_loose and has_influence(colocation) and sum(entry.score >= 0 for entry in table.values()) == 1
 
 
-def chained_factor(factor: float, chained: Colocation) -> float:
+def _chained_factor(factor: float, chained: Colocation) -> float:
     """The factor after one more colocation."""
     if factor == 1.0 and chained.score == INFINITY:
         return 1.0
@@ -357,7 +357,7 @@ def _sum_up(cluster: Cluster, source: Resource, colocation: Colocation, factor: 
         if has_influence(chained):
             other = chained.dependent
             cluster.draw_users.setdefault(other, {})[source] = None
-            more = _draw_of(cluster, other, chained, chained_factor(factor, chained))
+            more = _draw_of(cluster, other, chained, _chained_factor(factor, chained))
             if more is None:
                 return None
             found = {node: _joined(pull, more[node]) for node, pull in found.items()}
@@ -366,11 +366,11 @@ def _sum_up(cluster: Cluster, source: Resource, colocation: Colocation, factor: 
 
 def _own(cluster: Cluster, source: Resource, colocation: Colocation, factor: float) -> Draw:
     """One step: what `source` itself adds for each node."""
-    best = best_scores(cluster, source, colocation)
+    best = _best_scores(cluster, source, colocation)
     found: Draw = {}
     for node, value in values_of(cluster, colocation.node_attribute, source).items():
         points = best.get(value, -INFINITY)
-        added = 0 if factor < 0 and points < 0 and not draws(colocation, points) else scaled(factor, points)
+        added = 0 if factor < 0 and points < 0 and not _draws(colocation, points) else scaled(factor, points)
         finite = added if abs(added) < INFINITY else 0
         found[node] = Pull(finite, min(finite, 0), max(finite, 0), added <= -INFINITY, added >= INFINITY)
     return found
@@ -388,14 +388,14 @@ def _joined(first: Pull, then: Pull) -> Pull:
 def _add_matching(
     cluster: Cluster, table: dict[str, Allowed], source: Resource, walk: ScoreWalk, colocation: Colocation, factor: float
 ) -> None:
-    best = best_scores(cluster, source, colocation)
+    best = _best_scores(cluster, source, colocation)
     values = values_of(cluster, colocation.node_attribute, walk.target)
     scaled_points: dict[int, int] = {}
     for entry in table.values():
         if entry.score == HELD:
             continue
         points = best.get(values[entry.node], -INFINITY)
-        if factor < 0 and points < 0 and not draws(colocation, points):
+        if factor < 0 and points < 0 and not _draws(colocation, points):
             continue
         if points not in scaled_points:
             scaled_points[points] = scaled(factor, points)
@@ -433,7 +433,7 @@ def add_colocated_scores(
             if not walk.this_with and not has_influence(chained):
                 continue
             other = chained.primary if walk.this_with else chained.dependent
-            other.act().add_colocated_scores(cluster, inner, other, chained, chained_factor(factor, chained))
+            other.act().add_colocated_scores(cluster, inner, other, chained, _chained_factor(factor, chained))
         assert inner.table is not None
         work = inner.table
     elif walk.active:
@@ -462,15 +462,15 @@ def add_dependent_scores(cluster: Cluster, colocation: Colocation, primary: Reso
         return
     walk = ScoreWalk(primary, copy_table(primary.allowed), primary.variant == Variant.CLONE, active=True)
     table = walk_from(cluster, walk, colocation.dependent, colocation)
-    note_changes(cluster, primary, table, colocation)
+    _note_changes(cluster, primary, table, colocation)
     primary.allowed = table
 
 
 def colocate_with_primitive(cluster: Cluster, dependent: Resource, primary: Resource, colocation: Colocation) -> int:
     affected = affects(dependent, primary, colocation)
     if affected == Affects.LOCATION:
-        apply_to_scores(cluster, dependent, primary, colocation)
-    return apply_to_priority(dependent, primary, colocation) if affected == Affects.ROLE else 0
+        _apply_to_scores(cluster, dependent, primary, colocation)
+    return _apply_to_priority(dependent, primary, colocation) if affected == Affects.ROLE else 0
 
 
 def colocate_with_each(cluster: Cluster, dependent: Resource, parts: list[Resource], colocation: Colocation) -> int:

@@ -52,7 +52,7 @@ def sorted_instances(cluster: Cluster, instances: list[Resource]) -> list[Resour
     return merge_sorted(instances, lambda a, b: compare_instances(cluster, a, b))
 
 
-def top_allowed(instance: Resource, node: Node) -> Allowed | None:
+def _top_allowed(instance: Resource, node: Node) -> Allowed | None:
     """The entry of a node in the table of what contains an instance."""
     owner = instance.parent or instance
     return owner.allowed.get(node.id)
@@ -90,7 +90,7 @@ def compare_instances(cluster: Cluster, a: Resource, b: Resource) -> int:
     if node_a.available() != node_b.available():
         return _order(node_a.available(), node_b.available())
 
-    entry_a, entry_b = top_allowed(a, node_a), top_allowed(b, node_b)
+    entry_a, entry_b = _top_allowed(a, node_a), _top_allowed(b, node_b)
     if entry_a is None or entry_b is None:
         return _order(entry_a is not None, entry_b is not None)
     if entry_a.count != entry_b.count:
@@ -147,14 +147,14 @@ def _preferred(instance: Resource, optimal: int) -> Node | None:
     node = current_node(instance)
     if node is None or not node.available() or node.score < 0:
         return None
-    entry = top_allowed(instance, node)
+    entry = _top_allowed(instance, node)
     return None if entry is not None and entry.count >= optimal else node
 
 
 def _may_run(instance: Resource, node: Node, per_node: int) -> bool:
     if instance.removed or not node.available():
         return False
-    entry = top_allowed(instance, node)
+    entry = _top_allowed(instance, node)
     return entry is not None and entry.score >= 0 and entry.count < per_node
 
 
@@ -173,7 +173,7 @@ def _assign(cluster: Cluster, instance: Resource, prefer: Node | None, per_node:
 
 
 def _count(instance: Resource, node: Node | None) -> None:
-    entry = None if node is None else top_allowed(instance, node)
+    entry = None if node is None else _top_allowed(instance, node)
     if entry is not None:
         entry.count += 1
 

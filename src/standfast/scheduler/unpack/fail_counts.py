@@ -1,6 +1,6 @@
-"""Fail counts: node attributes `fail-count-RSC#OP_MS` and `last-failure-...`, summed per resource, expired together.
+"""Fail counts: the node attributes `fail-count-RSC#OP_MS` and `last-failure-...`, summed per resource and forgotten together.
 
-When failures are forgotten: after `failure-timeout`, at a reconnect, or when the resource's parameters have changed.
+Failures are forgotten after `failure-timeout`, at a reconnect, or when the resource's parameters have changed.
 """
 
 from __future__ import annotations
@@ -22,10 +22,8 @@ from standfast.scheduler.unpack import history_entries as e
 from standfast.scheduler.unpack.history_entries import HistoryEntry
 
 
-def readable_ms(span_ms: int) -> str:
+def _readable_ms(span_ms: int) -> str:
     """A span as `1d2h3m4.005s`, parts that are nothing left out."""
-    if span_ms == 0:
-        return "0s"
     rest, milliseconds = divmod(span_ms, 1000)
     text = ""
     for unit, letter in ((86_400, "d"), (3600, "h"), (60, "m")):
@@ -33,7 +31,7 @@ def readable_ms(span_ms: int) -> str:
         text += f"{count}{letter}" if count else ""
     if rest or milliseconds:
         text += f"{rest}{f'.{milliseconds:03}' if milliseconds else ''}s"
-    return text
+    return text or "0s"
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,12 +50,6 @@ def any_failures(node: Node) -> bool:
     return any(name.startswith("fail-count-") for name in node.attrs)
 
 
-def fail_name(rsc: Resource) -> str:
-    """The resource's name in fail counts: anonymous clones' instances share one."""
-    name = rsc.history_id or rsc.id
-    return name if rsc.unique else base_name(name)
-
-
 def base_name(rsc_id: str) -> str:
     """An id without an instance's number."""
     return re.sub(r":\d+$", "", rsc_id)
@@ -69,7 +61,8 @@ def fail_count(cluster: Cluster, node: Node, rsc: Resource, effective: bool = Tr
     if not any_failures(node):
         return NO_FAILS
     count, last = 0, 0
-    name = fail_name(rsc)
+    name = rsc.history_id or rsc.id
+    name = name if rsc.unique else base_name(name)  # the instances of an anonymous clone share one count
     counts, lasts = f"fail-count-{name}", f"last-failure-{name}"
     for key, value in node.attrs.items():
         if key.startswith(counts) and _is_operation(key[len(counts) :], rsc.unique):
@@ -82,14 +75,8 @@ def fail_count(cluster: Cluster, node: Node, rsc: Resource, effective: bool = Tr
             last = max(last, parse_int(value) or 0)
 
     if count > 0 and rsc.failure_timeout_ms > 0 and _blocks(cluster, node, rsc, entry):
-        cluster.tell(
-            warning(
-                "scheduler.failure-timeout",
-                f"Ignoring failure timeout ({readable_ms(rsc.failure_timeout_ms)}) for {rsc.id} "
-                "because it conflicts with on-fail=block",
-                where=rsc.id,
-            )
-        )
+        what = f"Ignoring failure timeout ({_readable_ms(rsc.failure_timeout_ms)}) for {rsc.id}"
+        cluster.tell(warning("scheduler.failure-timeout", f"{what} because it conflicts with on-fail=block", where=rsc.id))
         rsc.failure_timeout_ms = 0
 
     timeout_ms = rsc.failure_timeout_ms
@@ -105,15 +92,11 @@ def _is_operation(rest: str, unique: bool) -> bool:
 def _blocks(cluster: Cluster, node: Node, rsc: Resource, entry: HistoryEntry | None) -> bool:
     """Whether an operation configured with on-fail=block is what failed."""
     name = base_name(rsc.id)
+    history = cluster.history.get((node.name, name), ())
     for op in rsc.ops_xml:
-        if op.get("on-fail") != "block":
-            continue
-        if entry is not None:
-            if _is_failure_of(name, op, entry):
-                return True
-            continue
-        for other in cluster.history.get((node.name, name), ()):
-            if other.task == op.get("name") and _is_failure_of(name, op, other):
+        if op.get("on-fail") == "block":
+            entries = [other for other in history if other.task == op.get("name")] if entry is None else [entry]
+            if any(_is_failure_of(name, op, one) for one in entries):
                 return True
     return False
 
@@ -166,8 +149,7 @@ def is_expired(cluster: Cluster, rsc: Resource, node: Node, entry: HistoryEntry)
         behind = cluster.find_node(rsc.id) if rsc.reconnect_ms and cluster.fencing_enabled else None
         if behind is not None:
             # Only after the remote node was fenced, if it is to be.
-            fencing = fence_op(cluster, behind, optional=True)
-            relate(fencing, clear, Order.FIRST_IMPLIES_THEN)
+            relate(fence_op(cluster, behind, optional=True), clear, Order.FIRST_IMPLIES_THEN)
 
     found_it = entry.is_probe and entry.rc in (e.RC_OK, e.RC_NOT_RUNNING, e.RC_PROMOTED, e.RC_DEGRADED, e.RC_DEGRADED_PROMOTED)
     return expired and not found_it

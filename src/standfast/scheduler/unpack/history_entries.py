@@ -11,7 +11,7 @@ from lxml import etree
 
 from standfast.base.dataclass import dataclass
 from standfast.cib.cib_document import compact_xml
-from standfast.scheduler.cluster_options import UINT_MAX, parse_int
+from standfast.scheduler.cluster_options import UINT_MAX, int_or, parse_int
 
 T = TypeVar("T")
 
@@ -66,19 +66,10 @@ class HistoryEntry:
         return self.is_probe and (self.rc in (RC_NOT_INSTALLED, RC_INVALID_PARAM) or self.status == NOT_INSTALLED)
 
 
-def _number(text: str | None, default: int) -> int:
-    value = parse_int(text)
-    return default if value is None else value
-
-
 def _target_rc(key: str | None) -> int:
     """The result a transition key ("ACTION:TRANSITION:RC:UUID") expects; -1 without a key, or a broken one."""
-    if key is None:
-        return -1
-    parts = key.split(":", 3)
-    if len(parts) < 4:
-        return -1
-    return _number(parts[2], -1)
+    parts = (key or "").split(":", 3)
+    return -1 if len(parts) < 4 else int_or(parts[2], -1)
 
 
 def _transition(magic: str | None) -> tuple[str, int] | None:
@@ -91,22 +82,22 @@ def _transition(magic: str | None) -> tuple[str, int] | None:
     return None if number is None else (parts[3], number)
 
 
-def read_entry(element: etree._Element) -> HistoryEntry:
+def _read_entry(element: etree._Element) -> HistoryEntry:
     """Parse one `lrm_rsc_op`. Never raises: what is missing gets its neutral value."""
     get = dict(element.items()).get  # one call into lxml instead of twenty
-    interval = _number(get("interval"), 0)
+    interval = int_or(get("interval"), 0)
     return HistoryEntry(
         id=get("id") or "",
         task=get("operation") or "",
         interval_ms=interval if 0 <= interval <= UINT_MAX else 0,
-        call=_number(get("call-id"), -1),
+        call=int_or(get("call-id"), -1),
         rc=parse_int(get("rc-code", "0")),  # without one it succeeded, as for Pacemaker until 2.1.5; pcs counts on it
         status=parse_int(get("op-status")),
         key=get("operation_key") or get("id") or "",
         has_key=get("operation_key") is not None,
         target_rc=_target_rc(get("transition-key")),
         transition=_transition(get("transition-magic")),
-        last_change_s=_number(get("last-rc-change"), -1),
+        last_change_s=int_or(get("last-rc-change"), -1),
         on_node=get("on_node") or "",
         exit_reason=get("exit-reason"),
         digest=get("op-digest"),
@@ -141,7 +132,6 @@ class History:
     idle: bool
 
     def same_as(self, other: History) -> bool:
-        """Whether both are equal."""
         return (
             (self.id, self.agent, self.active_range, self.repeats, self.idle)
             == (other.id, other.agent, other.active_range, other.repeats, other.idle)
@@ -152,26 +142,19 @@ class History:
 
 def read_history(element: etree._Element) -> History:
     """Parse one `lrm_resource`."""
-    entries = [read_entry(op) for op in element.iterchildren("lrm_rsc_op")]
-    ordered = in_time_order(entries)
+    entries = [_read_entry(op) for op in element.iterchildren("lrm_rsc_op")]
+    ordered = merge_sorted(entries[::-1], newer)  # Pacemaker sorts the reversed document order
+    only = entries[0] if len(entries) == 1 else None
+    found_nothing = only is not None and only.is_probe and (only.status, only.rc) == (DONE, RC_NOT_RUNNING)
     return History(
         id=element.get("id"),
         agent=(element.get("class"), element.get("provider"), element.get("type")),
         element=element,
         entries=tuple(entries),
         ordered=tuple(ordered),
-        active_range=active_range(ordered),
+        active_range=_active_range(ordered),
         repeats=any(entry.interval_ms for entry in entries),
-        idle=len(entries) == 1 and _found_nothing(entries[0]),
-    )
-
-
-def _found_nothing(entry: HistoryEntry) -> bool:
-    return (
-        entry.is_probe
-        and (entry.status, entry.rc) == (DONE, RC_NOT_RUNNING)
-        and bool(entry.id)
-        and not entry.id.endswith("_last_failure_0")
+        idle=found_nothing and bool(entries[0].id) and not entries[0].id.endswith("_last_failure_0"),
     )
 
 
@@ -205,14 +188,6 @@ def _newer_pending(a: HistoryEntry, b: HistoryEntry) -> int:
     return 1
 
 
-def in_time_order(entries: Sequence[HistoryEntry]) -> list[HistoryEntry]:
-    """Oldest first; a stable merge over the reversed document order, as Pacemaker sorts."""
-    if len(entries) < 2:
-        return list(entries)
-    newest_first = list(reversed(entries))
-    return merge_sorted(newest_first, newer)
-
-
 def merge_sorted(items: list[T], compare: Callable[[T, T], int]) -> list[T]:
     """A new list, sorted by `compare` (negative: the first argument comes first) as GLib sorts.
 
@@ -235,10 +210,9 @@ def merge_sorted(items: list[T], compare: Callable[[T, T], int]) -> list[T]:
     return [*merged, *left[i:], *right[j:]]
 
 
-def active_range(entries: Sequence[HistoryEntry]) -> tuple[int, int]:
+def _active_range(entries: Sequence[HistoryEntry]) -> tuple[int, int]:
     """(start index, stop index) in `entries` (in time order): where the resource last became active, and its last good stop."""
-    stop = start = -1
-    monitor = promoted = -1
+    stop = start = monitor = promoted = -1
     for index, entry in enumerate(entries):
         if entry.task == "stop" and entry.raw_status == "0":
             stop = index

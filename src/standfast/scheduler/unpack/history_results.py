@@ -14,18 +14,17 @@ from standfast.scheduler.actions.current_locations import active_count
 from standfast.scheduler.actions.operation_settings import action_meta, find_config, parse_on_fail, role_after_failure
 from standfast.scheduler.cluster_options import Role
 from standfast.scheduler.flags_and_records import MultipleActive, OnFail
-from standfast.scheduler.memory import Cluster, Failure, Node, Resource, Variant
+from standfast.scheduler.memory import Cluster, Failure, Node, Resource, Variant, lineage
 from standfast.scheduler.placement.score_changes import add_location, ban_everywhere
 from standfast.scheduler.unpack import history_entries as e
 from standfast.scheduler.unpack.fail_counts import is_expired
 from standfast.scheduler.unpack.history_entries import HistoryEntry, newer
 
 STATE_TASKS = ("monitor", "start", "stop", "promote", "demote", "migrate_to", "migrate_from", "asyncmon")
-_HARD = (e.RC_NOT_INSTALLED, e.RC_INVALID_PARAM, e.RC_PRIVILEGES)
 
 
 @dataclass(slots=True)
-class Walk:
+class HistoryWalk:
     """The state of a walk over one resource's history on one node."""
 
     last_failure: HistoryEntry | None = None
@@ -33,7 +32,7 @@ class Walk:
 
 
 @dataclass(slots=True)
-class Result:
+class _EntryResult:
     """An entry's result while it is being reinterpreted. `rc` and `status` start as recorded."""
 
     rsc: Resource
@@ -48,7 +47,7 @@ class Result:
         return self.entry.masks_failure and self.rsc.bundle() is None
 
 
-def unpack_entry(cluster: Cluster, rsc: Resource, node: Node, entry: HistoryEntry, walk: Walk) -> None:
+def unpack_entry(cluster: Cluster, rsc: Resource, node: Node, entry: HistoryEntry, walk: HistoryWalk) -> None:
     """Apply one entry; entries must come oldest first."""
     result = _readable(cluster, rsc, node, entry)
     if result is None:
@@ -72,7 +71,7 @@ def unpack_entry(cluster: Cluster, rsc: Resource, node: Node, entry: HistoryEntr
         _apply_error(cluster, result, walk)
 
 
-def _readable(cluster: Cluster, rsc: Resource, node: Node, entry: HistoryEntry) -> Result | None:
+def _readable(cluster: Cluster, rsc: Resource, node: Node, entry: HistoryEntry) -> _EntryResult | None:
     of_whom = f"for {rsc.id} on {node.name}"
     if not entry.id:
         cluster.tell(error("scheduler.history", f"Ignoring resource history entry {of_whom} without ID"))
@@ -84,27 +83,24 @@ def _readable(cluster: Cluster, rsc: Resource, node: Node, entry: HistoryEntry) 
         return None
 
     status, rc = entry.status, entry.rc
-    wrong = ""
     if status is None or not e.PENDING <= status <= e.NO_SECRETS or status == e.CANCELLED:
         wrong = f"op-status '{entry.raw_status or ''}'"
     elif rc is None or not 0 <= rc <= 255:
         wrong = f"rc-code '{entry.raw_rc or ''}'"
-
-    if wrong or status is None or rc is None:
-        cluster.tell(error("scheduler.history", f"Ignoring resource history entry {entry.id} {of_whom} with invalid {wrong}"))
-        return None
-
-    return Result(rsc, node, entry, rc, status)
+    else:
+        return _EntryResult(rsc, node, entry, rc, status)
+    cluster.tell(error("scheduler.history", f"Ignoring resource history entry {entry.id} {of_whom} with invalid {wrong}"))
+    return None
 
 
-def _remap(cluster: Cluster, result: Result, walk: Walk, expired: bool) -> None:
+def _remap(cluster: Cluster, result: _EntryResult, walk: HistoryWalk, expired: bool) -> None:
     """Reinterpret the agent's result: degraded is a success, an expected result is no error, some codes allow no retry."""
     entry = result.entry
     if result.rc in (e.RC_DEGRADED, e.RC_DEGRADED_PROMOTED):
         result.rc = e.RC_OK if result.rc == e.RC_DEGRADED else e.RC_PROMOTED
         if not expired and (not result.node.shutdown or result.node.online):
             _record_failure(cluster, result)
-    if result.masked and (result.status != e.DONE or result.rc != e.RC_NOT_RUNNING):
+    if result.masked:
         result.status, result.rc = e.DONE, e.RC_NOT_RUNNING
     if result.status in (e.NO_FENCE_DEVICE, e.NO_SECRETS):
         result.status = e.ERROR_HARD
@@ -118,7 +114,7 @@ def _remap(cluster: Cluster, result: Result, walk: Walk, expired: bool) -> None:
     _remap_by_rc(cluster, result, walk, expired)
 
 
-def _remap_by_rc(cluster: Cluster, result: Result, walk: Walk, expired: bool) -> None:
+def _remap_by_rc(cluster: Cluster, result: _EntryResult, walk: HistoryWalk, expired: bool) -> None:
     """What each of OCF's exit codes means beyond "expected" and "unexpected"."""
     entry, rsc = result.entry, result.rsc
     match result.rc:
@@ -150,7 +146,7 @@ def _remap_by_rc(cluster: Cluster, result: Result, walk: Walk, expired: bool) ->
             result.status = e.ERROR
 
 
-def _hard_error(cluster: Cluster, result: Result, expired: bool) -> None:
+def _hard_error(cluster: Cluster, result: _EntryResult, expired: bool) -> None:
     """No retry on this node; a stop that is impossible, and not replaced by fencing, blocks the resource."""
     if not expired and result.entry.task == "stop" and not can_fence(cluster, result.node):
         what = f"No further recovery can be attempted for {result.rsc.id} because stop on {result.node.name} failed"
@@ -160,7 +156,7 @@ def _hard_error(cluster: Cluster, result: Result, expired: bool) -> None:
     result.status = e.ERROR_HARD
 
 
-def _skip_expired(cluster: Cluster, result: Result, original_rc: int) -> bool:
+def _skip_expired(cluster: Cluster, result: _EntryResult, original_rc: int) -> bool:
     """Whether an expired entry can be ignored."""
     rsc, entry = result.rsc, result.entry
     if result.masked and original_rc != entry.target_rc:
@@ -170,21 +166,17 @@ def _skip_expired(cluster: Cluster, result: Result, original_rc: int) -> bool:
     if result.rc == entry.target_rc:
         return False
     if entry.interval_ms == 0:
-        cluster.tell(
-            notice("scheduler.expired", f"history entry {entry.id} on {result.node.name} is ignored", "its failure expired")
-        )
-        return True
-    if result.node.online and not result.node.unclean:
-        cluster.tell(
-            notice("scheduler.expired", f"{entry.task} of {rsc.id} on {result.node.name} is rescheduled", "its failure expired")
-        )
+        what = f"history entry {entry.id} on {result.node.name} is ignored"
+    elif result.node.online and not result.node.unclean:
+        what = f"{entry.task} of {rsc.id} on {result.node.name} is rescheduled"
         cluster.expired.add(entry)
-        return True
+    else:
+        return False
+    cluster.tell(notice("scheduler.expired", what, "its failure expired"))
+    return True
 
-    return False
 
-
-def _mask_probe_failure(cluster: Cluster, result: Result, original_rc: int, walk: Walk) -> None:
+def _mask_probe_failure(cluster: Cluster, result: _EntryResult, original_rc: int, walk: HistoryWalk) -> None:
     rsc, node = result.rsc, result.node
     ban = rsc if rsc.unique else rsc.top()
     cluster.tell(notice("scheduler.probe", f"the probe of {rsc.id} on {node.name} counts as 'not running'", f"rc {original_rc}"))
@@ -193,23 +185,15 @@ def _mask_probe_failure(cluster: Cluster, result: Result, original_rc: int, walk
     add_location(cluster, ban, node, -INFINITY, "masked-probe-failure")
 
 
-def _failure_is_newer(entry: HistoryEntry, failure: HistoryEntry | None) -> bool:
-    return (
-        failure is not None
-        and failure.task == entry.task
-        and failure.interval_ms == entry.interval_ms
-        and entry.last_change_s >= 0
-        and failure.last_change_s >= entry.last_change_s
-    )
-
-
-def _pending(cluster: Cluster, result: Result, walk: Walk) -> None:
+def _pending(cluster: Cluster, result: _EntryResult, walk: HistoryWalk) -> None:
     rsc, entry = result.rsc, result.entry
-    if _failure_is_newer(entry, walk.last_failure):
-        return
+    failure = walk.last_failure
+    is_same = failure is not None and (failure.task, failure.interval_ms) == (entry.task, entry.interval_ms)
+    if failure is not None and is_same and 0 <= entry.last_change_s <= failure.last_change_s:
+        return  # it has failed since
     if entry.task == "start":
         rsc.start_pending = True
-        set_active(rsc)
+        _set_active(rsc)
     elif entry.task == "promote":
         rsc.role = Role.PROMOTED
     elif entry.task == "migrate_to" and result.node.unclean:
@@ -221,12 +205,12 @@ def _pending(cluster: Cluster, result: Result, walk: Walk) -> None:
         rsc.pending_node = result.node
 
 
-def set_active(rsc: Resource) -> None:
+def _set_active(rsc: Resource) -> None:
     """The role of a resource that is known to be active only."""
     rsc.role = Role.UNPROMOTED if rsc.top().promotable else Role.STARTED
 
 
-def _apply_success(cluster: Cluster, result: Result, rc: int, walk: Walk) -> None:
+def _apply_success(cluster: Cluster, result: _EntryResult, rc: int, walk: HistoryWalk) -> None:
     """The role after a successful operation; it may also end an earlier failure."""
     rsc, entry = result.rsc, result.entry
     clears = False
@@ -239,7 +223,7 @@ def _apply_success(cluster: Cluster, result: Result, rc: int, walk: Walk) -> Non
             case "monitor":
                 clears = walk.last_failure is not None and entry.key == walk.last_failure.key
                 if rsc.role < Role.STARTED:
-                    set_active(rsc)
+                    _set_active(rsc)
             case "start" | "migrate_from":
                 rsc.role, clears = Role.STARTED, True
             case "stop":
@@ -249,11 +233,9 @@ def _apply_success(cluster: Cluster, result: Result, rc: int, walk: Walk) -> Non
             case "demote":
                 rsc.role, clears = Role.UNPROMOTED, walk.on_fail == OnFail.DEMOTE
             case "migrate_to":
-                migrate_to_succeeded(cluster, rsc, result.node, entry)
+                _migrate_to_succeeded(cluster, rsc, result.node, entry)
             case _ if rsc.role < Role.STARTED:
-                set_active(rsc)
-            case _:
-                pass
+                _set_active(rsc)
 
     stays = walk.on_fail in (OnFail.STOP, OnFail.BAN, OnFail.STANDBY, OnFail.FENCE)
     # With a reconnect interval, a connection starts again only when its failure is cleared.
@@ -264,7 +246,7 @@ def _apply_success(cluster: Cluster, result: Result, rc: int, walk: Walk) -> Non
         rsc.next_role = Role.UNKNOWN
 
 
-def _handling(cluster: Cluster, result: Result) -> tuple[OnFail, Role]:
+def _handling(cluster: Cluster, result: _EntryResult) -> tuple[OnFail, Role]:
     rsc, entry = result.rsc, result.entry
     config = find_config(rsc, entry.task, entry.interval_ms, include_disabled=True)
     meta = action_meta(cluster, rsc, result.node, entry.task, entry.interval_ms, config)
@@ -272,7 +254,7 @@ def _handling(cluster: Cluster, result: Result) -> tuple[OnFail, Role]:
     return on_fail, role_after_failure(rsc, entry.task, on_fail)
 
 
-def _agent_missing(cluster: Cluster, result: Result, walk: Walk) -> None:
+def _agent_missing(cluster: Cluster, result: _EntryResult, walk: HistoryWalk) -> None:
     on_fail, role = _handling(cluster, result)
     if on_fail == OnFail.IGNORE:
         walk.on_fail = OnFail.BAN
@@ -281,7 +263,7 @@ def _agent_missing(cluster: Cluster, result: Result, walk: Walk) -> None:
     _apply_failure(cluster, result, on_fail, role, walk)
 
 
-def _apply_error(cluster: Cluster, result: Result, walk: Walk) -> None:
+def _apply_error(cluster: Cluster, result: _EntryResult, walk: HistoryWalk) -> None:
     rsc, connection = result.rsc, result.node.remote
     if result.status == e.NOT_CONNECTED and result.node.kind == "remote" and connection is not None and connection.managed:
         # Should not be possible with a connection that works.
@@ -310,39 +292,38 @@ def _apply_error(cluster: Cluster, result: Result, walk: Walk) -> None:
         add_location(cluster, parent, None, -INFINITY, "fatal-error")
 
 
-def _said(result: Result) -> str:
+def _said(result: _EntryResult) -> str:
     """The agent's result: the meaning of its code, and its reason if it gave one."""
     text = RESULT_TEXT.get(result.rc, "Unknown exit status")
     return f"{text}: {result.entry.exit_reason}" if result.entry.exit_reason else text
 
 
-def _apply_failure(cluster: Cluster, result: Result, on_fail: OnFail, role: Role, walk: Walk) -> None:
+def _apply_failure(cluster: Cluster, result: _EntryResult, on_fail: OnFail, role: Role, walk: HistoryWalk) -> None:
     rsc, node, entry = result.rsc, result.node, result.entry
     if cluster.symmetric or result.rc != e.RC_NOT_INSTALLED:
         task = "probe" if entry.is_probe else entry.task
         what = f"Unexpected result ({_said(result)}) was recorded for {task} of {rsc.id} on {node.name}"
         cluster.tell(warning("scheduler.failure", what))
+        _record_failure(cluster, result)
 
     walk.last_failure = entry
-    if cluster.symmetric or result.rc != e.RC_NOT_INSTALLED:
-        _record_failure(cluster, result)
     walk.on_fail = max(walk.on_fail, on_fail)
     match entry.task:
         case "stop":
             add_location(cluster, rsc, node, -INFINITY, "__stop_fail__")
         case "migrate_to" | "migrate_from":
-            migration_failed(cluster, rsc, node, entry)
+            _migration_failed(cluster, rsc, node, entry)
         case "promote":
             rsc.role = Role.PROMOTED
+        case "demote" if on_fail == OnFail.BLOCK:
+            rsc.role, rsc.next_role = Role.PROMOTED, Role.STOPPED
         case "demote":
-            _demote_failed(rsc, on_fail, result.rc)
-        case _:
-            pass
+            rsc.role = Role.STOPPED if result.rc == e.RC_NOT_RUNNING else Role.UNPROMOTED
 
     if entry.is_probe and result.rc == e.RC_NOT_INSTALLED:
         rsc.role = Role.STOPPED
     elif rsc.role < Role.STARTED:
-        set_active(rsc)
+        _set_active(rsc)
 
     if role != Role.STARTED and rsc.next_role < role:
         rsc.next_role = role
@@ -351,22 +332,10 @@ def _apply_failure(cluster: Cluster, result: Result, on_fail: OnFail, role: Role
         ban_everywhere(cluster, rsc if parent.unique else parent, "on-fail")
 
 
-def _demote_failed(rsc: Resource, on_fail: OnFail, rc: int) -> None:
-    if on_fail == OnFail.BLOCK:
-        rsc.role = Role.PROMOTED
-        rsc.next_role = Role.STOPPED
-    else:
-        rsc.role = Role.STOPPED if rc == e.RC_NOT_RUNNING else Role.UNPROMOTED
-
-
-def _record_failure(cluster: Cluster, result: Result) -> None:
+def _record_failure(cluster: Cluster, result: _EntryResult) -> None:
     """Keep a failure for status commands, once per operation and node."""
-    if not result.node.online:
-        return
-    for failure in cluster.failures:
-        if failure.entry.key == result.entry.key and failure.node is result.node:
-            return
-    cluster.failures.append(Failure(result.entry, result.node, result.rsc))
+    if result.node.online and not any(old.entry.key == result.entry.key and old.node is result.node for old in cluster.failures):
+        cluster.failures.append(Failure(result.entry, result.node, result.rsc))
 
 
 RC_UNKNOWN = 193
@@ -392,15 +361,14 @@ def _unknown_on(cluster: Cluster, rsc: Resource, node: str) -> bool:
 def _ends(cluster: Cluster, entry: HistoryEntry, node: Node, at: str) -> tuple[str, str] | None:
     """(source, target) of a migration; None unless it names both, and `node` as its source or target."""
     source, target = entry.migrate_source, entry.migrate_target
-    why = ""
     if not source or not target:
         why = "without migrate_source and migrate_target"
-    elif node.name.lower() != (source if at == "source" else target).lower():
-        why = f"because migrate_{at}='{source if at == 'source' else target}' does not match {node.name}"
-    if why or not source or not target:
-        cluster.tell(error("scheduler.migration", f"Ignoring resource history entry {entry.id} {why}"))
-        return None
-    return source, target
+    elif node.name.lower() != (named := source if at == "source" else target).lower():
+        why = f"because migrate_{at}='{named}' does not match {node.name}"
+    else:
+        return source, target
+    cluster.tell(error("scheduler.migration", f"Ignoring resource history entry {entry.id} {why}"))
+    return None
 
 
 def _state_changed_after(cluster: Cluster, rsc_id: str, node: str, entry: HistoryEntry) -> bool:
@@ -425,7 +393,7 @@ def _newer_state(
     return monitor is not None and monitor.rc == e.RC_NOT_RUNNING and monitor.status == e.DONE and newer(monitor, entry) > 0
 
 
-def migrate_to_succeeded(cluster: Cluster, rsc: Resource, node: Node, entry: HistoryEntry) -> None:
+def _migrate_to_succeeded(cluster: Cluster, rsc: Resource, node: Node, entry: HistoryEntry) -> None:
     """migrate_to succeeded on the source: the state depends on whether migrate_from followed on the target."""
     ends = _ends(cluster, entry, node, "source")
     if ends is None:
@@ -475,7 +443,7 @@ def _fail(rsc: Resource) -> None:
     rsc.migratable = False
 
 
-def migration_failed(cluster: Cluster, rsc: Resource, node: Node, entry: HistoryEntry) -> None:
+def _migration_failed(cluster: Cluster, rsc: Resource, node: Node, entry: HistoryEntry) -> None:
     """migrate_to failed on the source, or migrate_from on the target: the resource may be active on the other side (as well),
     unless a newer entry shows that it is not."""
     leaving = entry.task == "migrate_to"
@@ -515,10 +483,8 @@ def add_running(cluster: Cluster, rsc: Resource, node: Node, failed: bool) -> No
 
     if not rsc.managed:
         add_location(cluster, rsc, node, INFINITY, "not_managed_default")
-        parent = rsc.parent
-        while parent is not None:
+        for parent in lineage(rsc)[1:]:
             parent.active_nodes.append(node)
-            parent = parent.parent
         return
 
     if rsc.variant == Variant.PRIMITIVE and active_count(rsc) > 1:
@@ -531,11 +497,8 @@ def _active_twice(cluster: Cluster, rsc: Resource) -> None:
     if rsc.multiple_active == MultipleActive.STOP_ONLY:
         ban_everywhere(cluster, rsc, "multiple-active")
     elif rsc.multiple_active == MultipleActive.BLOCK:
-        blocked = [rsc]
         parent = rsc.parent
-        together = parent is not None and parent.variant in (Variant.GROUP, Variant.BUNDLE)
-        if together and parent is not None and parent.multiple_active == MultipleActive.BLOCK:
-            blocked += parent.children
-        for one in blocked:
+        together = parent is not None and parent.variant != Variant.CLONE and parent.multiple_active == MultipleActive.BLOCK
+        for one in (rsc, *(parent.children if parent is not None and together else ())):
             one.managed = False
             one.blocked = True

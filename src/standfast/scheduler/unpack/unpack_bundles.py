@@ -74,15 +74,8 @@ def unpack_bundle(cluster: Cluster, bundle: Resource, unpack_resource: UnpackRes
 
     promoted_max = max(0, int_or(container.get("promoted-max"), 0))
     replicas = promoted_max if container.get("replicas") is None and promoted_max > 0 else int_or(container.get("replicas"), 1)
-    config = _Config(
-        bundle,
-        unpack_resource,
-        str(container.tag),
-        container,
-        bundle.xml.find("network"),
-        max(1, min(MAX_REPLICAS, replicas)),
-        max(1, int_or(container.get("replicas-per-host"), 1)),
-    )
+    replicas, per_host = max(1, min(MAX_REPLICAS, replicas)), max(1, int_or(container.get("replicas-per-host"), 1))
+    config = _Config(bundle, unpack_resource, str(container.tag), container, bundle.xml.find("network"), replicas, per_host)
     if config.per_host == 1:
         bundle.unique = False
     _read_ports(cluster, config)
@@ -239,31 +232,22 @@ def _implicit(cluster: Cluster, config: _Config, element: etree._Element) -> Res
     return made
 
 
-def _sanitized(name: str) -> str:
-    return name.replace(":", ".").replace("#", ".")
-
-
-def _primitive_xml(name: str, kind: str) -> etree._Element:
-    made = etree.Element("primitive")
-    made.attrib.update({"id": name, "class": "ocf", "provider": "heartbeat", "type": kind})
-    return made
-
-
-def _address_xml(config: _Config, offset: int, address: str) -> etree._Element:
-    bundle = config.bundle
-    name = _sanitized(f"{bundle.id}-ip-{address}")
-    made = _primitive_xml(name, "IPaddr2")
-    values = {"ip": address, "nic": config.net("host-interface"), "cidr_netmask": config.net("host-netmask") or "32"}
-    new_set(made, "instance_attributes", f"{bundle.id}-attributes-{offset}", values)
+def _primitive_xml(config: _Config, offset: int, name: str, agent: str, values: dict[str, str | None]) -> etree._Element:
+    """A replica's address or container, as if it were configured."""
+    name = f"{config.bundle.id}-{name}".replace(":", ".").replace("#", ".")
+    made = etree.Element("primitive", {"id": name, "class": "ocf", "provider": "heartbeat", "type": agent})
+    new_set(made, "instance_attributes", f"{config.bundle.id}-attributes-{offset}", values)
     new_op(etree.SubElement(made, "operations"), name, "monitor", "60s", None)
     return made
 
 
+def _address_xml(config: _Config, offset: int, address: str) -> etree._Element:
+    values = {"ip": address, "nic": config.net("host-interface"), "cidr_netmask": config.net("host-netmask") or "32"}
+    return _primitive_xml(config, offset, f"ip-{address}", "IPaddr2", values)
+
+
 def _container_xml(config: _Config, offset: int, address: str | None, inside: bool) -> etree._Element:
-    bundle = config.bundle
-    name = _sanitized(f"{bundle.id}-{config.agent}-{offset}")
-    made = _primitive_xml(name, config.agent)
-    own = [f"{mount.source}/{bundle.id}-{offset}" for mount in config.mounts if mount.own]
+    own = [f"{mount.source}/{config.bundle.id}-{offset}" for mount in config.mounts if mount.own]
     values = {
         "image": config.container.get("image"),
         "allow_pull": "true",
@@ -275,9 +259,7 @@ def _container_xml(config: _Config, offset: int, address: str | None, inside: bo
         # This monitors only whether the container runs: what runs inside has its own monitors.
         "monitor_cmd": "/bin/true",
     }
-    new_set(made, "instance_attributes", f"{bundle.id}-attributes-{offset}", values)
-    new_op(etree.SubElement(made, "operations"), name, "monitor", "60s", None)
-    return made
+    return _primitive_xml(config, offset, f"{config.agent}-{offset}", config.agent, values)
 
 
 def _run_options(config: _Config, offset: int, address: str | None) -> str:

@@ -1,12 +1,7 @@
-"""Nodes, remote nodes and cluster options, read from the CIB.
+"""Cluster options, nodes with their attributes, and tags, read from the configuration.
 
-Nodes, their attributes, and tags of the configuration.
-
-Pacemaker Remote nodes: hosts, guests and bundle replicas that are reached through a connection resource.
-
-Their state is that of their connection, which must be unpacked before they are (Pacemaker: lib/pengine/remote.c and unpack.c).
-
-Cluster options: read with rules, checked, and converted for the phases.
+Pacemaker Remote nodes are hosts, guests and bundle replicas that are reached through a connection resource. Their state is that
+of their connection, which must be unpacked before they are (Pacemaker: lib/pengine/remote.c and unpack.c).
 """
 
 from __future__ import annotations
@@ -65,11 +60,7 @@ def add_node(cluster: Cluster, node_id: str, name: str, kind: str) -> Node:
     node = Node(name, node_id, kind)
     node.attrs["#kind"] = "remote" if kind == "remote" else "cluster"
     key = name_key(name)
-    place = len(cluster.nodes)
-    for index, other in enumerate(cluster.nodes):
-        if name_key(other.name) > key:
-            place = index
-            break
+    place = next((index for index, other in enumerate(cluster.nodes) if name_key(other.name) > key), len(cluster.nodes))
     cluster.nodes.insert(place, node)
     cluster.nodes_by_id.setdefault(node_id.lower(), node)
     cluster.nodes_by_name.setdefault(name.lower(), node)
@@ -120,16 +111,6 @@ def unpack_tags(cluster: Cluster) -> None:
                 refs.append(ref_id)
 
 
-_GUEST_OPTIONS = (
-    "remote-node",
-    "remote-addr",
-    "remote-port",
-    "remote-connect-timeout",
-    "remote-allow-migrate",
-    "is-managed",
-)
-
-
 def is_connection(element: etree._Element) -> bool:
     """Whether an element is an ocf:pacemaker:remote primitive, the connection to a node."""
     agent = tuple((element.get(name) or "").lower() for name in ("class", "provider", "type"))
@@ -161,8 +142,7 @@ def connection_xml(
     timeout: str | None = None,
 ) -> etree._Element:
     """The connection that a guest or bundle node implies, as if it were configured."""
-    made = etree.Element("primitive")
-    made.attrib.update({"id": name, "class": "ocf", "provider": "pacemaker", "type": "remote"})
+    made = etree.Element("primitive", {"id": name, "class": "ocf", "provider": "pacemaker", "type": "remote"})
     meta = {"internal_rsc": "true", "container": container, "allow-migrate": migrate, "is-managed": managed}
     new_set(made, "meta_attributes", f"{name}-meta_attributes", meta)
     if address or port:
@@ -195,27 +175,12 @@ def _ensure_node(cluster: Cluster, name: str | None) -> None:
 
 def _guest(cluster: Cluster, element: etree._Element, implied: list[etree._Element]) -> None:
     """A resource whose meta-attribute remote-node makes it a guest node's host. Rules and references are ignored."""
-    values: dict[str, str] = {}
-    for pair in element.iterfind("meta_attributes/nvpair"):
-        if pair.get("name") in _GUEST_OPTIONS:
-            values[pair.get("name") or ""] = pair.get("value") or ""
-
-    name = values.get("remote-node")
-    if not name:
-        return
-
-    implied.append(
-        connection_xml(
-            name,
-            element.get("id") or "",
-            values.get("remote-addr"),
-            values.get("remote-port"),
-            values.get("remote-allow-migrate"),
-            values.get("is-managed"),
-            values.get("remote-connect-timeout", "60s"),
-        )
-    )
-    _ensure_node(cluster, name)
+    values = {pair.get("name"): pair.get("value") or "" for pair in element.iterfind("meta_attributes/nvpair")}
+    if name := values.get("remote-node"):
+        address, port, migrate = (values.get(f"remote-{option}") for option in ("addr", "port", "allow-migrate"))
+        managed, timeout = values.get("is-managed"), values.get("remote-connect-timeout", "60s")
+        implied.append(connection_xml(name, element.get("id") or "", address, port, migrate, managed, timeout))
+        _ensure_node(cluster, name)
 
 
 def link_launcher(cluster: Cluster, rsc: Resource) -> None:
@@ -325,15 +290,8 @@ def leave_alone(cluster: Cluster, rsc: Resource) -> None:
     rsc.managed = False
     rsc.meta["is-managed"] = "false"
     what = "bundles" if rsc.variant == Variant.BUNDLE else "connections to remote and guest nodes"
-    cluster.tell(
-        error(
-            "scheduler.not-managed",
-            f"{rsc.id} is left alone",
-            f"a member of the cluster runs a release that knows no {what}",
-            "crm cluster upgrade shows which",
-            where=rsc.id,
-        )
-    )
+    why = f"a member of the cluster runs a release that knows no {what}"
+    cluster.tell(error("scheduler.not-managed", f"{rsc.id} is left alone", why, "crm cluster upgrade shows which", where=rsc.id))
 
 
 DEPRECATED = {
@@ -353,14 +311,8 @@ def unpack_config(cluster: Cluster) -> None:
     if configuration is not None:
         cluster.rsc_defaults = list(configuration.iterchildren("rsc_defaults"))[:1]
         cluster.op_defaults = list(configuration.iterchildren("op_defaults"))[:1]
-        nvpairs(
-            cluster,
-            configuration.find("crm_config"),
-            "cluster_property_set",
-            Subject(),
-            cluster.raw_options,
-            first_id="cib-bootstrap-options",
-        )
+        options = configuration.find("crm_config")
+        nvpairs(cluster, options, "cluster_property_set", Subject(), cluster.raw_options, first_id="cib-bootstrap-options")
 
     for name, (old_names, default, kind) in OPTIONS.items():
         value = next((cluster.raw_options[n] for n in (name, *old_names) if n in cluster.raw_options), None)
@@ -417,25 +369,16 @@ def _derive(cluster: Cluster) -> None:
     cluster.shutdown_lock_ms = interval_ms(cluster.option("shutdown-lock-limit")) if cluster.shutdown_lock else 0
     cluster.node_pending_ms = interval_ms(cluster.option("node-pending-timeout"))
     cluster.fence_remote_without_quorum = cluster.flag("fence-remote-without-quorum")
-    action = cluster.option("fencing-action")
-    cluster.fencing_action = action
-    if action == "poweroff":
+    cluster.fencing_action = cluster.option("fencing-action")
+    if cluster.fencing_action == "poweroff":
         cluster.fencing_action = "off"
-        what = (
-            "Support for fencing-action of 'poweroff' is deprecated and will be removed in a future release (use 'off' instead)"
-        )
-        cluster.tell(warning("scheduler.deprecated", what))
+        what = "Support for fencing-action of 'poweroff' is deprecated and will be removed in a future release"
+        cluster.tell(warning("scheduler.deprecated", f"{what} (use 'off' instead)"))
 
 
 def _derive_policy(cluster: Cluster) -> None:
     value = cluster.option("no-quorum-policy")
-    cluster.policy = {
-        "ignore": QuorumPolicy.IGNORE,
-        "freeze": QuorumPolicy.FREEZE,
-        "demote": QuorumPolicy.DEMOTE,
-        "fence": QuorumPolicy.FENCE,
-        "suicide": QuorumPolicy.FENCE,
-    }.get(value, QuorumPolicy.STOP)
+    cluster.policy = QuorumPolicy.FENCE if value == "suicide" else QuorumPolicy[value.upper()]
     if cluster.policy == QuorumPolicy.IGNORE and not cluster.quorate and _is_out_of_cluster(cluster.root):
         cluster.policy = QuorumPolicy.STOP  # its Corosync or etcd is away, so other nodes act: none of them is dead
     if cluster.policy != QuorumPolicy.FENCE:
@@ -458,10 +401,6 @@ def _derive_health(cluster: Cluster) -> None:
     if strategy in ("progressive", "custom"):
         scores = {colour: parse_score(cluster.option(f"node-health-{colour}")) or 0 for colour in ("red", "yellow", "green")}
     else:
-        ban = -INFINITY
-        scores = {
-            "red": ban if strategy != "none" else 0,
-            "yellow": ban if strategy == "only-green" else 0,
-            "green": 0,
-        }
+        red, yellow = -INFINITY if strategy != "none" else 0, -INFINITY if strategy == "only-green" else 0
+        scores = {"red": red, "yellow": yellow, "green": 0}
     cluster.health_scores = scores

@@ -12,7 +12,7 @@ from standfast.base.report import error, warning
 from standfast.scheduler.actions.operation_settings import rsc_params
 from standfast.scheduler.cluster_options import BAD_VALUE, Role, int_or, interval_ms, is_true, parse_bool, parse_role
 from standfast.scheduler.flags_and_records import CloneData, MultipleActive, QuorumPolicy
-from standfast.scheduler.memory import Cluster, Resource, Variant, walk
+from standfast.scheduler.memory import Cluster, Resource, Variant, lineage, walk
 from standfast.scheduler.placement.score_changes import add_location, allow_everywhere
 from standfast.scheduler.rules import Subject, find_element, nvpairs, resolve
 from standfast.scheduler.unpack.unpack_bundles import unpack_bundle
@@ -32,12 +32,9 @@ VARIANTS = {
     "bundle": Variant.BUNDLE,
 }
 MAX_INSTANCES = 1000
-_MULTIPLE = {
-    "stop_start": MultipleActive.STOP_START,
-    "stop_only": MultipleActive.STOP_ONLY,
-    "block": MultipleActive.BLOCK,
-    "stop_unexpected": MultipleActive.STOP_UNEXPECTED,
-}
+
+
+_MULTIPLE = {policy.name.lower(): policy for policy in MultipleActive}
 
 
 def unpack_resources(cluster: Cluster) -> None:
@@ -48,7 +45,9 @@ def unpack_resources(cluster: Cluster) -> None:
         if not isinstance(element.tag, str):
             continue
         if (skipped := cluster.skipped.resources.get(element)) is not None:
-            _skip(cluster, skipped)
+            cluster.resources.append(skipped)  # it keeps its place in the order, and its ids
+            for name in () if skipped.settled is None else skipped.settled.names:
+                cluster.by_id.setdefault(name, skipped)
             continue
         cluster.notes.about = element
         rsc_id = element.get("id")
@@ -72,22 +71,12 @@ def unpack_resources(cluster: Cluster) -> None:
 
     cluster.resources.sort(key=attrgetter("priority"), reverse=True)
     if cluster.fencing_enabled and not cluster.have_fencing:
-        cluster.tell(
-            error(
-                "scheduler.no-fencing",
-                "Resource start-up disabled since no fencing resources have been defined. Either configure some or "
-                "disable fencing with the fencing-enabled option. NOTE: Clusters with shared data need fencing to ensure "
-                "data integrity.",
-                remedy="crm configure primitive ... stonith:..., or disable fencing: property stonith-enabled=false",
-            )
+        what = (
+            "Resource start-up disabled since no fencing resources have been defined. Either configure some or disable fencing "
+            "with the fencing-enabled option. NOTE: Clusters with shared data need fencing to ensure data integrity."
         )
-
-
-def _skip(cluster: Cluster, skipped: Resource) -> None:
-    """A skipped resource keeps its place in the order, and its ids."""
-    cluster.resources.append(skipped)
-    for name in () if skipped.settled is None else skipped.settled.names:
-        cluster.by_id.setdefault(name, skipped)
+        remedy = "crm configure primitive ... stonith:..., or disable fencing: property stonith-enabled=false"
+        cluster.tell(error("scheduler.no-fencing", what, remedy=remedy))
 
 
 def unpack_resource(
@@ -129,7 +118,9 @@ def unpack_resource(
 
 def _read_settings(cluster: Cluster, rsc: Resource) -> None:
     """Operations and meta attributes, and what follows from them."""
-    _read_operations(cluster, rsc)
+    operations = rsc.xml.find("operations")
+    if operations is not None and (resolved := resolve(cluster, operations)) is not None:
+        rsc.ops_xml = list(resolved.iterchildren("op"))
     _read_meta(cluster, rsc)
     _set_flags(cluster, rsc)
     if not cluster.connects and (rsc.variant == Variant.BUNDLE or (rsc.connection and rsc.managed)):
@@ -162,13 +153,13 @@ def _read_variant(cluster: Cluster, rsc: Resource, number: str | None) -> bool:
     if rsc.variant == Variant.GROUP:
         return _read_members(cluster, rsc, number)
     if rsc.variant == Variant.CLONE:
-        return (rsc.parent is None or rsc.parent.variant == Variant.BUNDLE) and unpack_clone(cluster, rsc)
+        return (rsc.parent is None or rsc.parent.variant == Variant.BUNDLE) and _unpack_clone(cluster, rsc)
     if rsc.variant == Variant.BUNDLE:
         return rsc.parent is None and unpack_bundle(cluster, rsc, unpack_resource)
     standard = rsc.meta.get("class", "").lower()
     top = rsc.top()
     if top.clone is not None and rsc.unique and standard not in ("ocf", "stonith"):
-        force_anonymous(cluster, top, rsc)
+        _force_anonymous(cluster, top, rsc)
     if top.promotable and standard != "ocf":
         what = f"Resource {rsc.id} is of type {standard} and therefore cannot be used as a promotable clone resource"
         cluster.tell(error("scheduler.resource", what, where=rsc.id))
@@ -176,7 +167,7 @@ def _read_variant(cluster: Cluster, rsc: Resource, number: str | None) -> bool:
     return True
 
 
-def unpack_clone(cluster: Cluster, clone: Resource) -> bool:
+def _unpack_clone(cluster: Cluster, clone: Resource) -> bool:
     """A clone's numbers and its instances; False if it can't be used."""
     child = next((c for c in clone.xml if c.tag in ("primitive", "group")), None)
     if child is None:
@@ -210,8 +201,7 @@ def unpack_clone(cluster: Cluster, clone: Resource) -> bool:
 
 def create_instance(cluster: Cluster, clone: Resource) -> Resource | None:
     """One more instance; beyond clone-max it is only made for the history."""
-    data = clone.clone
-    assert data is not None
+    data = clone.clone_data()
     removed = data.total >= data.max
     instance = unpack_resource(cluster, data.child, clone, number=str(data.total))
     if instance is None:
@@ -225,10 +215,9 @@ def create_instance(cluster: Cluster, clone: Resource) -> Resource | None:
     return instance
 
 
-def force_anonymous(cluster: Cluster, clone: Resource, instance: Resource) -> None:
+def _force_anonymous(cluster: Cluster, clone: Resource, instance: Resource) -> None:
     """Agents of some classes can't distinguish instances: their clones are anonymous."""
-    data = clone.clone
-    assert data is not None
+    data = clone.clone_data()
     what = (
         f"Ignoring globally-unique for {clone.id} because {instance.meta.get('class', '')} resources such as {instance.id} "
         "can be used only as anonymous clones"
@@ -296,18 +285,8 @@ def _expand_template(cluster: Cluster, element: etree._Element) -> etree._Elemen
 
 
 def _template_key(op: etree._Element) -> tuple[str, str]:
-    role = op.get("role")
-    if role is None or role.lower() in ("started", "unpromoted", "slave"):
-        role = ""
-    return op.get("name") or "", role
-
-
-def _read_operations(cluster: Cluster, rsc: Resource) -> None:
-    operations = rsc.xml.find("operations")
-    if operations is not None:
-        operations = resolve(cluster, operations)
-    if operations is not None:
-        rsc.ops_xml = list(operations.iterchildren("op"))
+    role = op.get("role") or ""
+    return op.get("name") or "", "" if role.lower() in ("started", "unpromoted", "slave") else role
 
 
 def _read_meta(cluster: Cluster, rsc: Resource) -> None:
@@ -319,10 +298,8 @@ def _read_meta(cluster: Cluster, rsc: Resource) -> None:
     subject = Subject(agent=(get("class") or "", get("provider") or "", get("type") or ""))
     nvpairs(cluster, rsc.xml, "meta_attributes", subject, meta)
     inherited: dict[str, str] = {}
-    ancestor = rsc.parent
-    while ancestor is not None:
+    for ancestor in lineage(rsc)[1:]:
         nvpairs(cluster, ancestor.xml, "meta_attributes", subject, inherited)
-        ancestor = ancestor.parent
     _inherit(meta, inherited)
     for section in cluster.rsc_defaults:
         nvpairs(cluster, section, "meta_attributes", subject, meta)

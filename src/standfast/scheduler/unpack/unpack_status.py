@@ -16,7 +16,7 @@ from standfast.scheduler.memory import Cluster, Node, Resource, Variant, op_key,
 from standfast.scheduler.placement.score_changes import add_location
 from standfast.scheduler.unpack.fail_counts import base_name
 from standfast.scheduler.unpack.history_entries import History
-from standfast.scheduler.unpack.history_results import Walk, add_running, unpack_entry
+from standfast.scheduler.unpack.history_results import HistoryWalk, add_running, unpack_entry
 from standfast.scheduler.unpack.unpack_nodes import (
     add_node,
     determine_online,
@@ -35,10 +35,10 @@ def unpack_status(cluster: Cluster) -> None:
     cluster.known.keep_only(states)
     for state in states:
         _unpack_state(cluster, state)
-        read_node_history(cluster, state)
+        _read_node_history(cluster, state)
 
     cluster.notes.general = 0  # the reports so far are repeated in every run
-    plain = plain_resources(cluster)
+    plain = _plain_resources(cluster)
     while _unpack_histories(cluster, states, plain, everything=False):
         pass
     _unpack_histories(cluster, states, plain, everything=cluster.fencing_enabled)
@@ -76,7 +76,7 @@ def _unpack_histories(
             determine_online(node)
             read_remote_state(cluster, node, state)
         node.unpacked = True
-        unpack_node_history(cluster, node, plain)
+        _unpack_node_history(cluster, node, plain)
         progress = True
 
     return progress
@@ -186,15 +186,13 @@ def _online_with_fencing(cluster: Cluster, state: etree._Element, node: Node, me
         if _pending_too_long(cluster, member, online):
             fence_node(cluster, node, "peer pending timed out on joining the process group")
         elif member > 0 or online > 0:
-            node.standby = True
-            node.pending = True
+            node.standby = node.pending = True
     elif member <= 0:
         fence_node(cluster, node, "peer is no longer part of the cluster", priority_delay=True)
     elif online <= 0:
         fence_node(cluster, node, "peer process is no longer available")
     elif join in ("pending", "down"):
-        node.standby = True
-        node.pending = True
+        node.standby = node.pending = True
     elif join != "member":
         fence_node(cluster, node, "peer was in an unknown state")
 
@@ -219,13 +217,11 @@ def _pending_too_long(cluster: Cluster, member: int, online: int) -> bool:
         return False
     cluster.now_matters()  # a member since "true" is one since now
     deadline = member + ms_to_s(cluster.node_pending_ms)
-    if cluster.now_s >= deadline:
-        return True
     cluster.recheck(deadline)
-    return False
+    return cluster.now_s >= deadline
 
 
-def unpack_node_history(cluster: Cluster, node: Node, plain: dict[str | None, Resource]) -> None:
+def _unpack_node_history(cluster: Cluster, node: Node, plain: dict[str | None, Resource]) -> None:
     """Every `lrm_resource` of a node's state."""
     before = cluster.numbers_before
     is_removed_launched = False
@@ -259,7 +255,7 @@ def _link_removed(cluster: Cluster, node: Node) -> None:
             launcher.launched.append(rsc)
 
 
-def plain_resources(cluster: Cluster) -> dict[str | None, Resource]:
+def _plain_resources(cluster: Cluster) -> dict[str | None, Resource]:
     """The primitives, by id, for which a probe that found nothing means only that they are stopped there: no
     instances, nothing in a bundle, no connections, nothing whose failures expire or whose role is limited."""
     if cluster.shutdown_lock:
@@ -274,7 +270,7 @@ def plain_resources(cluster: Cluster) -> dict[str | None, Resource]:
     }
 
 
-def read_node_history(cluster: Cluster, state: etree._Element) -> None:
+def _read_node_history(cluster: Cluster, state: etree._Element) -> None:
     """Parse a node's entries. All nodes' must be known before any is applied: migrations look at both ends, and a removed
     connection's node is only found in histories."""
     node = cluster.nodes_by_id.get((state.get("id") or "").lower()) or cluster.find_node(state.get("uname"))
@@ -310,7 +306,7 @@ def _unpack_history(cluster: Cluster, node: Node, history: History) -> Resource 
         _unpack_lock(cluster, element, rsc, node)
     saved = rsc.role
     rsc.role = Role.UNKNOWN
-    walk = Walk()
+    walk = HistoryWalk()
     for entry in history.ordered:
         unpack_entry(cluster, rsc, node, entry, walk)
     if history.repeats:
@@ -377,9 +373,7 @@ def _anonymous_instance(cluster: Cluster, node: Node, clone: Resource, name: str
 
     if found is None and not skip_free:
         found = free
-    data = clone.clone
-    assert data is not None
-    universal = data.max == len(cluster.nodes) or node.launcher is not None
+    universal = clone.clone_data().max == len(cluster.nodes) or node.launcher is not None
     if found is not None and not found.needs_fencing and (not node.online or node.unclean) and not universal:
         # It must not replace an instance that can run.
         found = None
@@ -393,10 +387,7 @@ def _anonymous_instance(cluster: Cluster, node: Node, clone: Resource, name: str
 
 def _removed_resource(cluster: Cluster, element: etree._Element) -> Resource | None:
     """A resource in the history that was removed from the configuration: stopped, unless stop-removed-resources is false."""
-    copied = etree.Element("primitive")
-    for name, value in element.attrib.items():
-        copied.set(name, value)
-    rsc = unpack_resource(cluster, copied, None, removed=True)
+    rsc = unpack_resource(cluster, etree.Element("primitive", dict(element.items())), None, removed=True)
     if rsc is None:
         return None
     if rsc.connection:
@@ -429,14 +420,9 @@ def _unpack_lock(cluster: Cluster, element: etree._Element, rsc: Resource, node:
 def _note_recurring(cluster: Cluster, rsc: Resource, node: Node, history: History) -> None:
     """Actions for recurring operations that run already, so that later phases find them."""
     start, stop = history.active_range
-    if not node.online:
-        return
-    for index, entry in enumerate(history.ordered):
-        if (start < stop and index <= stop) or index < start:
-            continue
-        if entry.interval_ms == 0 or entry.raw_status == "-1":
-            continue
-        get_action(cluster, rsc, entry.task, node, optional=True, interval_ms=entry.interval_ms)
+    for entry in history.ordered[stop + 1 if start < stop else max(start, 0) :] if node.online else ():
+        if entry.interval_ms and entry.raw_status != "-1":
+            get_action(cluster, rsc, entry.task, node, optional=True, interval_ms=entry.interval_ms)
 
 
 def _apply_state(cluster: Cluster, rsc: Resource, node: Node, on_fail: OnFail) -> None:
@@ -500,8 +486,7 @@ def _apply_on_fail(cluster: Cluster, rsc: Resource, node: Node, on_fail: OnFail,
             fence_node(cluster, node, f"{rsc.id} failed there")
         case OnFail.STANDBY:
             cluster.notes.mark()  # it affects all resources
-            node.standby = True
-            node.standby_onfail = True
+            node.standby = node.standby_onfail = True
         case OnFail.BLOCK:
             rsc.managed = False
             rsc.blocked = True
@@ -517,8 +502,6 @@ def _apply_on_fail(cluster: Cluster, rsc: Resource, node: Node, on_fail: OnFail,
             _restart_container(cluster, rsc, node, active)
         case OnFail.RESET_REMOTE:
             _reset_remote(cluster, rsc, node, active)
-        case OnFail.IGNORE:
-            pass
 
 
 def _restart_container(cluster: Cluster, rsc: Resource, node: Node, active: bool) -> None:
