@@ -20,7 +20,6 @@ import uuid
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
-from ipaddress import ip_address
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -76,12 +75,7 @@ SUPERVISED_GRACE_S = 4.0
 
 def main(subcommand: str, argv: list[str]) -> int:
     """Run `node`, `engine`, `keeper` or `manager` to its end; returns the exit code."""
-    lives: dict[str, Callable[[Start], int]] = {
-        "node": run_node,
-        "engine": run_engine,
-        "keeper": run_keeper,
-        "manager": run_manager,
-    }
+    run = {"node": _run_node, "engine": run_engine, "keeper": _run_keeper, "manager": _run_manager}[subcommand]
     add_variables(os.environ, read_variables())
     paths = paths_of(subcommand, argv)
     if subcommand != "node":
@@ -91,22 +85,20 @@ def main(subcommand: str, argv: list[str]) -> int:
             refuse_on_remote_host(paths.run_dir)
         with only_one(paths.run_dir) if subcommand == "node" else contextlib.nullcontext():
             start = first_start(paths)
-            if paths.is_supervised:
-                return run_supervised(subcommand, lives[subcommand], start)
-            return lives[subcommand](start)
+            return _run_supervised(subcommand, run, start) if paths.is_supervised else run(start)
     except Refused as refusal:
         for report in refusal.reports:
             print(f"standfast {subcommand}: {report.severity}: {report.sentence()}", file=sys.stderr)  # noqa: T201
         return NO_RESTART if refusal.exit_code == EXIT_CONFIG else 1
 
 
-def run_node(start: Start) -> int:
+def _run_node(start: Start) -> int:
     """Both daemons in the foreground, started again when they die. Each is imported before its first fork: the engine is on its
     way to a view while the manager is still being loaded."""
     log = Log(start.config.logging, "MAIN")
     children = [  # what is imported between two forks is not shared: the keeper has nothing to do before the manager
-        Child("keeper", lambda: _life(run_keeper, start) or 1, _import_manager),  # it never ends for good by itself
-        Child("manager", lambda: _life(run_manager, start)),
+        Child("keeper", lambda: _life(_run_keeper, start) or 1, _import_manager),  # it never ends for good by itself
+        Child("manager", lambda: _life(_run_manager, start)),
     ]
     if start.config.own.engine == "embedded":
         children.insert(0, Child("engine", lambda: _life(run_engine, start), _import_engine))
@@ -115,7 +107,7 @@ def run_node(start: Start) -> int:
     return code
 
 
-def run_supervised(name: str, run: Callable[[Start], int], start: Start) -> int:
+def _run_supervised(name: str, run: Callable[[Start], int], start: Start) -> int:
     """The engine or the keeper as its unit has it: back within milliseconds when it dies, however long Python takes to start.
     When the unit is restarted, the former one works until this one is loaded."""
     end, load = {
@@ -173,7 +165,7 @@ def _engine_life(start: Start) -> int | None:
     """One engine, from its files to its end; None where it ended because the others have changed corosync.conf, and this host has
     that now. Raises Refused."""
     from standfast.runtime.engine.corosync_conf_reload import settle_interrupted, take_newer
-    from standfast.runtime.engine.join_host import KeyFiles
+    from standfast.runtime.engine.join_host import KeyFiles, put_aside
 
     source = _config_source(start)
     interrupted = settle_interrupted(source)
@@ -194,8 +186,6 @@ def _engine_life(start: Start) -> int | None:
         take_newer(source, end.newer_file, folder)
     log.report(end.report)
     if end.report.code == "engine.removed":
-        from standfast.runtime.engine.join_host import put_aside
-
         log.report(put_aside((start.paths.config, *(() if keys is None else (keys.path, keys.next)))))
     log.close()
     if end.newer_file is not None:
@@ -212,7 +202,7 @@ def _engine_host(start: Start, source: ConfigSource, keys: KeyFiles | None, fold
     from standfast.runtime.engine.join_host import JoinHost
 
     ring = KeyRing(AuthKey(key_of_text(start.config.totem.key))) if keys is None else keys.ring()
-    engine = Engine(replace(engine_config(start, ring), text=source.text()), os.urandom, _remembered(folder))
+    engine = Engine(replace(_engine_config(start, ring), text=source.text()), os.urandom, _remembered(folder))
     binds = tuple(address for address in _addresses(start.config, start.node) if address is not None)
     reloading = Reloading(start.config, start.node.id, source, log.reconfigure)
     return EngineHost(
@@ -250,7 +240,7 @@ async def _serve(engine_host: EngineHost, start: Start, log: Log) -> Halt:
         names.cancel()
 
 
-def run_keeper(start: Start) -> int:
+def _run_keeper(start: Start) -> int:
     """The failover IPs of this node, and nothing else, until stopped. A second keeper waits until the first one has ended."""
     from standfast.address_keeper import AddressKeeper
     from standfast.runtime.keeper.address_keeper_connection import Holdings
@@ -264,13 +254,8 @@ def run_keeper(start: Start) -> int:
         for report in _protect("address keeper", start):
             log.report(report)
         keeper = AddressKeeper(_peers(start), Holdings(start.paths.run_dir).read())
-        host = AddressKeeperHost(
-            keeper,
-            start.paths.run_dir,
-            log.report,
-            hears_engine=start.config.own.engine == "embedded",
-            ends_when_idle=start.paths.ends_when_idle,
-        )
+        paths, is_embedded = start.paths, start.config.own.engine == "embedded"
+        host = AddressKeeperHost(keeper, paths.run_dir, log.report, hears_engine=is_embedded, ends_when_idle=paths.ends_when_idle)
 
         async def serve() -> bool:
             asyncio.get_running_loop().add_signal_handler(signal.SIGHUP, log.reopen)
@@ -289,7 +274,7 @@ def _start_keeper(paths: Paths) -> None:
     subprocess.Popen(command, env=environment, stdin=subprocess.DEVNULL, start_new_session=True)
 
 
-def run_manager(start: Start) -> int:
+def _run_manager(start: Start) -> int:
     """CIB, decisions, resources and the local API, until stopped."""
     from standfast.runtime.manager.engine_connection import keep_place
 
@@ -297,7 +282,6 @@ def run_manager(start: Start) -> int:
     from standfast.node import Node
     from standfast.runtime.agents.agent_runner import FOLDER, fork_agent_runner, read_left_operations
     from standfast.runtime.keeper.address_keeper_connection import KeeperConnection
-    from standfast.runtime.local_host import forget_start
     from standfast.runtime.manager.manager_process import ManagerHost, read_journal
     from standfast.runtime.manager.scheduler_process import fork_planner
 
@@ -334,7 +318,7 @@ def run_manager(start: Start) -> int:
 
     last = asyncio.run(serve())
     if last.exit_code == 0:
-        forget_start(start.paths.run_dir)
+        local_host.forget_start(start.paths.run_dir)
     log.close()
     if place is not None:
         place.close()
@@ -344,7 +328,6 @@ def run_manager(start: Start) -> int:
 def _node_settings(start: Start, boot: str, left: tuple[LeftOperation, ...], tell: Callable[[Report], None]) -> NodeSettings:
     from standfast.executor.operation_turns import OWN_LIMIT, limit_of
     from standfast.node import NodeSettings
-    from standfast.runtime.local_host import is_node_started, standby_at_start
 
     return NodeSettings(
         id=start.node.id,
@@ -355,8 +338,8 @@ def _node_settings(start: Start, boot: str, left: tuple[LeftOperation, ...], tel
         admin_gid=local_host.group_id(local_host.ADMIN_GROUP),
         left_operations=left,
         agents=_agents(start),
-        is_node_started=is_node_started(start.paths.run_dir),
-        standby_at_start=standby_at_start(start.paths.run_dir, os.environ, tell),
+        is_node_started=local_host.is_node_started(start.paths.run_dir),
+        standby_at_start=local_host.standby_at_start(start.paths.run_dir, os.environ, tell),
         own_action_limit=limit_of(os.environ.get(OWN_LIMIT, "")),
     )
 
@@ -406,11 +389,7 @@ def node_names(start: Start) -> NodeNames:
 def _peers(start: Start) -> tuple[str, ...]:
     """The addresses of the other nodes: their silence proves nothing about this node's own network."""
     others = (node for node in start.config.nodelist if node.id != start.node.id)
-    found = []
-    for _link, address in (place for node in others for place in node.addresses):
-        with contextlib.suppress(ValueError):  # a name that could not be resolved
-            found.append(str(ip_address(address)))
-    return tuple(found)
+    return tuple(address for node in others for _, address in node.addresses if not is_name(address))
 
 
 def _agents(start: Start) -> Settings:
@@ -433,7 +412,7 @@ def _agents(start: Start) -> Settings:
     )
 
 
-def engine_config(start: Start, keys: KeyRing) -> EngineConfig:
+def _engine_config(start: Start, keys: KeyRing) -> EngineConfig:
     """The engine's settings, out of corosync.conf."""
     from standfast.engine.engine_settings import EngineConfig, Times
 
@@ -572,7 +551,7 @@ def _remembered(folder: Path) -> dict[str, bytes]:
 
 def paths_of(subcommand: str, argv: list[str]) -> Paths:
     """Where the files are, by the command line and the environment."""
-    parser = argparse.ArgumentParser(prog=f"standfast {subcommand}", description=run_node.__doc__)
+    parser = argparse.ArgumentParser(prog=f"standfast {subcommand}", description=_run_node.__doc__)
     parser.add_argument("-c", "--config", default=local_files.CONFIG_FILE, metavar="FILE")
     parser.add_argument("--run-dir", default=local_files.RUN_DIR, metavar="DIR")
     parser.add_argument("--state-dir", default=local_files.STATE_DIR, metavar="DIR")

@@ -10,13 +10,13 @@ from typing import Any
 
 from standfast.lab.lab_network import wait_until
 from standfast.openstack import neutron_api
-from standfast.openstack.cloud_reports import Memory, Outcome
+from standfast.openstack.cloud_reports import CloudMemory, RoundOutcome
 from standfast.openstack.neutron_api import Port
 from standfast.openstack.openstack_effects import Json, Reply, Request, Service, read_reply
 from standfast.openstack.reconcile_round import Round
 from standfast.openstack.wanted_addresses import DesiredAddress, DesiredNode, DesiredState
 from standfast.runtime.cloud_worker import Cloud
-from standfast.shell.hosts.openstack_commands import drive
+from standfast.shell.levels.openstack import drive
 
 NODES = ("node-a", "node-b")
 ADDRESSES = ("172.16.0.11", "172.16.0.12")
@@ -150,9 +150,9 @@ class OwnNetwork(OpenStackLab):
         return self.owner.call(Request(Service.NETWORK, "POST", f"/v2.0/{kind}", body=body))
 
 
-def go(session: Session, desired: DesiredState, memory: Memory | None = None, *, is_thorough: bool = True) -> Outcome:
+def go(session: Session, desired: DesiredState, memory: CloudMemory | None = None, *, is_thorough: bool = True) -> RoundOutcome:
     """One round."""
-    return drive(session, Round(desired, memory if memory is not None else Memory(), is_thorough=is_thorough).steps())
+    return drive(session, Round(desired, memory if memory is not None else CloudMemory(), is_thorough=is_thorough).steps())
 
 
 def until(what: str, condition: Any) -> float:

@@ -8,12 +8,12 @@ from dataclasses import replace
 import pytest
 from os_lab import VIP, OpenStackLab, Session
 
-from standfast.openstack.cloud_reports import Memory, Outcome
+from standfast.openstack.cloud_reports import CloudMemory, RoundOutcome
 from standfast.openstack.neutron_api import Port
 from standfast.openstack.port_changes import mark_of
 from standfast.openstack.reconcile_round import Round
 from standfast.openstack.wanted_addresses import DesiredAddress, DesiredState, Mode
-from standfast.shell.hosts.openstack_commands import drive
+from standfast.shell.levels.openstack import drive
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(900), pytest.mark.filterwarnings("ignore")]
 HA = DesiredAddress(VIP, "ha-vip")
@@ -25,7 +25,7 @@ def wanted(cloud: OpenStackLab, *lost: str, is_sure: bool = True) -> DesiredStat
     return replace(desired, nodes=tuple(replace(node, is_fenced=node.name in lost) for node in desired.nodes))
 
 
-def go(session: Session, desired: DesiredState, memory: Memory) -> Outcome:
+def go(session: Session, desired: DesiredState, memory: CloudMemory) -> RoundOutcome:
     return drive(session, Round(desired, memory, is_thorough=False, local="node-a").steps())
 
 
@@ -34,7 +34,7 @@ def node_b(cloud: OpenStackLab) -> Port:
 
 
 def test_the_pair_is_taken_proven_and_given_back(cloud: OpenStackLab) -> None:
-    memory = Memory()
+    memory = CloudMemory()
     go(cloud.owner, wanted(cloud), memory)
     before = node_b(cloud).description
     assert node_b(cloud).allows(VIP)
@@ -58,7 +58,7 @@ def test_the_pair_is_taken_proven_and_given_back(cloud: OpenStackLab) -> None:
 
 
 def test_a_wider_pair_sets_the_port_down_until_the_node_is_back(cloud: OpenStackLab) -> None:
-    memory = Memory()
+    memory = CloudMemory()
     cloud.set_pairs(node_b(cloud), "172.16.0.0/24")
     go(cloud.owner, wanted(cloud), memory)
     outcome = go(cloud.owner, wanted(cloud, "node-b"), memory)
@@ -75,26 +75,26 @@ def test_a_wider_pair_sets_the_port_down_until_the_node_is_back(cloud: OpenStack
 
 
 def test_who_may_not_write_is_told_so_and_starts_nothing(cloud: OpenStackLab) -> None:
-    memory = Memory()
+    memory = CloudMemory()
     go(cloud.owner, wanted(cloud), memory)
-    outcome = go(Session("lab-reader"), wanted(cloud, "node-b"), Memory())
+    outcome = go(Session("lab-reader"), wanted(cloud, "node-b"), CloudMemory())
     assert outcome.closed is not None
     assert outcome.closed.done == ()
     assert "openstack.not-severed" in [trouble.report.code for trouble in outcome.troubles]
-    stranger = go(Session("lab-other"), wanted(cloud, "node-b"), Memory())
+    stranger = go(Session("lab-other"), wanted(cloud, "node-b"), CloudMemory())
     assert stranger.closed is not None
     assert stranger.closed.done == ()
 
 
 def test_two_halves_that_take_each_others_port_leave_none_that_sends(cloud: OpenStackLab) -> None:
-    go(cloud.owner, wanted(cloud), Memory())
-    first = drive(cloud.owner, Round(wanted(cloud, "node-b", is_sure=False), Memory(), local="node-a").steps())
-    second = drive(cloud.owner, Round(wanted(cloud, "node-a", is_sure=False), Memory(), local="node-b").steps())
+    go(cloud.owner, wanted(cloud), CloudMemory())
+    first = drive(cloud.owner, Round(wanted(cloud, "node-b", is_sure=False), CloudMemory(), local="node-a").steps())
+    second = drive(cloud.owner, Round(wanted(cloud, "node-a", is_sure=False), CloudMemory(), local="node-b").steps())
     assert first.closed is not None
     assert second.closed is not None
     assert first.closed.done == LOST
     assert second.closed.done == (), "it sees that it came second"
     assert cloud.ports()["node-a"].allows(VIP)
     assert not cloud.ports()["node-b"].allows(VIP)
-    go(cloud.owner, wanted(cloud), Memory())
+    go(cloud.owner, wanted(cloud), CloudMemory())
     assert all(port.allows(VIP) for port in cloud.ports().values())

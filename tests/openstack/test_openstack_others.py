@@ -10,13 +10,13 @@ import pytest
 from os_lab import VIP, OpenStackLab, Session, go
 
 from standfast.openstack import neutron_api
-from standfast.openstack.cloud_reports import Memory
+from standfast.openstack.cloud_reports import CloudMemory
 from standfast.openstack.cloud_survey import look, until_right
 from standfast.openstack.neutron_api import Port
 from standfast.openstack.openstack_doctor import examine
 from standfast.openstack.openstack_effects import Json, Request, Service
 from standfast.openstack.wanted_addresses import DesiredAddress, DesiredState
-from standfast.shell.hosts.openstack_commands import drive
+from standfast.shell.levels.openstack import drive
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(900), pytest.mark.filterwarnings("ignore")]
 HA = DesiredAddress(VIP, "ha-vip")
@@ -30,7 +30,7 @@ def make_port(session: Session, **fields: object) -> Port:
 
 def findings(cloud: OpenStackLab, desired: DesiredState, here: tuple[str, ...] = ()) -> dict[str, str]:
     """What the doctor says: codes and remedies."""
-    found = drive(cloud.owner, look(desired, Memory(), is_deep=True))
+    found = drive(cloud.owner, look(desired, CloudMemory(), is_deep=True))
     return {finding.report.code: finding.report.remedy for finding in examine(desired, found, (5405,), here)}
 
 
@@ -40,7 +40,7 @@ def admin() -> Session:
 
 
 def test_pairs_come_back_when_port_security_does(cloud: OpenStackLab) -> None:
-    memory = Memory()
+    memory = CloudMemory()
     go(cloud.owner, cloud.desired(HA), memory)
     port = cloud.ports()["node-a"]
     off = {"port_security_enabled": False, "security_groups": [], "allowed_address_pairs": []}
@@ -112,7 +112,7 @@ def test_a_floating_ip_of_a_node_is_mentioned_once_and_never_for_ipv6(cloud: Ope
     try:
         second, sixth = DesiredAddress("172.16.0.101", "second"), DesiredAddress("2001:db8::9", "sixth")
         go(cloud.owner, cloud.desired(HA, second, sixth))
-        found = drive(cloud.owner, look(cloud.desired(HA, second, sixth), Memory(), is_deep=True))
+        found = drive(cloud.owner, look(cloud.desired(HA, second, sixth), CloudMemory(), is_deep=True))
         said = [finding.report for finding in examine(cloud.desired(HA, second, sixth), found, (5405,))]
         assert sum(report.code == "openstack.floating-ip" for report in said) == 1
         assert not any("2001:db8::9" in report.remedy and "floating" in report.remedy for report in said)

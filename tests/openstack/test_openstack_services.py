@@ -11,11 +11,11 @@ import pytest
 from os_lab import NODES, VIP, OpenStackLab, Session, cli, go
 
 from standfast.openstack import neutron_api
-from standfast.openstack.cloud_reports import Memory
+from standfast.openstack.cloud_reports import CloudMemory
 from standfast.openstack.cloud_survey import look
 from standfast.openstack.openstack_effects import Request, Service
 from standfast.openstack.wanted_addresses import DesiredAddress, Mode
-from standfast.shell.hosts.openstack_commands import carry_out, drive
+from standfast.shell.levels.openstack import carry_out, drive
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(900), pytest.mark.filterwarnings("ignore")]
 HA = DesiredAddress(VIP, "ha-vip")
@@ -44,7 +44,7 @@ def test_two_nodes_allowed_from_cold_beside_the_manual_way(cloud: OpenStackLab) 
 
 
 def test_a_healthy_cluster_costs_one_call(cloud: OpenStackLab) -> None:
-    memory = Memory()
+    memory = CloudMemory()
     go(cloud.owner, cloud.desired(HA), memory)
     go(cloud.owner, cloud.desired(HA), memory, is_thorough=False)
     before = len(cloud.owner.wire)
@@ -53,7 +53,7 @@ def test_a_healthy_cluster_costs_one_call(cloud: OpenStackLab) -> None:
 
 
 def test_foreign_pairs_stay_while_others_write_whole_lists(cloud: OpenStackLab) -> None:
-    memory, ports = Memory(), cloud.ports()
+    memory, ports = CloudMemory(), cloud.ports()
     other = OpenStackLab()
     over = threading.Event()
 
@@ -138,9 +138,9 @@ def test_a_reader_is_told_the_rule_and_a_stranger_sees_nothing(cloud: OpenStackL
 def test_the_doctor_tries_rights_without_writing(cloud: OpenStackLab) -> None:
     go(cloud.owner, cloud.desired(HA))
     before = {name: port.revision for name, port in cloud.ports().items()}
-    may = drive(cloud.owner, look(cloud.desired(HA), Memory(), is_deep=True))
+    may = drive(cloud.owner, look(cloud.desired(HA), CloudMemory(), is_deep=True))
     assert may.denied == ""
-    may_not = drive(Session("lab-reader"), look(cloud.desired(HA), Memory(), is_deep=True))
+    may_not = drive(Session("lab-reader"), look(cloud.desired(HA), CloudMemory(), is_deep=True))
     assert "policy" in may_not.denied
     assert {name: port.revision for name, port in cloud.ports().items()} == before
     assert set(may.servers) == {port.device for port in cloud.ports().values()}
@@ -167,7 +167,7 @@ def test_port_security_off_needs_no_pair(cloud: OpenStackLab) -> None:
 
 
 def test_exclusive_moves_the_address_and_neutron_admits_one_owner(cloud: OpenStackLab) -> None:
-    memory = Memory()
+    memory = CloudMemory()
     for holder in ("node-a", "node-b", "node-a"):
         desired = cloud.desired(DesiredAddress(VIP, "ha-vip", holder=holder), mode=Mode.EXCLUSIVE)
         for _ in range(3):
@@ -182,11 +182,11 @@ def test_exclusive_moves_the_address_and_neutron_admits_one_owner(cloud: OpenSta
 
 
 def test_exclusive_takes_back_what_a_deleted_resource_had_whoever_coordinates(cloud: OpenStackLab) -> None:
-    memory = Memory()
+    memory = CloudMemory()
     for _ in range(3):
         go(cloud.owner, cloud.desired(DesiredAddress(VIP, "ha-vip", holder="node-b"), mode=Mode.EXCLUSIVE), memory)
     assert [name for name, port in cloud.ports().items() if VIP in port.addresses] == ["node-b"]
-    another = Memory()
+    another = CloudMemory()
     for _ in range(3):
         go(cloud.owner, cloud.desired(mode=Mode.EXCLUSIVE), another)
     port = cloud.ports()["node-b"]
@@ -195,7 +195,7 @@ def test_exclusive_takes_back_what_a_deleted_resource_had_whoever_coordinates(cl
 
 def test_exclusive_takes_a_floating_ip_along(cloud: OpenStackLab) -> None:
     """Neutron refuses to take an address away from a port while a floating IP leads to it; it is led from port to port."""
-    memory = Memory()
+    memory = CloudMemory()
     go(cloud.owner, cloud.desired(DesiredAddress(VIP, "ha-vip")), memory)
     vip = cloud.vip()
     assert vip is not None
@@ -225,14 +225,14 @@ def test_exclusive_takes_a_floating_ip_along(cloud: OpenStackLab) -> None:
         holding = cloud.desired(DesiredAddress(VIP, "ha-vip", holder="node-b"), mode=Mode.EXCLUSIVE)
         for _ in range(3):
             go(cloud.owner, holding, memory)
-        another, done = Memory(), []
+        another, done = CloudMemory(), []
         for _ in range(3):
             done += go(cloud.owner, cloud.desired(mode=Mode.EXCLUSIVE), another).done
         assert all(VIP not in port.addresses for port in cloud.ports().values()), "the resource is deleted"
         assert leads_to() == (None, None, f"web [standfast for {VIP} of test-1]")
         assert [report.code for report in done] == ["openstack.floating-ip-detached", "openstack.revoked"]
         for _ in range(3):
-            go(cloud.owner, holding, Memory())
+            go(cloud.owner, holding, CloudMemory())
         assert leads_to() == (cloud.ports()["node-b"].id, VIP, "web"), "the same address again"
     finally:
         cloud.owner.call(Request(Service.NETWORK, "DELETE", f"{neutron_api.FLOATING_IPS}/{made}"))

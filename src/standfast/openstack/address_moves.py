@@ -1,16 +1,12 @@
-"""What moves an address in the cloud: floating IPs, and blocked ports of lost nodes.
+"""What moves an address in the cloud: its floating IP follows it, and the ports of a lost node block it.
 
-Floating IPs follow an address from port to port.
+Floating IPs. Neutron does not let a port lose a fixed address to which a floating IP leads (400,
+l3_db.prevent_internal_ip_change_for_fip), and the floating IP of a deleted port leads nowhere. So the floating IP is taken off
+before the address leaves a port, and then led to the port that has the address. Meanwhile its description says where it belongs,
+`[standfast for 172.16.0.100 of demo-1]`, for the next coordinator if this one dies. If no resource has the address any more the
+mark stays, and the floating IP comes back with the address. `take_off` and `lead` are parts of a round, which an outage ends.
 
-Neutron does not let a port lose a fixed address to which a floating IP leads (400, l3_db.prevent_internal_ip_change_for_fip);
-when a port is deleted, its floating IP leads nowhere from then on. So before an address leaves a port, its floating IP is taken
-off, and led to the port that has the address afterwards. In between its description says where it belongs:
-`[standfast for 172.16.0.100 of demo-1]`. The next coordinator reads it if this one dies in between. Where no resource has the
-address any more, the mark is what stays: with a resource that has it again, the floating IP comes back.
-
-Each function is a part of a round: a generator of batches. An outage ends the whole round before it comes back here.
-
-Mode fenced: the ports of a lost node are made to block its addresses, and this is confirmed before others take them.
+Mode fenced. The ports of a lost node are made to block its addresses, and this is confirmed before other nodes take them:
 
     a write for each port, always (it leaves a mark, and a later revision: an older write that is still on its way is refused
         then): the pair is taken away; where that is not enough (a wider network is allowed, port security is off, the address is
@@ -27,23 +23,24 @@ neither sends, until they meet again or a person decides (`crm node clearstate`)
 from __future__ import annotations
 
 import re
-from collections.abc import Generator, Iterable, Sequence
-from dataclasses import field
+from collections.abc import Iterable, Sequence
+from dataclasses import field, replace
 from ipaddress import ip_interface
 
 from standfast.base.dataclass import dataclass
 from standfast.base.report import Report, error, notice, warning
 from standfast.openstack import neutron_api
-from standfast.openstack.neutron_api import Port, Verdict, address, verdict
-from standfast.openstack.openstack_effects import ClosedPorts, Json, Reply, Request, Service
-from standfast.openstack.port_changes import DESCRIPTION_CHARS_MAX, Action, Drop, Mark, Seen, SetPort, Trouble, mark_of, unmarked
+from standfast.openstack.neutron_api import Port, Verdict, verdict
+from standfast.openstack.openstack_effects import Batches, ClosedPorts, Json, Request, Service
+from standfast.openstack.port_changes import Action, Drop, Mark, Seen, SetPort, Trouble, mark_of, unmarked, with_mark
 from standfast.openstack.wanted_addresses import DesiredNode, DesiredState, Mode
 
 READ_LANE, WRITE_LANE = "floating-ip-read", "floating-ip"
 """They do not wait for the second between two calls of a node: an address waits for them, and they happen once for a move."""
+VERIFY_LANE = "verify"
+"""The read after a port is blocked does not wait either: it happens once for a loss."""
 _MARK = re.compile(r" ?\[standfast for (\S{1,45}) of ([^\]\s]{1,180})\]")
 
-Batch = tuple[Request, ...]
 Told = tuple[list[Report], list[Trouble]]
 
 
@@ -65,7 +62,7 @@ class FloatingIp:
 
 
 @dataclass(slots=True)
-class Memory:
+class FloatingMemory:
     """What is kept between rounds. `waiting` are those that were taken off, by their ids, with the address; `is_due`: the list
     has to be read, because a write may have taken effect without being answered."""
 
@@ -74,28 +71,21 @@ class Memory:
 
 
 def read(body: Json) -> tuple[FloatingIp, ...]:
-    return tuple(one(item) for item in neutron_api.objects(body, "floatingips"))
+    return tuple(_floating_ip(item) for item in neutron_api.objects(body, "floatingips"))
 
 
-def one(given: Json) -> FloatingIp:
-    revision = given.get("revision_number")
+def _floating_ip(given: Json) -> FloatingIp:
     return FloatingIp(
         neutron_api.text(given, "id"),
         neutron_api.text(given, "floating_ip_address"),
         neutron_api.text(given, "port_id"),
         neutron_api.text(given, "fixed_ip_address"),
         neutron_api.text(given, "description"),
-        revision if isinstance(revision, int) and not isinstance(revision, bool) else None,
+        neutron_api.revision_of(given),
     )
 
 
-def marked(floating: FloatingIp, address: str, cluster: str) -> str:
-    """Its description while it waits for the address."""
-    word = f"[standfast for {address} of {_word(cluster)}]"
-    return f"{_MARK.sub('', floating.description)[: DESCRIPTION_CHARS_MAX - len(word) - 1]} {word}".strip()
-
-
-def take_off(desired: DesiredState, memory: Memory, actions: Sequence[Action]) -> Generator[Batch, tuple[Reply, ...], Told]:
+def take_off(desired: DesiredState, memory: FloatingMemory, actions: Sequence[Action]) -> Batches[Told]:
     """Before these changes are made: nothing leads to an address that leaves its port. Gives what leads nowhere from now on, and
     what cannot be taken off. An own port of an address that nobody wants any more is such a thing too: it can stay for the sake
     of its floating IP, which a fixed address of a node's port cannot."""
@@ -104,7 +94,7 @@ def take_off(desired: DesiredState, memory: Memory, actions: Sequence[Action]) -
         return [], []
 
     request = neutron_api.list_network("floatingips", *(("port_id", port.id) for port, _, _ in leaving))
-    (reply,) = yield (_in_lane(request, READ_LANE),)
+    (reply,) = yield (replace(request, lane=READ_LANE),)
     if verdict(request, reply) is not Verdict.DONE or reply.body is None:
         return [], []  # these credentials may not see any: Neutron's answer to the change itself is reported then
 
@@ -122,13 +112,15 @@ def take_off(desired: DesiredState, memory: Memory, actions: Sequence[Action]) -
     if not todo:
         return [], troubles
     memory.is_due = True
-    batch = tuple(_lead(floating, None, marked(floating, ip, desired.cluster)) for floating, ip, _, _ in todo)
+    cluster = _word(desired.cluster)
+    marked = [(item, with_mark(_MARK.sub("", item.description), f"[standfast for {ip} of {cluster}]")) for item, ip, _, _ in todo]
+    batch = tuple(_lead(item, None, description) for item, description in marked)
     answers = yield batch
     memory.is_due = False
     done: list[Report] = []
     for (floating, ip, node, port), request, reply in zip(todo, batch, answers, strict=True):
         if verdict(request, reply) is Verdict.DONE:
-            memory.waiting[floating.id] = (ip, one((reply.body or {}).get("floatingip") or {}))
+            memory.waiting[floating.id] = (ip, _floating_ip((reply.body or {}).get("floatingip") or {}))
             done += [] if ip in desired_addresses else [_detached(floating, ip)]
         else:
             troubles.append(Trouble(ip, node, _stuck(floating, f"port {port.id}", neutron_api.detail(reply))))
@@ -136,7 +128,7 @@ def take_off(desired: DesiredState, memory: Memory, actions: Sequence[Action]) -
     return done, troubles
 
 
-def lead(desired: DesiredState, seen: Seen, memory: Memory, *, is_thorough: bool) -> Generator[Batch, tuple[Reply, ...], Told]:
+def lead(desired: DesiredState, seen: Seen, memory: FloatingMemory, *, is_thorough: bool) -> Batches[Told]:
     """After the changes: what waits is led to the port that has the address now. `is_thorough` also finds those that a
     coordinator before this one has left. Gives what was done, and what could not be."""
     desired_addresses = {item.address for item in desired.addresses}
@@ -144,7 +136,7 @@ def lead(desired: DesiredState, seen: Seen, memory: Memory, *, is_thorough: bool
     if is_thorough or memory.is_due:
         projects = dict.fromkeys(port.project for port in seen.ports.values() if port.project)
         request = neutron_api.list_network("floatingips", *(("project_id", own) for own in projects))
-        (reply,) = yield (_in_lane(request, READ_LANE),)
+        (reply,) = yield (replace(request, lane=READ_LANE),)
         if verdict(request, reply) is Verdict.DONE and reply.body is not None:
             found = [(item.meant_for(desired.cluster), item) for item in read(reply.body)]
             if memory.is_due:  # it was taken off, and the answer that said so was lost
@@ -187,12 +179,8 @@ def apart(floating: FloatingIp, address: str, port: Port | None, detail: str) ->
     """It should lead to an address, and does not."""
     what = f"floating IP {floating.ip} does not lead to {address}, where it belongs"
     own = port.id if port is not None else "PORT"
-    return error(
-        "openstack.floating-ip-apart",
-        what,
-        detail,
-        f"openstack floating ip set --port {own} --fixed-ip-address {address} {floating.ip}",
-    )
+    remedy = f"openstack floating ip set --port {own} --fixed-ip-address {address} {floating.ip}"
+    return error("openstack.floating-ip-apart", what, detail, remedy)
 
 
 def _leaving(actions: Iterable[Action]) -> list[tuple[Port, str, tuple[str, ...]]]:
@@ -213,10 +201,6 @@ def _lead(floating: FloatingIp, to: tuple[str, str] | None, description: str) ->
     fields["description"] = description
     path = f"{neutron_api.FLOATING_IPS}/{floating.id}"
     return Request(Service.NETWORK, "PUT", path, body={"floatingip": fields}, revision=floating.revision, lane=WRITE_LANE)
-
-
-def _in_lane(request: Request, lane: str) -> Request:
-    return Request(request.service, request.method, request.path, request.query, lane=lane)
 
 
 def _word(cluster: str) -> str:
@@ -241,13 +225,6 @@ def _stuck(floating: FloatingIp, where: str, detail: str) -> Report:
     return error("openstack.floating-ip-stuck", what, detail, remedy)
 
 
-# ---- block lost node -------------------------------------------------------------------------------------------------
-
-
-VERIFY_LANE = "verify"
-"""The read after the write does not wait for the second that lies between two looks: it happens once for a loss."""
-
-
 def lets_through(port: Port, wanted: str) -> bool:
     """Whether a guest behind the port can send from an address (or from a part of a network)."""
     if not port.is_up:
@@ -266,32 +243,23 @@ def lost(desired: DesiredState) -> tuple[DesiredNode, ...]:
 def foreign_marks(desired: DesiredState, seen: Seen, local: str) -> tuple[tuple[str, str], ...]:
     """(node, who) for the ports of this side that somebody on another side has taken."""
     ours = {local, *(node.name for node in desired.nodes if not node.is_fenced)}
-    found = []
-    for node in desired.nodes:
-        marks = [mark_of(seen.ports[own]) for own in seen.of_node.get(node.name, ()) if own in seen.ports]
-        found += [(node.name, mark.by) for mark in marks if mark and mark.by not in ours and not node.is_fenced]
-    return tuple(found)
+    marks = [(node.name, mark_of(port)) for node in desired.nodes if not node.is_fenced for port in seen.ports_of(node.name)]
+    return tuple((name, mark.by) for name, mark in marks if mark and mark.by not in ours)
 
 
-def networks_of(desired: DesiredState, seen: Seen, wanted: str) -> frozenset[str]:
+def _networks_of(desired: DesiredState, seen: Seen, wanted: str) -> frozenset[str]:
     """Where an address belongs: the networks in which ports of this side allow it, or where it has a port of its own; all of
     them, while that is not known."""
-    near = [
-        seen.ports[own]
-        for node in desired.nodes
-        if not node.is_fenced
-        for own in seen.of_node.get(node.name, ())
-        if own in seen.ports
-    ]
+    near = [port for node in desired.nodes if not node.is_fenced for port in seen.ports_of(node.name)]
     found = {port.network for port in near if port.allows(wanted)}
     found |= {port.network for port in seen.vips.get(wanted, ())}
-    return frozenset(found or {port.network for port in seen.ports.values()})
+    return frozenset(found or seen.networks)
 
 
 def targets(desired: DesiredState, seen: Seen, node: DesiredNode) -> tuple[Port, ...]:
     """The ports of a lost node that matter."""
-    networks = {network for item in desired.addresses for network in networks_of(desired, seen, item.address)}
-    return tuple(p for own in seen.of_node.get(node.name, ()) if (p := seen.ports.get(own)) is not None and p.network in networks)
+    networks = {network for item in desired.addresses for network in _networks_of(desired, seen, item.address)}
+    return tuple(port for port in seen.ports_of(node.name) if port.network in networks)
 
 
 def is_closed(port: Port, addresses: Iterable[str], local: str) -> bool:
@@ -303,16 +271,14 @@ def is_closed(port: Port, addresses: Iterable[str], local: str) -> bool:
 def write(port: Port, node: str, addresses: tuple[str, ...], local: str, *, may_write_pairs: bool = True) -> Request:
     """The request that blocks a port. One that has to be down stays so until the node is back or a person says that it is off."""
     less = tuple(ip for ip in addresses if port.allows(ip))
-    rest = port.but(port.with_pairs(less=less))
+    rest = replace(port, pairs=port.with_pairs(less=less))
     old = mark_of(port)
     down = not may_write_pairs or (old is not None and old.is_down) or any(lets_through(rest, ip) for ip in addresses)
-    fields: dict[str, object] = {"description": _marked(port, Mark(local, down, (port.revision or 0) + 1))}
-    if less and may_write_pairs:
-        pairs = [{"ip_address": pair.ip, "mac_address": pair.mac} if pair.mac else {"ip_address": pair.ip} for pair in rest.pairs]
-        fields["allowed_address_pairs"] = pairs
+    mark = Mark(local, down, (port.revision or 0) + 1)
+    fields: dict[str, object] = {"description": with_mark(unmarked(port.description), str(mark))}
     if down:
         fields["admin_state_up"] = False
-    return neutron_api.change_port(port, node, **fields)
+    return neutron_api.set_port(port, node, rest.pairs if less and may_write_pairs else None, None, **fields)
 
 
 def judge(desired: DesiredState, seen: Seen, addresses: tuple[str, ...], local: str) -> ClosedPorts:
@@ -331,12 +297,3 @@ def judge(desired: DesiredState, seen: Seen, addresses: tuple[str, ...], local: 
         if not open_ports:
             done += [(node.name, ip) for ip in addresses]
     return ClosedPorts(tuple(done), "; ".join(why))
-
-
-def canonical(desired: DesiredState) -> tuple[str, ...]:
-    return tuple(address(item.address) for item in desired.addresses)
-
-
-def _marked(port: Port, mark: Mark) -> str:
-    word = str(mark)
-    return f"{unmarked(port.description)[: DESCRIPTION_CHARS_MAX - len(word) - 1]} {word}".strip()

@@ -1,11 +1,4 @@
-"""What is remembered from one look at the cloud to the next, and what people are told.
-
-What is kept from one look at the cloud to the next, and how a look ended.
-
-Reports on changes that were made, and on those that the cloud refuses. Nothing is decided here.
-
-Reports on a cloud that gives no usable answer, and what helps then. Nothing is decided here.
-"""
+"""What is remembered from one look at the cloud to the next, how a look ended, and the reports about it."""
 
 from __future__ import annotations
 
@@ -21,7 +14,7 @@ from standfast.openstack.port_changes import Action, Claim, Drop, MakeVip, Mark,
 
 
 @dataclass(slots=True)
-class Memory:
+class CloudMemory:
     """What is kept from one look to the next; losing it costs calls, never correctness.
 
     `port_of_mac` and `vips` (the unbound ports of each address) are ids; `confirmed` are (port, address) that were seen allowed,
@@ -51,11 +44,11 @@ class Memory:
     no_pairs: set[str] = field(default_factory=set)
     newest: dict[str, int] = field(default_factory=dict)
     lags: int = 0
-    floating: address_moves.Memory = field(default_factory=address_moves.Memory)
+    floating: address_moves.FloatingMemory = field(default_factory=address_moves.FloatingMemory)
 
 
 @dataclass(slots=True)
-class Outcome:
+class RoundOutcome:
     """How a round ended. `outage`: the cloud did not answer usefully, and nothing is known. `undone` are ports that have lost
     what was there at the last look, with the lost addresses. `done` says what was changed, for people."""
 
@@ -80,14 +73,7 @@ class Outcome:
         return self.outage is None and not self.writes and not self.troubles
 
 
-# ---- port change reports ---------------------------------------------------------------------------------------------
-
-
-RULES = {
-    MakeVip: "create_port:fixed_ips:ip_address",
-    Claim: "update_port",
-    Drop: "delete_port",
-}
+RULES = {MakeVip: "create_port:fixed_ips:ip_address", Claim: "update_port", Drop: "delete_port"}
 TERRAFORM = "in Terraform: lifecycle { ignore_changes = [allowed_address_pairs] }; in Heat: leave the property out"
 
 
@@ -128,7 +114,10 @@ def refused(action: Action, answer: Verdict, reply: Reply) -> Report:
     detail = neutron_api.detail(reply)
     what = _could_not(action)
     if answer is Verdict.FORBIDDEN:
-        return forbidden(what, rule(action), detail)
+        rule = RULES.get(type(action), "update_port:allowed_address_pairs")
+        if isinstance(action, SetPort) and action.fixed_ips is not None:
+            rule = "update_port:fixed_ips"
+        return forbidden(what, rule, detail)
     if answer is Verdict.TAKEN:
         return error("openstack.used", what, f"somebody else has the address: {detail}", "crm openstack doctor")
     if answer is Verdict.FULL:
@@ -153,12 +142,6 @@ def unreserved(action: MakeVip, answer: Verdict, reply: Reply) -> Report:
     return warning("openstack.no-reservation", what, detail, f"give the credentials the right {RULES[MakeVip]}")
 
 
-def rule(action: Action) -> str:
-    if isinstance(action, SetPort):
-        return "update_port:fixed_ips" if action.fixed_ips is not None else "update_port:allowed_address_pairs"
-    return RULES[type(action)]
-
-
 def forbidden(what: str, needed: str, detail: str) -> Report:
     """A right that is missing: the rule, and who can grant it."""
     why = f"the policy rule {needed}, or the credential's access rules, do not allow it ({detail})"
@@ -179,9 +162,8 @@ def closed(node: str, port: Port, addresses: tuple[str, ...]) -> Report:
     """A lost node's port was written, and read again (mode fenced)."""
     how = "" if port.is_up else "; the port is set down, because taking the pair away was not enough or not allowed"
     what = f"port {port.id} of {node} lets {', '.join(addresses)} through no more{how}"
-    return notice(
-        "openstack.severed", what, f"{node} is lost, and openstack-mode is fenced", "it is given back when the node is back"
-    )
+    why = f"{node} is lost, and openstack-mode is fenced"
+    return notice("openstack.severed", what, why, "it is given back when the node is back")
 
 
 def not_closed(node: str, port: Port, detail: str) -> Report:
@@ -215,34 +197,25 @@ def _could_not(action: Action) -> str:
             return f"{', '.join(action.takes)} cannot be taken away from port {port.id} of {node or 'a node that is gone'}"
 
 
-# ---- outage reports --------------------------------------------------------------------------------------------------
-
-
+_REGIONS = "openstack --os-cloud NAME catalog list shows the regions: name one of them in clouds.yaml (region_name)"
+_HOST_NAME = "let auth_url in clouds.yaml name the host as its certificate does; a URL of the catalogue is the cloud's"
 REMEDIES = (
     (Fault.SETTINGS, "", "openstack --os-cloud NAME token issue, on this node, with a NAME of its clouds.yaml"),
-    (
-        Fault.NO_ENDPOINT,
-        "",
-        "openstack --os-cloud NAME catalog list shows the regions: name one of them in clouds.yaml (region_name)",
-    ),
+    (Fault.NO_ENDPOINT, "", _REGIONS),
     (Fault.TLS, "expired", "have the service's certificate renewed; if it is a new one, set this node's clock"),
     (Fault.TLS, "not yet valid", "set this node's clock"),
-    (
-        Fault.TLS,
-        "mismatch",
-        "let auth_url in clouds.yaml name the host as its certificate does; a URL of the catalogue is the cloud's",
-    ),
+    (Fault.TLS, "mismatch", _HOST_NAME),
     (Fault.TLS, "", "name the certificate of the authority that signed it in clouds.yaml, on each node: cacert: FILE"),
 )
 """What helps, by the fault and a word of its detail (of a certificate OpenSSL's own); the first that fits."""
 BY_HAND = {
-    service: f"openstack {what} list, with the same credentials, on this node"
-    for service, what in ((Service.NETWORK, "port"), (Service.COMPUTE, "server"))
+    Service.NETWORK: "openstack port list, with the same credentials, on this node",
+    Service.COMPUTE: "openstack server list, with the same credentials, on this node",
 }
 """For what may pass, or has a cause that only the cloud knows."""
 
 
-def outage(outcome: Outcome, lasts_s: int = 0) -> Report:
+def outage(outcome: RoundOutcome, lasts_s: int = 0) -> Report:
     """The cloud does not answer usefully: what that means, and what to look at."""
     what = "OpenStack gives no usable answer" + (f" since {lasts_s} s" if lasts_s else "")
     what += ": addresses stay as they are, and are looked after when it answers again"

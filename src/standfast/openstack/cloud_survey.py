@@ -1,34 +1,26 @@
 """What typed commands find out about the cloud, and do in it.
 
-All that `crm openstack status` and `doctor` want to know, in three or four batches of reads. Nothing is written.
-
-What these credentials may not read is left out and noted (`unread`): a finding that would need it is not made.
-
-What `crm openstack status` shows, as plain values: for each node its ports, for each address its own port and who allows
-it.
-
-What a typed command does in the cloud: rounds until all is right, or nothing moves any more. A generator of batches, like a
-round (reconcile_round.py).
+`look` reads all that `crm openstack status` and `doctor` need, in three or four batches. What the credentials may not read is
+noted in `unread`, and findings that would need it are left out. `until_right` runs rounds until nothing is left to change.
 """
 
 from __future__ import annotations
 
-from collections.abc import Generator
-from dataclasses import field
-from typing import Any
+from dataclasses import field, replace
 
 from standfast.base.byte_reader import Malformed
 from standfast.base.dataclass import dataclass
 from standfast.base.report import Report, error
 from standfast.openstack import address_moves, cloud_reports, neutron_api
 from standfast.openstack.address_moves import FloatingIp, target
-from standfast.openstack.cloud_reports import Memory, Outcome, outage
+from standfast.openstack.cloud_reports import CloudMemory, RoundOutcome, outage
 from standfast.openstack.neutron_api import Port, Verdict, verdict
-from standfast.openstack.openstack_effects import Json, Reply, Request, Service
-from standfast.openstack.port_changes import home_of, own_port, plan
-from standfast.openstack.reconcile_round import DVR_OWNER, Batch, Round
+from standfast.openstack.openstack_effects import Batches, Json, Reply, Request, Service
+from standfast.openstack.port_changes import Seen, home_of, own_port, plan
+from standfast.openstack.reconcile_round import DVR_OWNER, Round
 from standfast.openstack.wanted_addresses import DesiredAddress, DesiredState, Mode
 
+ROUNDS_MAX = 4
 OVN_OWNER = "network:distributed"
 """The device_owner of ML2/OVN's metadata ports: where there is one, the network is OVN's."""
 
@@ -48,7 +40,7 @@ class Survey:
     in question, and of the project where they were asked for; `strangers` are the networks' ports that are
     no node's; `may_write` None where it was not tried."""
 
-    outcome: Outcome = field(default_factory=Outcome)
+    outcome: RoundOutcome = field(default_factory=RoundOutcome)
     networks: dict[str, Json] = field(default_factory=dict)
     groups: dict[str, Json] = field(default_factory=dict)
     servers: dict[str, Json] = field(default_factory=dict)
@@ -63,12 +55,8 @@ class Survey:
     has_no_room_for_ports: bool = False
     """The project's quota of ports is used up, as far as these credentials may know it."""
 
-    def port_name(self, node: str) -> str:
-        """The id of a node's first port, "" where none is known."""
-        return next(iter(self.outcome.seen.of_node.get(node, ())), "")
 
-
-def look(desired: DesiredState, memory: Memory, *, is_deep: bool) -> Generator[Batch, tuple[Reply, ...], Survey]:
+def look(desired: DesiredState, memory: CloudMemory, *, is_deep: bool) -> Batches[Survey]:
     """Read what there is. `is_deep` also asks what only the doctor needs, and tries whether pairs may be written (without
     effect)."""
     found = Survey()
@@ -79,20 +67,18 @@ def look(desired: DesiredState, memory: Memory, *, is_deep: bool) -> Generator[B
         return found
 
     vips = [port for item in desired.addresses for port in seen.vips.get(item.address, ())]
-    networks = list(dict.fromkeys(port.network for port in seen.ports.values()))
+    groups = dict.fromkeys(group for port in seen.ports.values() for group in port.security_groups)
     batch: dict[str, Request] = {
-        "networks": neutron_api.list_network("networks", *(("id", network) for network in networks)),
+        "networks": neutron_api.list_network("networks", *(("id", network) for network in seen.networks)),
         "floatingips": neutron_api.list_network("floatingips", *(("port_id", p.id) for p in (*seen.ports.values(), *vips))),
-        "security_groups": neutron_api.list_network("security-groups", *(("id", g) for g in _groups(seen.ports.values()))),
     }
+    if groups:
+        batch["security_groups"] = neutron_api.list_network("security-groups", *(("id", group) for group in groups))
     if is_deep or desired.mode is Mode.EXCLUSIVE:  # those that lead nowhere at present
         projects = dict.fromkeys(port.project for port in seen.ports.values() if port.project)
         batch["floatingips waiting"] = neutron_api.list_network("floatingips", *(("project_id", own) for own in projects))
-
-    if not batch["security_groups"].query:
-        del batch["security_groups"]
     if is_deep:
-        batch |= _deeper(desired, found, networks)
+        batch |= _deeper(desired, seen)
     answers = yield tuple(batch.values())
     found.outcome.calls += len(batch)
     for (name, request), reply in zip(batch.items(), answers, strict=True):
@@ -100,8 +86,8 @@ def look(desired: DesiredState, memory: Memory, *, is_deep: bool) -> Generator[B
     return found
 
 
-def _deeper(desired: DesiredState, found: Survey, networks: list[str]) -> dict[str, Request]:
-    seen = found.outcome.seen
+def _deeper(desired: DesiredState, seen: Seen) -> dict[str, Request]:
+    networks = seen.networks
     owners = [("device_owner", DVR_OWNER), ("device_owner", OVN_OWNER)]
     batch: dict[str, Request] = {
         "extensions": neutron_api.list_network("extensions", ("fields", "alias")),
@@ -122,8 +108,7 @@ def _deeper(desired: DesiredState, found: Survey, networks: list[str]) -> dict[s
     if trial is not None and desired.addresses:
         # A write with a revision that is long gone: 403 where the policy forbids it, else 412, and nothing is changed.
         pairs = trial.with_pairs(less=(singles[0],), more=(singles[0],) if not trial.allows(singles[0]) else ())
-        stale = neutron_api.set_port(trial, "", pairs)
-        batch["trial"] = Request(stale.service, stale.method, stale.path, body=stale.body, revision=0)
+        batch["trial"] = replace(neutron_api.set_port(trial, "", pairs), revision=0)
 
     return batch
 
@@ -146,11 +131,14 @@ def _take(found: Survey, name: str, request: Request, reply: Reply) -> None:
 
 
 def _sort(found: Survey, name: str, body: Json) -> None:
+    def by_id() -> dict[str, Json]:
+        return {neutron_api.text(item, "id"): item for item in neutron_api.objects(body, name)}
+
     match name.partition(" ")[0]:
         case "networks":
-            found.networks = _by_id(body, "networks")
+            found.networks = by_id()
         case "security_groups":
-            found.groups = _by_id(body, "security_groups")
+            found.groups = by_id()
         case "floatingips":
             known = {item.id for item in found.floating}
             found.floating += [item for item in address_moves.read(body) if item.id not in known]
@@ -165,24 +153,10 @@ def _sort(found: Survey, name: str, body: Json) -> None:
             ports = (body.get("quota") or {}).get("port") or {}
             limit, used = ports.get("limit"), ports.get("used")
             found.has_no_room_for_ports = isinstance(limit, int) and isinstance(used, int) and 0 <= limit <= used
-        case "server":
-            if name == "server groups":
-                found.server_groups = neutron_api.objects(body, "server_groups")
-            else:
-                server: Any = body.get("server")
-                if isinstance(server, dict):
-                    found.servers[neutron_api.text(server, "id")] = server
-
-
-def _by_id(body: Json, name: str) -> dict[str, Json]:
-    return {neutron_api.text(item, "id"): item for item in neutron_api.objects(body, name)}
-
-
-def _groups(ports: Any) -> list[str]:
-    return list(dict.fromkeys(group for port in ports for group in port.security_groups))
-
-
-# ---- cloud status ----------------------------------------------------------------------------------------------------
+        case "server" if name == "server groups":
+            found.server_groups = neutron_api.objects(body, "server_groups")
+        case "server" if isinstance(server := body.get("server"), dict):
+            found.servers[neutron_api.text(server, "id")] = server
 
 
 def cloud_status(desired: DesiredState, found: Survey) -> Json:
@@ -195,9 +169,8 @@ def cloud_status(desired: DesiredState, found: Survey) -> Json:
         "nodes": [
             {
                 "name": node.name,
-                "server": node.server
-                or next((seen.ports[p].device for p in seen.of_node.get(node.name, ()) if p in seen.ports), ""),
-                "ports": [_port(seen.ports[own], found) for own in seen.of_node.get(node.name, ()) if own in seen.ports],
+                "server": node.server or next((port.device for port in seen.ports_of(node.name)), ""),
+                "ports": [_port(port, found) for port in seen.ports_of(node.name)],
             }
             for node in desired.nodes
         ],
@@ -263,21 +236,12 @@ def _address(desired: DesiredState, item: DesiredAddress, found: Survey, refused
 
 def floating_of(port: Port | None, address: str, found: Survey) -> str:
     """The floating IP that leads to an address of a port, "" for none."""
-    for item in found.floating:
-        if port is not None and item.port == port.id and item.fixed == address:
-            return item.ip
-    return ""
+    return next((item.ip for item in found.floating if port is not None and (item.port, item.fixed) == (port.id, address)), "")
 
 
 def waiting_for(desired: DesiredState, address: str, found: Survey) -> list[FloatingIp]:
     """Floating IPs that were taken off a port, and do not lead to the address again yet."""
     return [item for item in found.floating if item.meant_for(desired.cluster) == address]
-
-
-# ---- rounds until right ----------------------------------------------------------------------------------------------
-
-
-ROUNDS_MAX = 4
 
 
 @dataclass(slots=True)
@@ -293,9 +257,9 @@ class Done:
         return not self.troubles
 
 
-def until_right(desired: DesiredState, *, is_thorough: bool = False) -> Generator[Batch, tuple[Reply, ...], Done]:
+def until_right(desired: DesiredState, *, is_thorough: bool = False) -> Batches[Done]:
     """The last round only reads: what it does not see is not done."""
-    done, memory = Done(), Memory()
+    done, memory = Done(), CloudMemory()
     for _ in range(ROUNDS_MAX):
         outcome = yield from Round(desired, memory, is_thorough=is_thorough).steps()
         done.changes += outcome.done

@@ -6,27 +6,29 @@
     stop     proven by SHUTOFF and no task under way
     lift     the ports that carry our mark come up again, once a step has stopped the guest
 
-`fence` is a generator of Ask (requests at once) and Pause, fed with (now_ms, replies); its value is a Result. The network step
-comes first and is not enough by itself, unless `network=enough` says so: a guest without a network may still write to a shared
-disk. Ports stay down when a power step was accepted and never proven (a dead hypervisor: Nova takes the order, and nobody carries
-it out), and when an earlier attempt has left them down; they come up again when every power step was refused, because then
-nothing has happened to the guest.
+`fence` is a generator of Ask (requests at once) and Pause, fed with (now_ms, replies). The network step comes first and is not
+enough by itself, unless `network=enough` says so: a guest without a network may still write to a shared disk. Ports stay down if
+a power step was accepted and never proven (a dead hypervisor: Nova takes the order, and nobody carries it out), and if an earlier
+attempt left them down. They come up again if every power step was refused, because then nothing has happened to the guest.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Generator
+from collections.abc import Callable, Generator
 from dataclasses import field
+from typing import TypeVar
 
 from standfast.base.byte_reader import Malformed
+from standfast.base.cib_values import is_true
 from standfast.base.dataclass import dataclass
+from standfast.base.report import Refused, error
+from standfast.base.xml_escape import escape
 from standfast.openstack import neutron_api
 from standfast.openstack.neutron_api import Port, Verdict, verdict
-from standfast.openstack.openstack_effects import Json, Reply, Request, Service
+from standfast.openstack.openstack_effects import CALL_TIMEOUT_MS, Json, Reply, Request, Service
 
 POLL_MS = 500
-NETWORK_MS = 5_000
 STEP_MS = 20_000
 STOP_MS = 75_000
 """Nova gives the guest 60 s to shut down (shutdown_timeout) before it switches the server off."""
@@ -51,7 +53,7 @@ class Pause:
 
 
 @dataclass(frozen=True, slots=True)
-class Result:
+class FenceResult:
     """How it ended: FenceAgentAPI's exit code, what goes to stdout, and sentences for people."""
 
     rc: int
@@ -59,8 +61,8 @@ class Result:
     remarks: tuple[str, ...] = ()
 
 
-Answer = tuple[int, tuple[Reply, ...]]
-Steps = Generator[Ask | Pause, Answer, Result]
+T = TypeVar("T")
+Steps = Generator[Ask | Pause, tuple[int, tuple[Reply, ...]], T]
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,13 +86,21 @@ class Server:
     task: str
     host_status: str = ""
 
+    @property
+    def is_on(self) -> bool:
+        return self.status == ON and not self.task
+
+    @property
+    def is_off(self) -> bool:
+        return self.status == OFF and not self.task
+
 
 class _RefusedError(Exception):
     """A sentence for people: it cannot be done."""
 
 
 @dataclass(slots=True)
-class _Climb:
+class _Fencing:
     """One fencing under way."""
 
     order: Order
@@ -105,12 +115,12 @@ class _Climb:
     """Whether an earlier attempt has left ports down: the result of its orders is not known."""
 
 
-def fence(order: Order) -> Steps:
+def fence(order: Order) -> Steps[FenceResult]:
     try:
         match order.action:
             case "monitor":
                 yield from _one(Request(Service.COMPUTE, "GET", "/servers", (("limit", "1"),)))
-                return Result(0)
+                return FenceResult(0)
             case "list" | "list-status":
                 return (yield from _list(order.action))
             case "status":
@@ -120,51 +130,46 @@ def fence(order: Order) -> Steps:
             case _:
                 return (yield from _down(order))
     except _RefusedError as refused:
-        return Result(1, remarks=(str(refused),))
+        return FenceResult(1, remarks=(str(refused),))
     except Malformed as bad:
-        return Result(1, remarks=(f"an answer that makes no sense: {bad}",))
+        return FenceResult(1, remarks=(f"an answer that makes no sense: {bad}",))
 
 
 # ---- the steps ----------------------------------------------------------------------------------------------------------
 
 
-def _down(order: Order) -> Steps:
-    climb = _Climb(order, (yield from _find(order.server)))
-    if order.action == "off" and climb.server.status == OFF and not climb.server.task:
-        return Result(0, remarks=(f"{climb.server.name} is off already",))
+def _down(order: Order) -> Steps[FenceResult]:
+    fencing = _Fencing(order, (yield from _find(order.server)))
+    if order.action == "off" and fencing.server.is_off:
+        return FenceResult(0, remarks=(f"{fencing.server.name} is off already",))
 
     if order.network != "off":
-        yield from _cut_off(climb)
-    is_down = False
-    if order.action == "reboot":
-        is_down = yield from _reboot(climb)
+        yield from _cut_off(fencing)
+    is_down = order.action == "reboot" and (yield from _reboot(fencing))
     if not is_down:
-        is_down = yield from _stop(climb)
+        is_down = yield from _stop(fencing)
         if is_down and order.action == "reboot":
-            yield from _start(climb)
+            yield from _start(fencing)
 
-    if is_down or not (climb.was_accepted or climb.was_cut_off):
-        yield from _lift(climb)
-    elif climb.was_cut_off and not climb.was_accepted:
-        ids = " ".join(port.id for port in climb.ports)
-        climb.remarks.append(
-            f"its ports stay down, as an earlier attempt left them; openstack port set --enable opens them ({ids})"
+    if is_down or not (fencing.was_accepted or fencing.was_cut_off):
+        yield from _lift(fencing)
+    elif fencing.was_cut_off and not fencing.was_accepted:
+        remedy = f"openstack port set --enable opens them ({' '.join(port.id for port in fencing.ports)})"
+        fencing.remarks.append(f"its ports stay down, as an earlier attempt left them; {remedy}")
+
+    if not is_down and fencing.is_cut_off and fencing.was_accepted and order.network == "enough":
+        fencing.remarks.append(
+            f"{fencing.server.name} is cut off from the network, which is taken as enough (network_fence=enough)"
         )
-
-    if is_down:
-        return Result(0, remarks=tuple(climb.remarks))
-    if climb.is_cut_off and climb.was_accepted and order.network == "enough":
-        climb.remarks.append(f"{climb.server.name} is cut off from the network, which is taken as enough (network_fence=enough)")
-        return Result(0, remarks=tuple(climb.remarks))
-
-    return Result(1, remarks=tuple(climb.remarks))
+        is_down = True
+    return FenceResult(0 if is_down else 1, remarks=tuple(fencing.remarks))
 
 
-def _cut_off(climb: _Climb) -> Generator[Ask | Pause, Answer, None]:
+def _cut_off(fencing: _Fencing) -> Steps[None]:
     """Set the ports down, and see that they are."""
-    climb.ports = yield from _ports(climb.server.id)
-    climb.was_cut_off = any(not port.is_up and _MARK.search(port.description) for port in climb.ports)
-    todo = [port for port in climb.ports if port.is_up]
+    fencing.ports = yield from _ports(fencing.server.id)
+    fencing.was_cut_off = any(not port.is_up and _MARK.search(port.description) for port in fencing.ports)
+    todo = [port for port in fencing.ports if port.is_up]
     if todo:
         writes = [
             neutron_api.change_port(port, admin_state_up=False, description=f"{port.description[:200]} [standfast off]".strip())
@@ -173,74 +178,75 @@ def _cut_off(climb: _Climb) -> Generator[Ask | Pause, Answer, None]:
         _, answers = yield Ask(tuple(writes))
         for port, request, reply in zip(todo, writes, answers, strict=True):
             if verdict(request, reply) is not Verdict.DONE:
-                climb.remarks.append(f"port {port.id} could not be set down: {neutron_api.detail(reply)}")
-        climb.ports = yield from _ports(climb.server.id)
-    climb.is_cut_off = bool(climb.ports) and not any(port.is_up for port in climb.ports)
-    if climb.is_cut_off:
-        climb.remarks.append(f"{len(climb.ports)} ports of {climb.server.name} are down")
+                fencing.remarks.append(f"port {port.id} could not be set down: {neutron_api.detail(reply)}")
+        fencing.ports = yield from _ports(fencing.server.id)
+    fencing.is_cut_off = bool(fencing.ports) and not any(port.is_up for port in fencing.ports)
+    if fencing.is_cut_off:
+        fencing.remarks.append(f"{len(fencing.ports)} ports of {fencing.server.name} are down")
 
 
-def _reboot(climb: _Climb) -> Generator[Ask | Pause, Answer, bool]:
-    own = climb.server.id
+def _reboot(fencing: _Fencing) -> Steps[bool]:
+    own = fencing.server.id
     before = yield from _actions(own)
-    if not (yield from _accept(climb, "hard reboot", {"reboot": {"type": "HARD"}}, climb.order.step_ms)):
+    if not (yield from _accept(fencing, "hard reboot", {"reboot": {"type": "HARD"}}, fencing.order.step_ms)):
         return False
 
     began_ms, _ = yield Pause(0)
     now_ms = began_ms
-    while now_ms < began_ms + climb.order.step_ms:
+    while now_ms < began_ms + fencing.order.step_ms:
         server = yield from _look(own)
         if server is not None:
-            climb.server = server
+            fencing.server = server
             if server.status == "ERROR" and not server.task:  # with a task it is what it was before
-                climb.remarks.append("the hard reboot has ended in ERROR")
+                fencing.remarks.append("the hard reboot has ended in ERROR")
                 return False
-            is_over = not server.task and server.status == ON and (climb.is_certain or before is not None)
+            is_over = server.is_on and (fencing.is_certain or before is not None)
             if is_over and (yield from _is_recorded(own, before)):
-                climb.remarks.append(f"{server.name} was rebooted (HARD), says Nova")
+                fencing.remarks.append(f"{server.name} was rebooted (HARD), says Nova")
                 return True
         now_ms, _ = yield Pause(POLL_MS)
 
-    _unproven(climb, "hard reboot", climb.order.step_ms)
+    _unproven(fencing, "hard reboot", fencing.order.step_ms)
     return False
 
 
-def _stop(climb: _Climb) -> Generator[Ask | Pause, Answer, bool]:
-    if not (yield from _accept(climb, "stop", {"os-stop": None}, climb.order.stop_ms)):
-        server = yield from _look(climb.server.id)
-        return server is not None and server.status == OFF and not server.task
-    began_ms, _ = yield Pause(0)
-    now_ms = began_ms
-    while now_ms < began_ms + climb.order.stop_ms:
-        server = yield from _look(climb.server.id)
-        if server is not None:
-            climb.server = server
-            if server.status == OFF and not server.task:
-                climb.remarks.append(f"{server.name} is off, says Nova")
-                return True
-        now_ms, _ = yield Pause(POLL_MS)
-    _unproven(climb, "stop", climb.order.stop_ms)
+def _stop(fencing: _Fencing) -> Steps[bool]:
+    if not (yield from _accept(fencing, "stop", {"os-stop": None}, fencing.order.stop_ms)):
+        server = yield from _look(fencing.server.id)
+        return server is not None and server.is_off
+    if (yield from _wait_until(fencing, lambda server: server.is_off, fencing.order.stop_ms)):
+        fencing.remarks.append(f"{fencing.server.name} is off, says Nova")
+        return True
+    _unproven(fencing, "stop", fencing.order.stop_ms)
     return False
 
 
-def _start(climb: _Climb) -> Generator[Ask | Pause, Answer, bool]:
+def _start(fencing: _Fencing) -> Steps[bool]:
     """The target is down already; that it does not come up again is no failure of the fencing."""
-    if not (yield from _accept(climb, "start", {"os-start": None}, climb.order.step_ms)):
+    if not (yield from _accept(fencing, "start", {"os-start": None}, fencing.order.step_ms)):
         return False
-    began_ms, _ = yield Pause(0)
-    now_ms = began_ms
-    while now_ms < began_ms + climb.order.step_ms:
-        server = yield from _look(climb.server.id)
-        if server is not None and server.status == ON and not server.task:
-            return True
-        now_ms, _ = yield Pause(POLL_MS)
-    climb.remarks.append(f"{climb.server.name} was started, and is not up yet")
+    if (yield from _wait_until(fencing, lambda server: server.is_on, fencing.order.step_ms)):
+        return True
+    fencing.remarks.append(f"{fencing.server.name} was started, and is not up yet")
     return False
 
 
-def _lift(climb: _Climb) -> Generator[Ask | Pause, Answer, None]:
+def _wait_until(fencing: _Fencing, is_over: Callable[[Server], bool], limit_ms: int) -> Steps[bool]:
+    """Poll the server; False if the limit passes first."""
+    began_ms, _ = yield Pause(0)
+    now_ms = began_ms
+    while now_ms < began_ms + limit_ms:
+        if server := (yield from _look(fencing.server.id)):
+            fencing.server = server
+            if is_over(server):
+                return True
+        now_ms, _ = yield Pause(POLL_MS)
+    return False
+
+
+def _lift(fencing: _Fencing) -> Steps[None]:
     """Ports that carry our mark come up."""
-    ports = yield from _ports(climb.server.id)
+    ports = yield from _ports(fencing.server.id)
     todo = [port for port in ports if _MARK.search(port.description)]
     if not todo:
         return
@@ -248,15 +254,14 @@ def _lift(climb: _Climb) -> Generator[Ask | Pause, Answer, None]:
     _, answers = yield Ask(tuple(writes))
     for port, request, reply in zip(todo, writes, answers, strict=True):
         if verdict(request, reply) is not Verdict.DONE:
-            climb.remarks.append(
-                f"port {port.id} is still down ({neutron_api.detail(reply)}): openstack port set --enable {port.id}"
-            )
+            remedy = f"openstack port set --enable {port.id}"
+            fencing.remarks.append(f"port {port.id} is still down ({neutron_api.detail(reply)}): {remedy}")
 
 
-def _unproven(climb: _Climb, what: str, waited_ms: int, *, is_earlier: bool = False) -> None:
+def _unproven(fencing: _Fencing, what: str, waited_ms: int, *, is_earlier: bool = False) -> None:
     """`is_earlier`: it was not ordered, because Nova is not done with what an earlier attempt ordered."""
-    server, after = climb.server, f"after {waited_ms / 1000:g} s"
-    heard = "accepted" if climb.is_certain else "did not answer"
+    server, after = fencing.server, f"after {waited_ms / 1000:g} s"
+    heard = "accepted" if fencing.is_certain else "did not answer"
     text = f"Nova {heard} the {what}, and {after} it is not done"
     if is_earlier:
         text = f"Nova takes no {what} while it is at work on an earlier order, which is not done {after}"
@@ -265,48 +270,48 @@ def _unproven(climb: _Climb, what: str, waited_ms: int, *, is_earlier: bool = Fa
         text += f": its hypervisor is {server.host_status}; only an operator (or Masakari) can say that the guest is dead"
     elif server.task:
         text += ": its hypervisor is probably dead or cut off; ask the operator (openstack compute service list)"
-    climb.remarks.append(text)
+    fencing.remarks.append(text)
 
 
 # ---- on, status, list -----------------------------------------------------------------------------------------------------
 
 
-def _on(order: Order) -> Steps:
-    climb = _Climb(order, (yield from _find(order.server)))
-    yield from _lift(climb)
-    if climb.server.status == ON and not climb.server.task:
-        return Result(0, remarks=tuple(climb.remarks))
-    is_on = yield from _start(climb)
-    return Result(0 if is_on else 1, remarks=tuple(climb.remarks))
+def _on(order: Order) -> Steps[FenceResult]:
+    fencing = _Fencing(order, (yield from _find(order.server)))
+    yield from _lift(fencing)
+    is_on = fencing.server.is_on or (yield from _start(fencing))
+    return FenceResult(0 if is_on else 1, remarks=tuple(fencing.remarks))
 
 
-def _status(order: Order) -> Steps:
+def _status(order: Order) -> Steps[FenceResult]:
     server = yield from _find(order.server)
-    if server.status == OFF and not server.task:
-        return Result(2)
+    if server.is_off:
+        return FenceResult(2)
     if order.network == "enough":
         ports = yield from _ports(server.id)
         if ports and not any(port.is_up for port in ports) and any(_MARK.search(port.description) for port in ports):
-            return Result(2)
+            return FenceResult(2)
     if server.status == ON:
-        return Result(0)
-    return Result(1, remarks=(f"{server.name} is {server.status} (task {server.task or 'none'}), which is neither on nor off",))
+        return FenceResult(0)
+    return FenceResult(
+        1, remarks=(f"{server.name} is {server.status} (task {server.task or 'none'}), which is neither on nor off",)
+    )
 
 
-def _list(action: str) -> Steps:
+def _list(action: str) -> Steps[FenceResult]:
     body = yield from _one(Request(Service.COMPUTE, "GET", "/servers/detail", (("limit", str(LISTED_MAX)),)))
     lines = []
     for item in neutron_api.objects(body, "servers"):
         name, status = neutron_api.text(item, "name").replace(",", " "), neutron_api.text(item, "status")
         state = {ON: "on", OFF: "off"}.get(status, "unknown")
         lines.append(f"{neutron_api.text(item, 'id')},{name}" + (f",{state}" if action == "list-status" else ""))
-    return Result(0, "".join(f"{line}\n" for line in lines))
+    return FenceResult(0, "".join(f"{line}\n" for line in lines))
 
 
 # ---- asking ---------------------------------------------------------------------------------------------------------------
 
 
-def _find(wanted: str) -> Generator[Ask | Pause, Answer, Server]:
+def _find(wanted: str) -> Steps[Server]:
     """The server by its UUID, else by its name, which must be unique."""
     own = wanted
     if not re.fullmatch(r"[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}", wanted):
@@ -317,58 +322,56 @@ def _find(wanted: str) -> Generator[Ask | Pause, Answer, Server]:
     return _server((yield from _one(Request(Service.COMPUTE, "GET", f"/servers/{own}"))))
 
 
-def _look(own: str) -> Generator[Ask | Pause, Answer, Server | None]:
+def _look(own: str) -> Steps[Server | None]:
     """The server as it is now; None while there is no answer."""
     request = Request(Service.COMPUTE, "GET", f"/servers/{own}")
     _, (reply,) = yield Ask((request,))
     return _server(reply.body) if verdict(request, reply) is Verdict.DONE and reply.body is not None else None
 
 
-def _ports(own: str) -> Generator[Ask | Pause, Answer, tuple[Port, ...]]:
+def _ports(own: str) -> Steps[tuple[Port, ...]]:
     request = neutron_api.list_ports("device_id", [own])
     _, (reply,) = yield Ask((request,))
     return neutron_api.ports(reply.body) if verdict(request, reply) is Verdict.DONE else ()
 
 
-def _accept(climb: _Climb, what: str, body: Json, limit_ms: int) -> Generator[Ask | Pause, Answer, bool]:
+def _accept(fencing: _Fencing, what: str, body: Json, limit_ms: int) -> Steps[bool]:
     """Order it. A lost answer counts as accepted: it may have been. Where Nova is still at work on what an earlier attempt has
     ordered (409), the end of that is waited for, and then it is ordered again."""
-    request = Request(Service.COMPUTE, "POST", f"/servers/{climb.server.id}/action", body=body)
+    request = Request(Service.COMPUTE, "POST", f"/servers/{fencing.server.id}/action", body=body)
     _, (reply,) = yield Ask((request,))
     answer = verdict(request, reply)
-    if answer is Verdict.CONFLICT and not climb.was_accepted:
-        was_busy = yield from _earlier_order_ends(climb, what, limit_ms)
-        if climb.was_accepted or (was_busy and "os-stop" in body and climb.server.status == OFF):
+    if answer is Verdict.CONFLICT and not fencing.was_accepted:
+        was_busy = yield from _earlier_order_ends(fencing, what, limit_ms)
+        if fencing.was_accepted or (was_busy and "os-stop" in body and fencing.server.status == OFF):
             return False  # it goes on for ever, or there is nothing left to stop
         if was_busy:
             _, (reply,) = yield Ask((request,))
             answer = verdict(request, reply)
-    climb.is_certain = answer is Verdict.DONE
+    fencing.is_certain = answer is Verdict.DONE
     if answer is Verdict.DONE or answer is Verdict.UNKNOWN:
-        climb.was_accepted = True
+        fencing.was_accepted = True
         return True
-    climb.remarks.append(f"Nova refuses the {what}: {neutron_api.detail(reply)}")
+    fencing.remarks.append(f"Nova refuses the {what}: {neutron_api.detail(reply)}")
     return False
 
 
-def _earlier_order_ends(climb: _Climb, what: str, limit_ms: int) -> Generator[Ask | Pause, Answer, bool]:
+def _earlier_order_ends(fencing: _Fencing, what: str, limit_ms: int) -> Steps[bool]:
     """Whether there was one. One that is not done within the limit counts as accepted: something may happen to the guest."""
-    began_ms, _ = yield Pause(0)
-    now_ms, was_busy = began_ms, False
-    while now_ms < began_ms + limit_ms:
-        server = yield from _look(climb.server.id)
-        if server is not None:
-            climb.server = server
-            if not server.task:
-                return was_busy
-            was_busy = True
-        now_ms, _ = yield Pause(POLL_MS)
-    climb.was_accepted = True
-    _unproven(climb, what, limit_ms, is_earlier=True)
+    tasks: list[str] = []
+
+    def is_idle(server: Server) -> bool:
+        tasks.append(server.task)
+        return not server.task
+
+    if (yield from _wait_until(fencing, is_idle, limit_ms)):
+        return any(tasks)
+    fencing.was_accepted = True
+    _unproven(fencing, what, limit_ms, is_earlier=True)
     return True
 
 
-def _actions(own: str) -> Generator[Ask | Pause, Answer, tuple[str, ...] | None]:
+def _actions(own: str) -> Steps[tuple[str, ...] | None]:
     """The ids of the recorded reboots; None where they cannot be read, at the second try either."""
     request = Request(Service.COMPUTE, "GET", f"/servers/{own}/os-instance-actions")
     _, (reply,) = yield Ask((request,))
@@ -380,7 +383,7 @@ def _actions(own: str) -> Generator[Ask | Pause, Answer, tuple[str, ...] | None]
     return tuple(neutron_api.text(item, "request_id") for item in found if item.get("action") == "reboot")
 
 
-def _is_recorded(own: str, before: tuple[str, ...] | None) -> Generator[Ask | Pause, Answer, bool]:
+def _is_recorded(own: str, before: tuple[str, ...] | None) -> Steps[bool]:
     """Whether Nova has written down that a reboot which was not there before has succeeded."""
     if before is None:
         return True
@@ -397,7 +400,7 @@ def _is_recorded(own: str, before: tuple[str, ...] | None) -> Generator[Ask | Pa
     return all(event.get("result") in ("Success", None) and event.get("finish_time") for event in events)
 
 
-def _one(request: Request) -> Generator[Ask | Pause, Answer, Json]:
+def _one(request: Request) -> Steps[Json]:
     _, (reply,) = yield Ask((request,))
     if verdict(request, reply) is not Verdict.DONE or reply.body is None:
         raise _RefusedError(f"{request}: {neutron_api.detail(reply)}")
@@ -408,10 +411,165 @@ def _server(body: Json | None) -> Server:
     given = (body or {}).get("server")
     if not isinstance(given, dict):
         raise Malformed("server", "there is none in the answer")
-    return Server(
-        neutron_api.text(given, "id"),
-        neutron_api.text(given, "name"),
-        neutron_api.text(given, "status"),
-        neutron_api.text(given, "OS-EXT-STS:task_state"),
-        neutron_api.text(given, "host_status"),
+    return Server(*(neutron_api.text(given, name) for name in ("id", "name", "status", "OS-EXT-STS:task_state", "host_status")))
+
+
+# ---- the agent's parameters ------------------------------------------------------------------------------------------
+
+
+# Those of fence-agents' fence_openstack, so that its configurations work unedited: in both spellings (`auth-url`, `auth_url`),
+# and by the older names. `network_fence`, `step_timeout` and `region_name` are new here.
+NAME = "fence_openstack"
+NETWORK = ("first", "enough", "off")
+ACTIONS = ("on", "off", "reboot", "status", "list", "list-status", "monitor", "metadata", "validate-all")
+ACTING = ("on", "off", "reboot", "status")
+TIMEOUT_S_MAX = 3_600
+
+OLD = {
+    "login": "username",
+    "passwd": "password",
+    "passwd_script": "password_script",
+    "port": "plug",
+    "tenant_name": "project_name",
+}
+NETWORK_TEXT = (
+    "first: ports are set down first, and Nova has to confirm the rest; enough: ports that are down are enough where Nova "
+    "confirms nothing (never with shared disks); off: ports are left alone"
+)
+
+PARAMETERS = (
+    ("action", "string", "reboot", "What to do"),
+    ("cloud", "string", "", "Name of a cloud in clouds.yaml: the best way, because then no password is in the configuration"),
+    ("openrc", "string", "", "A file of OS_* lines, instead of cloud"),
+    ("auth_url", "string", "", "Keystone's address, instead of cloud"),
+    ("username", "string", "", "User"),
+    ("password", "string", "", "Its password"),
+    ("password_script", "string", "", "A program that prints the password"),
+    ("project_name", "string", "admin", "Project"),
+    ("user_domain_name", "string", "Default", "Domain of the user"),
+    ("project_domain_name", "string", "Default", "Domain of the project"),
+    ("region_name", "string", "", "Region"),
+    ("auth_plugin", "string", "", "v3applicationcredential: the credential's id and secret are given"),
+    ("application_credential_id", "string", "", "Application credential"),
+    ("application_credential_name", "string", "", "The same by name, with username"),
+    ("application_credential_secret", "string", "", "Its secret"),
+    ("cacert", "string", "", "File of the certificates to trust"),
+    ("ssl_insecure", "boolean", "0", "Do not check certificates. Without it they are always checked"),
+    ("plug", "string", "", "UUID (or name) of the server; pcmk_host_map says it for each node"),
+    ("uuid", "string", "", "The same"),
+    ("apitimeout", "second", str(CALL_TIMEOUT_MS // 1000), "How long one call may take"),
+    ("power_timeout", "second", "", "The same as step_timeout"),
+    ("step_timeout", "second", str(STEP_MS // 1000), "How long Nova may take to carry out one step"),
+    ("network_fence", "select", "first", NETWORK_TEXT),
+)
+
+
+@dataclass(frozen=True, slots=True)
+class FenceSettings:
+    """How to reach the cloud, and what to do there. `auth` are keystoneauth's parameters; empty with a `cloud` or an `openrc`."""
+
+    order: Order
+    cloud: str = ""
+    openrc: str = ""
+    auth_type: str = ""
+    auth: dict[str, str] = field(default_factory=dict, repr=False)
+    region: str = ""
+    password_script: str = ""
+    cacert: str = ""
+    is_insecure: bool = False
+    call_timeout_ms: int = CALL_TIMEOUT_MS
+
+
+def canonical(given: dict[str, str]) -> dict[str, str]:
+    """Parameters under their present names; the new name wins where both are given."""
+    out: dict[str, str] = {}
+    for name, value in given.items():
+        plain = name.strip().lower().replace("-", "_")
+        new = OLD.get(plain, plain)
+        if new and (new == plain or new not in out):
+            out[new] = value.strip()
+    return out
+
+
+def settings(raw: dict[str, str]) -> FenceSettings:
+    """What the parameters mean. Raises Refused."""
+    given = canonical(raw)
+    action = given.get("action") or given.get("option") or "reboot"
+    if action not in ACTIONS:
+        raise Refused(error("fence.action", f"{action!r} is no action of {NAME}", "", f"one of {', '.join(ACTIONS)}"))
+
+    network = given.get("network_fence") or "first"
+    if network not in NETWORK:
+        raise Refused(error("fence.parameter", f"network_fence={network!r} is not known", "", f"one of {', '.join(NETWORK)}"))
+
+    step_ms = _seconds(given, "step_timeout", _seconds(given, "power_timeout", STEP_MS))
+    server = given.get("uuid") or given.get("plug") or given.get("nodename", "")
+    made = FenceSettings(
+        Order(action, server, network, step_ms),
+        given.get("cloud", ""),
+        given.get("openrc", ""),
+        region=given.get("region_name", ""),
+        password_script=given.get("password_script", ""),
+        cacert=given.get("cacert", ""),
+        is_insecure=is_true(given.get("ssl_insecure", "")),
+        auth_type="v3applicationcredential" if given.get("application_credential_secret") else "password",
+        auth=_auth(given),
+        call_timeout_ms=min(_seconds(given, "apitimeout", CALL_TIMEOUT_MS), CALL_TIMEOUT_MS * 6),
     )
+    if action != "metadata" and not (made.cloud or made.openrc or made.auth):
+        remedy = "cloud=NAME (of clouds.yaml), or auth_url=, username=, password=, project_name="
+        raise Refused(error("fence.credentials", "it is not said how to reach OpenStack", "", remedy))
+    if not server and action in ACTING:
+        remedy = "pcmk_host_map='NODE:UUID;NODE:UUID', or plug=UUID"
+        raise Refused(error("fence.target", "it is not said which server is meant", "", remedy))
+
+    return made
+
+
+def metadata() -> str:
+    parameters = []
+    for name, kind, default, text in PARAMETERS:
+        options = "".join(f'<option value="{escape(word)}"/>' for word in NETWORK) if kind == "select" else ""
+        value = f' default="{escape(default)}"' if default else ""
+        flag = name.replace("_", "-")
+        parameters.append(
+            f'\t<parameter name="{name}" unique="0" required="0">\n\t\t<getopt mixed="--{flag}=[value]"/>\n'
+            f'\t\t<content type="{kind}"{value}>{options}</content>\n'
+            f'\t\t<shortdesc lang="en">{escape(text)}</shortdesc>\n\t</parameter>\n'
+        )
+
+    automatic = {"on": ' automatic="0"'}
+    actions = "".join(f'\t<action name="{name}"{automatic.get(name, "")}/>\n' for name in ACTIONS)
+    return (
+        f'<?xml version="1.0"?>\n<resource-agent name="{NAME}" shortdesc="Fences a server through OpenStack (Standfast)">\n'
+        "<longdesc>Sets the server's ports down, reboots it hard, and stops it if that is not confirmed. Every step is verified "
+        "within a deadline: an order that Nova has accepted is not taken for done.</longdesc>\n"
+        f"<vendor-url>https://docs.openstack.org/nova/</vendor-url>\n<parameters>\n{''.join(parameters)}</parameters>\n"
+        f"<actions>\n{actions}</actions>\n</resource-agent>\n"
+    )
+
+
+def _auth(given: dict[str, str]) -> dict[str, str]:
+    """What keystoneauth wants to know."""
+    if given.get("application_credential_secret"):
+        names = ("auth_url", "application_credential_id", "application_credential_name", "application_credential_secret")
+        auth = {name: given[name] for name in names if given.get(name)}
+        if "application_credential_name" in auth:
+            auth |= {"username": given.get("username", ""), "user_domain_name": given.get("user_domain_name") or "Default"}
+        return auth
+    if not given.get("auth_url"):
+        return {}
+    return {
+        "auth_url": given["auth_url"],
+        "username": given.get("username", ""),
+        "password": given.get("password", ""),
+        "project_name": given.get("project_name") or "admin",
+        "user_domain_name": given.get("user_domain_name") or "Default",
+        "project_domain_name": given.get("project_domain_name") or "Default",
+    }
+
+
+def _seconds(given: dict[str, str], name: str, default_ms: int) -> int:
+    text = given.get(name, "").removesuffix("s")
+    seconds = int(text) if text.isascii() and text.isdigit() and len(text) < 6 else 0
+    return min(seconds, TIMEOUT_S_MAX) * 1000 or default_ms

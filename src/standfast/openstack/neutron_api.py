@@ -1,20 +1,14 @@
 """The API of Neutron and Nova: requests, answers as typed values, and what an answer means.
 
-The requests that are made of Neutron and Nova, each by its name. Filters may be repeated: Neutron takes them as "one of".
-
-Neutron's answers as typed values. What does not fit raises Malformed, and counts as no answer.
-
-What an answer of Neutron or Nova means here: one table from (status, type of error) to a verdict.
-
-200 on a write does not prove the data plane; 5xx and silence leave a write
-unknown; 409 is a lost race, or says that pairs are not needed. Anything unknown is an outage, never an absence.
+Filters may be repeated; Neutron takes them as "one of". An answer that does not fit raises Malformed, and counts as no answer.
+200 on a write does not prove the data plane, and 5xx or silence leaves a write unknown. 409 is a lost race, or says that pairs
+are not needed. Anything unknown is an outage, never an absence.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable
-from dataclasses import replace
 from enum import Enum, auto
 from functools import lru_cache
 from ipaddress import IPv4Network, IPv6Network, ip_interface, ip_network
@@ -62,20 +56,24 @@ def list_network(kind: str, *filters: tuple[str, str]) -> Request:
 
 def list_servers(names: Iterable[str]) -> Request:
     """Servers of exactly these names (Nova's filter is a regular expression)."""
-    escaped = "|".join(_escaped(name) for name in dict.fromkeys(names))
+    escaped = "|".join(re.sub(r"[^\w-]", r"\\\g<0>", name) for name in dict.fromkeys(names))
     return Request(Service.COMPUTE, "GET", "/servers", (("name", f"^({escaped})$"),))
 
 
 def make_vip_port(network: str, ip: str, cluster: str, name: str, description: str) -> Request:
-    """The address's own port: unbound and down (as Octavia's), so that it only reserves the address, carries the floating IP, and
-    lets OVN treat the address as virtual. Without `ip`, in a subnet that refuses to fix it, the port only notes in its
-    description that the address is ours."""
+    """The address's own port, which reserves it, carries its floating IP, and lets OVN treat it as virtual. Without `ip`, in a
+    subnet that refuses to fix it, the port only notes in its description that the address is ours."""
+    return _make_port(network, ip, name, VIP_OWNER, cluster, description)
+
+
+def _make_port(network: str, ip: str, name: str, owner: str, device: str, description: str) -> Request:
+    """Unbound and down, like Octavia's."""
     port: Json = {
         "network_id": network,
         "fixed_ips": [{"ip_address": ip}] if ip else [],
         "name": name,
-        "device_owner": VIP_OWNER,
-        "device_id": cluster,
+        "device_owner": owner,
+        "device_id": device,
         "description": description,
         "admin_state_up": False,
     }
@@ -108,22 +106,9 @@ def delete_port(port: Port) -> Request:
     return Request(Service.NETWORK, "DELETE", f"{PORTS}/{port.id}")
 
 
-def _escaped(name: str) -> str:
-    return "".join(c if c.isalnum() or c in "_-" else f"\\{c}" for c in name)
-
-
 def make_lock(network: str, ip: str, holder: str, text: str) -> Request:
     """The third vote's lock: whoever gets a port with this address has it. Neutron's unique key admits one."""
-    port: Json = {
-        "network_id": network,
-        "fixed_ips": [{"ip_address": ip}],
-        "name": "standfast-lock",
-        "device_owner": LOCK_OWNER,
-        "device_id": holder,
-        "description": text,
-        "admin_state_up": False,
-    }
-    return Request(Service.NETWORK, "POST", PORTS, body={"port": port})
+    return _make_port(network, ip, "standfast-lock", LOCK_OWNER, holder, text)
 
 
 def find_lock(network: str, ip: str) -> Request:
@@ -141,7 +126,7 @@ def drop_lock(own: str) -> Request:
     return Request(Service.NETWORK, "DELETE", f"{PORTS}/{own}")
 
 
-# ---- neutron records -------------------------------------------------------------------------------------------------
+# ---- answers as typed values -----------------------------------------------------------------------------------------
 
 
 ITEMS_MAX = 10_000
@@ -175,8 +160,7 @@ class FixedIp:
 
 @dataclass(frozen=True, slots=True)
 class Port:
-    """A port as far as it matters here. `pairs_raw` and `fixed_raw` are kept byte for byte for writing back; `revision` is None
-    where the extension is absent; `has_port_security` None where it is not said."""
+    """A port as far as it matters here. `revision` is None if the extension is absent, `has_port_security` if it is not said."""
 
     id: str
     name: str = ""
@@ -213,20 +197,17 @@ class Port:
     def covering(self, wanted: str) -> tuple[str, ...]:
         """Pairs that are a wider network around `wanted`."""
         inner = ip_interface(wanted).network
-        found = []
-        for pair in self.pairs:
-            outer = ip_interface(pair.ip).network
-            if outer.version == inner.version and outer != inner and inner.subnet_of(outer):  # type: ignore[arg-type]
-                found.append(pair.ip)
-        return tuple(found)
+        outer = {pair.ip: ip_interface(pair.ip).network for pair in self.pairs}
+        return tuple(
+            ip
+            for ip, net in outer.items()
+            if net.overlaps(inner) and net.version == inner.version and net.prefixlen < inner.prefixlen
+        )
 
     def with_pairs(self, *, less: tuple[str, ...] = (), more: tuple[str, ...] = ()) -> tuple[Pair, ...]:
         """The pairs without `less` (those with the port's own MAC only) and with `more`."""
         kept = tuple(p for p in self.pairs if address(p.ip) not in less or p.mac not in ("", self.mac))
         return (*kept, *(Pair(ip) for ip in more))
-
-    def but(self, pairs: tuple[Pair, ...]) -> Port:
-        return replace(self, pairs=pairs)
 
 
 @dataclass(frozen=True, slots=True)
@@ -277,7 +258,6 @@ def servers(body: Json | None) -> tuple[tuple[str, str], ...]:
 
 
 def port(given: Json) -> Port:
-    revision = given.get("revision_number")
     security = given.get("port_security_enabled")
     own = text(given, "id")
     if not own:
@@ -297,7 +277,7 @@ def port(given: Json) -> Port:
         text(given, "device_id"),
         text(given, "device_owner"),
         text(given, "description"),
-        revision if isinstance(revision, int) and not isinstance(revision, bool) else None,
+        revision_of(given),
         text(given, "updated_at"),
         security if isinstance(security, bool) else None,
         given.get("admin_state_up") is not False,
@@ -312,6 +292,11 @@ def subnet(given: Json) -> Subnet:
         raise Malformed("subnet", str(bad)) from bad
     pools = tuple((_checked(text(p, "start")), _checked(text(p, "end"))) for p in objects(given, "allocation_pools"))
     return Subnet(text(given, "id"), text(given, "network_id"), cidr, pools, text(given, "ipv6_address_mode") in AUTOMATIC)
+
+
+def revision_of(given: Json) -> int | None:
+    revision = given.get("revision_number")
+    return revision if isinstance(revision, int) and not isinstance(revision, bool) else None
 
 
 def text(given: Json, name: str) -> str:
@@ -355,7 +340,7 @@ def _checked(given: str) -> str:
     return given
 
 
-# ---- reply verdicts --------------------------------------------------------------------------------------------------
+# ---- what an answer means --------------------------------------------------------------------------------------------
 
 
 DETAIL_CHARS_MAX = 300
@@ -423,8 +408,7 @@ def verdict(request: Request, reply: Reply) -> Verdict:
         needs_body = request.method != "DELETE" and reply.status != 204 and request.service == "network"
         return Verdict.UNKNOWN if needs_body and reply.body is None else Verdict.DONE
 
-    by_type = _TYPES.get((reply.status, error_type(reply)))
-    if by_type is not None:
+    if by_type := _TYPES.get((reply.status, _error(reply)[0])):
         return by_type
     if reply.status == 503 and reply.retry_after_s is not None:
         return Verdict.BUSY
@@ -432,15 +416,7 @@ def verdict(request: Request, reply: Reply) -> Verdict:
         # The token is good: it was renewed (keystoneauth), and ports are read with it before anything else is asked. So
         # keystonemiddleware answers a request that no access rule lists.
         return Verdict.FORBIDDEN
-    if reply.status in _STATUS:
-        return _STATUS[reply.status]
-
-    return Verdict.BAD if 400 <= reply.status < 500 else Verdict.UNKNOWN
-
-
-def error_type(reply: Reply) -> str:
-    """Neutron's name for the error, "" where there is none."""
-    return _error(reply)[0]
+    return _STATUS.get(reply.status, Verdict.BAD if 400 <= reply.status < 500 else Verdict.UNKNOWN)
 
 
 def detail(reply: Reply) -> str:

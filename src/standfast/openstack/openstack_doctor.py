@@ -2,16 +2,12 @@
 
 `mend` says what `crm openstack doctor --fix` does about a finding: allow (the reconciler's own work), rule (a security group
 rule), dvr (the property). What could cut somebody off (moving a floating IP, deleting a foreign port) is left to people.
-
-Networks that the nodes may send from and that reach into a subnet where the nodes are: there each could answer for its
-neighbours. `crm openstack allow` refuses or warns, `crm openstack doctor` names those that the property `openstack-allow` has.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from ipaddress import ip_address, ip_network
-from typing import NamedTuple
 
 from standfast.base.dataclass import dataclass
 from standfast.base.report import Report, Severity, error, notice, warning
@@ -78,22 +74,20 @@ def _rights(desired: DesiredState, found: Survey) -> Iterator[Finding]:
         if owner and owner not in projects and desired.mode is not Mode.FENCED:
             what = f"network {neutron_api.text(network, 'name') or own} belongs to another project"
             why = f"by default only its owner ({owner}) or an administrator may write pairs and choose addresses there"
-            yield Finding(
-                notice("openstack.shared-network", what, why, "crm openstack allow tells whether the policy was relaxed")
-            )
+            remedy = "crm openstack allow tells whether the policy was relaxed"
+            yield Finding(notice("openstack.shared-network", what, why, remedy))
 
 
 def _ports(desired: DesiredState, found: Survey) -> Iterator[Finding]:
     seen = found.outcome.seen
     wanted = [item.address for item in desired.addresses]
     for node in desired.nodes:
-        for port in (seen.ports[own] for own in seen.of_node.get(node.name, ()) if own in seen.ports):
+        for port in seen.ports_of(node.name):
             if port.has_port_security is False:
                 what = f"port security is off on port {port.id} of {node.name}"
                 why = "pairs are not needed there and are refused (409); any address may leave, and no security group holds"
-                yield Finding(
-                    notice("openstack.port-security-off", what, why, f"openstack port set --enable-port-security {port.id}")
-                )
+                remedy = f"openstack port set --enable-port-security {port.id}"
+                yield Finding(notice("openstack.port-security-off", what, why, remedy))
                 continue
             missing = [ip for ip in wanted if not port.allows(ip)]
             if len(port.pairs) >= PAIRS_MAX and missing:
@@ -115,7 +109,7 @@ def _wide(port: Port, node: str, ip: str, found: Survey) -> Iterator[Finding]:
 
 
 def _neighbours(desired: DesiredState, found: Survey) -> Iterator[Finding]:
-    """What `crm openstack allow` asks about before it allows it, and a property that was set by hand was not asked about."""
+    """`crm openstack allow` asks before it allows such a network, but the property may have been set by hand."""
     for network, subnet, has_node in allowed_neighbours(desired.addresses, found.outcome.seen):
         part = "takes in" if has_node else "is a part of"
         what = f"{ALLOW} has {network}, which {part} the nodes' own subnet {subnet}: each node may answer for its neighbours"
@@ -142,10 +136,10 @@ def _addresses(desired: DesiredState, found: Survey) -> Iterator[Finding]:
             if lacking and desired.mode is not Mode.EXCLUSIVE and not node.is_fenced:
                 what = f"{item.label} is not allowed on port {lacking[0].id} of {node.name}"
                 why = "Neutron drops what that node sends from the address"
-                yield Finding(
-                    error("openstack.missing", what, why, f"crm openstack allow {item.resource or item.address}"), "allow"
-                )
-        yield from _waiting(desired, item, port, found)
+                yield Finding(error("openstack.missing", what, why, _allow(item)), "allow")
+        for lost in waiting_for(desired, item.address, found):
+            detail = "it was taken off for a move that has not ended; in mode exclusive the coordinator goes on with it"
+            yield Finding(address_moves.apart(lost, item.address, port or address_moves.target(seen, item.address), detail))
 
     yield from _stays_with_node(desired, found)
     addresses = [item.address for item in desired.addresses]
@@ -186,17 +180,12 @@ def _no_port(item: DesiredAddress, network: str, found: Survey) -> Finding:
             low, high = ip_address(start), ip_address(end)
             if low.version == inner.version and int(low) <= int(inner) <= int(high):
                 why = f"it lies in the allocation pool {start}-{end}: Neutron will give it to the next machine; {why}"
-                return Finding(
-                    error("openstack.pool", what, why, f"crm openstack allow {item.resource or item.address}"), "allow"
-                )
-    return Finding(warning("openstack.no-own-port", what, why, f"crm openstack allow {item.resource or item.address}"), "allow")
+                return Finding(error("openstack.pool", what, why, _allow(item)), "allow")
+    return Finding(warning("openstack.no-own-port", what, why, _allow(item)), "allow")
 
 
-def _waiting(desired: DesiredState, item: DesiredAddress, port: Port | None, found: Survey) -> Iterator[Finding]:
-    port = port or address_moves.target(found.outcome.seen, item.address)  # mode exclusive: the holder's
-    for lost in waiting_for(desired, item.address, found):
-        detail = "it was taken off for a move that has not ended; in mode exclusive the coordinator goes on with it"
-        yield Finding(address_moves.apart(lost, item.address, port, detail))
+def _allow(item: DesiredAddress) -> str:
+    return f"crm openstack allow {item.resource or item.address}"
 
 
 def _stays_with_node(desired: DesiredState, found: Survey) -> Iterator[Finding]:
@@ -234,25 +223,18 @@ def _groups(desired: DesiredState, found: Survey, udp_ports: tuple[int, ...]) ->
     if not found.groups:
         return
     for node in desired.nodes:
-        for port in (seen.ports[own] for own in seen.of_node.get(node.name, ()) if own in seen.ports):
-            if port.has_port_security is False:
-                continue
+        for port in (port for port in seen.ports_of(node.name) if port.has_port_security is not False):
             for peer in desired.nodes:
                 sources = [p for p in seen.ports_of(peer.name, port.network) if peer.name != node.name]
                 for udp in udp_ports:
-                    if sources and not any(lets_in(port, source, udp, found) for source in sources):
+                    if sources and not any(_lets_in(port, source, udp, found) for source in sources):
                         yield _blocked(node.name, port, peer.name, sources[0], udp)
 
 
-def lets_in(port: Port, source: Port, udp: int, found: Survey) -> bool:
+def _lets_in(port: Port, source: Port, udp: int, found: Survey) -> bool:
     """Whether a security group of `port` lets UDP from `source` in (ingress is denied unless a rule allows it)."""
-    rules = [
-        rule
-        for own in port.security_groups
-        if own in found.groups
-        for rule in neutron_api.objects(found.groups[own], "security_group_rules")
-    ]
-    return any(_fits(rule, source, udp) for rule in rules)
+    groups = [found.groups[own] for own in port.security_groups if own in found.groups]
+    return any(_fits(rule, source, udp) for group in groups for rule in neutron_api.objects(group, "security_group_rules"))
 
 
 def _fits(rule: Json, source: Port, udp: int) -> bool:
@@ -264,11 +246,9 @@ def _fits(rule: Json, source: Port, udp: int) -> bool:
     group, prefix = rule.get("remote_group_id"), rule.get("remote_ip_prefix")
     if group is not None:
         return group in source.security_groups
-    versions = [6 if rule.get("ethertype") == "IPv6" else 4]
-    for ip in (ip_address(fixed) for fixed in source.addresses):
-        if ip.version in versions and (not isinstance(prefix, str) or ip in ip_network(prefix, strict=False)):
-            return True
-    return False
+    version = 6 if rule.get("ethertype") == "IPv6" else 4
+    ips = [ip for ip in map(ip_address, source.addresses) if ip.version == version]
+    return any(not isinstance(prefix, str) or ip in ip_network(prefix, strict=False) for ip in ips)
 
 
 def _blocked(node: str, port: Port, peer: str, source: Port, udp: int) -> Finding:
@@ -294,13 +274,8 @@ def _blocked(node: str, port: Port, peer: str, source: Port, udp: int) -> Findin
 
 
 def _placement(desired: DesiredState, found: Survey) -> Iterator[Finding]:
-    seen = found.outcome.seen
-    devices: dict[str, str] = {}
-    for node in desired.nodes:
-        device = next((seen.ports[own].device for own in seen.of_node.get(node.name, ()) if own in seen.ports), "")
-        if device in found.servers:
-            devices[node.name] = device
-
+    first = {node.name: ports[0].device for node in desired.nodes if (ports := found.outcome.seen.ports_of(node.name))}
+    devices = {name: device for name, device in first.items() if device in found.servers}
     if len(devices) < 2:
         return
     names = " and ".join(devices)
@@ -330,22 +305,12 @@ def _unread(found: Survey) -> Iterator[Finding]:
         yield Finding(notice("openstack.unread", what, items[0].why, remedy))
 
 
-# ---- allowed neighbours ----------------------------------------------------------------------------------------------
-
-
-class AllowedNeighbours(NamedTuple):
-    """Such a network, the subnet that it reaches into, and whether one of the nodes' own addresses is in it."""
-
-    network: Network
-    subnet: Network
-    has_node: bool
-
-
-def allowed_neighbours(items: Iterable[DesiredAddress], seen: Seen) -> Iterator[AllowedNeighbours]:
-    """Those among the wanted addresses; single ones never are."""
+def allowed_neighbours(items: Iterable[DesiredAddress], seen: Seen) -> Iterator[tuple[Network, Network, bool]]:
+    """Wanted networks that reach into a subnet of the nodes, where each node could then answer for its neighbours: (network,
+    subnet, whether a node's own address is in the network)."""
     nodes = [ip_address(fixed.ip) for port in seen.ports.values() for fixed in port.fixed_ips]
     for network in (ip_network(item.address) for item in items if not is_single(item.address)):
         subnets = (subnet.cidr for subnet in seen.subnets if subnet.cidr.version == network.version)
         inside = next((cidr for cidr in subnets if cidr.overlaps(network)), None)
         if inside is not None:
-            yield AllowedNeighbours(network, inside, any(ip in network for ip in nodes))
+            yield network, inside, any(ip in network for ip in nodes)

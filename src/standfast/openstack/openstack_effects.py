@@ -1,28 +1,17 @@
-"""Events and effects of the OpenStack package, this host's own ports, and the protocol of the cloud worker.
-
-Inputs and outputs of the OpenStack package: API requests, their replies, and what it reports to others.
-
-Which Neutron port a network card of this host is: from the config drive or the metadata service, without an API call.
-
-`network_data.json` lists links with `vif_id` (the port's UUID) and `ethernet_mac_address` (nova/virt/netutils.py);
-`meta_data.json` has the server's `uuid`. Both may be absent or wrong: that is no fault, the coordinator then looks the port up by
-its MAC.
-
-As a node attribute, a host's cards are written `NAME/MAC/PORT` with spaces between; PORT is `-` where it is not known.
-
-Requests and replies as lines of JSON, on the way to the cloud worker and back.
-"""
+"""Events and effects of the OpenStack package, this host's own ports, and the JSON lines to and from the cloud worker."""
 
 from __future__ import annotations
 
 import json
 import re
+from collections.abc import Generator
 from enum import StrEnum
-from typing import Any
+from typing import Any, TypeVar
 
 from standfast.base.dataclass import dataclass
 
 Json = dict[str, Any]
+T = TypeVar("T")
 
 CALL_TIMEOUT_MS = 10_000
 """How long one call may take, connecting included; then its outcome is unknown."""
@@ -82,7 +71,9 @@ class Reply:
     retry_after_s: int | None = None
 
 
-# ---- events ---------------------------------------------------------------------------------------------------------
+Batch = tuple[Request, ...]
+Batches = Generator[Batch, tuple[Reply, ...], T]
+"""Work in the cloud without IO: it yields requests that may be made at once, and is sent their replies."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,9 +83,6 @@ class Replied:
     owner: str
     number: int
     reply: Reply
-
-
-# ---- effects --------------------------------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,6 +142,7 @@ DATA_BYTES_MAX = 1 << 20
 _MAC = re.compile(r"[0-9a-f]{2}(:[0-9a-f]{2}){5}")
 _UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 _NAME = re.compile(r"[^\s/]{1,15}")
+_NO_MACS = ("00:00:00:00:00:00", "ff:ff:ff:ff:ff:ff")
 
 
 @dataclass(frozen=True, slots=True)
@@ -174,14 +163,17 @@ class Identity:
 
 
 def own_identity(cards: tuple[tuple[str, str], ...], meta_data: bytes, network_data: bytes) -> Identity:
-    """This host, from its (name, MAC) cards and the two documents, which may be empty or nonsense."""
+    """This host, from its (name, MAC) cards and the documents of the config drive or the metadata service, without an API call.
+
+    `network_data.json` lists links with `vif_id` (the port's UUID) and `ethernet_mac_address` (nova/virt/netutils.py), and
+    `meta_data.json` has the server's `uuid`. Both may be absent or wrong; the coordinator then looks the port up by its MAC."""
     by_mac = links(network_data)
-    usable = [(name, mac.lower()) for name, mac in cards if is_card(name, mac.lower())]
+    usable = [(name, mac.lower()) for name, mac in cards if _is_card(name, mac.lower())]
     nics = tuple(Nic(name, mac, by_mac.get(mac, "")) for name, mac in sorted(usable)[:NICS_MAX])
     return Identity(_uuid(_object(meta_data).get("uuid")), nics)
 
 
-def is_card(name: str, mac: str) -> bool:
+def _is_card(name: str, mac: str) -> bool:
     """Whether it can be the card of a port: loopback, and addresses that are empty or all ones, are not."""
     return bool(_NAME.fullmatch(name)) and name != "lo" and bool(_MAC.fullmatch(mac)) and mac not in _NO_MACS
 
@@ -199,6 +191,7 @@ def links(network_data: bytes) -> dict[str, str]:
 
 
 def write_nics(nics: tuple[Nic, ...]) -> str:
+    """As a node attribute: `NAME/MAC/PORT` with spaces between, and `-` for a port that is not known."""
     return " ".join(f"{nic.name}/{nic.mac}/{nic.port or '-'}" for nic in nics)
 
 
@@ -208,7 +201,7 @@ def read_nics(value: str) -> tuple[Nic, ...]:
     for word in value.split()[:NICS_MAX]:
         name, _, rest = word.partition("/")
         mac, _, port = rest.partition("/")
-        if is_card(name, mac):
+        if _is_card(name, mac):
             found.append(Nic(name, mac, _uuid(port)))
     return tuple(found)
 
@@ -221,14 +214,9 @@ def _uuid(value: object) -> str:
 def _object(data: bytes) -> dict[str, object]:
     try:
         value = json.loads(data[:DATA_BYTES_MAX])
-    except ValueError:
-        return {}
-    except RecursionError:
+    except (ValueError, RecursionError):
         return {}
     return value if isinstance(value, dict) else {}
-
-
-_NO_MACS = ("00:00:00:00:00:00", "ff:ff:ff:ff:ff:ff")
 
 
 # ---- cloud worker protocol -------------------------------------------------------------------------------------------

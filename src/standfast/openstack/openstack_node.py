@@ -1,9 +1,4 @@
-"""The OpenStack part of one node: its identity in the cloud, and, on the coordinator, the reconciler.
-
-Owns: this node's identity and when it is asked for. Does not own: where it is written (the controller makes node attributes of
-Announce), when to look at the cloud (port_reconciler.py). Nothing happens while `openstack-cloud` is not set.
-Invariant (`check`): the reconciler's; at most one question about the identity is open.
-"""
+"""The OpenStack part of one node: its identity in the cloud, and, on the coordinator, the reconciler."""
 
 from __future__ import annotations
 
@@ -14,7 +9,7 @@ from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_S
 from standfast.base.report import Tell
 from standfast.openstack.openstack_effects import Call, ClosedPorts, Identity, Moved, Owned, Replied, Taken
-from standfast.openstack.port_reconciler import DesiredStateChanged, Look, Reconciler
+from standfast.openstack.port_reconciler import DesiredStateChanged, Event, Look, Reconciler
 from standfast.openstack.wanted_addresses import DesiredState
 
 ASK_AGAIN_US = 60 * US_PER_S
@@ -56,7 +51,9 @@ CloudEffect = Call | Identify | Announce | SetTimer | Tell | Moved | ClosedPorts
 
 
 class OpenStack:
-    """See the module."""
+    """Does nothing while `openstack-cloud` is not set. The controller turns Announce into node attributes.
+
+    Invariant: at most one question about the identity is open."""
 
     def __init__(self, seed: int) -> None:
         self.reconciler = Reconciler(seed)
@@ -71,45 +68,37 @@ class OpenStack:
 
     def step(self, now_us: int, event: CloudInput) -> tuple[CloudEffect, ...]:
         out: list[CloudEffect] = []
-        inner: DesiredStateChanged | Look | Replied | TimerFired | None = None
         match event:
             case Configured(desired, local, coordinates):
                 if self._desired is None and desired is not None:
                     self._ask_at_us, self._asked = now_us, 0
                 self._desired, self._local = desired, local
-                inner = DesiredStateChanged(desired if coordinates else None, local)
+                self._let_reconcile(now_us, DesiredStateChanged(desired if coordinates else None, local), out)
             case Identified(found):
-                self._identified(now_us, found)
+                self._is_asking, self._identity = False, found
+                self._asked += 1
+                is_soon = not any(nic.port for nic in found.nics) and self._asked <= ASK_SOON_MAX
+                self._ask_at_us = now_us + (ASK_AGAIN_US if is_soon else ASK_LATER_US)
             case _:
-                inner = event
+                self._let_reconcile(now_us, event, out)
 
-        if inner is not None:
-            self._let_reconcile(now_us, inner, out)
         if self._desired is not None:
             self._see_to_identity(now_us, out)
-        self._arm(now_us, out)
+        times = [at_us for at_us in (self._inner_at_us, self._ask_at_us if self._desired else None) if at_us is not None]
+        if times:
+            out.append(SetTimer(max(now_us, min(times)), "cloud"))
         return tuple(out)
 
     def check(self) -> None:
         self.reconciler.check()
 
-    def _let_reconcile(
-        self, now_us: int, event: DesiredStateChanged | Look | Replied | TimerFired, out: list[CloudEffect]
-    ) -> None:
+    def _let_reconcile(self, now_us: int, event: Event, out: list[CloudEffect]) -> None:
         self._inner_at_us = None
         for effect in self.reconciler.step(now_us, event):
             if isinstance(effect, SetTimer):
                 self._inner_at_us = effect.at_us
             else:
                 out.append(effect)
-
-    def _identified(self, now_us: int, found: Identity) -> None:
-        self._is_asking = False
-        self._identity = found
-        self._asked += 1
-        knows_all = bool(found.nics) and any(nic.port for nic in found.nics)
-        soon = not knows_all and self._asked <= ASK_SOON_MAX
-        self._ask_at_us = now_us + (ASK_AGAIN_US if soon else ASK_LATER_US)
 
     def _see_to_identity(self, now_us: int, out: list[CloudEffect]) -> None:
         if not self._is_asking and self._ask_at_us is not None and now_us >= self._ask_at_us:
@@ -127,10 +116,3 @@ class OpenStack:
         if nics and (whole.server, whole.nics) != (mine.server, mine.nics):
             self._announce_at_us = now_us + ANNOUNCE_EVERY_US
             out.append(Announce(whole))
-
-    def _arm(self, now_us: int, out: list[CloudEffect]) -> None:
-        times = [self._inner_at_us] if self._inner_at_us is not None else []
-        if self._desired is not None and self._ask_at_us is not None:
-            times.append(self._ask_at_us)
-        if times:
-            out.append(SetTimer(max(now_us, min(times)), "cloud"))

@@ -12,7 +12,8 @@ that were found when the port was made are noted in its description (`kept ...`)
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator
+from collections import Counter
+from collections.abc import Iterable
 from dataclasses import field
 from ipaddress import ip_network
 
@@ -53,7 +54,12 @@ def unmarked(description: str) -> str:
     return _MARK.sub("", description)
 
 
-def had_by(port: Port) -> tuple[str, ...]:
+def with_mark(description: str, mark: str) -> str:
+    """The description with a mark of ours at its end; it is cut if there is no room for that."""
+    return f"{description[: DESCRIPTION_CHARS_MAX - len(mark) - 1]} {mark}".strip()
+
+
+def _had_by(port: Port) -> tuple[str, ...]:
     """Addresses that mode exclusive made this port's own, as its description tells a coordinator that was not there."""
     return tuple(dict.fromkeys(NOTED.findall(port.description)))
 
@@ -82,9 +88,14 @@ class Seen:
     given: tuple[str, ...] = ()
     strangers: tuple[Port, ...] | None = None
 
-    def ports_of(self, node: str, network: str) -> tuple[Port, ...]:
+    @property
+    def networks(self) -> list[str]:
+        """Those of the nodes' ports."""
+        return list(dict.fromkeys(port.network for port in self.ports.values()))
+
+    def ports_of(self, node: str, network: str | None = None) -> tuple[Port, ...]:
         found = [self.ports[own] for own in self.of_node.get(node, ()) if own in self.ports]
-        return tuple(port for port in found if port.network == network)
+        return tuple(port for port in found if network in (None, port.network))
 
     def node_of(self, port: str) -> str:
         """The node that has the port, "" for none of ours."""
@@ -157,7 +168,7 @@ class SetPort:
         text = self.port.description if self.mark is None else unmarked(self.port.description)
         if self.fixed_ips is not None:
             own = [fixed.ip for fixed in self.fixed_ips]
-            text = _noted(text, [ip for ip in dict.fromkeys((*had_by(self.port), *self.gives)) if ip in own])
+            text = _noted(text, [ip for ip in dict.fromkeys((*_had_by(self.port), *self.gives)) if ip in own])
         return None if text == self.port.description else text
 
 
@@ -192,6 +203,11 @@ class Plan:
     actions: list[Action] = field(default_factory=list)
     troubles: list[Trouble] = field(default_factory=list)
 
+    @property
+    def busy(self) -> set[str]:
+        """The ports that are written already; each gets one write at most."""
+        return {action.port.id for action in self.actions if isinstance(action, SetPort)}
+
 
 def plan(desired: DesiredState, seen: Seen, blocked: Iterable[tuple[str, str]] = ()) -> Plan:
     """The changes that can be made now. `blocked` are (address, node) that were refused and are left alone this time."""
@@ -220,13 +236,10 @@ def plan(desired: DesiredState, seen: Seen, blocked: Iterable[tuple[str, str]] =
 def home_of(item: DesiredAddress, desired: DesiredState, seen: Seen) -> Home | None:
     """The network where an address belongs: the one of the nodes' ports whose subnet has it (on the named card, if one is named);
     where no subnet has it, the only network that the nodes have."""
-    networks: dict[str, int] = {}
+    networks: Counter[str] = Counter()
     for node in desired.nodes:
         macs = {nic.mac for nic in node.nics if nic.name == item.nic} if item.nic else set()
-        for own in seen.of_node.get(node.name, ()):
-            port = seen.ports.get(own)
-            if port is not None and (not macs or port.mac in macs):
-                networks[port.network] = networks.get(port.network, 0) + 1
+        networks.update(port.network for port in seen.ports_of(node.name) if not macs or port.mac in macs)
     inner = ip_network(item.address)
     inside = {s.network: s for s in seen.subnets if s.cidr.version == inner.version and inner.subnet_of(s.cidr)}  # type: ignore[arg-type]
     fitting = [network for network in networks if network in inside]
@@ -286,11 +299,22 @@ def _has_port(
             return False
 
     ours = [port for port in unbound if is_ours(port, desired.cluster)]
-    lacks_reservation = not home.is_automatic and not any(port.reserves(item.address) for port in unbound)
-    if lacks_reservation or not ours:
-        return _make_port(made, desired, seen, item, home, skip, is_fixed=lacks_reservation)
-    made.actions += [Claim(item, port) for port in ours if port.device == "" and desired.cluster]
-    return True
+    is_fixed = not home.is_automatic and not any(port.reserves(item.address) for port in unbound)
+    if ours and not is_fixed:
+        made.actions += [Claim(item, port) for port in ours if port.device == "" and desired.cluster]
+        return True
+
+    # Reserve the address, or note beside a port that was made by hand that we allow it.
+    if (item.address, RESERVATION) in skip:
+        return True  # neither can be done, so it is allowed without
+    if is_fixed and (user := next((port for port in seen.strangers or () if port.allows(item.address)), None)):
+        made.troubles.append(Trouble(item.address, "", _used(item, user)))
+        return False
+    kept = tuple(
+        port.id for node in desired.nodes for port in seen.ports_of(node.name, home.network) if port.allows(item.address)
+    )
+    made.actions.append(MakeVip(item, home.network, kept, is_fixed=is_fixed))
+    return False
 
 
 def _is_somebodys(port: Port, desired: DesiredState, seen: Seen) -> bool:
@@ -312,36 +336,11 @@ def _make_way(made: Plan, desired: DesiredState, item: DesiredAddress, unbound: 
         made.actions += [Drop(port, f"{item.address} becomes an address of {item.holder}'s port") for port in unbound]
 
 
-def _make_port(
-    made: Plan,
-    desired: DesiredState,
-    seen: Seen,
-    item: DesiredAddress,
-    home: Home,
-    skip: frozenset[tuple[str, str]],
-    *,
-    is_fixed: bool,
-) -> bool:
-    """Reserve the address, or note beside a port that was made by hand that we allow it. Where neither can be done, it is allowed
-    without (True)."""
-    if (item.address, RESERVATION) in skip:
-        return True
-    user = next((port for port in seen.strangers or () if port.allows(item.address)), None) if is_fixed else None
-    if user is not None:
-        made.troubles.append(Trouble(item.address, "", _used(item, user)))
-        return False
-
-    everywhere = [port for node in desired.nodes for port in seen.ports_of(node.name, home.network)]
-    kept = tuple(port.id for port in everywhere if port.allows(item.address))
-    made.actions.append(MakeVip(item, home.network, kept, is_fixed=is_fixed))
-    return False
-
-
 def _may_leave(made: Plan, seen: Seen, item: DesiredAddress, port: Port) -> bool:
     """Modes pairs and fenced: the address must not be an ordinary one of a node's port; the first one of a port is the node's
     own."""
     node = seen.node_of(port.id)
-    if len(port.fixed_ips) < 2 or item.address not in (*seen.given, *had_by(port)):
+    if len(port.fixed_ips) < 2 or item.address not in (*seen.given, *_had_by(port)):
         made.troubles.append(Trouble(item.address, "", _nodes_own(item, node, port)))
         return False
     rest = tuple(fixed for fixed, ip in zip(port.fixed_ips, port.addresses, strict=True) if ip != item.address)
@@ -357,7 +356,7 @@ def _may_leave(made: Plan, seen: Seen, item: DesiredAddress, port: Port) -> bool
 def _set_ports(
     made: Plan, desired: DesiredState, seen: Seen, wanted: dict[str, list[DesiredAddress]], skip: frozenset[tuple[str, str]]
 ) -> None:
-    busy = {action.port.id for action in made.actions if isinstance(action, SetPort)}
+    busy = made.busy
     for node in desired.nodes:
         for network, items in wanted.items():
             ports = seen.ports_of(node.name, network)
@@ -371,19 +370,18 @@ def _set_ports(
 
 def _set_port(made: Plan, desired: DesiredState, seen: Seen, node: DesiredNode, port: Port, items: list[DesiredAddress]) -> None:
     """One write for each port, whatever has to change on it."""
-    gone = _gone(desired, seen, port)
     if desired.mode is Mode.EXCLUSIVE:
-        _set_exclusive(made, seen, node, port, items, gone, _left(desired, seen, port))
+        _set_exclusive(made, desired, seen, node, port, items)
         return
     if node.is_fenced:
         return  # mode fenced: address_moves.py handles it
     mark = mark_of(port)
     if mark is not None and _is_foreign(mark, desired):
-        made.troubles += [Trouble(item.address, node.name, taken_by(item.label, node.name, mark.by)) for item in items]
+        made.troubles += [Trouble(item.address, node.name, _taken_by(item.label, node.name, mark.by)) for item in items]
         return
     here = [item.address for item in items]
     is_open = port.has_port_security is False
-    less = () if is_open else tuple(ip for ip in gone if port.allows(ip))
+    less = () if is_open else tuple(ip for ip in _gone(desired, seen, port) if port.allows(ip))
     more = () if is_open else tuple(ip for ip in here if not port.allows(ip))
     if less or more:
         pairs = port.with_pairs(less=less, more=more)
@@ -391,23 +389,14 @@ def _set_port(made: Plan, desired: DesiredState, seen: Seen, node: DesiredNode, 
 
 
 def _set_exclusive(
-    made: Plan,
-    seen: Seen,
-    node: DesiredNode,
-    port: Port,
-    items: list[DesiredAddress],
-    gone: tuple[str, ...],
-    left: tuple[str, ...],
+    made: Plan, desired: DesiredState, seen: Seen, node: DesiredNode, port: Port, items: list[DesiredAddress]
 ) -> None:
-    """Mode exclusive: the holder's port has the address as a fixed one, once nobody else has; nobody has a pair of it. `left` are
-    fixed ones that nobody wants any more."""
+    """Mode exclusive: the holder's port has the address as a fixed one, once nobody else has; nobody has a pair of it."""
     singles = [item for item in items if is_single(item.address)]
-    less = tuple(ip for ip in (*gone, *(item.address for item in singles)) if port.allows(ip))
+    less = tuple(ip for ip in (*_gone(desired, seen, port), *(item.address for item in singles)) if port.allows(ip))
     more = tuple(i.address for i in items if not is_single(i.address) and not port.allows(i.address))
-    loses = [
-        i.address for i in singles if i.holder not in ("", node.name) and i.address in port.addresses and len(port.fixed_ips) > 1
-    ]
-    loses += left
+    elsewhere = [item.address for item in singles if item.holder not in ("", node.name)]
+    loses = [*(ip for ip in elsewhere if ip in port.addresses and len(port.fixed_ips) > 1), *_left(desired, seen, port)]
     free = [i.address for i in singles if i.holder == node.name and not seen.vips.get(i.address)]
     gains = [ip for ip in free if ip not in port.addresses]
     fixed: tuple[FixedIp, ...] | None = None
@@ -431,7 +420,7 @@ def _gone(desired: DesiredState, seen: Seen, port: Port) -> tuple[str, ...]:
 
 def _left(desired: DesiredState, seen: Seen, port: Port) -> tuple[str, ...]:
     """Fixed addresses of this port that mode exclusive gave it, and that are not wanted any more; never all that it has."""
-    ours = (*seen.given, *had_by(port))
+    ours = (*seen.given, *_had_by(port))
     found = tuple(ip for ip in port.addresses if ip in ours and desired.is_unwanted(ip))
     return found if len(found) < len(port.fixed_ips) else ()
 
@@ -447,8 +436,9 @@ def _clear(made: Plan, node: str, port: Port, less: tuple[str, ...], left: tuple
 def _clear_away(made: Plan, desired: DesiredState, seen: Seen) -> None:
     """What is not wanted any more: pairs first (also where no wanted address shares the port), the VIP port when nobody has
     one."""
-    busy = {action.port.id for action in made.actions if isinstance(action, SetPort)}
-    for port in _node_ports(seen):
+    busy = made.busy
+    node_ports = [port for node in seen.of_node for port in seen.ports_of(node)]
+    for port in node_ports:
         less = tuple(ip for ip in _gone(desired, seen, port) if port.allows(ip))
         if port.id not in busy:
             _clear(made, seen.node_of(port.id), port, less, _left(desired, seen, port))
@@ -458,28 +448,22 @@ def _clear_away(made: Plan, desired: DesiredState, seen: Seen) -> None:
         _clear(made, "", port, less, _left(desired, seen, port))
     for vip in seen.leftovers:
         kept = kept_of(vip.description)
-        allowing = [p for p in (*_node_ports(seen), *seen.departed) if p.id[:KEPT_CHARS] not in kept]
+        allowing = [p for p in (*node_ports, *seen.departed) if p.id[:KEPT_CHARS] not in kept]
         if not any(port.allows(ip) for port in allowing for ip in vip.addresses):
             made.actions.append(Drop(vip, "no resource has this address any more"))
 
 
 def _unmark(made: Plan, desired: DesiredState, seen: Seen, skip: frozenset[tuple[str, str]]) -> None:
     """Ports of nodes that are back, whose pairs are as they should be: the mark goes, and what was set down comes up."""
-    busy = {action.port.id for action in made.actions if isinstance(action, SetPort)}
-    for node in desired.nodes:
-        for own in seen.of_node.get(node.name, ()) if not node.is_fenced and ("", node.name) not in skip else ():
-            port = seen.ports.get(own)
-            mark = mark_of(port) if port is not None and own not in busy else None
-            if port is not None and mark is not None and not _is_foreign(mark, desired):
+    busy = made.busy
+    for node in (node for node in desired.nodes if not node.is_fenced and ("", node.name) not in skip):
+        for port in seen.ports_of(node.name):
+            if port.id not in busy and (mark := mark_of(port)) and not _is_foreign(mark, desired):
                 made.actions.append(SetPort(node.name, port, None, None, mark=mark))
 
 
 def _is_foreign(mark: Mark, desired: DesiredState) -> bool:
     return not desired.is_sure and any(node.is_fenced and node.name == mark.by for node in desired.nodes)
-
-
-def _node_ports(seen: Seen) -> Iterator[Port]:
-    return iter([seen.ports[own] for ports in seen.of_node.values() for own in ports if own in seen.ports])
 
 
 def _kept(ip: str, seen: Seen) -> tuple[str, ...]:
@@ -496,16 +480,15 @@ def _no_home(item: DesiredAddress, desired: DesiredState, seen: Seen) -> Report:
         what = f"{item.label} cannot be looked after: no port of {names} is seen"
         if any(node.nics or node.server for node in desired.nodes):
             why = "the nodes have said which they have, and these credentials do not see them"
-            return error(
-                "openstack.no-port", what, why, "openstack port list, with the same credentials: is it the right project?"
-            )
+            remedy = "openstack port list, with the same credentials: is it the right project?"
+            return error("openstack.no-port", what, why, remedy)
         why = "they have not said which (they do once openstack-cloud is set), and these credentials see no server of such a name"
         return error("openstack.no-port", what, why, "crm configure property openstack-cloud=NAME, or --nodes SERVER,SERVER")
     why = "no subnet of the nodes' ports contains it, and they have several networks or none"
     return error("openstack.no-network", f"{item.label} belongs to no network of the nodes", why, "crm openstack status")
 
 
-def taken_by(label: str, node: str, by: str) -> Report:
+def _taken_by(label: str, node: str, by: str) -> Report:
     """The other half of the cluster was first (mode fenced)."""
     what = f"{label} is not given back to {node}: {by} has taken it from its port, and is lost to this node"
     why = "a split cluster: each half took the other for dead; what the other half does now cannot be seen from here"
@@ -539,7 +522,6 @@ def _nodes_own(item: DesiredAddress, node: str, port: Port) -> Report:
 
 
 def _portless(item: DesiredAddress, node: DesiredNode) -> Report:
+    what = f"{node.name} has no port where {item.label} could be allowed"
     why = "none of its ports is in that network" if node.nics or node.server else "it has not said yet which ports it has"
-    return warning(
-        "openstack.no-port", f"{node.name} has no port where {item.label} could be allowed", why, "crm openstack status"
-    )
+    return warning("openstack.no-port", what, why, "crm openstack status")

@@ -1,23 +1,11 @@
 """When to look at the cloud, how often, and what to report: the coordinator's loop around rounds (reconcile_round.py).
 
-    OFF      nothing is wanted (no openstack-cloud, or another node coordinates)
-    RESTING  until the next look: CHECK_US when all is right, SETTLE_US after a change, longer and longer while there is no answer
-    WORKING  a round is under way: calls go out one a second and node at most
-
-Nothing waits for this: addresses start, stop and move without it, and an error of the API never changes where an address is.
-Invariants (`check`): a round exists exactly while WORKING; at most CALLS_MAX calls are out; no call is out while OFF that is
-waited for.
-
-When the cloud may be asked: at most one call a second and node, and longer and longer pauses while it does not answer.
-
-Owns: the lanes and the back-off. Does not own: what is asked. Time is passed in; the jitter comes from a seed, so that several
-clusters that lost their cloud together do not come back together.
+Nothing waits for this. Addresses start, stop and move without it, and an error of the API never changes where an address is.
 """
 
 from __future__ import annotations
 
 from dataclasses import replace
-from enum import Enum, auto
 from random import Random
 
 from standfast.base.dataclass import dataclass
@@ -25,9 +13,10 @@ from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.base.report import Report, Tell, notice
 from standfast.openstack import address_moves, cloud_reports
-from standfast.openstack.cloud_reports import Memory, Outcome, outage
+from standfast.openstack.cloud_reports import CloudMemory, RoundOutcome, outage
 from standfast.openstack.openstack_effects import (
     CALL_TIMEOUT_MS,
+    Batches,
     Call,
     ClosedPorts,
     Fault,
@@ -38,8 +27,7 @@ from standfast.openstack.openstack_effects import (
     Request,
     Taken,
 )
-from standfast.openstack.port_changes import Trouble
-from standfast.openstack.reconcile_round import Batch, Round, Steps
+from standfast.openstack.reconcile_round import Round
 from standfast.openstack.wanted_addresses import DesiredState, Mode
 
 OWNER = "reconciler"
@@ -60,14 +48,13 @@ CALLS_MAX = 512
 UNDONE_MAX = 1_000
 REFUSALS = tuple(f"openstack.{what}" for what in ("forbidden", "full", "refused", "floating-ip-left", "no-reservation"))
 """Codes of what the cloud refuses until somebody changes something there: tried again every REFUSED_US."""
-
-
-class Phase(Enum):
-    """See the module."""
-
-    OFF = auto()
-    RESTING = auto()
-    WORKING = auto()
+CALL_EVERY_US = US_PER_S
+PAUSE_FIRST_US = 2 * US_PER_S
+PAUSE_MAX_US = 12 * US_PER_S
+"""No rarer than the look at a healthy cloud: what comes back is found within a minute, a call that still hangs included."""
+RETRY_AFTER_MAX_US = 60 * US_PER_S
+JITTER_PARTS = 4
+"""The pause is lengthened by up to one in so many parts."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,31 +75,32 @@ Effect = Call | SetTimer | Tell | Moved | ClosedPorts | Owned | Taken
 
 
 class Reconciler:
-    """See the module."""
+    """Off while no state is desired. Otherwise it is in a round, with at most one call a second and node, or rests until the next
+    look: CHECK_US when all is right, SETTLE_US after a change, and longer and longer while the cloud does not answer.
+
+    Invariants (`check`): no round while it is off, no call without a round, and at most CALLS_MAX calls."""
 
     def __init__(self, seed: int) -> None:
-        """`seed` is entropy, for the jitter."""
-        self.phase = Phase.OFF
-        self.outcome: Outcome | None = None
+        """`seed` is for the jitter, so that clusters that lost their cloud together do not come back together."""
+        self.outcome: RoundOutcome | None = None
         """How the last round ended."""
 
         self._desired: DesiredState | None = None
         self._local = ""
-        self._memory = Memory()
+        self._memory = CloudMemory()
         self._lanes = Lanes()
         self._pause = BackOff(seed)
 
         self._round: Round | None = None
-        self._steps: Steps | None = None
+        self._steps: Batches[RoundOutcome] | None = None
 
         self._closed: ClosedPorts | None = None
         self._owned: Owned | None = None
         self._taken = Taken()
 
         self._waiting: list[tuple[int, Request]] = []
-        self._flying: dict[int, tuple[int, Request, int]] = {}
+        self._flying: dict[int, tuple[Request, int]] = {}  # by number, with its deadline
         self._answers: dict[int, Reply] = {}
-        self._batch: Batch = ()
         self._number = 0
 
         self._look_at_us = 0
@@ -129,30 +117,23 @@ class Reconciler:
 
         self._out: list[Effect] = []
 
-    # ---- one way in --------------------------------------------------------------------------------------------------
-
     def step(self, now_us: int, event: Event) -> tuple[Effect, ...]:
         match event:
             case DesiredStateChanged(desired, local):
                 self._desired_state_changed(now_us, desired, local)
             case Look():
                 self._look_at_us = min(self._look_at_us, now_us)
-            case Replied(owner, number, reply):
-                if owner == OWNER:
-                    self._replied(now_us, number, reply)
-            case TimerFired():
-                pass
-        self._go_on(now_us)
+            case Replied(owner, number, reply) if owner == OWNER:
+                self._replied(now_us, number, reply)
+        if self._desired is not None:
+            self._go_on(now_us, self._desired)
         out, self._out = tuple(self._out), []
         return out
 
     def check(self) -> None:
-        assert (self._steps is not None) == (self.phase is Phase.WORKING), f"{self.phase} with a round: {self._steps is not None}"
+        assert self._desired is not None or self._steps is None, "a round without a desired state"
+        assert self._steps is not None or not (self._waiting or self._flying), "a call without a round"
         assert len(self._flying) + len(self._waiting) <= CALLS_MAX
-        assert self.phase is Phase.WORKING or not self._waiting, "a call is to be made without a round"
-        assert (self._desired is None) == (self.phase is Phase.OFF), (
-            f"{self.phase} with a desired state: {self._desired is not None}"
-        )
 
     # ---- what is wanted ----------------------------------------------------------------------------------------------
 
@@ -167,15 +148,13 @@ class Reconciler:
             self._outage = (lasting[0], lasting[0] - REPEAT_US) if lasting else None
 
         if desired is None:
-            self._forget_owners(before)
+            # Another node may look after the ports from now on: what this one was shown does not count when it begins again.
+            if before is not None and before.mode is Mode.EXCLUSIVE:
+                self._out.append(Owned((), "the ports have not been read yet"))
             self._abandon()
-            self.phase = Phase.OFF
             return
 
-        for report in desired.remarks:
-            if before is None or report not in before.remarks:
-                self._out.append(Tell(report))
-
+        self._out += [Tell(report) for report in desired.remarks if before is None or report not in before.remarks]
         if before is not None:
             self._remember_departed(before, desired)
             self._remember_leftovers(desired)
@@ -186,15 +165,12 @@ class Reconciler:
         self._refused.clear()
         self._lanes.forget((local, *(node.name for node in desired.nodes)), now_us)
         self._look_soon(now_us, before, desired)
-        if self.phase is Phase.OFF:
-            self.phase = Phase.RESTING
-        elif self.phase is Phase.WORKING:
+        if self._steps is not None:
             # Open calls were planned for another wanted state. Reads are ignored now; a write is waited for.
             self._is_stale = True
             self._waiting.clear()
-            if not any(request.is_write for _, request, _ in self._flying.values()):
+            if not any(request.is_write for request, _ in self._flying.values()):
                 self._abandon()
-                self.phase = Phase.RESTING
 
     def _look_soon(self, now_us: int, before: DesiredState | None, desired: DesiredState) -> None:
         """Look at the cloud at once where a node was lost; else the first look may wait, and so may one after failures."""
@@ -215,7 +191,7 @@ class Reconciler:
 
     def _begin_anew(self) -> None:
         """Another cloud, or another node reconciled meanwhile: nothing that is remembered may be trusted."""
-        self._memory = Memory()
+        self._memory = CloudMemory()
         self._refused.clear()
         self._told.clear()
         self._seen_once.clear()
@@ -223,11 +199,6 @@ class Reconciler:
         self._pause.succeeded()
         self._outage = None
         self._writing_rounds = 0
-
-    def _forget_owners(self, before: DesiredState | None) -> None:
-        """Another node may look after the ports from now on: what this one was shown does not count when it begins again."""
-        if before is not None and before.mode is Mode.EXCLUSIVE:
-            self._out.append(Owned((), "the ports have not been read yet"))
 
     def _remember_departed(self, before: DesiredState, desired: DesiredState) -> None:
         """The ports of nodes that have left the configuration are to lose what was allowed there."""
@@ -248,68 +219,76 @@ class Reconciler:
         """Forget the round; answers that still come are ignored."""
         if self._steps is not None:
             self._steps.close()
-        self._round, self._steps, self._batch, self._is_stale = None, None, (), False
+        self._round, self._steps, self._is_stale = None, None, False
         self._waiting.clear()
         self._flying.clear()
         self._answers.clear()
 
     # ---- going on ----------------------------------------------------------------------------------------------------
 
-    def _go_on(self, now_us: int) -> None:
-        if self.phase is Phase.RESTING and now_us >= self._look_at_us:
-            self._begin_round(now_us)
-        if self.phase is Phase.WORKING:
-            self._give_up_late(now_us)
-        if self.phase is Phase.WORKING:
-            self._send_due(now_us)
-        self._arm(now_us)
+    def _go_on(self, now_us: int, desired: DesiredState) -> None:
+        """Begin a round, give up on late calls, send what is due, and set the timer."""
+        if self._steps is None and now_us >= self._look_at_us:
+            self._begin_round(now_us, desired)
+        for number, (_, until_us) in list(self._flying.items()):
+            if now_us >= until_us:
+                self._replied(now_us, number, Reply(fault=Fault.TIMEOUT, detail="no answer from the worker"))
+        for number, request in list(self._waiting):
+            lane = request.lane or self._local
+            if now_us >= self._lanes.free_at(lane):
+                self._lanes.use(lane, now_us)
+                self._waiting.remove((number, request))
+                self._flying[number] = (request, now_us + (CALL_TIMEOUT_MS + GRACE_MS) * US_PER_MS)
+                self._out.append(Call(OWNER, number, desired.cloud, request))
 
-    def _begin_round(self, now_us: int) -> None:
-        assert self._desired is not None
+        times = [self._look_at_us] if self._steps is None else []
+        times += [self._lanes.free_at(request.lane or self._local) for _, request in self._waiting]
+        times += [until_us for _, until_us in self._flying.values()]
+        if times:
+            self._out.append(SetTimer(max(now_us, min(times))))
+
+    def _begin_round(self, now_us: int, desired: DesiredState) -> None:
         is_thorough = now_us >= self._thorough_at_us
         if is_thorough:
             self._thorough_at_us = now_us + self._thorough_gap_us
             self._thorough_gap_us = min(self._thorough_gap_us * 2, THOROUGH_US)
         self._refused = {key: until_us for key, until_us in self._refused.items() if now_us < until_us}
-        self._round = Round(self._desired, self._memory, is_thorough=is_thorough, blocked=self._refused, local=self._local)
+        self._round = Round(desired, self._memory, is_thorough=is_thorough, blocked=self._refused, local=self._local)
         self._closed = self._owned = None
-        self.phase, self._steps = Phase.WORKING, self._round.steps()
+        self._steps = self._round.steps()
         self._advance(now_us, None)
 
     def _advance(self, now_us: int, answers: tuple[Reply, ...] | None) -> None:
         """The next batch of the round, or its end."""
         assert self._steps is not None
+        assert self._round is not None
+        outcome, desired = self._round.outcome, self._round.desired
         try:
-            self._batch = next(self._steps) if answers is None else self._steps.send(answers)
-        except StopIteration as end:
-            self._tell_closed()
-            self._tell_owned()
+            batch = next(self._steps) if answers is None else self._steps.send(answers)
+        except StopIteration:
+            batch = None
+        self._tell_closed(outcome, desired)
+        self._tell_owned(outcome, desired)
+        if batch is None:
             self._abandon()
-            self.phase = Phase.RESTING
-            self._ended(now_us, end.value)
+            self._ended(now_us, outcome)
             return
-        self._tell_closed()
-        self._tell_owned()
         self._answers.clear()
-        for request in self._batch:
+        for request in batch:
             self._number += 1
             self._waiting.append((self._number, request))
 
-    def _tell_closed(self) -> None:
+    def _tell_closed(self, outcome: RoundOutcome, desired: DesiredState) -> None:
         """Mode fenced: starts wait for this, so it is reported in the middle of the round. A round that failed says why."""
-        assert self._round is not None
-        outcome = self._round.outcome
         said = outcome.closed
-        if said is None and outcome.outage is not None and address_moves.lost(self._round.desired):
+        if said is None and outcome.outage is not None and address_moves.lost(desired):
             said = ClosedPorts((), outcome.detail or "OpenStack gives no usable answer")
         if said is not None and said != self._closed:
             self._closed = said
             self._out.append(said)
 
-    def _tell_owned(self) -> None:
+    def _tell_owned(self, outcome: RoundOutcome, desired: DesiredState) -> None:
         """Mode exclusive: the same, for who has which address. Reported when a round has read, and when it has written."""
-        assert self._round is not None
-        outcome, desired = self._round.outcome, self._round.desired
         if desired.mode is not Mode.EXCLUSIVE or (outcome.outage is None and not outcome.seen.vips):
             return
         if outcome.outage is not None:
@@ -324,22 +303,6 @@ class Reconciler:
             self._owned = said
             self._out.append(said)
 
-    def _send_due(self, now_us: int) -> None:
-        assert self._desired is not None
-        for number, request in list(self._waiting):
-            lane = request.lane or self._local
-            if now_us < self._lanes.free_at(lane):
-                continue
-            self._lanes.use(lane, now_us)
-            self._waiting.remove((number, request))
-            self._flying[number] = (number, request, now_us + (CALL_TIMEOUT_MS + GRACE_MS) * US_PER_MS)
-            self._out.append(Call(OWNER, number, self._desired.cloud, request))
-
-    def _give_up_late(self, now_us: int) -> None:
-        for number, _, until_us in list(self._flying.values()):
-            if now_us >= until_us:
-                self._replied(now_us, number, Reply(fault=Fault.TIMEOUT, detail="no answer from the worker"))
-
     def _replied(self, now_us: int, number: int, reply: Reply) -> None:
         if self._flying.pop(number, None) is None:
             return
@@ -348,23 +311,14 @@ class Reconciler:
             return
         if self._is_stale:
             self._abandon()
-            self.phase, self._look_at_us = Phase.RESTING, now_us
+            self._look_at_us = now_us
             return
         in_order = tuple(self._answers[key] for key in sorted(self._answers))
         self._advance(now_us, in_order)
 
-    def _arm(self, now_us: int) -> None:
-        times = []
-        if self.phase is Phase.RESTING:
-            times.append(self._look_at_us)
-        times += [self._lanes.free_at(request.lane or self._local) for _, request in self._waiting]
-        times += [until_us for _, _, until_us in self._flying.values()]
-        if times:
-            self._out.append(SetTimer(max(now_us, min(times))))
-
     # ---- how a round ended -------------------------------------------------------------------------------------------
 
-    def _ended(self, now_us: int, outcome: Outcome) -> None:
+    def _ended(self, now_us: int, outcome: RoundOutcome) -> None:
         self.outcome = outcome if outcome.outage is None or self.outcome is None else self.outcome
         self._out += [Tell(report) for report in outcome.done]
         self._out += [Moved(address, node) for address, node in outcome.moved]
@@ -400,14 +354,14 @@ class Reconciler:
             again_us = max(min(self._refused.values()), now_us + SETTLE_US)
             self._look_at_us = min(self._look_at_us, again_us)
 
-    def _tell_outage(self, now_us: int, outcome: Outcome) -> None:
+    def _tell_outage(self, now_us: int, outcome: RoundOutcome) -> None:
         since_us, told_us = self._outage or (now_us, now_us - REPEAT_US)
         if now_us - told_us >= REPEAT_US:
             told_us = now_us
             self._out.append(Tell(outage(outcome, (now_us - since_us) // US_PER_S)))
         self._outage = (since_us, told_us)
 
-    def _tell_taken(self, outcome: Outcome) -> None:
+    def _tell_taken(self, outcome: RoundOutcome) -> None:
         """Where a node may send from an address, it is served here already, and stays."""
         used = {trouble.address: trouble.report.why for trouble in outcome.troubles if trouble.report.code == "openstack.used"}
         is_let_through = [ip for ip in used for port in outcome.seen.ports.values() if port.allows(ip)]
@@ -416,18 +370,18 @@ class Reconciler:
             self._taken = taken
             self._out.append(taken)
 
-    def _tell_undone(self, outcome: Outcome) -> None:
+    def _tell_undone(self, outcome: RoundOutcome) -> None:
         for node, port, lost in outcome.undone:
             times = self._undone[port.id] = min(self._undone.get(port.id, 0) + 1, UNDONE_MAX)
             self._out.append(Tell(cloud_reports.undone(node, port, lost, times)))
 
-    def _tell_troubles(self, now_us: int, outcome: Outcome) -> None:
+    def _tell_troubles(self, now_us: int, outcome: RoundOutcome) -> None:
         """Each problem once (a missing port when it was missed twice: nodes need a moment to report their ports); and when it is
         over."""
         now: dict[tuple[str, str], Report] = {}
         for trouble in outcome.troubles:
             now.setdefault(trouble.key, trouble.report)
-            if _is_refusal(trouble):
+            if trouble.report.code in REFUSALS:
                 self._refused[trouble.key] = now_us + REFUSED_US
         for key, report in now.items():
             if report != self._told.get(key) and (report.code != "openstack.no-port" or key in self._seen_once):
@@ -443,22 +397,6 @@ class Reconciler:
 
 def _without_holders(desired: DesiredState) -> DesiredState:
     return replace(desired, addresses=tuple(replace(item, holder="") for item in desired.addresses))
-
-
-def _is_refusal(trouble: Trouble) -> bool:
-    return trouble.report.code in REFUSALS
-
-
-# ---- retry policy ----------------------------------------------------------------------------------------------------
-
-
-CALL_EVERY_US = US_PER_S
-PAUSE_FIRST_US = 2 * US_PER_S
-PAUSE_MAX_US = 12 * US_PER_S
-"""No rarer than the look at a healthy cloud: what comes back is found within a minute, a call that still hangs included."""
-RETRY_AFTER_MAX_US = 60 * US_PER_S
-JITTER_PARTS = 4
-"""The pause is lengthened by up to one in so many parts."""
 
 
 class Lanes:

@@ -11,18 +11,17 @@ unknown, and the next round reads before it writes again.
 from __future__ import annotations
 
 import re
-from collections.abc import Generator, Iterable
+from collections.abc import Iterable
 from dataclasses import replace
 from typing import TypeVar
 
 from standfast.base.byte_reader import Malformed
 from standfast.base.report import Report
 from standfast.openstack import address_moves, cloud_reports, neutron_api
-from standfast.openstack.cloud_reports import Memory, Outcome
-from standfast.openstack.neutron_api import Port, Subnet, Verdict, verdict
-from standfast.openstack.openstack_effects import ClosedPorts, Fault, Json, Reply, Request
+from standfast.openstack.cloud_reports import CloudMemory, RoundOutcome
+from standfast.openstack.neutron_api import OUTAGES, VIP_OWNER, Port, Subnet, Verdict, is_single, verdict
+from standfast.openstack.openstack_effects import Batch, Batches, ClosedPorts, Fault, Json, Reply, Request
 from standfast.openstack.port_changes import (
-    DESCRIPTION_CHARS_MAX,
     RESERVATION,
     Action,
     Claim,
@@ -33,6 +32,7 @@ from standfast.openstack.port_changes import (
     description_of,
     mark_of,
     plan,
+    with_mark,
 )
 from standfast.openstack.wanted_addresses import DesiredState, Mode
 
@@ -40,11 +40,7 @@ STAGES_MAX = 8
 DVR_OWNER = "network:router_interface_distributed"
 LAGS_MAX = 5
 """So many readings in a row that are older than what was seen before are ignored; then a backup was restored."""
-
-
-Batch = tuple[Request, ...]
 T = TypeVar("T")
-Steps = Generator[Batch, tuple[Reply, ...], Outcome]
 
 
 class _OutageError(Exception):
@@ -52,14 +48,13 @@ class _OutageError(Exception):
 
 
 class Round:
-    """See the module. `desired` and `memory` belong to the caller; `is_thorough` also looks for leftovers of
-    ours; `blocked` are (address, node) that are left alone; `local` is the coordinator that blocks lost nodes, "" for a tool,
-    which does not."""
+    """`desired` and `memory` belong to the caller. `is_thorough` also looks for leftovers of ours; `blocked` are (address, node)
+    that are left alone; `local` is the coordinator that blocks lost nodes, "" for a tool, which does not."""
 
     def __init__(
         self,
         desired: DesiredState,
-        memory: Memory,
+        memory: CloudMemory,
         *,
         is_thorough: bool = True,
         blocked: Iterable[tuple[str, str]] = (),
@@ -68,12 +63,12 @@ class Round:
         self.desired = desired
         self.memory = memory
         self._fresh_subnets: tuple[str, ...] = ()
-        self.outcome = Outcome()
+        self.outcome = RoundOutcome()
         self._is_thorough = is_thorough
         self._blocked = set(blocked)
         self._local = local
 
-    def steps(self, *, may_write: bool = True) -> Steps:
+    def steps(self, *, may_write: bool = True) -> Batches[RoundOutcome]:
         """The batches, in order. The generator's value is the outcome."""
         try:
             yield from self._read(may_write=may_write)
@@ -90,13 +85,16 @@ class Round:
 
     # ---- reading -----------------------------------------------------------------------------------------------------
 
-    def _read(self, *, may_write: bool) -> Generator[Batch, tuple[Reply, ...], None]:
+    def _read(self, *, may_write: bool) -> Batches[None]:
         if not self.desired.nodes:
             return
-        if self._is_thorough:
-            self._forget_what_others_change()
+        memory, seen = self.memory, self.outcome.seen
+        if self._is_thorough:  # forget what others may change
+            memory.server_of_name.clear()
+            memory.ports_of_server.clear()
+            memory.unguarded = {own: revision for own, revision in memory.unguarded.items() if revision is not None}
         yield from self._find_servers()
-        known = yield from self._ask([*self._port_requests()])
+        known = yield from self._ask(self._port_requests())
         ports = {port.id: port for body in known for port in neutron_api.ports(body)}
         self._sort(ports)
         if may_write:
@@ -104,30 +102,24 @@ class Round:
         self._compare(ports.values())
         if may_write:
             yield from self._touch()  # and routed traffic for this
-        more: list[tuple[str, Request]] = []
-        networks = [port.network for port in self.outcome.seen.ports.values()]
-        unknown = [network for network in dict.fromkeys(networks) if network not in self.memory.subnets]
-        if unknown:
-            more.append(("subnets", neutron_api.list_subnets(unknown)))
-        vips = {port.id: port for port in ports.values()}
-        missing = self._unaccounted(vips)
+
+        unknown = [network for network in seen.networks if network not in memory.subnets]
+        more = [neutron_api.list_subnets(unknown)] if unknown else []
+        having = {ip for port in ports.values() for ip in port.addresses}
+        missing = [item.address for item in self.desired.addresses if is_single(item.address) and item.address not in having]
         if missing:
-            more.append(("ports", neutron_api.list_ports_with(missing)))
+            more.append(neutron_api.list_ports_with(missing))
         if self._is_thorough or missing:  # a port of ours may only note an address, and not have it
-            owner = ("device_owner", neutron_api.VIP_OWNER)
-            more.append(("ports", neutron_api.list_ports("device_id", [self.desired.cluster], owner)))
+            more.append(neutron_api.list_ports("device_id", [self.desired.cluster], ("device_owner", VIP_OWNER)))
+        answers = yield from self._ask(more)
+        if unknown:
+            self._learn_subnets(unknown, neutron_api.subnets(answers.pop(0)))
+        ports |= {port.id: port for body in answers for port in neutron_api.ports(body)}
 
-        answers = yield from self._ask([request for _, request in more])
-        for (kind, _), body in zip(more, answers, strict=True):
-            if kind == "subnets":
-                self._learn_subnets(unknown, neutron_api.subnets(body))
-            else:
-                found = neutron_api.ports(body)
-                vips |= {port.id: port for port in found}
-
-        self.outcome.seen.leftovers = self._leftovers(tuple(vips.values()))
-        self.memory.leftovers = tuple(port.id for port in self.outcome.seen.leftovers)
-        self._look_at(vips)
+        ours = [port for port in ports.values() if port.owner == VIP_OWNER and port.device == self.desired.cluster]
+        seen.leftovers = tuple(port for port in ours if all(map(self.desired.is_unwanted, port.addresses)))
+        memory.leftovers = tuple(port.id for port in seen.leftovers)
+        self._look_at(ports)
 
     def _compare(self, ports: Iterable[Port]) -> None:
         """A port's revision only grows. A reading that is older than one before comes from a copy that lags behind: nothing is
@@ -137,30 +129,19 @@ class Round:
         if old is not None and self.memory.lags < LAGS_MAX:
             self.memory.lags += 1
             why = f"port {old.id} is shown with revision {old.revision} after {newest[old.id]}: what answers lags behind"
-            self._outage(Verdict.UNKNOWN, Reply(fault=None, detail=why))
-            raise _OutageError
+            raise self._outage(Verdict.UNKNOWN, Reply(detail=why))
         self.memory.lags = 0
         believed = {} if old is not None else newest  # what a write has shown since this reading counts too
         self.memory.newest = {port.id: max(port.revision or 0, believed.get(port.id, 0)) for port in ports}
 
-    def _forget_what_others_change(self) -> None:
-        memory = self.memory
-        memory.server_of_name.clear()
-        memory.ports_of_server.clear()
-        memory.unguarded = {own: revision for own, revision in memory.unguarded.items() if revision is not None}
-
-    def _find_servers(self) -> Generator[Batch, tuple[Reply, ...], None]:
+    def _find_servers(self) -> Batches[None]:
         """Nodes that have not reported their identity are looked up by name."""
         names = [node.name for node in self.desired.nodes if not node.server and not node.nics]
         if not names or self.memory.server_of_name:
             return
-        request = neutron_api.list_servers(names)
-        (reply,) = yield (request,)
-        self.outcome.calls += 1
-        answer = verdict(request, reply)
-        if answer in neutron_api.OUTAGES and reply.fault not in (Fault.SETTINGS, Fault.NO_ENDPOINT):
-            self._outage(answer, reply)
-            raise _OutageError
+        ((_, reply, answer),) = yield from self._call((neutron_api.list_servers(names),))
+        if answer in OUTAGES and reply.fault not in (Fault.SETTINGS, Fault.NO_ENDPOINT):
+            raise self._outage(answer, reply)
         if answer is Verdict.DONE:  # else these credentials may not ask Nova, which is needed for nothing else
             for own, name in neutron_api.servers(reply.body):
                 self.memory.server_of_name[name] = own
@@ -190,7 +171,7 @@ class Round:
     def _sort(self, ports: dict[str, Port]) -> None:
         """Whose port is which."""
         seen, memory = self.outcome.seen, self.memory
-        by_mac = {port.mac: port.id for port in ports.values() if port.owner != neutron_api.VIP_OWNER}
+        by_mac = {port.mac: port.id for port in ports.values() if port.owner != VIP_OWNER}
         for node in self.desired.nodes:
             own: list[str] = []
             for nic in node.nics:
@@ -216,38 +197,25 @@ class Round:
         is_known = port.has_port_security is None and port.id in self.memory.unguarded
         return replace(port, has_port_security=False) if is_known and self.memory.unguarded[port.id] == port.revision else port
 
-    def _unaccounted(self, ports: dict[str, Port]) -> tuple[str, ...]:
-        """Single addresses whose own port was not among those that were asked for by id."""
-        wanted = [item.address for item in self.desired.addresses if neutron_api.is_single(item.address)]
-        having = {ip for port in ports.values() for ip in port.addresses}
-        return tuple(ip for ip in wanted if ip not in having)
-
     def _learn_subnets(self, networks: list[str], found: tuple[Subnet, ...]) -> None:
         self._fresh_subnets = tuple(networks)
         for network in networks:
             self.memory.subnets[network] = tuple(subnet for subnet in found if subnet.network == network)
 
-    def _leftovers(self, found: tuple[Port, ...]) -> tuple[Port, ...]:
-        ours = [port for port in found if port.owner == neutron_api.VIP_OWNER and port.device == self.desired.cluster]
-        return tuple(port for port in ours if all(map(self.desired.is_unwanted, port.addresses)))
-
     def _look_at(self, ports: dict[str, Port]) -> None:
         """Put the addresses' ports in place, and notice what others have undone."""
         seen, memory = self.outcome.seen, self.memory
-        networks = {port.network for port in seen.ports.values()}
+        networks = seen.networks
         seen.given = tuple(self.memory.given)
         seen.subnets = tuple(subnet for network in sorted(networks) for subnet in memory.subnets.get(network, ()))
         for item in self.desired.addresses:
             having = tuple(p for p in ports.values() if item.address in p.addresses and p.network in networks)
             seen.vips[item.address] = having
             memory.vips[item.address] = tuple(port.id for port in having if port.id not in seen.ports)
-        desired_addresses = {item.address for item in self.desired.addresses}
-        for node, keys in seen.of_node.items():
-            for port in (p for key in keys if mark_of(p := seen.ports[key]) is None):
-                lost = tuple(
-                    ip for key, ip in memory.confirmed if key == port.id and ip in desired_addresses and not _has(port, ip)
-                )
-                if lost:
+        wanted = {item.address for item in self.desired.addresses}
+        for node in seen.of_node:
+            for port in (port for port in seen.ports_of(node) if mark_of(port) is None):
+                if lost := tuple(ip for key, ip in memory.confirmed if key == port.id and ip in wanted and not _has(port, ip)):
                     self.outcome.undone.append((node, port, lost))
         self._confirm()
 
@@ -258,7 +226,7 @@ class Round:
 
     # ---- writing -----------------------------------------------------------------------------------------------------
 
-    def _write(self) -> Generator[Batch, tuple[Reply, ...], None]:
+    def _write(self) -> Batches[None]:
         seen = self.outcome.seen
         for _ in range(STAGES_MAX):
             planned = plan(self.desired, seen, self._blocked)
@@ -275,50 +243,48 @@ class Round:
             todo = [action for action in todo if not self._is_blocked(action)]
             if not todo:
                 break
-            made = tuple(self._request(action) for action in todo)
-            answers = yield made
-            self.outcome.calls += len(made)
-            for action, request, reply in zip(todo, made, answers, strict=True):
-                self._wrote(action, request, reply)
+            answers = yield from self._call(tuple(self._request(action) for action in todo))
+            for action, (request, reply, answer) in zip(todo, answers, strict=True):
+                if answer in OUTAGES:
+                    self._outage(answer, reply)
+                elif answer is Verdict.DONE:
+                    self._took_effect(action, reply)
+                else:
+                    self._was_refused(action, request, reply, answer)
             if self.outcome.outage is not None:
                 return
 
         self.outcome.troubles += plan(self.desired, seen, self._blocked).troubles
         yield from self._lead_floating_ips()
 
-    def _read_strangers(self) -> Generator[Batch, tuple[Reply, ...], None]:
+    def _read_strangers(self) -> Batches[None]:
         """All other ports of the nodes' networks. While a node has not said which ports it has, they cannot be told from
         strangers."""
         seen = self.outcome.seen
         seen.strangers = ()
         if all(seen.of_node.get(node.name) for node in self.desired.nodes):
-            networks = list(dict.fromkeys(port.network for port in seen.ports.values()))
-            (body,) = yield from self._ask([neutron_api.list_strangers(networks)])
+            (body,) = yield from self._ask([neutron_api.list_strangers(seen.networks)])
             seen.strangers = tuple(port for port in neutron_api.ports(body) if port.id not in seen.ports)
 
-    def _part(self, steps: Generator[Batch, tuple[Reply, ...], T]) -> Generator[Batch, tuple[Reply, ...], T]:
+    def _part(self, steps: Batches[T]) -> Batches[T]:
         """Another part's batches, counted as this round's. Raises _OutageError."""
         try:
             batch = next(steps)
             while True:
-                answers = yield batch
-                self.outcome.calls += len(batch)
-                self.outcome.writes += sum(request.is_write for request in batch)
-                for request, reply in zip(batch, answers, strict=True):
-                    if (answer := verdict(request, reply)) in neutron_api.OUTAGES:
-                        self._outage(answer, reply)
-                        raise _OutageError
-                batch = steps.send(answers)
+                answers = yield from self._call(batch)
+                for _, reply, answer in answers:
+                    if answer in OUTAGES:
+                        raise self._outage(answer, reply)
+                batch = steps.send(tuple(reply for _, reply, _ in answers))
         except StopIteration as end:
             value: T = end.value
             return value
 
-    def _lead_floating_ips(self) -> Generator[Batch, tuple[Reply, ...], None]:
+    def _lead_floating_ips(self) -> Batches[None]:
         memory, is_thorough = self.memory.floating, self._is_thorough and self.desired.mode is Mode.EXCLUSIVE
         if memory.waiting or memory.is_due or is_thorough:
-            done, troubles = yield from self._part(
-                address_moves.lead(self.desired, self.outcome.seen, memory, is_thorough=is_thorough)
-            )
+            leading = address_moves.lead(self.desired, self.outcome.seen, memory, is_thorough=is_thorough)
+            done, troubles = yield from self._part(leading)
             self.outcome.done += done
             self.outcome.troubles += troubles
 
@@ -350,16 +316,6 @@ class Round:
                 return neutron_api.delete_port(port)
         return request if self.memory.has_revisions else replace(request, revision=None)
 
-    def _wrote(self, action: Action, request: Request, reply: Reply) -> None:
-        self.outcome.writes += 1
-        answer = verdict(request, reply)
-        if answer in neutron_api.OUTAGES:
-            self._outage(answer, reply)
-        elif answer is Verdict.DONE:
-            self._took_effect(action, reply)
-        else:
-            self._was_refused(action, request, reply, answer)
-
     def _took_effect(self, action: Action, reply: Reply) -> None:
         outcome, seen = self.outcome, self.outcome.seen
         if isinstance(action, Drop):
@@ -373,15 +329,12 @@ class Round:
                 self.memory.vips[action.address.address] = (port.id, *self.memory.vips.get(action.address.address, ()))
 
         outcome.done.append(cloud_reports.said(action))
-        if isinstance(action, SetPort):
-            if action.fixed_ips is not None:
-                self.memory.given = {ip: node for ip, node in self.memory.given.items() if ip not in action.takes}
-                self.memory.given |= dict.fromkeys(action.gives, action.node)
-                seen.given = tuple(self.memory.given)
+        if isinstance(action, SetPort) and action.fixed_ips is not None:
+            self.memory.given = {ip: node for ip, node in self.memory.given.items() if ip not in action.takes}
+            self.memory.given |= dict.fromkeys(action.gives, action.node)
+            seen.given = tuple(self.memory.given)
             holders = {item.address: item.holder for item in self.desired.addresses}
-            outcome.moved += [
-                (ip, action.node) for ip in action.gives if action.fixed_ips is not None and holders.get(ip) == action.node
-            ]
+            outcome.moved += [(ip, action.node) for ip in action.gives if holders.get(ip) == action.node]
         self._confirm()
 
     def _was_refused(self, action: Action, request: Request, reply: Reply, answer: Verdict) -> None:
@@ -389,13 +342,13 @@ class Round:
         if answer is Verdict.GONE and isinstance(action, Drop):
             seen.remove(action.port.id)
         elif answer is Verdict.STALE or (answer is Verdict.GONE and isinstance(action, SetPort)):
-            self._later(action)  # the next round reads again: somebody else has written, or the port is gone
+            self._blocked.update(_subjects(action))  # the next round reads again: somebody else has written, or the port is gone
         elif answer is Verdict.NOT_NEEDED and isinstance(action, SetPort):
             self.memory.unguarded[action.port.id] = action.port.revision
             seen.replace(replace(action.port, has_port_security=False))
-        elif answer is Verdict.BAD and request.revision is not None and "match" in _low(reply):
+        elif answer is Verdict.BAD and request.revision is not None and "match" in neutron_api.detail(reply).lower():
             self.memory.has_revisions = False
-            self._later(action)
+            self._blocked.update(_subjects(action))
         elif isinstance(action, MakeVip) and (answer is Verdict.QUOTA or not action.is_fixed):
             self._trouble(action.address.address, RESERVATION, cloud_reports.unreserved(action, answer, reply))
         else:
@@ -404,30 +357,23 @@ class Round:
             for ip, node in _subjects(action):
                 self._trouble(ip, node, cloud_reports.refused(action, answer, reply))
 
-    def _later(self, action: Action) -> None:
-        """Leave it alone for the rest of this round."""
-        self._blocked.update(_subjects(action))
-
     def _trouble(self, ip: str, node: str, report: Report) -> None:
         self._blocked.add((ip, node))
         self.outcome.troubles.append(Trouble(ip, node, report))
 
     # ---- mode fenced -------------------------------------------------------------------------------------------------
 
-    def _close_ports_of_lost_nodes(self) -> Generator[Batch, tuple[Reply, ...], None]:
+    def _close_ports_of_lost_nodes(self) -> Batches[None]:
         """Block lost nodes, and confirm it by a read."""
         nodes = address_moves.lost(self.desired)
         seen, memory = self.outcome.seen, self.memory
         of_lost_nodes = {own for node in nodes for own in seen.of_node.get(node.name, ())}
         memory.closed &= of_lost_nodes
         memory.no_pairs &= of_lost_nodes
-        if not nodes or not self._local:
+        if not nodes or not self._local or self._is_taken():
             return
 
-        addresses = address_moves.canonical(self.desired)
-        if self._is_taken():
-            return
-
+        addresses = tuple(neutron_api.address(item.address) for item in self.desired.addresses)
         due = [
             (node.name, port)
             for node in nodes
@@ -456,30 +402,26 @@ class Round:
             self.outcome.closed = ClosedPorts((), why)
         return bool(taken)
 
-    def _close_ports(self, due: list[tuple[str, Port]], addresses: tuple[str, ...]) -> Generator[Batch, tuple[Reply, ...], None]:
+    def _close_ports(self, due: list[tuple[str, Port]], addresses: tuple[str, ...]) -> Batches[None]:
         for _ in range(2):  # the second time those whose pairs may not be written
             batch = tuple(
                 address_moves.write(port, node, addresses, self._local, may_write_pairs=port.id not in self.memory.no_pairs)
                 for node, port in due
             )
-            answers = yield batch
-            self.outcome.calls += len(batch)
-            self.outcome.writes += len(batch)
+            answers = yield from self._call(batch)
             again = []
-            for (node, port), request, reply in zip(due, batch, answers, strict=True):
-                answer = verdict(request, reply)
+            for (node, port), (request, reply, answer) in zip(due, answers, strict=True):
                 if answer is Verdict.DONE:
                     self.memory.closed.add(port.id)
-                elif answer in neutron_api.OUTAGES:
+                elif answer in OUTAGES:
                     self._outage(answer, reply)
                     self.outcome.closed = ClosedPorts((), f"{request}: {neutron_api.detail(reply)}")
                 elif answer not in (Verdict.STALE, Verdict.GONE) and port.id not in self.memory.no_pairs:
                     self.memory.no_pairs.add(port.id)
                     again.append((node, port))
                 elif answer is not Verdict.GONE:
-                    self.outcome.troubles.append(
-                        Trouble("", node, cloud_reports.not_closed(node, port, neutron_api.detail(reply)))
-                    )
+                    report = cloud_reports.not_closed(node, port, neutron_api.detail(reply))
+                    self.outcome.troubles.append(Trouble("", node, report))
 
             if self.outcome.outage is not None:
                 raise _OutageError
@@ -489,7 +431,7 @@ class Round:
 
     # ---- routers that do not listen to announcements ----------------------------------------------------------------
 
-    def _touch(self) -> Generator[Batch, tuple[Reply, ...], None]:
+    def _touch(self) -> Batches[None]:
         """Distributed routers (ML2/OVS with DVR) keep permanent ARP entries, which only an update of a port rewrites: the last
         port that was updated gets the traffic. So the holder's port is written when the holder is a new one (a text in its
         description)."""
@@ -502,33 +444,28 @@ class Round:
         for item in self.desired.addresses:
             if item.holder and self.memory.touched.get(item.address) != item.holder:
                 networks = {port.network for port in self.outcome.seen.vips.get(item.address, ())}
-                ports = [self.outcome.seen.ports[key] for key in self.outcome.seen.of_node.get(item.holder, ())]
+                ports = self.outcome.seen.ports_of(item.holder)
                 for port in ports:
                     if port.network in networks or len(ports) == 1:
                         touched[item.address] = item.holder
-                        batch[port.id] = neutron_api.change_port(port, item.holder, description=touched_description(port))
+                        own = re.sub(r" ?\[standfast \d+\]$", "", port.description)
+                        text = with_mark(own, f"[standfast {(port.revision or 0) + 1}]")
+                        batch[port.id] = neutron_api.change_port(port, item.holder, description=text)
 
-        if not batch:
-            return
-        answers = yield tuple(batch.values())
-        self.outcome.calls += len(batch)
-        self.outcome.writes += len(batch)
-        for request, reply in zip(batch.values(), answers, strict=True):
-            answer = verdict(request, reply)
+        for _, reply, answer in (yield from self._call(tuple(batch.values()))):
             if answer is Verdict.DONE:
                 self.outcome.seen.replace(neutron_api.the_port(reply.body))
-            elif answer in neutron_api.OUTAGES:
-                self._outage(answer, reply)
-                raise _OutageError
+            elif answer in OUTAGES:
+                raise self._outage(answer, reply)
             else:  # somebody else has written at the same time, which does as well
                 touched.clear()
 
         self.memory.touched |= touched
         self.outcome.done += [cloud_reports.nudged(address, node) for address, node in touched.items()]
 
-    def _find_out_dvr(self) -> Generator[Batch, tuple[Reply, ...], None]:
+    def _find_out_dvr(self) -> Batches[None]:
         """Whether a distributed router stands in one of these networks: after the changes, because nothing waits for it."""
-        networks = list(dict.fromkeys(port.network for port in self.outcome.seen.ports.values()))
+        networks = self.outcome.seen.networks
         if self.desired.dvr != "auto" or not self._is_thorough or not networks or self.desired.mode is Mode.EXCLUSIVE:
             return
         (body,) = yield from self._ask([neutron_api.list_ports("network_id", networks, ("device_owner", DVR_OWNER))])
@@ -536,7 +473,7 @@ class Round:
         if self.memory.is_dvr:
             yield from self._touch()
 
-    def _read_subnets_again(self) -> Generator[Batch, tuple[Reply, ...], None]:
+    def _read_subnets_again(self) -> Batches[None]:
         """Somebody may have changed them. After the changes, too."""
         known = [network for network in self.memory.subnets if network not in self._fresh_subnets]
         if self._is_thorough and known:
@@ -545,40 +482,32 @@ class Round:
 
     # ---- asking ------------------------------------------------------------------------------------------------------
 
-    def _ask(self, batch: list[Request]) -> Generator[Batch, tuple[Reply, ...], list[Json]]:
-        """The bodies of a batch of reads. Raises _OutageError."""
-        if not batch:
-            return []
-        answers = yield tuple(batch)
+    def _call(self, batch: Batch) -> Batches[list[tuple[Request, Reply, Verdict]]]:
+        """Make the calls at once, and count them."""
+        replies = (yield batch) if batch else ()
         self.outcome.calls += len(batch)
+        self.outcome.writes += sum(request.is_write for request in batch)
+        return [(request, reply, verdict(request, reply)) for request, reply in zip(batch, replies, strict=True)]
+
+    def _ask(self, batch: list[Request]) -> Batches[list[Json]]:
+        """The bodies of a batch of reads. Raises _OutageError."""
         bodies: list[Json] = []
-        for request, reply in zip(batch, answers, strict=True):
-            answer = verdict(request, reply)
+        for _, reply, answer in (yield from self._call(tuple(batch))):
             if answer is not Verdict.DONE or reply.body is None:
-                self._outage(answer if answer is not Verdict.DONE else Verdict.UNKNOWN, reply)
-                raise _OutageError
+                raise self._outage(answer if answer is not Verdict.DONE else Verdict.UNKNOWN, reply)
             bodies.append(reply.body)
         return bodies
 
-    def _outage(self, answer: Verdict, reply: Reply) -> None:
+    def _outage(self, answer: Verdict, reply: Reply) -> _OutageError:
+        """Note an outage, and return what ends the round."""
         outcome = self.outcome
         outcome.outage, outcome.detail, outcome.retry_after_s = answer, neutron_api.detail(reply), reply.retry_after_s
         outcome.fault = reply.fault
+        return _OutageError()
 
 
 def _has(port: Port, ip: str) -> bool:
     return port.allows(ip) or ip in port.addresses
-
-
-def touched_description(port: Port) -> str:
-    """The port's description with a text of ours at its end that differs each time; a description without room for it is cut."""
-    own = re.sub(r" ?\[standfast \d+\]$", "", port.description)
-    word = f"[standfast {(port.revision or 0) + 1}]"
-    return f"{own[: DESCRIPTION_CHARS_MAX - len(word) - 1]} {word}".strip()
-
-
-def _low(reply: Reply) -> str:
-    return neutron_api.detail(reply).lower()
 
 
 def _subjects(action: Action) -> list[tuple[str, str]]:

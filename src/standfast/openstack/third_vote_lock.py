@@ -1,7 +1,7 @@
 """The third vote of two nodes: whoever has lost its peer asks Neutron for a port with the lock's address.
 
-Owns: one node's side of that lock. Does not own: membership (the engine says when the peer is lost), votes (quorum/ counts
-it as the device's), sockets. While both nodes see each other nothing depends on Neutron: an outage stops no healthy pair.
+The engine says when the peer is lost, and counts the lock as the device's vote. While both nodes see each other nothing depends
+on Neutron, so an outage stops no healthy pair.
 
 The lock is the unique key on an address in a network: of all POSTs one gets 201, all others 409. Every port has an id that is
 never used again, so DELETE by id is the compare and POST the swap of a take-over; between them nobody has the lock. It does not
@@ -10,7 +10,8 @@ lock, answer or none. No revision decides anything: If-Match is no compare-and-s
 
 When may the winner begin? Two kinds of right can be left on the other side:
 
-* that of the common view: it ends by itself; the engine says when (`Asked.free_us`: one lease after the view without the peer);
+* that of the common view: it ends by itself; the engine says when (`Asked.free_us`: one lease after the view without the
+  peer);
 * that of a lock. Its last renewal was answered by a server that still had the old port, so before ours was made, so before we
   were told: `hold`, and a margin for clocks of different rates, after our own success is enough, however late anything arrives.
 
@@ -58,9 +59,6 @@ class Lock:
     hold_ms: int = 15_000
 
 
-# ---- events and effects ----------------------------------------------------------------------------------------------
-
-
 @dataclass(frozen=True, slots=True)
 class Asked:
     """The peer is lost. What it had by the common view ends at `free_us`; None where the view before this was no common one."""
@@ -77,7 +75,7 @@ ArbiterInput = Asked | Together | Replied | TimerFired
 ArbiterEffect = Call | SetTimer | Tell | ThirdVoteAnswer
 
 
-class State(Enum):
+class LockState(Enum):
     """Where this node stands."""
 
     TOGETHER = auto()
@@ -88,7 +86,7 @@ class State(Enum):
     """Not renewed in time: nothing is kept, but the lock may still be ours."""
 
 
-class Step(Enum):
+class _LockCall(Enum):
     """What the open call does."""
 
     LOOK = auto()
@@ -98,11 +96,10 @@ class Step(Enum):
 
 
 class Arbiter:
-    """See the module.
+    """One node's side of the lock.
 
     Invariants (`check`): at most one call is open; HELD means a port's id and `until` ahead of the last step; `until` is never
-    later than the sending of a confirmed call plus `hold`; once begun, something is always open or due.
-    """
+    later than the sending of a confirmed call plus `hold`; once begun, something is always open or due."""
 
     def __init__(self, lock: Lock, node: str, life: str) -> None:
         """`life` is entropy: it distinguishes this incarnation of the node from its others."""
@@ -110,10 +107,10 @@ class Arbiter:
         self._hold_us = lock.hold_ms * US_PER_MS
         self._holder = f"{node}:{life}"
         self._holding_number = 0
-        self.state = State.TOGETHER
+        self.state = LockState.TOGETHER
         self._now_us = 0
         self._number = 0
-        self._open: tuple[Step, int, Request, str] | None = None  # what, when sent, the request, the port's id
+        self._open: tuple[_LockCall, int, Request, str] | None = None  # what, when sent, the request, the port's id
         self._due_us: int | None = None
         self._again_us = AGAIN_US_MIN
         self._hops = 0
@@ -125,8 +122,6 @@ class Arbiter:
         self._told = ""
         self._out: list[ArbiterEffect] = []
 
-    # ---- input and output --------------------------------------------------------------------------------------------
-
     def step(self, now_us: int, event: ArbiterInput) -> tuple[ArbiterEffect, ...]:
         self._now_us = now_us
         self._lapse()
@@ -135,48 +130,45 @@ class Arbiter:
                 self._asked(free_us)
             case Together():
                 self._together()
-            case Replied(_, number, reply):
-                if self._open is not None and number == self._number:
-                    self._replied(reply)
-            case TimerFired():
-                pass
+            case Replied(_, number, reply) if self._open is not None and number == self._number:
+                self._replied(reply)
         self._go_on()
         self._arm()
         out, self._out = tuple(self._out), []
         return out
 
     def check(self) -> None:
-        assert self.state is not State.HELD or (self._id and self._until_us > self._now_us)
-        assert self.state is State.HELD or self._until_us <= self._now_us or self.state is State.TOGETHER
+        assert self.state is not LockState.HELD or (self._id and self._until_us > self._now_us)
+        assert self.state is LockState.HELD or self._until_us <= self._now_us or self.state is LockState.TOGETHER
         assert self._until_us <= self._now_us + self._hold_us
         assert self._open is not None or self._due_us is not None or not self._number
 
     # ---- events of the engine ----------------------------------------------------------------------------------------
 
     def _asked(self, free_us: int | None) -> None:
-        if self.state is not State.TOGETHER:
+        if self.state is not LockState.TOGETHER:
             return  # alone before, alone now: whatever holds goes on
-        self.state = State.ASKING
+        self.state = LockState.ASKING
         self._again_us, self._hops = AGAIN_US_MIN, 0
         self._holding_number += 1
         self._free_us = free_us
         self._watched, self._open, self._told = None, None, ""
-        self._send(Step.MAKE)
+        self._send(_LockCall.MAKE)
 
     def _together(self) -> None:
-        if self.state is not State.TOGETHER:
+        if self.state is not LockState.TOGETHER:
             self._open = None
-        self.state = State.TOGETHER
+        self.state = LockState.TOGETHER
         self._id, self._until_us = "", 0
         if self._open is None:
-            self._send(Step.LOOK)  # a lock of ours is deleted when it is found
+            self._send(_LockCall.LOOK)  # a lock of ours is deleted when it is found
 
     # ---- time --------------------------------------------------------------------------------------------------------
 
     def _lapse(self) -> None:
         """The holder's own limit comes before anything else that this step may bring."""
-        if self.state is State.HELD and self._now_us >= self._until_us:
-            self.state = State.LAPSED
+        if self.state is LockState.HELD and self._now_us >= self._until_us:
+            self.state = LockState.LAPSED
             self._tell_lost(f"Neutron has not confirmed the lock for {self._lock.hold_ms / 1000:g} s")
 
     def _go_on(self) -> None:
@@ -185,7 +177,7 @@ class Arbiter:
         if self._open is not None or self._due_us is None or self._now_us < self._due_us:
             return
         self._hops = 0
-        self._send(Step.RENEW if self._id else Step.LOOK, self._id)
+        self._send(_LockCall.RENEW if self._id else _LockCall.LOOK, self._id)
 
     @property
     def _limit_ms(self) -> int:
@@ -197,7 +189,7 @@ class Arbiter:
         times = [self._due_us] if self._open is None and self._due_us is not None else []
         if self._open is not None:
             times.append(self._open[1] + self._limit_ms * US_PER_MS)
-        if self.state is State.HELD:
+        if self.state is LockState.HELD:
             times.append(self._until_us)
         self._out.append(SetTimer(max(self._now_us, min(times))))
 
@@ -207,23 +199,23 @@ class Arbiter:
     def _mark(self) -> str:
         return f"{self._holder}:{self._holding_number}"
 
-    def _send(self, step: Step, port: str = "") -> None:
+    def _send(self, step: _LockCall, port: str = "") -> None:
         self._number += 1
         network, address = self._lock.network, self._lock.address
         text = f"third opinion, renewal {self._number}"
         match step:
-            case Step.LOOK:
+            case _LockCall.LOOK:
                 request = neutron_api.find_lock(network, address)
-            case Step.MAKE:
+            case _LockCall.MAKE:
                 request = neutron_api.make_lock(network, address, self._mark, text)
-            case Step.RENEW:
+            case _LockCall.RENEW:
                 request = neutron_api.renew_lock(port, text)
-            case Step.DROP:
+            case _LockCall.DROP:
                 request = neutron_api.drop_lock(port)
         self._open, self._due_us = (step, self._now_us, request, port), None
         self._out.append(Call(OWNER, self._number, self._lock.cloud, request, self._limit_ms))
 
-    def _request_now(self, step: Step, port: str = "") -> None:
+    def _request_now(self, step: _LockCall, port: str = "") -> None:
         """The next call at once, unless there were too many."""
         if self._hops >= HOPS_MAX:
             self._later(self._longer())
@@ -243,21 +235,21 @@ class Arbiter:
         assert self._open is not None
         step, sent_us, request, port = self._open
         found = verdict(request, reply)
-        if found is Verdict.DONE and step in (Step.MAKE, Step.RENEW):
+        if found is Verdict.DONE and step in (_LockCall.MAKE, _LockCall.RENEW):
             port = _text((reply.body or {}).get("port"), "id")
             found = found if port else Verdict.UNKNOWN
 
         self._open = None
         match step, found:
-            case ((Step.MAKE | Step.RENEW), Verdict.DONE):
+            case ((_LockCall.MAKE | _LockCall.RENEW), Verdict.DONE):
                 self._confirmed(sent_us, port)
-            case Step.MAKE, Verdict.TAKEN:
-                self._request_now(Step.LOOK)
-            case Step.RENEW, Verdict.GONE:
+            case _LockCall.MAKE, Verdict.TAKEN:
+                self._request_now(_LockCall.LOOK)
+            case _LockCall.RENEW, Verdict.GONE:
                 self._vanished()
-            case Step.DROP, (Verdict.DONE | Verdict.GONE):
+            case _LockCall.DROP, (Verdict.DONE | Verdict.GONE):
                 self._dropped()
-            case Step.LOOK, Verdict.DONE:
+            case _LockCall.LOOK, Verdict.DONE:
                 self._looked((reply.body or {}).get("ports"))
             case _:
                 self._unknown(detail(reply))
@@ -265,20 +257,20 @@ class Arbiter:
     def _unknown(self, why: str) -> None:
         """No usable answer: whether a write took effect is seen by looking."""
         self._open = None
-        self._later(WARM_US if self.state is State.TOGETHER else self._longer())
+        self._later(WARM_US if self.state is LockState.TOGETHER else self._longer())
         if self._told != "fault":
             self._told = "fault"
             what = "the third opinion cannot be had from Neutron"
             self._out.append(Tell(warning("openstack.lock-unanswered", what, why, "see crm openstack doctor")))
-        if self.state is State.ASKING:
+        if self.state is LockState.ASKING:
             self._out.append(ThirdVoteAnswer(0, 0, f"Neutron does not answer: {why}"))
 
     # ---- what was found ----------------------------------------------------------------------------------------------
 
     def _confirmed(self, sent_us: int, port: str) -> None:
         """Neutron had our lock at some time after `sent_us`."""
-        if self.state is State.TOGETHER:
-            self._request_now(Step.DROP, port)
+        if self.state is LockState.TOGETHER:
+            self._request_now(_LockCall.DROP, port)
             return
 
         until_us = sent_us + self._hold_us
@@ -292,8 +284,8 @@ class Arbiter:
             return
 
         self._again_us = AGAIN_US_MIN
-        is_news = self.state is not State.HELD
-        self.state, self._until_us = State.HELD, until_us
+        is_news = self.state is not LockState.HELD
+        self.state, self._until_us = LockState.HELD, until_us
         self._due_us = max(self._now_us, sent_us + self._hold_us // RENEWALS)
         is_first = self._from_us == self._free_us
         self._out.append(ThirdVoteAnswer(until_us, self._from_us, "this node has the lock in Neutron", is_first))
@@ -306,19 +298,19 @@ class Arbiter:
     def _vanished(self) -> None:
         """Somebody deleted our lock; its taker waits until our time is over, and so do we from now on."""
         self._id, self._free_us = "", None
-        if self.state is State.HELD:
-            self.state, self._until_us = State.ASKING, 0
+        if self.state is LockState.HELD:
+            self.state, self._until_us = LockState.ASKING, 0
             self._tell_lost("the lock was taken over")
-        elif self.state is State.LAPSED:
-            self.state = State.ASKING
+        elif self.state is LockState.LAPSED:
+            self.state = LockState.ASKING
         self._later(0)
 
     def _dropped(self) -> None:
-        if self.state is State.TOGETHER:
+        if self.state is LockState.TOGETHER:
             self._later(WARM_US)
             return
         self._watched = None
-        self._request_now(Step.MAKE)
+        self._request_now(_LockCall.MAKE)
 
     def _looked(self, ports: object) -> None:
         if not isinstance(ports, list):
@@ -326,23 +318,25 @@ class Arbiter:
             return
 
         port: Json = next((p for p in ports if isinstance(p, dict) and _text(p, "id")), {})
-        if self.state is State.TOGETHER:
+        if self.state is LockState.TOGETHER:
             # The peer's lock is the peer's: it deletes it itself.
             is_ours = _text(port, "device_id").startswith(self._holder.rpartition(":")[0] + ":")
             if is_ours and _text(port, "device_owner") == neutron_api.LOCK_OWNER:
-                self._request_now(Step.DROP, port["id"])
+                self._request_now(_LockCall.DROP, port["id"])
             else:
                 self._told = ""
                 self._later(WARM_US)
         elif not port:
             self._watched = None
-            self._request_now(Step.MAKE)
+            self._request_now(_LockCall.MAKE)
         elif _text(port, "device_owner") != neutron_api.LOCK_OWNER:
             self._used(port)
         elif _text(port, "device_id") == self._mark:
-            self._request_now(Step.RENEW, port["id"])
+            self._request_now(_LockCall.RENEW, port["id"])
         elif _text(port, "device_id").startswith(f"{self._holder}:"):
-            self._request_now(Step.DROP, port["id"])  # of an earlier time alone, before the common view: it counts for nobody
+            self._request_now(
+                _LockCall.DROP, port["id"]
+            )  # of an earlier time alone, before the common view: it counts for nobody
         else:
             self._foreign(port)
 
@@ -357,7 +351,7 @@ class Arbiter:
             what = "the lock in Neutron is taken over"
             why = f"{_text(port, 'device_id').partition(':')[0]} has not renewed it for {self._lock.hold_ms / 1000:g} s"
             self._out.append(Tell(warning("openstack.lock-stale", what, why)))
-            self._request_now(Step.DROP, port["id"])
+            self._request_now(_LockCall.DROP, port["id"])
             return
         self._tell_lost(f"{_text(port, 'device_id').partition(':')[0]} has the lock in Neutron")
         self._later(self._hold_us // RENEWALS)

@@ -80,9 +80,8 @@ class DesiredState:
 
     def is_unwanted(self, address: str) -> bool:
         """Whether an address that Standfast has allowed is to be taken away again."""
-        return address in self.revoked or (
-            self.is_whole and self.cluster != "" and all(item.address != address for item in self.addresses)
-        )
+        is_named = any(item.address == address for item in self.addresses)
+        return address in self.revoked or (self.is_whole and self.cluster != "" and not is_named)
 
 
 def read(
@@ -98,15 +97,13 @@ def read(
     cluster = "-".join(part for part in (option(root, "cluster-name") or DEFAULT_CLUSTER, option(root, ID)) if part)
     mode = mode_of(root, remarks)
     dvr = _choice(root, DVR, ("auto", "true", "false"), "auto", remarks)
-    found = (*resources(root, remarks), *extras(option(root, ALLOW), remarks))
+    found = (*configured(root, remarks), *extras(option(root, ALLOW), remarks))
     soon = dict(starting) if mode == Mode.EXCLUSIVE else {}
-    found = tuple(replace(wanted, holder=soon.get(wanted.address, wanted.holder)) for wanted in found)
+    found = tuple(replace(it, holder=soon.get(it.address, holder(root, it.resource) if it.resource else "")) for it in found)
     unique = {wanted.address: wanted for wanted in reversed(found)}
     addresses = tuple(wanted for wanted in found if unique[wanted.address] is wanted)
-    fenced = lost(root) if mode == Mode.FENCED else frozenset()
-    return DesiredState(
-        cloud, cluster, nodes(root, fenced), addresses[:ADDRESSES_MAX], mode, dvr, tuple(remarks), is_sure=is_sure
-    )
+    members = nodes(root, lost(root) if mode == Mode.FENCED else frozenset())
+    return DesiredState(cloud, cluster, members, addresses[:ADDRESSES_MAX], mode, dvr, tuple(remarks), is_sure=is_sure)
 
 
 def mode_of(root: Element, remarks: list[Report]) -> Mode:
@@ -144,13 +141,8 @@ def lost(root: Element) -> frozenset[str]:
     return frozenset(found)
 
 
-def resources(root: Element, remarks: list[Report]) -> tuple[DesiredAddress, ...]:
-    """The addresses of all resources that hold one, in the order of the configuration, and their holders."""
-    return tuple(replace(found, holder=holder(root, found.resource)) for found in configured(root, remarks))
-
-
 def configured(root: Element, remarks: list[Report]) -> tuple[DesiredAddress, ...]:
-    """The same without the holders: what the configuration alone says."""
+    """The addresses of all resources that hold one, in the order of the configuration, without their holders."""
     section = root.find("configuration/resources")
     found = []
     for primitive in section.iter("primitive") if section is not None else ():
@@ -199,11 +191,9 @@ def holder(root: Element, resource: str) -> str:
 def _is_up(history: Element) -> bool:
     entries = [entry for entry in history.iterfind("lrm_rsc_op") if entry.get("call-id", "").isdigit()]
     last = max(entries, key=lambda entry: int(entry.get("call-id", "0")), default=None)
-    if last is None:
+    if last is None or last.get("operation") in ("stop", "migrate_to"):
         return False
-    rc, action = last.get("rc-code", ""), last.get("operation", "")
-    if action in ("stop", "migrate_to"):
-        return False
+    rc = last.get("rc-code", "")
     return rc.isdigit() and int(rc) in UP_RC
 
 

@@ -12,6 +12,7 @@ import struct
 from array import array
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -93,7 +94,7 @@ class LineServer:
         await self._listen(self.path, self._serve, self._group)
         watchers = group_id(WATCH_GROUP) if self._may_watch is not None else None
         if watchers is not None:
-            await self._listen(self.watch_path, self._serve_watcher, watchers)
+            await self._listen(self.watch_path, partial(self._serve, only_watches=True), watchers)
 
     async def _listen(self, path: Path, serve: Serve, group: int | None) -> None:
         with contextlib.suppress(FileNotFoundError):
@@ -119,12 +120,8 @@ class LineServer:
             server.close()
         for writer in list(self._writers.values()):
             writer.close()
-        for path in (self.path, self.watch_path):
-            with contextlib.suppress(FileNotFoundError):
-                path.unlink()
-
-    async def _serve_watcher(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        await self._serve(reader, writer, only_watches=True)
+        self.path.unlink(missing_ok=True)
+        self.watch_path.unlink(missing_ok=True)
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, *, only_watches: bool = False) -> None:
         if len(self._writers) >= CONNECTIONS_MAX:

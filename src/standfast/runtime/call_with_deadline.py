@@ -1,15 +1,16 @@
 """Calls that may block for ever, made in a thread that nobody waits for beyond a deadline.
 
-Owns: the threads and their number. Does not own: what is called. Corosync's libraries wait without a limit for a daemon that does
-not answer (CS_IPC_TIMEOUT_MS is -1), and nothing can end such a call; so there is at most one of them at a time.
+Corosync's libraries wait without a limit for a daemon that does not answer (CS_IPC_TIMEOUT_MS is -1), and nothing can end such a
+call. So there is at most one of them at a time.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import threading
 from collections.abc import Callable
-from typing import TypeVar
+from typing import Any, TypeVar
 
 T = TypeVar("T")
 
@@ -40,13 +41,18 @@ class Apart:
             await asyncio.sleep(0.01)
         future: asyncio.Future[T] = loop.create_future()
 
+        def settle(setter: Callable[[Any], None], value: object) -> None:
+            if not future.done():  # otherwise nobody waits any more
+                setter(value)
+
         def run() -> None:
+            outcome: tuple[Callable[[Any], None], object]
             try:
-                result = work()
+                outcome = future.set_result, work()
             except BaseException as fault:  # it is raised where somebody waits
-                _settle(loop, future, fault)
-            else:
-                _settle(loop, future, None, result)
+                outcome = future.set_exception, fault
+            with contextlib.suppress(RuntimeError):  # the loop has ended meanwhile
+                loop.call_soon_threadsafe(settle, *outcome)
 
         # A daemon thread: one that is stuck does not keep the process from ending.
         self._thread = threading.Thread(target=run, name=self._name, daemon=True)
@@ -59,20 +65,3 @@ class Apart:
     @property
     def is_busy(self) -> bool:
         return self._thread is not None and self._thread.is_alive()
-
-
-def _settle(
-    loop: asyncio.AbstractEventLoop, future: asyncio.Future[T], fault: BaseException | None, result: T | None = None
-) -> None:
-    def settle() -> None:
-        if future.done():
-            return  # nobody waits any more
-        if fault is not None:
-            future.set_exception(fault)
-        else:
-            future.set_result(result)  # type: ignore[arg-type]  # it is a T whenever there is no fault
-
-    try:
-        loop.call_soon_threadsafe(settle)
-    except RuntimeError:
-        return  # the loop has ended meanwhile

@@ -1,27 +1,15 @@
 """The process that talks to OpenStack: `python -m standfast.runtime.cloud_worker`, JSON lines on stdin and stdout.
 
-    {"id": 1, "cloud": "lab", "service": "network", "method": "GET", "path": "/v2.0/ports", "query": [["id", "..."]],
-    "timeout_ms": 10000} {"id": 1, "status": 200, "body": {...}, "fault": null, "detail": "", "retry_after_s": null} {"id": 2,
-    "identify": true} {"id": 2, "server": "UUID", "nics": [["eth0", "fa:16:3e:...", "UUID"]]}
+    > {"id": 1, "cloud": "lab", "service": "network", "method": "GET", "path": "/v2.0/ports", "query": [], "timeout_ms": 10000}
+    < {"id": 1, "status": 200, "body": {...}, "fault": null, "detail": "", "retry_after_s": null}
+    > {"id": 2, "identify": true}
+    < {"id": 2, "server": "UUID", "nics": [["eth0", "fa:16:3e:...", "UUID"]]}
 
-Calls run in threads and are answered in the order in which they end: one that hangs delays no other. It ends with its input. It
-is started only where `openstack-cloud` is set, and by `crm openstack`; its imports cost nothing elsewhere.
+Calls run in threads, so one that hangs delays no other. The process ends with its input. It is started only if `openstack-cloud`
+is set, and by `crm openstack`, so its imports cost nothing elsewhere. What to ask for is decided in openstack/.
 
-OpenStack's API, in a process of its own that ends when nobody asks. What is asked for is decided in openstack/.
-
-One cloud as openstacksdk's configuration names it: its session, its endpoints, and calls with a time limit.
-
-Credentials come from where every OpenStack tool takes them (clouds.yaml, secure.yaml, OS_*), and go nowhere else: no answer,
-fault or log of this module carries a header or a password. The libraries are imported when the first call is made.
-
-Why a cloud's settings cannot be used, found from the files themselves: openstacksdk passes over a file that it cannot read,
-and then says that the cloud was not found.
-
-No value of a file is shown, and no text around a fault of its syntax: a password may stand there.
-
-This host's identity in the cloud, without the API: the config drive, else the metadata service. Absence is no fault.
-
-Runs in the cloud worker: a metadata service that hangs delays nothing else.
+Credentials come from where every OpenStack tool takes them (clouds.yaml, secure.yaml, OS_*), and go nowhere else. No answer,
+fault or log carries a header, a value of a file, or the text around a syntax error: a password may stand there.
 """
 
 from __future__ import annotations
@@ -106,9 +94,8 @@ def _region(name: str, explicit: Json | None, more: Json) -> Any:
     _without_sdk()
     import openstack.config
 
-    logging.getLogger("openstack").setLevel(logging.CRITICAL)  # it quotes text of a broken file, which may be a password
-    logging.getLogger("keystoneauth").setLevel(logging.CRITICAL)
-    logging.getLogger("urllib3").setLevel(logging.CRITICAL)
+    for library in ("openstack", "keystoneauth", "urllib3"):
+        logging.getLogger(library).setLevel(logging.CRITICAL)  # they quote text of a broken file, which may be a password
     with contextlib.suppress(ImportError):
         import urllib3
 
@@ -166,7 +153,7 @@ def _whole(adapter: Any, given: Json) -> Json:
         for name, each in page["body"].items():
             if isinstance(each, list) and not name.endswith("_links"):
                 answer["body"].setdefault(name, []).extend(each)
-    return {"status": 0, "body": None, "fault": Fault.TIMEOUT, "detail": f"a list of over {PAGES_MAX} pages"}
+    return _no_answer(Fault.TIMEOUT, f"a list of over {PAGES_MAX} pages")
 
 
 def _send(adapter: Any, given: Json) -> Any:
@@ -207,41 +194,33 @@ def _answer(response: Any) -> Json:
     fault: Fault | None = None
     detail = ""
     if response.content:
-        try:
+        with contextlib.suppress(ValueError):
             body = response.json() if len(response.content) <= BODY_BYTES_MAX else None
-        except ValueError:
-            body = None
         if not isinstance(body, dict):
             body, kind = None, response.headers.get("Content-Type", "no type")
             detail = f"not JSON but {kind}"
             fault = Fault.NOT_JSON if response.status_code < 400 else None
 
     retry = response.headers.get("Retry-After", "")
-    return {
-        "status": response.status_code,
-        "body": body,
-        "fault": fault,
-        "detail": detail,
-        "retry_after_s": int(retry) if retry.isdigit() and len(retry) < 7 else None,
-    }
+    retry_after_s = int(retry) if retry.isdigit() and len(retry) < 7 else None
+    return {"status": response.status_code, "body": body, "fault": fault, "detail": detail, "retry_after_s": retry_after_s}
+
+
+def _no_answer(fault: Fault, detail: str) -> Json:
+    return {"status": 0, "body": None, "fault": fault, "detail": detail, "retry_after_s": None}
 
 
 def _fault(raised: Exception) -> Json:
     """What went wrong on the way, as one of our fault names."""
-    if isinstance(raised, SettingsError):
-        return {"status": 0, "body": None, "fault": Fault.SETTINGS, "detail": _short(str(raised)), "retry_after_s": None}
-    kind = Fault.LIBRARY
+    if isinstance(raised, _SettingsError):
+        return _no_answer(Fault.SETTINGS, _short(str(raised)))
     names = [cls.__name__ for cls in type(raised).__mro__]
-    for name, meant in _KINDS:
-        if name in names:
-            kind = meant
-            break
+    kind = next((meant for name, meant in _KINDS if name in names), Fault.LIBRARY)
     text = str(raised) if kind is not Fault.LIBRARY or names[0].endswith("Error") else ""
     status = getattr(raised, "http_status", 0)
     if kind is Fault.UNREACHABLE and isinstance(status, int) and status >= 500:
         text = f"Keystone answers HTTP {status}"
-    detail = _distrusted(raised) or _short(" ".join(f"{names[0]}: {text}".split()))
-    return {"status": 0, "body": None, "fault": kind, "detail": detail, "retry_after_s": None}
+    return _no_answer(kind, _distrusted(raised) or _short(" ".join(f"{names[0]}: {text}".split())))
 
 
 def _distrusted(raised: BaseException | None) -> str:
@@ -286,38 +265,38 @@ _KINDS = (
 tell."""
 
 
-# ---- clouds yaml -----------------------------------------------------------------------------------------------------
+# ---- why a cloud's settings cannot be used ---------------------------------------------------------------------------
 
 
 NAMES_MAX = 8
 OVERRIDE = "OS_CLIENT_CONFIG_FILE"
-VARIABLES = ("OS_AUTH_URL", "OS_CLOUD")
 
 
-class SettingsError(Exception):
+class _SettingsError(Exception):
     """The settings of this host lack the cloud or the credentials."""
 
 
-def why_not(cloud: str, fault: Exception) -> SettingsError:
-    """What is to be reported after the library has refused the settings of a cloud with `fault`."""
+def why_not(cloud: str, fault: Exception) -> _SettingsError:
+    """Why the library has refused a cloud's settings, found from the files themselves: openstacksdk passes over a file that it
+    cannot read, and then says that the cloud was not found."""
     from openstack.config import loader
 
     override = os.environ.get(OVERRIDE)
     names = [override] if override else list(dict.fromkeys(loader.CONFIG_FILES))
     path = next((Path(name) for name in names if os.path.lexists(name)), None)  # the library reads one, the first
-    if cloud == "envvars":
-        return SettingsError(_library("the variables OS_AUTH_URL, OS_USERNAME, ... of this process", fault))
+    if cloud == ENVIRONMENT:
+        return _SettingsError(_library("the variables OS_AUTH_URL, OS_USERNAME, ... of this process", fault))
     if path is None:
         listed = ", ".join(name for name in names if override or name.endswith(".yaml"))
-        return SettingsError(f"there is no clouds.yaml; looked for {listed}")
+        return _SettingsError(f"there is no clouds.yaml; looked for {listed}")
     clouds, problem = _clouds(path)
     if problem:
-        return SettingsError(f"{path} {problem}")
+        return _SettingsError(f"{path} {problem}")
     if cloud in clouds:
-        return SettingsError(_library(f"the entry {cloud} of {path}", fault))
+        return _SettingsError(_library(f"the entry {cloud} of {path}", fault))
     has = sorted(clouds)
     more = ", ..." if len(has) > NAMES_MAX else ""
-    return SettingsError(f"no cloud {cloud} in {path}; it has {', '.join(has[:NAMES_MAX]) or 'none'}{more}")
+    return _SettingsError(f"no cloud {cloud} in {path}; it has {', '.join(has[:NAMES_MAX]) or 'none'}{more}")
 
 
 def _library(what: str, fault: Exception) -> str:
@@ -346,14 +325,14 @@ def _clouds(path: Path) -> tuple[tuple[str, ...], str]:
     return tuple(str(name) for name in clouds), ""
 
 
-# ---- cloud metadata --------------------------------------------------------------------------------------------------
+# ---- this host's identity: the config drive, otherwise the metadata service; absence is no fault ---------------------
 
 
 DRIVES = ("/dev/disk/by-label/config-2", "/dev/disk/by-label/CONFIG-2")
 MOUNTED = ("/mnt/config", "/run/cloud-init/config-drive", "/media/config-2")
 METADATA = "http://169.254.169.254"
 TIMEOUT_S = 3.0
-FILES = ("meta_data.json", "network_data.json")
+META_DATA, NETWORK_DATA = "meta_data.json", "network_data.json"
 NET = Path("/sys/class/net")
 SIOCGIFHWADDR = 0x8927  # netdevice(7)
 
@@ -366,7 +345,7 @@ def identify(metadata_url: str = "") -> Identity:
     url = metadata_url or os.environ.get("STANDFAST_METADATA_URL", METADATA)
     documents = from_drive() if url == METADATA else (b"", b"")
     if not documents[1]:
-        documents = from_service(url)
+        documents = _from_service(url)
     return own_identity(cards(), *documents)
 
 
@@ -402,19 +381,17 @@ def from_drive(drives: tuple[str, ...] = DRIVES, mounted: tuple[str, ...] = MOUN
     return b"", b""
 
 
-def from_service(url: str) -> Documents:
+def _from_service(url: str) -> Documents:
     """The metadata service. Never through a proxy: the address is the link's own."""
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-    found = []
-    for name in reversed(FILES):
-        data = b""
+
+    def fetch(name: str) -> bytes:
         with contextlib.suppress(OSError, ValueError), opener.open(f"{url}/openstack/latest/{name}", timeout=TIMEOUT_S) as answer:
-            data = answer.read(DATA_BYTES_MAX)
-        found.append(data)
-        if not data:
-            break
-    network, meta = [*found, b""][:2]
-    return meta, network
+            return bytes(answer.read(DATA_BYTES_MAX))
+        return b""
+
+    network = fetch(NETWORK_DATA)
+    return fetch(META_DATA) if network else b"", network
 
 
 def _mount(drive: str) -> Documents:
@@ -431,16 +408,15 @@ def _mount(drive: str) -> Documents:
 
 
 def _read(place: Path) -> Documents:
-    data = []
-    for name in FILES:
-        text = b""
+    def read(name: str) -> bytes:
         with contextlib.suppress(OSError), open(place / "openstack" / "latest" / name, "rb") as file:
-            text = file.read(DATA_BYTES_MAX)
-        data.append(text)
-    return data[0], data[1]
+            return file.read(DATA_BYTES_MAX)
+        return b""
+
+    return read(META_DATA), read(NETWORK_DATA)
 
 
-# ---- cloud worker ----------------------------------------------------------------------------------------------------
+# ---- the process -----------------------------------------------------------------------------------------------------
 
 
 THREADS = 8
@@ -473,7 +449,7 @@ class Worker:
         try:
             answer = work(given)
         except Exception as bug:
-            answer = {"status": 0, "body": None, "fault": "library", "detail": repr(bug)[:300], "retry_after_s": None}
+            answer = _no_answer(Fault.LIBRARY, repr(bug)[:DETAIL_CHARS_MAX])
         data = json.dumps({"id": given["id"], **answer}, separators=(",", ":")).encode() + b"\n"
         with self._lock:
             self._out.write(data)

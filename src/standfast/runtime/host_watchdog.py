@@ -1,10 +1,6 @@
-"""Linux's watchdog device: it resets the host when it is not fed in time (Documentation/watchdog/watchdog-api.rst).
+"""The two ways to reset this host: Linux's watchdog device (Documentation/watchdog/watchdog-api.rst), and at once.
 
-Opening it arms it. It is disarmed only in order; a process that dies leaves it running.
-
-Takes this host down at once: no service is asked, and nobody else can be in the way.
-
-Owns: how, in which order. Does not own: whether (sbd/watcher.py). What it touches is given to it, so that tests reset nothing.
+Opening the device arms it. It is disarmed only in order; a process that dies leaves it running. sbd/watcher.py decides.
 """
 
 from __future__ import annotations
@@ -43,9 +39,8 @@ class WatchdogDevice:
     def arm(self) -> tuple[Report, ...]:
         """Open it and set its time; returns what is to be said about it. Raises Refused where it does not work."""
         if not self.path:
-            return (
-                warning("sbd.no-watchdog", "there is no watchdog: a host that is frozen stays up", "", "set SBD_WATCHDOG_DEV"),
-            )
+            what = "there is no watchdog: a host that is frozen stays up"
+            return (warning("sbd.no-watchdog", what, "", "set SBD_WATCHDOG_DEV"),)
 
         try:
             self._handle = os.open(self.path, os.O_WRONLY | os.O_NONBLOCK | os.O_CLOEXEC)
@@ -69,8 +64,7 @@ class WatchdogDevice:
 
     def set_timeout(self, timeout_s: int) -> int:
         """Returns what the device made of it: some count in minutes."""
-        took: int = struct.unpack("i", self._ioctl(self._handle, _SETTIMEOUT, struct.pack("i", timeout_s)))[0]
-        return took
+        return int(struct.unpack("i", self._ioctl(self._handle, _SETTIMEOUT, struct.pack("i", timeout_s)))[0])
 
     def feed(self) -> tuple[Report, ...]:
         """It counts from the beginning. One that vanished (its driver was removed, or its card) is armed once it is there again;
@@ -165,9 +159,6 @@ def _user_of(path: str, root: Path) -> tuple[int, str] | None:
     return None
 
 
-# ---- host reset ------------------------------------------------------------------------------------------------------
-
-
 FLUSH_S = 2.0
 """A hung disk must not keep the host up: the others go on in a few seconds."""
 _LETTERS = {"reboot": "b", "off": "o", "crashdump": "c"}
@@ -178,30 +169,25 @@ def _reboot(how: int) -> None:
     ctypes.CDLL(None, use_errno=True).reboot(how)
 
 
+@dataclass(frozen=True, slots=True)
 class HostReset:
-    """The ways down: the kernel's log (which a console, or the next boot, may still show), SysRq, and reboot(2)."""
+    """The ways down: the kernel's log (which a console, or the next boot, may still show), SysRq, and reboot(2). No service is
+    asked, and nothing can be in the way. Tests pass their own, so that they reset nothing."""
 
-    def __init__(
-        self,
-        kernel_log: Path = Path("/dev/kmsg"),
-        trigger: Path = Path("/proc/sysrq-trigger"),
-        reboot: Callable[[int], None] = _reboot,
-        sync: Callable[[], None] = os.sync,
-    ) -> None:
-        self._kernel_log = kernel_log
-        self._trigger = trigger
-        self._reboot = reboot
-        self._sync = sync
+    kernel_log: Path = Path("/dev/kmsg")
+    trigger: Path = Path("/proc/sysrq-trigger")
+    reboot: Callable[[int], None] = _reboot
+    sync: Callable[[], None] = os.sync
 
     def take_down(self, action: str, why: str, *, flushes: bool) -> None:
         """`action` is reboot, off or crashdump. Returns only where the kernel does none of it."""
-        _write(self._kernel_log, f"<0>sbd: {why}: {action}\n")
+        _write(self.kernel_log, f"<0>sbd: {why}: {action}\n")
         if flushes:
-            flushing = threading.Thread(target=self._sync, daemon=True)
+            flushing = threading.Thread(target=self.sync, daemon=True)
             flushing.start()
             flushing.join(FLUSH_S)
-        _write(self._trigger, _LETTERS[action])
-        self._reboot(_RB_POWER_OFF if action == "off" else _RB_AUTOBOOT)
+        _write(self.trigger, _LETTERS[action])
+        self.reboot(_RB_POWER_OFF if action == "off" else _RB_AUTOBOOT)
 
 
 def _write(path: Path, text: str) -> None:

@@ -36,9 +36,8 @@ def make_folder(folder: Path, mode: int = PRIVATE_FOLDER) -> None:
     try:
         folder.mkdir(parents=True, exist_ok=True, mode=mode)
     except OSError as fault:
-        raise Refused(
-            error("runtime.no-folder", f"cannot create {folder}", fault.strerror or str(fault), "check its parent and its rights")
-        ) from None
+        why = fault.strerror or str(fault)
+        raise Refused(error("runtime.no-folder", f"cannot create {folder}", why, "check its parent and its rights")) from None
 
 
 def read_file(path: Path, limit_bytes: int) -> bytes | None:
@@ -49,9 +48,8 @@ def read_file(path: Path, limit_bytes: int) -> bytes | None:
     except FileNotFoundError:
         return None
     except OSError as fault:
-        raise Refused(
-            error("runtime.unreadable", f"cannot read {path}", fault.strerror or str(fault), "check the file's owner and mode")
-        ) from None
+        why = fault.strerror or str(fault)
+        raise Refused(error("runtime.unreadable", f"cannot read {path}", why, "check the file's owner and mode")) from None
     if len(data) > limit_bytes:
         raise Refused(error("runtime.too-large", f"{path} is larger than {limit_bytes} bytes", "", "this is not our file"))
     return data
@@ -178,10 +176,8 @@ class JournalFile:
 
     def _set_room_aside(self) -> None:
         """Blocks behind the end of the file, without changing its size; none on a file system that has no such thing (NFS)."""
-        end = os.fstat(self._handle).st_size
-        refused = ctypes.CDLL(None, use_errno=True).fallocate(
-            self._handle, _KEEP_SIZE, ctypes.c_long(end), ctypes.c_long(ROOM_BYTES)
-        )
+        end, room = ctypes.c_long(os.fstat(self._handle).st_size), ctypes.c_long(ROOM_BYTES)
+        refused = ctypes.CDLL(None, use_errno=True).fallocate(self._handle, _KEEP_SIZE, end, room)
         self.is_cramped = bool(refused) and ctypes.get_errno() in _FULL
 
     def _guard(self) -> None:

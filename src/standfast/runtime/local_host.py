@@ -1,25 +1,4 @@
-"""This host: its names, files, environment, memory and priority.
-
-This host: its names and addresses, its configuration files, its memory and priority. IO without decisions.
-
-What the cluster calls this host: by corosync.conf, else by the host's own name.
-
-The files in which administrators of Corosync and Pacemaker set variables: /etc/default/* and /etc/sysconfig/*.
-
-The units name them too (EnvironmentFile=), so that `systemctl cat` shows what counts. Read here, they also count for
-`standfast node`, and it is known which variables are meant for agents: under Pacemaker an agent inherits all that its file sets,
-such as the proxies of a fence agent.
-
-Where agents find the cluster's tools (HA_SBIN_DIR, and first in PATH).
-
-A database's agent calls crm_attribute a dozen times while it promotes. The client in C (packaging/tool_client.c) answers without
-a start of Python; it stands under the tools' names in the folder `client` beside that of the commands, and in /usr/sbin.
-
-PCMK_node_start_state: whether this node joins the cluster in standby, whatever it did before.
-
-It counts for a node that starts, not for a manager that is started again while the services run: a crash would move them all
-away. A file in /run tells the two apart; it goes with a reboot and when the manager is stopped in order.
-"""
+"""This host: its names, configuration files, environment, memory and priority. IO without decisions."""
 
 from __future__ import annotations
 
@@ -63,9 +42,8 @@ def load_config(path: Path, *, awaits_names: bool = False) -> ClusterConfig:
             data = file.read(FILE_BYTES_MAX + 1)
     except OSError as fault:
         remedy = "crm cluster init and crm cluster join write it, docs/tutorial.md has one; or name another with -c"
-        raise Refused(
-            error("config.unreadable", f"cannot read {path}", fault.strerror or str(fault), remedy), exit_code=EXIT_CONFIG
-        ) from None
+        report = error("config.unreadable", f"cannot read {path}", fault.strerror or str(fault), remedy)
+        raise Refused(report, exit_code=EXIT_CONFIG) from None
     return parse_config(data, str(path), resolve, own_address, awaits_names=awaits_names)
 
 
@@ -159,11 +137,8 @@ def _unprotected(process: str, what: str, why: str, remedy: str) -> Report:
     return Report("engine.unprotected", Severity.INFO, f"the {process} runs, but {what}", why, f"allow it: {remedy}")
 
 
-# ---- own node name ---------------------------------------------------------------------------------------------------
-
-
 def own_node_name(path: Path = Path(CONFIG_FILE)) -> str:
-    """In lower case where it is the host's, as sbd writes it."""
+    """What the cluster calls this host: its name in corosync.conf, otherwise the host's own, in lower case as sbd writes it."""
     try:
         config = load_config(path, awaits_names=True)
         node = local_node(config, [address for address in listed_addresses(config) if has_address(address)], uname())
@@ -172,10 +147,9 @@ def own_node_name(path: Path = Path(CONFIG_FILE)) -> str:
     return node.name or uname().lower()
 
 
-# ---- environment files -----------------------------------------------------------------------------------------------
-
-
 FILES = ("/etc/default/corosync", "/etc/sysconfig/corosync", "/etc/default/pacemaker", "/etc/sysconfig/pacemaker")
+"""The units name them too (EnvironmentFile=), so that `systemctl cat` shows what counts. Read here, they also count for
+`standfast node`, and tell which variables agents inherit as under Pacemaker, such as the proxies of a fence agent."""
 VARIABLES_BYTES_MAX = 1 << 20
 
 _OUR_OWN = re.compile(r"(PCMK|HA|OCF|COROSYNC|STANDFAST)_.*|PATH|LC_ALL|OPTIONS")
@@ -205,26 +179,24 @@ def for_agents(environment: Mapping[str, str], variables: Mapping[str, str]) -> 
     return tuple((name, environment.get(name, value)) for name, value in variables.items() if not _OUR_OWN.fullmatch(name))
 
 
-# ---- agent tools -----------------------------------------------------------------------------------------------------
-
-
 SBIN = Path("/usr/sbin")
 _CALLED = "crm_attribute"
 
 
 def tools_folder(commands: Path, sbin: Path = SBIN) -> Path:
-    """/usr/sbin where the package has linked all tools there; else the client's folder, or that of the commands without one."""
+    """Where agents find the cluster's tools (HA_SBIN_DIR, and first in PATH): /usr/sbin if the package has linked them there,
+    otherwise the folder of the client in C (packaging/tool_client.c), otherwise that of the commands. The client needs no start
+    of Python, and a database's agent calls crm_attribute a dozen times while it promotes."""
     clients = commands.parent / "client"
     if (sbin / _CALLED).resolve().parent in (commands, clients):
         return sbin
     return clients if (clients / _CALLED).exists() else commands
 
 
-# ---- start state -----------------------------------------------------------------------------------------------------
-
-
 VARIABLE = "PCMK_node_start_state"
 MARKER = "node-started"
+"""Tells a node that starts from a manager that is restarted while the services run; a crash must not move them all away. The file
+is in /run, so it goes with a reboot, and when the manager is stopped in order."""
 _STANDBY = {"": "", "default": "", "standby": "on", "online": "off"}
 
 
@@ -237,11 +209,8 @@ def standby_at_start(run_dir: Path, environment: Mapping[str, str], tell: Callab
         marker.touch()
     wanted = environment.get(VARIABLE, "")
     if wanted not in _STANDBY:
-        tell(
-            warning(
-                "manager.start-state", f"{VARIABLE}={wanted} is not known and has no effect", "", "standby, online or default"
-            )
-        )
+        what = f"{VARIABLE}={wanted} is not known and has no effect"
+        tell(warning("manager.start-state", what, "", "standby, online or default"))
     return _STANDBY.get(wanted, "")
 
 

@@ -1,8 +1,8 @@
 """Logging to file, syslog and stderr as `logging { }` says, in the form of Corosync's own lines.
 
-Owns: who gets which line, and that a log can never stop or delay a daemon: lines go through a bounded queue to one thread,
-because a write to a full or hung disk blocks. What cannot be written is counted, and reported when writing works again; a target
-that fails is named once on stderr. Does not own: what is logged. Syslog is the local /dev/log (RFC 3164), never the network.
+A log never stops or delays a daemon. A write to a full or hung disk blocks, so lines go through a bounded queue to one thread.
+What cannot be written is counted, and reported when writing works again; a target that fails is named once on stderr. Syslog is
+the local /dev/log (RFC 3164), never the network.
 
     Nov 22 13:52:01 [1234] test-node-1 corosync notice  [MAIN  ] text      file (libqb's "%t [%P] %H %N %7p [%6g] %b")
     Nov 22 13:52:01 notice  [MAIN  ] text                                  stderr
@@ -44,21 +44,8 @@ _OF_SEVERITY = {
     Severity.INFO: 6,
     Severity.DEBUG: _DEBUG,
 }
-_FACILITIES = {
-    "kern": 0,
-    "user": 1,
-    "mail": 2,
-    "daemon": 3,
-    "auth": 4,
-    "syslog": 5,
-    "lpr": 6,
-    "news": 7,
-    "uucp": 8,
-    "cron": 9,
-    "authpriv": 10,
-    "ftp": 11,
-    **{f"local{number}": 16 + number for number in range(8)},
-}
+_NAMED_FACILITIES = ("kern", "user", "mail", "daemon", "auth", "syslog", "lpr", "news", "uucp", "cron", "authpriv", "ftp")
+_FACILITIES = {name: number for number, name in enumerate(_NAMED_FACILITIES)} | {f"local{n}": 16 + n for n in range(8)}
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,6 +56,9 @@ class _Line:
     level: int
     subsystem: str
     text: str
+
+    def __str__(self) -> str:
+        return f"{_NAMES[self.level]:<7} [{self.subsystem[:6]:<6}] {self.text}\n"
 
 
 class LogOutput:
@@ -177,7 +167,8 @@ class LogOutput:
             self._to_stderr(line)
         if target.to_logfile and target.logfile and line.level <= to_file:
             file = self._files.setdefault(target.logfile, _File(target.logfile))
-            self._complain(f"log file {target.logfile}", file.write(self._file_line(line)))
+            text = f"{self._stamp(line)}[{os.getpid()}] {self.host} {self.name} {line}"
+            self._complain(f"log file {target.logfile}", file.write(text.encode(errors="replace")))
 
     def _complain(self, what: str, fault: str) -> None:
         """Name a failing target once on stderr, and again only after it worked in between."""
@@ -188,15 +179,8 @@ class LogOutput:
             self._to_stderr(_Line(self.clock(), 3, "LOG", f"cannot write to the {what}: {fault}; the daemon goes on"))
 
     def _to_stderr(self, line: _Line) -> None:
-        text = f"{self._stamp(line)}{_NAMES[line.level]:<7} [{line.subsystem[:6]:<6}] {line.text}\n"
-        try:
-            os.write(self._stderr_fd, text.encode(errors="replace"))
-        except OSError:
-            return  # stderr has failed, too
-
-    def _file_line(self, line: _Line) -> bytes:
-        head = f"{self._stamp(line)}[{os.getpid()}] {self.host} {self.name} "
-        return f"{head}{_NAMES[line.level]:<7} [{line.subsystem[:6]:<6}] {line.text}\n".encode(errors="replace")
+        with contextlib.suppress(OSError):  # stderr has failed, too
+            os.write(self._stderr_fd, f"{self._stamp(line)}{line}".encode(errors="replace"))
 
     def _syslog_line(self, line: _Line, target: LogTarget) -> bytes:
         number = _FACILITIES[target.syslog_facility] * 8 + min(line.level, _DEBUG)
@@ -357,8 +341,3 @@ def _clean(text: str) -> str:
     if short.isprintable():
         return short
     return "".join(char if char.isprintable() else "\\n" if char == "\n" else f"\\x{ord(char):02x}" for char in short)
-
-
-def stderr_log(subsystem: str = "MAIN") -> Log:
-    """A log for the time before the configuration is read: stderr only."""
-    return Log(LoggingConfig(LogTarget(to_syslog=False)), subsystem)

@@ -1,11 +1,7 @@
 """What every daemon needs at its start: the configuration, which of its nodes this host is, and an address of that node.
 
-Owns: who waits for an address, and who goes on without. Does not own: what is wrong (config/nodelist.py).
-
 A daemon whose host has no address for the cluster waits for one: DHCP is slow, an interface comes up late, a name server boots
-later than the hosts, the file is mended.
-
-Owns: when to go on waiting, and that each fault is told once. Does not own: what is wrong (config/nodelist.py).
+later than the hosts, or the file is being corrected. config/nodelist.py says what is wrong, and each fault is reported once.
 """
 
 from __future__ import annotations
@@ -31,6 +27,10 @@ from standfast.runtime.engine.own_address_conflicts import other_engine
 from standfast.runtime.journal_file import make_folder
 from standfast.runtime.local_host import notify_ready
 from standfast.runtime.logs import Log
+
+RETRY_S = 0.5
+_MAY_COME = (NO_ADDRESS, f"config.{UNKNOWN_NAME}")
+T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,15 +139,7 @@ def _tell(paths: Paths, report: Report) -> None:
     log.close()
 
 
-# ---- wait for address ------------------------------------------------------------------------------------------------
-
-
-RETRY_S = 0.5
-_MAY_COME = (NO_ADDRESS, f"config.{UNKNOWN_NAME}")
-Result = TypeVar("Result")
-
-
-def wait_for_address(attempt: Callable[[], Result], tell: Callable[[Report], None], retry_s: float = RETRY_S) -> Result:
+def wait_for_address(attempt: Callable[[], T], tell: Callable[[Report], None], retry_s: float = RETRY_S) -> T:
     """What `attempt` gives, as soon as it is no longer refused with NO_ADDRESS. Once that was so, the file may have any fault:
     somebody is writing it. Raises any other Refused."""
     told: tuple[Report, ...] = ()

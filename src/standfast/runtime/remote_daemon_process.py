@@ -1,10 +1,4 @@
-"""The process of a remote host's daemon: performs the effects of a RemoteDaemon, and wraps what happens as events.
-
-The port of a remote host's daemon: cluster nodes that have the key are let in.
-
-Owns: the listening socket, time for a handshake, how the death of a cluster node's host is noticed. Does not own: what is said.
-Invariant: of a connection without a handshake nobody hears; after `close_line` nothing is heard of a line.
-"""
+"""The process of a remote host's daemon: its port, its local API and its agents. remote/remote_daemon.py decides."""
 
 from __future__ import annotations
 
@@ -16,6 +10,7 @@ import signal
 import socket
 import time
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 from standfast.api import permissions
@@ -44,7 +39,7 @@ from standfast.remote.remote_effects import FromLine, LineClosed, LineHeard, Lin
 from standfast.runtime.agents.agent_runner import AgentRunner
 from standfast.runtime.agents.operation_processes import Processes
 from standfast.runtime.api_server import Caller, Json, LineServer, failure
-from standfast.runtime.remote_tls import Certificates, GnuTls, Login, TlsFailed, TlsLine, TlsSession
+from standfast.runtime.remote_tls import Certificates, GnuTls, Login, TlsFailed, TlsLine, TlsSession, keep_alive
 
 
 class RemoteDaemonHost:
@@ -95,16 +90,13 @@ class RemoteDaemonHost:
     async def _runner_connection(self) -> None:
         with contextlib.suppress(asyncio.CancelledError):
             await self._runner.serve(self._step)
-            self._tell(
-                error("remote.no-runner", "the process that starts agents died", "", "the daemon starts again with a new one")
-            )
+            what = "the process that starts agents died"
+            self._tell(error("remote.no-runner", what, "", "the daemon starts again with a new one"))
             self._end(1)
 
     def _end(self, code: int) -> None:
         if not self._stopped.done():
             self._stopped.set_result(code)
-
-    # ---- events -----------------------------------------------------------------------------------------------------
 
     def _line_said(self, event: FromLine, where: str) -> None:
         match event:
@@ -129,8 +121,6 @@ class RemoteDaemonHost:
         for effect in self._daemon.step(time.monotonic_ns() // 1000, int(time.time()), event):
             self._perform(effect)
 
-    # ---- effects ----------------------------------------------------------------------------------------------------
-
     def _perform(self, effect: DaemonEffect) -> None:
         match effect:
             case ToClient(client, records):
@@ -153,15 +143,11 @@ class RemoteDaemonHost:
                 self._end(0)
 
 
-# ---- remote listener -------------------------------------------------------------------------------------------------
-
-
 HANDSHAKE_S = 10.0
 """Pacemaker's own patience."""
 STRANGERS_MAX = 64
 """Connections without a handshake."""
 SILENCE_MS = 15_000
-_PROBES = 3
 _SAME = "/etc/pacemaker/authkey has to be the same there and here; or both have certificates of one authority"
 
 
@@ -204,7 +190,9 @@ def listen(address: str, port: int) -> socket.socket:
 
 
 class RemoteListener:
-    """See the module. All connections by numbers."""
+    """Lets in the cluster nodes that have the key, and numbers their connections.
+
+    Invariant: nothing is heard of a connection before its handshake, or after `close_line`."""
 
     def __init__(
         self,
@@ -257,17 +245,7 @@ class RemoteListener:
             connection.close()
             return
 
-        connection.settimeout(0)
-        probe_s = SILENCE_MS // 1000 // _PROBES
-        connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-        for option, value in (
-            (socket.TCP_KEEPIDLE, probe_s),
-            (socket.TCP_KEEPINTVL, probe_s),
-            (socket.TCP_NODELAY, 1),
-            (socket.TCP_USER_TIMEOUT, SILENCE_MS),
-        ):
-            connection.setsockopt(socket.IPPROTO_TCP, option, value)
-
+        keep_alive(connection, probe_s=SILENCE_MS // 1000 // 3, silence_ms=SILENCE_MS)
         self._number += 1
         where = str(address[0]).removeprefix("::ffff:")
         try:
@@ -278,11 +256,9 @@ class RemoteListener:
             return
 
         self._lines[self._number] = (TlsLine(self._number, self._loop, connection, tls, self._heard), where)
-        self._strangers[self._number] = self._loop.call_later(HANDSHAKE_S, self._too_slow, self._number)
-
-    def _too_slow(self, number: int) -> None:
-        """Whoever says nothing is no cluster node: a port scan, a health check."""
-        self._forget(number, in_order=False)
+        # Whoever says nothing is no cluster node, but a port scan or a health check.
+        too_slow = partial(self._forget, self._number, in_order=False)
+        self._strangers[self._number] = self._loop.call_later(HANDSHAKE_S, too_slow)
 
     def _heard(self, event: FromLine) -> None:
         if event.line not in self._lines:

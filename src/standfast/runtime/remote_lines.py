@@ -15,7 +15,7 @@ from collections.abc import Callable
 
 from standfast.base.report import Refused
 from standfast.remote.remote_effects import CloseLine, ForLine, FromLine, LineClosed, LineOpened, OpenLine, WriteLine
-from standfast.runtime.remote_tls import RECORD_BYTES_MAX, GnuTls, Login, TlsFailed, TlsLine, TlsSession, read_proof
+from standfast.runtime.remote_tls import RECORD_BYTES_MAX, GnuTls, Login, TlsFailed, TlsLine, TlsSession, keep_alive, read_proof
 
 OTHER_KEY = "it refuses the key: /etc/pacemaker/authkey has to be the same there and here"
 """pacemaker-remoted hangs up on another key without a word."""
@@ -29,7 +29,11 @@ PROBE_S = 1
 
 
 class RemoteLines:
-    """See the module. All by their numbers."""
+    """The manager's connections to remote hosts, by their numbers.
+
+    Our kernel probes the other one after each second of silence, which costs neither process anything. After SILENCE_MS without
+    an answer the connection is closed. Invariants: OpenLine is answered once, never from inside `perform`; nothing is heard of a
+    closed line."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, said: Callable[[FromLine], None]) -> None:
         self._loop = loop
@@ -108,15 +112,7 @@ class RemoteLines:
         last = OSError(f"{wanted.server} has no address")
         for family, kind, protocol, _, address in found:
             connection = socket.socket(family, kind, protocol)
-            connection.settimeout(0)
-            connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-            for option, value in (
-                (socket.TCP_KEEPIDLE, PROBE_S),
-                (socket.TCP_KEEPINTVL, PROBE_S),
-                (socket.TCP_NODELAY, 1),
-                (socket.TCP_USER_TIMEOUT, SILENCE_MS),
-            ):
-                connection.setsockopt(socket.IPPROTO_TCP, option, value)
+            keep_alive(connection, probe_s=PROBE_S, silence_ms=SILENCE_MS)
             try:
                 await self._loop.sock_connect(connection, address)
             except OSError as fault:

@@ -1,21 +1,7 @@
-"""TLS for Pacemaker Remote.
+"""TLS for Pacemaker Remote, from either end, with the shared key or with certificates (Pacemaker 3.0.1 and later).
 
-Pacemaker Remote: TCP, and TLS by GnuTLS, for connections to remote hosts and for the daemon of such a host.
-
-What is said is decided in remote/.
-
-GnuTLS, called as it is (cffi, ABI mode), and what its calls return, in words.
-
-OpenSSL, which Python brings, takes keys of 512 bytes at most, and Pacemaker's documentation makes one of 4,096 (docs/adr/0002).
-Prototypes: gnutls.h of 3.7.
-
-What a host proves with that it belongs to the cluster: the key that all share, or a certificate (Pacemaker from 3.0.1 on).
-
-The key that all cluster nodes and remote hosts share, or the certificates in its place, where Pacemaker has them.
-
-A TLS session as pacemaker-remoted has it, from either end. Nothing here blocks: a call that would have to wait says so.
-
-Records over one TLS connection, on the loop: what GnuTLS has to say becomes events.
+Nothing blocks. GnuTLS is called through cffi in ABI mode, with the prototypes of gnutls.h 3.7. Python's OpenSSL takes keys of at
+most 512 bytes, and Pacemaker's documentation makes one of 4,096 (docs/adr/0002). What is said is decided in remote/.
 """
 
 from __future__ import annotations
@@ -131,9 +117,6 @@ class GnuTls:
         raise TlsFailed(_WORDS.get(code) or self.text(code))
 
 
-# ---- tls login -------------------------------------------------------------------------------------------------------
-
-
 _IDENTITY = b"lrmd"
 _RAW, _PEM = 0, 1
 _SECURITY_MEDIUM = 40  # gnutls_sec_param_t: the group of a Diffie-Hellman exchange, for clients with TLS 1.2
@@ -196,10 +179,8 @@ class Login:
         self._must_read(proof.authority, count if count else -34)  # GNUTLS_E_BASE64_DECODING_ERROR
         if proof.revoked:
             self._must_read(proof.revoked, lib.gnutls_certificate_set_x509_crl_file(self.pointer, proof.revoked.encode(), _PEM))
-        self._must_read(
-            f"{proof.certificate} with {proof.key}",
-            lib.gnutls_certificate_set_x509_key_file(self.pointer, certificate, key, _PEM),
-        )
+        code = lib.gnutls_certificate_set_x509_key_file(self.pointer, certificate, key, _PEM)
+        self._must_read(f"{proof.certificate} with {proof.key}", code)
         self.library.must(lib.gnutls_certificate_set_known_dh_params(self.pointer, _SECURITY_MEDIUM))
 
     def _must_read(self, what: str, code: int) -> None:
@@ -224,9 +205,6 @@ def _key_for(library: GnuTls, key: bytes) -> Any:
     return ffi.callback("int(void *, const char *, gnutls_datum_t *)", answer, error=-1)
 
 
-# ---- remote key ------------------------------------------------------------------------------------------------------
-
-
 KEY_FILES = ("/etc/pacemaker/authkey", "/etc/corosync/authkey")
 """Where Pacemaker 2 looks, in this order. PCMK_authkey_location names another file."""
 KEY_VARIABLE = "PCMK_authkey_location"
@@ -246,9 +224,6 @@ def read_proof() -> bytes | Certificates:
     what = f"there is no key in {named or KEY_FILES[0]}"
     remedy = "copy that of the cluster's other hosts, or make one: see docs/remote-nodes.md"
     raise Refused(error("remote.no-key", what, "", remedy), exit_code=EXIT_CONFIG)
-
-
-# ---- tls session -----------------------------------------------------------------------------------------------------
 
 
 _SERVER, _CLIENT, _NONBLOCK_NO_SIGNAL = 1, 2, 8 | 64
@@ -301,14 +276,21 @@ class TlsSession:
         return self._login.library.waits(self._session, code)
 
 
-# ---- tls line --------------------------------------------------------------------------------------------------------
-
-
 _LAST_RECEIVED = struct.Struct("=52xII")  # tcp_info (linux/tcp.h): ms since data, and an acknowledgement, came
 RECORDS_MAX = 64
 """What is read of one line before others have their turn."""
 UNSENT_MAX = 10_000
 """Records; a host that takes nothing is not served any longer."""
+
+
+def keep_alive(connection: socket.socket, *, probe_s: int, silence_ms: int) -> None:
+    """Make a socket non-blocking, and let the kernel notice a dead host or a cut cable (tcp(7))."""
+    connection.settimeout(0)
+    connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, probe_s)
+    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, probe_s)
+    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, silence_ms)
 
 
 class TlsLine:

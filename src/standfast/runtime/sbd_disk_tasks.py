@@ -19,7 +19,7 @@ TEXT_BYTES_MAX = 1 << 16
 
 
 @dataclass(frozen=True, slots=True)
-class Outcome:
+class DiskOutcome:
     """What came of a disk: the work's text, or why it failed. `is_open`: it could be opened, at least."""
 
     path: str
@@ -28,7 +28,7 @@ class Outcome:
     is_open: bool = True
 
 
-def on_disks(paths: Sequence[str], work: Work, timeout_s: float) -> Iterator[Outcome]:
+def on_disks(paths: Sequence[str], work: Work, timeout_s: float) -> Iterator[DiskOutcome]:
     """Do it on all disks; each outcome as it comes. Who needs no more of them may stop reading."""
     pipes = {_start(path, work): path for path in paths}
     deadline_s = time.monotonic() + timeout_s
@@ -37,9 +37,9 @@ def on_disks(paths: Sequence[str], work: Work, timeout_s: float) -> Iterator[Out
             path = pipes.pop(pipe)
             with open(pipe, "rb") as file:
                 kind, text = file.read(1), file.read(TEXT_BYTES_MAX).decode("utf-8", "surrogateescape")
-            yield Outcome(path, text, is_done=kind == b"+", is_open=kind != b"!")
+            yield DiskOutcome(path, text, is_done=kind == b"+", is_open=kind != b"!")
     for path in pipes.values():
-        yield Outcome(path, f"it does not answer within {timeout_s:g} s")
+        yield DiskOutcome(path, f"it does not answer within {timeout_s:g} s")
 
 
 def _start(path: str, work: Work) -> int:

@@ -1,13 +1,7 @@
-"""The watcher's process: the watchdog device, the disks' threads, the engine's confirmations, and the way down.
+"""The process of SBD's watcher: the watchdog device, a thread for each disk and one for the manager. sbd/watcher.py decides.
 
-Performs the effects of a `Watcher` and wraps what happens as events. Decides nothing. All that it needs is loaded before the
-watchdog is armed: nothing may wait for a disk from then on.
-
-The watcher of SBD in its process: disks, the watchdog device, and the way down. When it is fed is decided in sbd/.
-
-Who asks for the watcher (sbd/watcher.py): a thread for each disk, since a read may hang for minutes, and one for the manager.
-
-Each tells what it has read as an event, once in a loop, and goes on for ever. Decides nothing but what is cleared from a mailbox.
+A read may hang for minutes, hence the threads. Everything is loaded before the watchdog is armed, because from then on nothing
+may wait for a disk.
 """
 
 from __future__ import annotations
@@ -18,6 +12,7 @@ import signal
 import threading
 import time
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 from standfast.base.byte_reader import Malformed
@@ -44,12 +39,13 @@ from standfast.sbd.watcher import (
     OwnFencing,
     Reset,
     Rules,
-    State,
     StopAsked,
     Watcher,
+    WatcherState,
 )
 
 TakeDown = Callable[[Reset], None]
+OnEvent = Callable[[Event], None]
 
 
 class WatcherHost:
@@ -96,7 +92,8 @@ class WatcherHost:
         if self._rules.asks_cluster:
             self._step(ClusterRuns(is_node_started(self._run_dir)))
             patience_s = self._rules.trust_us / US_PER_S
-            ClusterReader(self._run_dir, from_thread, loop_s=self._rules.loop_s, patience_s=patience_s).start()
+            reader = partial(_read_cluster, self._run_dir, from_thread, self._rules.loop_s, patience_s)
+            threading.Thread(target=reader, name="manager", daemon=True).start()
             engine = loop.create_task(follow_engine(self._run_dir, self._engine_connected, self._step))
         self._start_disks(from_thread)
         self._step(TimerFired())
@@ -112,7 +109,7 @@ class WatcherHost:
 
         def keeps_old_fencing() -> bool:
             is_asked = self._rules.starts_clean_only or self._rules.is_continued
-            return is_asked and self._watcher.state is State.STARTING
+            return is_asked and self._watcher.state is WatcherState.STARTING
 
         for number, path in enumerate(self._rules.disks):
             DiskReader(number, path, self._node, self._header, tell, keeps_old_fencing).start()
@@ -192,12 +189,6 @@ def _now_us() -> int:
     return time.monotonic_ns() // 1000
 
 
-# ---- sbd readers -----------------------------------------------------------------------------------------------------
-
-
-OnEvent = Callable[[Event], None]
-
-
 class DiskReader:
     """One disk: reads this node's mailbox once in a loop, after making sure that it still is this node's."""
 
@@ -230,16 +221,16 @@ class DiskReader:
 
     def _watch(self, disk: SbdDisk) -> None:
         header = disk.header()
-        if times_of(header) != times_of(self._expected):
+        if _times_of(header) != _times_of(self._expected):
             raise Malformed("times", "they differ from those of the first disk, or were changed: start sbd again on all nodes")
         slot = disk.allocate(self._node)
         before = disk.read(0), disk.read(slot_sector(slot))
         while True:
-            asked_us = time.monotonic_ns() // 1000
+            asked_us = _now_us()
             if (disk.read(0), disk.read(slot_sector(slot))) != before:
                 raise Malformed("disk", "its header or this node's slot was written anew")
             self._tell(self._look(disk, slot, asked_us))
-            time.sleep(max(0.0, header.loop_s - (time.monotonic_ns() // 1000 - asked_us) / 1e6))
+            time.sleep(max(0.0, header.loop_s - (_now_us() - asked_us) / 1e6))
 
     def _look(self, disk: SbdDisk, slot: int, asked_us: int) -> DiskRead:
         found = disk.mailbox(slot)
@@ -250,41 +241,28 @@ class DiskReader:
         return DiskRead(self._number, asked_us, found.message, found.sender)
 
 
-def times_of(header: Header) -> tuple[int, int, int, int]:
+def _times_of(header: Header) -> tuple[int, int, int, int]:
     """What has to be the same on all disks of a cluster."""
     return header.watchdog_s, header.allocate_s, header.loop_s, header.msgwait_s
 
 
-class ClusterReader:
-    """Asks this host's manager whether the cluster fences the host, and looks whether there is to be a manager at all."""
+def _read_cluster(run_dir: Path, tell: OnEvent, loop_s: int, patience_s: float) -> None:
+    """Keep asking this host's manager whether the cluster fences the host. An answer after `patience_s` would come too late."""
+    share_priority()
+    fencing = OwnFencing()
+    while True:
+        try:
+            with Connection("manager", str(run_dir), patience_s) as manager:
+                ask_manager(manager, fencing, tell, loop_s)
+        except (OSError, Refused, ValueError):  # no manager, a slow one, or one that was ended in the middle of a line
+            tell(ClusterRuns(is_node_started(run_dir)))
+        time.sleep(loop_s)
 
-    def __init__(self, run_dir: Path, tell: OnEvent, *, loop_s: int, patience_s: float) -> None:
-        """An answer that takes longer than `patience_s` would come too late."""
-        self._run_dir = run_dir
-        self._tell = tell
-        self._loop_s = loop_s
-        self._patience_s = patience_s
-        self._fencing = OwnFencing()
 
-    def start(self) -> None:
-        """In a thread of its own, until the process ends."""
-        threading.Thread(target=self._run, name="manager", daemon=True).start()
-
-    def _run(self) -> None:
-        share_priority()
-        while True:
-            try:
-                with Connection("manager", str(self._run_dir), self._patience_s) as manager:
-                    self._ask(manager)
-            except (OSError, Refused, ValueError):  # no manager, a slow one, or one that was ended in the middle of a line
-                self._tell(ClusterRuns(is_node_started(self._run_dir)))
-            time.sleep(self._loop_s)
-
-    def _ask(self, manager: Connection) -> None:
-        node = manager.call("node.local")["name"]
-        while True:
-            self._tell(ClusterRuns(is_running=True))
-            asked_us = time.monotonic_ns() // 1000
-            records = manager.call("fence.history", node=node)["records"]
-            self._tell(ManagerAnswered(asked_us, self._fencing.is_under_way(records)))
-            time.sleep(self._loop_s)
+def ask_manager(manager: Connection, fencing: OwnFencing, tell: OnEvent, loop_s: int) -> None:
+    node = manager.call("node.local")["name"]
+    while True:
+        tell(ClusterRuns(is_running=True))
+        asked_us = _now_us()
+        tell(ManagerAnswered(asked_us, fencing.is_under_way(manager.call("fence.history", node=node)["records"])))
+        time.sleep(loop_s)

@@ -26,7 +26,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from standfast.base.dataclass import dataclass
-from standfast.base.report import Report, Severity, error, notice
+from standfast.base.report import Report, error, notice
 
 NO_RESTART = 78
 """Exit code of a child that starting again would not help (a bad configuration): the supervisor ends with it."""
@@ -158,9 +158,8 @@ class Supervisor:
             code = self._reap() or code
             if self._stopping_until_s and time.monotonic() > self._stopping_until_s:
                 self._signal_all(signal.SIGKILL)
-            if all(not child.pid for child in self._children) and (
-                self._stopping_until_s or all(c.ended for c in self._children)
-            ):
+            is_over = self._stopping_until_s or all(child.ended for child in self._children)
+            if is_over and not any(child.pid for child in self._children):
                 return code
 
     def _start(self, child: Child) -> None:
@@ -208,15 +207,9 @@ class Supervisor:
         child.quick_deaths = 0 if steady else min(child.quick_deaths + 1, len(PAUSES_S) - 1)
         pause_s = PAUSES_S[child.quick_deaths]
         child.start_at_s = now_s + pause_s
-        self._tell(
-            Report(
-                "supervisor.restart",
-                Severity.ERROR,
-                f"the {child.name} died {_how(code)}",
-                "",
-                f"it is started again {'at once' if not pause_s else f'in {pause_s:g} s'}",
-            )
-        )
+        how = f"of signal {signal.Signals(-code).name}" if code < 0 else f"with exit code {code}"
+        when = f"in {pause_s:g} s" if pause_s else "at once"
+        self._tell(error("supervisor.restart", f"the {child.name} died {how}", "", f"it is started again {when}"))
         return 0
 
     def _stop(self) -> None:
@@ -245,7 +238,7 @@ class Supervisor:
                 self._signal_all(signal.SIGTERM)
             return 0.2
         due = [c.start_at_s - time.monotonic() for c in self._children if not c.pid and not c.ended]
-        return min([max(0.0, *due)] if due else [60.0])
+        return max(0.0, *due) if due else 60.0
 
 
 def _live(child: Child, supervisor: int) -> int:
@@ -265,9 +258,3 @@ def _live(child: Child, supervisor: int) -> int:
     except BaseException:  # any other fault of a process: report it, then end
         traceback.print_exc()
         return 1
-
-
-def _how(code: int) -> str:
-    if code < 0:
-        return f"of signal {signal.Signals(-code).name}"
-    return f"with exit code {code}"

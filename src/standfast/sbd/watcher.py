@@ -17,15 +17,6 @@ What is guaranteed. Let T be the moment at which another node writes `reset` to 
 begins to fence it. Nobody vouches beyond T + trust, so the watchdog is fed then at the latest, and resets the host before
 T + msgwait: that is when the others go on. Without disks msgwait is twice the watchdog's time, and so long has
 `stonith-watchdog-timeout` to be.
-
-Does not own: disks, device, clock, signals (runtime/).
-Invariant (`check`): an armed watchdog was fed less than its time ago, or the host is being reset.
-
-What a watcher hears, and what it wants done. Times are of CLOCK_MONOTONIC, in microseconds.
-
-Owns: the types. Does not own: the decision, carrying it out (runtime/sbd_watcher_process.py).
-
-Whether the cluster fences this host, by the answers of its manager to `fence.history`.
 """
 
 from __future__ import annotations
@@ -92,7 +83,7 @@ class Rules:
         return min(self.loop_s * US_PER_S, self.watchdog_us // 4)
 
 
-class State(Enum):
+class WatcherState(Enum):
     """STARTING: the watchdog is not armed yet. ENDED: nothing more is done."""
 
     STARTING = auto()
@@ -101,10 +92,11 @@ class State(Enum):
 
 
 class Watcher:
-    """See the module."""
+    """Times are of CLOCK_MONOTONIC. Invariant (`check`): an armed watchdog was fed less than its time ago, or the host is being
+    reset."""
 
     def __init__(self, rules: Rules, now_us: int) -> None:
-        self.state = State.STARTING
+        self.state = WatcherState.STARTING
         self._rules = rules
         self._started_us = now_us
         self._fed_us = now_us
@@ -121,7 +113,6 @@ class Watcher:
         self._lives_on_cluster = False
 
     def step(self, now_us: int, event: Event) -> tuple[Effect, ...]:
-        """Apply one event."""
         out: list[Effect] = []
         if self.is_ended:
             return ()
@@ -130,7 +121,9 @@ class Watcher:
             case DiskRead():
                 self._disk_read(event, out)
             case DiskFailed(disk, why):
-                self._disk_failed(disk, why, out)
+                if not self._broken[disk]:
+                    out.append(Tell(warning("sbd.disk-lost", f"{self._rules.disks[disk]} cannot be watched", why)))
+                self._broken[disk] = True
             case ConfirmedMembership():
                 self._membership_told(now_us, event)
             case ManagerAnswered():
@@ -139,9 +132,7 @@ class Watcher:
                 self._is_running = is_running
                 self._has_vouched = self._has_vouched and is_running
             case StopAsked():
-                self._end(out, 0)
-            case TimerFired():
-                pass
+                self._end(out, End(0))
 
         if not self.is_ended:
             self._look(now_us, out)
@@ -150,11 +141,10 @@ class Watcher:
     @property
     def is_ended(self) -> bool:
         """Whether nothing more is to be done: the host is being reset, or was told to do without a watcher."""
-        return self.state is State.ENDED
+        return self.state is WatcherState.ENDED
 
     def check(self, now_us: int) -> None:
-        """The invariant, after a step at `now_us`; raises AssertionError."""
-        assert self.state is not State.WATCHING or now_us < self._fed_us + self._rules.watchdog_us, (now_us, self._fed_us)
+        assert self.state is not WatcherState.WATCHING or now_us < self._fed_us + self._rules.watchdog_us, (now_us, self._fed_us)
         assert self._fed_us <= now_us
 
     # ---- who vouches -----------------------------------------------------------------------------------------------
@@ -165,7 +155,7 @@ class Watcher:
         disks_us, cluster_us = self._disks_until_us(), self._cluster_until_us()
         if not rules.disks:
             return cluster_us if self._has_vouched and rules.asks_cluster else FOREVER_US
-        if self.state is State.STARTING or not rules.asks_cluster:
+        if self.state is WatcherState.STARTING or not rules.asks_cluster:
             return disks_us
         if rules.cluster_decides_first:
             return min(disks_us, cluster_us) if self._has_vouched else disks_us
@@ -196,7 +186,7 @@ class Watcher:
         name = self._rules.disks[event.disk]
         if event.message == Message.EXIT:
             out.append(Tell(notice("sbd.told-to-end", f"{event.sender or 'somebody'} tells this watcher to end", f"on {name}")))
-            self._end(out, 0)
+            self._end(out, End(0))
         elif event.message in FENCING:
             self._fencing_read(Message(event.message), event.sender, name, out)
         elif self._broken[event.disk]:
@@ -205,22 +195,15 @@ class Watcher:
         self._read_us[event.disk] = event.asked_us
 
     def _fencing_read(self, message: Message, sender: str, name: str, out: list[Effect]) -> None:
-        if self.state is State.STARTING and self._rules.starts_clean_only and not self._rules.is_continued:
+        if self.state is WatcherState.STARTING and self._rules.starts_clean_only and not self._rules.is_continued:
             what = f"this host was fenced ({message.word}, by {sender or 'nobody named'}), and is to start only after a clean end"
             remedy = "find out why; then: sbd -d DEVICE message LOCAL clear"
             out.append(Tell(error("sbd.was-fenced", what, "SBD_STARTMODE=clean", remedy, name)))
-            self._end(out, 1)
+            self._end(out, End(1))
             return
         action = "reboot" if message == Message.RESET else message.word
-        why = Report(
-            "sbd.fenced", Severity.CRITICAL, f"{sender or 'another node'} fences this host: {message.word}", f"on {name}"
-        )
-        self._reset(Reset(action, why), out)
-
-    def _disk_failed(self, disk: int, why: str, out: list[Effect]) -> None:
-        if not self._broken[disk]:
-            out.append(Tell(warning("sbd.disk-lost", f"{self._rules.disks[disk]} cannot be watched", why)))
-        self._broken[disk] = True
+        what = f"{sender or 'another node'} fences this host: {message.word}"
+        self._end(out, Reset(action, Report("sbd.fenced", Severity.CRITICAL, what, f"on {name}")))
 
     # ---- the watchdog ----------------------------------------------------------------------------------------------
 
@@ -230,28 +213,27 @@ class Watcher:
         until_us = self.vouched_until_us()
         if self._is_running and self._cluster_until_us() > now_us:
             self._has_vouched = True
-        if self.state is State.STARTING:
+        if self.state is WatcherState.STARTING:
             if until_us > now_us:
-                self.state = State.WATCHING
+                self.state = WatcherState.WATCHING
                 out.append(Arm())
                 self._feed(now_us, out)
             elif now_us >= self._started_us + rules.start_s * US_PER_S:
                 what = f"no disk could be watched for {rules.start_s} s: this host is not guarded"
                 out.append(Tell(error("sbd.no-disk", what, "", "sbd -d DEVICE dump shows whether it can be read")))
-                self._end(out, 1)
+                self._end(out, End(1))
                 return
             out.append(SetTimer(now_us + rules.pause_us))
             return
 
-        if until_us > now_us and now_us < self._fed_us + rules.watchdog_us:
-            if now_us >= self._fed_us + rules.pause_us:
-                self._feed(now_us, out)
-        elif now_us >= self._fed_us + rules.watchdog_us:
-            why = Report(
-                "sbd.reset", Severity.CRITICAL, "nobody vouches for this host any more: it is reset", self._reasons(now_us)
+        if now_us >= self._fed_us + rules.watchdog_us:
+            what = "nobody vouches for this host any more: it is reset"
+            self._end(
+                out, Reset(rules.action, Report("sbd.reset", Severity.CRITICAL, what, self._reasons(now_us)), rules.flushes)
             )
-            self._reset(Reset(rules.action, why, rules.flushes), out)
             return
+        if until_us > now_us >= self._fed_us + rules.pause_us:
+            self._feed(now_us, out)
 
         self._warn(now_us, out)
         next_us = self._fed_us + rules.pause_us
@@ -298,16 +280,9 @@ class Watcher:
             return "its partition has no quorum of its own"
         return "the other nodes do not confirm its membership"
 
-    def _reset(self, reset: Reset, out: list[Effect]) -> None:
-        self.state = State.ENDED
-        out.append(reset)
-
-    def _end(self, out: list[Effect], exit_code: int) -> None:
-        self.state = State.ENDED
-        out.append(End(exit_code))
-
-
-# ---- watcher events --------------------------------------------------------------------------------------------------
+    def _end(self, out: list[Effect], how: End | Reset) -> None:
+        self.state = WatcherState.ENDED
+        out.append(how)
 
 
 @dataclass(frozen=True, slots=True)
@@ -381,11 +356,8 @@ class End:
 Effect = Arm | Feed | Reset | End | SetTimer | Tell
 
 
-# ---- own fencing -----------------------------------------------------------------------------------------------------
-
-
 class OwnFencing:
-    """Remembers the fencings that it has seen under way."""
+    """Whether the cluster fences this host, by its manager's answers to `fence.history`."""
 
     def __init__(self) -> None:
         self._seen: set[str] = set()

@@ -16,8 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from standfast.base.report import Refused, error
-from standfast.openstack.fence_openstack_parameters import NAME, FenceSettings, metadata, settings
-from standfast.openstack.fence_server import Ask, Result, fence
+from standfast.openstack.fence_server import NAME, Ask, FenceResult, FenceSettings, fence, metadata, settings
 from standfast.openstack.openstack_effects import Reply, Request, read_reply, request_fields
 from standfast.tools.tool_runner import run_tool, say
 
@@ -87,7 +86,7 @@ def from_options(argv: Sequence[str]) -> dict[str, str]:
     return given
 
 
-def carry_out(wanted: FenceSettings) -> Result:
+def carry_out(wanted: FenceSettings) -> FenceResult:
     """Drive the ladder. Raises Refused."""
     from standfast.runtime.cloud_worker import Cloud
 
@@ -110,7 +109,7 @@ def carry_out(wanted: FenceSettings) -> Result:
                     time.sleep(step.ms / 1000)
                 step = steps.send((time.monotonic_ns() // 1_000_000, replies))
         except StopIteration as end:
-            found: Result = end.value
+            found: FenceResult = end.value
             return found
 
 

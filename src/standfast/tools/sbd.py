@@ -19,7 +19,7 @@ from standfast.client.sbd_disk import SbdDisk
 from standfast.config.service_defaults import FILES, OPTIONS, SbdSettings, settings_of, with_options
 from standfast.runtime.host_watchdog import FoundWatchdog, WatchdogDevice, find_watchdogs
 from standfast.runtime.local_host import own_node_name, read_variables
-from standfast.runtime.sbd_disk_tasks import Outcome, on_disks
+from standfast.runtime.sbd_disk_tasks import DiskOutcome, on_disks
 from standfast.sbd.disk_format import FENCING, SLOTS, WORDS, Header, Mailbox, Message
 from standfast.tools.tool_runner import run_tool, say
 
@@ -133,7 +133,7 @@ def _usage(text: str) -> int:
     return 1
 
 
-def _complain(outcome: Outcome) -> None:
+def _complain(outcome: DiskOutcome) -> None:
     sys.stdout.flush()
     sys.stderr.write(f"sbd: {outcome.path}: {outcome.text}\n")
 
@@ -161,7 +161,7 @@ def _create(call: Call) -> bool:
                 say(f"Initializing {SLOTS} slots on device {path}\n")
                 disk.create(mine)
         except OSError as fault:
-            _complain(Outcome(path, fault.strerror or str(fault)))
+            _complain(DiskOutcome(path, fault.strerror or str(fault)))
             sys.stderr.write(f"Failed to init device {path}\n")
             return False
         say(f"Device {path} is initialized.\n")
@@ -219,7 +219,7 @@ def _slots_text(disk: SbdDisk) -> str:
     return "".join(lines)
 
 
-def _in_order(call: Call, work: Callable[[SbdDisk], str]) -> list[Outcome]:
+def _in_order(call: Call, work: Callable[[SbdDisk], str]) -> list[DiskOutcome]:
     places = call.settings.devices
     return sorted(on_disks(places, work, READ_S), key=lambda outcome: places.index(outcome.path))
 
@@ -236,7 +236,7 @@ def _allocate(call: Call) -> bool:
             with SbdDisk(path) as disk:
                 disk.allocate(node, lambda text: say(f"{text}\n"))
         except (OSError, ValueError) as fault:
-            _complain(Outcome(path, getattr(fault, "strerror", None) or str(fault)))
+            _complain(DiskOutcome(path, getattr(fault, "strerror", None) or str(fault)))
             return False
         say(f"Slot for {node} has been allocated on {path}.\n")
     return True

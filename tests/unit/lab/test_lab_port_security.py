@@ -28,7 +28,7 @@ def test_its_own_addresses_and_no_other() -> None:
 
 def test_a_pair_lets_the_address_through_with_the_ports_mac_or_its_own() -> None:
     pairs = (Pair("172.16.0.100"), Pair("10.9.0.0/16", MAC), Pair("172.16.0.101", OTHER))
-    found = chain(PORT.but(pairs))
+    found = chain(replace(PORT, pairs=pairs))
     assert f"ether saddr {MAC} ip saddr {{ 172.16.0.10, 172.16.0.100, 10.9.0.0/16 }} accept" in found
     assert f"ether saddr {OTHER} ip saddr {{ 172.16.0.101 }} accept" in found
 

@@ -14,7 +14,7 @@ from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.base.report import Report, Tell
 from standfast.engine.engine_effects import ThirdVoteAnswer
 from standfast.openstack.openstack_effects import Call, Fault, Replied, Reply, Request
-from standfast.openstack.third_vote_lock import OWNER, Arbiter, ArbiterInput, Asked, Lock, State, Together
+from standfast.openstack.third_vote_lock import OWNER, Arbiter, ArbiterInput, Asked, Lock, LockState, Together
 from standfast.sim.simulated_neutron import FakeCloud
 
 NET, ADDRESS = "net-1", "172.16.0.200"
@@ -237,7 +237,7 @@ def test_whatever_neutron_says_nothing_storms_and_nothing_is_held(answer: Reply)
     talk.lose_peer()
     talk.run(60)
     assert not talk.holds
-    assert talk.machine.state is State.ASKING
+    assert talk.machine.state is LockState.ASKING
     assert len(talk.made) < 200
 
 

@@ -9,8 +9,7 @@ import pytest
 from lxml import etree
 
 from standfast.base.report import Refused
-from standfast.openstack.fence_openstack_parameters import NAME, metadata, settings
-from standfast.openstack.fence_server import Ask, Order, Pause, Result, fence
+from standfast.openstack.fence_server import NAME, Ask, FenceResult, Order, Pause, fence, metadata, settings
 from standfast.openstack.openstack_effects import Fault, Reply, Request
 from standfast.sim.simulated_neutron import FakeCloud
 
@@ -81,7 +80,7 @@ class Nova:
                 self.done.append(name)
 
 
-def run(nova: Nova, order: Order, cut_after: int = 10**6) -> Result:
+def run(nova: Nova, order: Order, cut_after: int = 10**6) -> FenceResult:
     steps = fence(order)
     step: Ask | Pause = next(steps)
     for count in range(10_000):
@@ -96,7 +95,7 @@ def run(nova: Nova, order: Order, cut_after: int = 10**6) -> Result:
         try:
             step = steps.send((nova.now_ms, replies))
         except StopIteration as end:
-            result: Result = end.value
+            result: FenceResult = end.value
             return result
     raise AssertionError("it does not end")
 

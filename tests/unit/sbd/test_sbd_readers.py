@@ -12,9 +12,9 @@ import pytest
 from standfast.base.byte_reader import Malformed
 from standfast.client.daemon_connection import Connection
 from standfast.client.sbd_disk import SbdDisk
-from standfast.runtime.sbd_watcher_process import ClusterReader, DiskReader
+from standfast.runtime.sbd_watcher_process import DiskReader, ask_manager
 from standfast.sbd.disk_format import Header, Mailbox, Message
-from standfast.sbd.watcher import ClusterRuns, DiskRead, Event, ManagerAnswered
+from standfast.sbd.watcher import ClusterRuns, DiskRead, Event, ManagerAnswered, OwnFencing
 
 HEADER = Header(512, allocate_s=0, loop_s=0, uuid=bytes(16))
 
@@ -109,7 +109,7 @@ def test_the_manager_tells_whether_the_cluster_fences_this_host(tmp_path: Path) 
     thread.start()
     tell = Rounds(6)
     with Connection("manager", str(tmp_path), 5) as manager, pytest.raises(Enough):
-        ClusterReader(tmp_path, tell, loop_s=0, patience_s=5)._ask(manager)
+        ask_manager(manager, OwnFencing(), tell, loop_s=0)
     thread.join()
     server.close()
     assert [event.is_fenced for event in tell.told if isinstance(event, ManagerAnswered)] == [False, True, True]

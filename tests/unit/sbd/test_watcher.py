@@ -13,7 +13,7 @@ from standfast.base.report import Tell
 from standfast.engine.engine_protocols import ConfirmedMembership
 from standfast.sbd import watcher
 from standfast.sbd.disk_format import Message
-from standfast.sbd.watcher import OwnFencing, Rules, State, Watcher
+from standfast.sbd.watcher import OwnFencing, Rules, Watcher, WatcherState
 
 S = 1_000_000
 PULSE_US = 1_750_000
@@ -93,7 +93,7 @@ class Host:
 def test_a_healthy_host_is_never_reset(rules: Rules) -> None:
     host = Host(rules)
     assert host.run(100) == 0
-    assert host.watcher.state is State.WATCHING
+    assert host.watcher.state is WatcherState.WATCHING
     assert host.told == []
 
 

@@ -9,8 +9,7 @@ import pytest
 
 from standfast.base.report import Refused
 from standfast.fencing import device_actions
-from standfast.openstack.fence_openstack_parameters import settings
-from standfast.openstack.fence_server import Result
+from standfast.openstack.fence_server import FenceResult, settings
 from standfast.tools import fence_openstack
 from standfast.tools.fence_openstack import explicit, from_lines, from_openrc, from_options, main
 
@@ -35,7 +34,7 @@ def test_what_is_not_understood_is_refused(words: list[str]) -> None:
 def test_a_person_who_tries_it_is_told_in_the_words_of_fence_agents(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], action: str, rc: int, told: str
 ) -> None:
-    monkeypatch.setattr(fence_openstack, "carry_out", lambda _: Result(rc))
+    monkeypatch.setattr(fence_openstack, "carry_out", lambda _: FenceResult(rc))
     assert main(["-o", action, "-n", "b", "--cloud", "lab"]) == rc
     assert capsys.readouterr().out == told
 
