@@ -1,14 +1,4 @@
-"""Connections to the cloud worker: for the manager, and for the third vote.
-
-The manager's end of the cloud worker: starts it when something is to be asked, ends it when nobody asked for a while.
-
-Every Call and Identify is answered, whatever happens to the worker: one that hangs beyond the time of its calls is killed, and a
-new one is started for the next call. Nothing here blocks: writing goes through the loop's buffer, and that is bounded.
-
-The engine's connection to the third vote: runs the arbiter, with a cloud worker and a timer of its own. Decides nothing.
-
-Only a node whose corosync.conf names the device starts the worker; it runs as long as the arbiter looks at the lock.
-"""
+"""Connections to the cloud worker: the manager's, and the engine's for the third vote. They decide nothing, and never block."""
 
 from __future__ import annotations
 
@@ -36,7 +26,10 @@ Answered = Callable[[Replied | Identified], None]
 
 
 class CloudWorkerConnection:
-    """See the module. Invariants: at most one worker runs; every perform() is answered exactly once, never from inside it."""
+    """Starts the worker when there is something to ask, and ends it after a while without calls. A worker that hangs beyond the
+    time of its calls is killed, and the next call starts a new one.
+
+    Invariants: at most one worker runs; every perform() is answered exactly once, never from inside it."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, answered: Answered, tell: Callable[[Report], None]) -> None:
         self._loop = loop
@@ -75,19 +68,11 @@ class CloudWorkerConnection:
             with contextlib.suppress(asyncio.CancelledError):
                 await self._task
 
-    # ---- the worker --------------------------------------------------------------------------------------------------
-
     async def _serve(self) -> None:
         reason = "the process that talks to OpenStack has ended"
         try:
-            self._process = await asyncio.create_subprocess_exec(
-                sys.executable,
-                "-m",
-                "standfast.runtime.cloud_worker",
-                stdin=asyncio.subprocess.PIPE,
-                stdout=asyncio.subprocess.PIPE,
-                limit=LINE_BYTES_MAX,
-            )
+            command, pipe = (sys.executable, "-m", "standfast.runtime.cloud_worker"), asyncio.subprocess.PIPE
+            self._process = await asyncio.create_subprocess_exec(*command, stdin=pipe, stdout=pipe, limit=LINE_BYTES_MAX)
             self._flush()
             stdout = self._process.stdout
             assert stdout is not None
@@ -125,17 +110,17 @@ class CloudWorkerConnection:
             self._process.stdin.close()
 
     def _hung(self) -> None:
-        self._tell(
-            error("runtime.cloud-hung", "the process that talks to OpenStack hangs and is ended", "", "nothing is to be done")
-        )
+        what = "the process that talks to OpenStack hangs and is ended"
+        self._tell(error("runtime.cloud-hung", what, "", "nothing is to be done"))
+        self._kill()
+
+    def _kill(self) -> None:
         if self._process is not None:
             with contextlib.suppress(ProcessLookupError):
                 self._process.kill()
 
     def _end(self, reason: str) -> None:
-        if self._process is not None:
-            with contextlib.suppress(ProcessLookupError):
-                self._process.kill()
+        self._kill()
         self._process = None
         self._lines.clear()
         waiting, self._open = list(self._open.values()), {}
@@ -150,11 +135,8 @@ def _nothing(effect: Call | Identify, reason: str) -> Replied | Identified:
     return Identified(Identity())
 
 
-# ---- third vote connection -------------------------------------------------------------------------------------------
-
-
 class ThirdVoteConnection:
-    """See the module. Invariant: results are reported from the loop, never from inside `perform`."""
+    """Runs the arbiter, with a cloud worker and a timer of its own. Results are reported from the loop, never from `perform`."""
 
     def __init__(
         self,
@@ -185,10 +167,6 @@ class ThirdVoteConnection:
         if isinstance(event, Replied):
             self._step(event)
 
-    def _fired(self) -> None:
-        self._timer = None
-        self._step(TimerFired())
-
     def _step(self, event: ArbiterInput) -> None:
         for effect in self._arbiter.step(time.monotonic_ns() // 1000, event):
             match effect:
@@ -197,7 +175,7 @@ class ThirdVoteConnection:
                 case SetTimer(at_us):
                     if self._timer is not None:
                         self._timer.cancel()
-                    self._timer = self._loop.call_at(at_us / 1e6, self._fired)
+                    self._timer = self._loop.call_at(at_us / 1e6, self._step, TimerFired())
                 case Tell(report):
                     self._tell(report)
                 case ThirdVoteAnswer():

@@ -83,7 +83,7 @@ from standfast.runtime.local_host import share_priority
 from standfast.runtime.manager import scheduler_process as planning
 from standfast.runtime.manager.cluster_layer_connection import ClusterLayerConnection
 from standfast.runtime.manager.record_history import HistoryRecorder
-from standfast.runtime.remote_lines import RemoteLines
+from standfast.runtime.remote_tls import RemoteLines
 
 KEPT_FILES_MAX = 20
 WATCHER_LOOK_S = 5.0
