@@ -16,7 +16,7 @@ from standfast.openstack.openstack_effects import Json, Reply, Request, Service,
 from standfast.openstack.reconcile_round import Round
 from standfast.openstack.wanted_addresses import DesiredAddress, DesiredNode, DesiredState
 from standfast.runtime.cloud_worker import Cloud
-from standfast.shell.levels.openstack import drive
+from standfast.shell.hosts.openstack_commands import drive
 
 NODES = ("node-a", "node-b")
 ADDRESSES = ("172.16.0.11", "172.16.0.12")

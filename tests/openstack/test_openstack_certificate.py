@@ -14,7 +14,7 @@ from os_tls import certificates
 from standfast.openstack import neutron_api
 from standfast.openstack.openstack_effects import Fault
 from standfast.openstack.wanted_addresses import DesiredAddress
-from standfast.shell.levels.openstack import carry_out
+from standfast.shell.hosts.openstack_commands import carry_out
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(900), pytest.mark.filterwarnings("ignore")]
 

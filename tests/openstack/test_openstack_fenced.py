@@ -13,7 +13,7 @@ from standfast.openstack.neutron_api import Port
 from standfast.openstack.port_changes import mark_of
 from standfast.openstack.reconcile_round import Round
 from standfast.openstack.wanted_addresses import DesiredAddress, DesiredState, Mode
-from standfast.shell.levels.openstack import drive
+from standfast.shell.hosts.openstack_commands import drive
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(900), pytest.mark.filterwarnings("ignore")]
 HA = DesiredAddress(VIP, "ha-vip")

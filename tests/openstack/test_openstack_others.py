@@ -16,7 +16,7 @@ from standfast.openstack.neutron_api import Port
 from standfast.openstack.openstack_doctor import examine
 from standfast.openstack.openstack_effects import Json, Request, Service
 from standfast.openstack.wanted_addresses import DesiredAddress, DesiredState
-from standfast.shell.levels.openstack import drive
+from standfast.shell.hosts.openstack_commands import drive
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(900), pytest.mark.filterwarnings("ignore")]
 HA = DesiredAddress(VIP, "ha-vip")

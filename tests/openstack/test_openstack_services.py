@@ -15,7 +15,7 @@ from standfast.openstack.cloud_reports import CloudMemory
 from standfast.openstack.cloud_survey import look
 from standfast.openstack.openstack_effects import Request, Service
 from standfast.openstack.wanted_addresses import DesiredAddress, Mode
-from standfast.shell.levels.openstack import carry_out, drive
+from standfast.shell.hosts.openstack_commands import carry_out, drive
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(900), pytest.mark.filterwarnings("ignore")]
 HA = DesiredAddress(VIP, "ha-vip")

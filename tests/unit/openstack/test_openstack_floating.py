@@ -12,7 +12,7 @@ from standfast.openstack.openstack_doctor import examine
 from standfast.openstack.openstack_effects import Fault, Reply, Request
 from standfast.openstack.port_reconciler import DesiredStateChanged, Reconciler
 from standfast.openstack.wanted_addresses import DesiredAddress, Mode
-from standfast.shell.levels.openstack import survey
+from standfast.shell.hosts.openstack_commands import survey
 from standfast.sim.simulated_neutron import FakeCloud
 
 

@@ -11,7 +11,7 @@ from tests.repeats import examples
 from standfast.openstack.neutron_api import is_single
 from standfast.openstack.openstack_effects import Json, Reply, Request, Service
 from standfast.openstack.wanted_addresses import DesiredAddress, Mode
-from standfast.shell.levels.openstack import carry_out
+from standfast.shell.hosts.openstack_commands import carry_out
 from standfast.sim.engine_invariants import InvariantViolated
 from standfast.sim.simulated_neutron import WatchedCloud
 

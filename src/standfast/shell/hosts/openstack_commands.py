@@ -1,0 +1,272 @@
+"""What `crm openstack` does: finds out what is wanted, drives rounds and surveys through the cloud worker, gives values and
+reports.
+
+Owns: where nodes and addresses come from (the CIB, or the command line where no cluster runs), how often a change is tried. Does
+not own: what has to change (openstack/), how it is shown.
+
+`crm openstack status` as text, from the values of openstack/cloud_survey.py.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Generator, Iterator, Sequence
+from dataclasses import replace
+from ipaddress import ip_network
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+
+from standfast.base.exit_codes import EXIT_DISCONNECTED
+from standfast.base.report import Refused, Report, error, notice, warning
+from standfast.base.unknown_names import did_you_mean
+from standfast.client.cloud_worker_client import CloudWorker
+from standfast.client.local_files import CONFIG_FILE
+from standfast.compat.xml_text import option_place, setting
+from standfast.openstack import cloud_reports, neutron_api, wanted_addresses
+from standfast.openstack.cloud_reports import CloudMemory, outage
+from standfast.openstack.cloud_survey import Done, Survey, look, until_right
+from standfast.openstack.neutron_api import Verdict, is_single, verdict
+from standfast.openstack.openstack_doctor import Finding, allowed_neighbours, examine
+from standfast.openstack.openstack_effects import Reply, Request
+from standfast.openstack.wanted_addresses import DesiredAddress, DesiredNode, DesiredState
+from standfast.shell.hosts.own_networks import own_addresses
+
+if TYPE_CHECKING:
+    from lxml.etree import _Element
+
+    from standfast.shell.running_cluster import Cluster
+
+
+UDP_PORT = 5405
+SITE_BITS = 8
+"""The prefix of the largest networks that a site routes: 10.0.0.0/8, fd00::/8."""
+T = TypeVar("T")
+
+
+class Worker(Protocol):
+    """What is used of client.cloud_worker_client.CloudWorker."""
+
+    calls: int
+
+    def ask(self, batch: tuple[Request, ...]) -> tuple[Reply, ...]:
+        """The replies of a batch."""
+
+
+def wanted(cluster: Cluster, cloud: str, nodes: Sequence[str]) -> tuple[DesiredState, _Element | None]:
+    """What the running cluster wants of the cloud, and its CIB; where none runs, for the `nodes` named. Raises Refused."""
+    try:
+        root = cluster.cib()
+    except Refused as refused:
+        if refused.exit_code != EXIT_DISCONNECTED:
+            raise
+        if not nodes:
+            what = "no cluster runs here, and no nodes were named"
+            raise Refused(
+                *refused.reports, error("shell.openstack", what, "", "start it, or: --nodes SERVER,SERVER --cloud NAME")
+            ) from None
+        name = _cloud(cloud)
+        return DesiredState(name, "", tuple(DesiredNode(node) for node in nodes), (), is_whole=False), None
+
+    found = wanted_addresses.read(root, cloud=cloud) or wanted_addresses.read(root, cloud=_cloud(""))
+    assert found is not None, "a cloud was given"
+    if nodes:
+        known = {node.name: node for node in found.nodes}
+        found = replace(found, nodes=tuple(known.get(node, DesiredNode(node)) for node in nodes), is_whole=False)
+
+    return found, root
+
+
+def _cloud(given: str) -> str:
+    name = given or os.environ.get("OS_CLOUD", "") or ("envvars" if os.environ.get("OS_AUTH_URL") else "")
+    if not name:
+        what = "it is not said which cloud is meant"
+        remedy = "crm configure property openstack-cloud=NAME (of clouds.yaml), or --cloud NAME, or OS_CLOUD"
+        raise Refused(error("shell.openstack", what, "", remedy))
+    return name
+
+
+def chosen(found: DesiredState, words: Sequence[str]) -> tuple[DesiredAddress, ...]:
+    """What the words mean: resources by name, addresses, networks. Raises Refused."""
+    if not words:
+        raise Refused(error("shell.usage", "nothing is named", "", "a resource (ha-vip), an address or a CIDR"))
+    items = []
+    for word in words:
+        named = [item for item in found.addresses if item.resource == word]
+        if not named:
+            try:
+                canonical = neutron_api.address(word)
+            except ValueError:
+                resources = [item.resource for item in found.addresses if item.resource]
+                what = f"{word} is neither a failover IP of this cluster nor an address"
+                remedy = did_you_mean(word, resources, "crm openstack status")
+                why = f"failover IPs: {', '.join(resources) or 'none'}"
+                raise Refused(error("shell.openstack", what, why, remedy)) from None
+            named = [item for item in found.addresses if item.address == canonical] or [DesiredAddress(canonical)]
+        items += named
+    return tuple(items)
+
+
+def refuse_senseless(items: Sequence[DesiredAddress], *, is_forced: bool) -> None:
+    """Addresses that no host sends from; and, unless forced, networks that take in those of others. Raises Refused."""
+    for item in items:
+        network = ip_network(item.address)
+        if network.prefixlen < SITE_BITS:
+            if not is_forced:
+                what = f"{item.address} lets each node send from any address in it, whoever has that"
+                remedy = "name the network that the nodes route; or force it: crm -F openstack allow ..."
+                raise Refused(
+                    error("shell.openstack", what, "Neutron's protection against forged addresses would be off", remedy)
+                )
+        elif network.is_unspecified or network.is_multicast or network.is_loopback or network.is_link_local:
+            what = f"{item.address} is nothing that a host sends from to others"
+            raise Refused(error("shell.openstack", what, "", "name a failover IP, an address or a network that the nodes route"))
+
+
+def own_subnets(worker: Worker, found: DesiredState, items: Sequence[DesiredAddress], *, is_forced: bool) -> list[Report]:
+    """Networks that reach into a subnet where the nodes are: there each node could answer for its neighbours. Raises Refused for
+    one that takes in a node, unless forced; returns warnings about the others. Asks the cloud only where a network is named."""
+    if is_forced or all(is_single(item.address) for item in items):
+        return []
+    warnings = []
+    for network, subnet, has_node in allowed_neighbours(items, survey(worker, found, is_deep=False).outcome.seen):
+        if has_node:
+            what = f"{network} takes in the nodes' own subnet {subnet}: each node could answer for every neighbour"
+            why = "Neutron's protection against forged addresses would be off there"
+            remedy = (
+                "name the failover IPs one by one, or the network that the nodes route; or force it: crm -F openstack allow ..."
+            )
+            raise Refused(error("shell.openstack", what, why, remedy))
+        what = f"{network} is a part of the nodes' own subnet {subnet}: each node may answer for every address in it"
+        warnings.append(warning("shell.openstack", what, "", "keep other hosts out of it, or take it back: crm openstack revoke"))
+    return warnings
+
+
+def carry_out(worker: Worker, desired: DesiredState, *, is_thorough: bool = False) -> Done:
+    """Change the cloud until all is right, or nothing moves any more."""
+    done = drive(worker, until_right(desired, is_thorough=is_thorough))
+    done.calls = worker.calls
+    return done
+
+
+def survey(worker: Worker, desired: DesiredState, *, is_deep: bool) -> Survey:
+    """Everything that is to be known. Raises Refused when the cloud does not answer."""
+    found = drive(worker, look(desired, CloudMemory(), is_deep=is_deep))
+    if found.outcome.outage is not None:
+        raise Refused(outage(found.outcome))
+    found.outcome.calls = worker.calls
+    return found
+
+
+def findings(desired: DesiredState, found: Survey) -> list[Finding]:
+    """The doctor's findings, with the ports of this host's corosync.conf and the host's addresses."""
+    return examine(desired, found, _udp_ports(), own_addresses())
+
+
+def property_change(root: _Element, name: str, value: str) -> list[dict[str, object]]:
+    """The operations that set a cluster property wherever it is set, else in the first set; an empty value deletes it."""
+    sets = root.iterfind("configuration/crm_config/cluster_property_set")
+    pairs = [(block.get("id", ""), pair.get("id", "")) for block in sets for pair in block if pair.get("name") == name]
+    if not value:
+        where = "/cib/configuration/crm_config//nvpair"
+        return [{"kind": "delete", "xpath": f"{where}[@name='{name}']", "multiple": True}] if pairs else []
+    place = option_place("crm_config")
+    xmls = [setting(place, name, value, set_id=set_id, own_id=own_id) for set_id, own_id in pairs or [("", "")]]
+    return [{"kind": "modify", "scope": place.scope, "xml": xml, "allow_create": True} for xml in xmls]
+
+
+def is_one_of(word: str, addresses: Sequence[str]) -> bool:
+    """Whether a word of a property means one of these (canonical) addresses."""
+    try:
+        return neutron_api.address(word) in addresses
+    except ValueError:
+        return False
+
+
+def ruled(request: Request, reply: Reply) -> Report:
+    """How the making of a security group rule went."""
+    rule = (request.body or {}).get("security_group_rule", {})
+    what = f"UDP port {rule.get('port_range_min')} in security group {rule.get('security_group_id')}"
+    answer = verdict(request, reply)
+    if answer in (Verdict.DONE, Verdict.CONFLICT):
+        return notice("openstack.rule-made", f"{what} is open now")
+    if answer is Verdict.FORBIDDEN:
+        return cloud_reports.forbidden(f"{what} cannot be opened", "create_security_group_rule", neutron_api.detail(reply))
+    return error("openstack.refused", f"{what} cannot be opened", neutron_api.detail(reply))
+
+
+def open_worker(cloud: str) -> CloudWorker:
+    """The real thing."""
+    return CloudWorker(cloud)
+
+
+def drive(worker: Worker, steps: Generator[tuple[Request, ...], tuple[Reply, ...], T]) -> T:
+    """Feed a generator of batches until it ends."""
+    try:
+        batch = next(steps)
+        while True:
+            batch = steps.send(worker.ask(batch))
+    except StopIteration as end:
+        value: T = end.value
+        return value
+
+
+def _udp_ports() -> tuple[int, ...]:
+    """The ports on which this cluster's nodes talk: corosync.conf's, else corosync's default."""
+    from standfast.config.parse_corosync_conf import parse_config
+
+    try:
+        with open(CONFIG_FILE, encoding="utf-8", errors="replace") as file:
+            config = parse_config(file.read(), CONFIG_FILE)
+    except (OSError, Refused):
+        return (UDP_PORT,)
+    links = {link for node in config.nodelist for link, _ in node.addresses} or {0}
+    return tuple(sorted({config.port(link) for link in links}))
+
+
+# ---- openstack text --------------------------------------------------------------------------------------------------
+
+
+Json = dict[str, Any]
+
+
+def status_text(value: Json) -> str:
+    """The whole of it."""
+    lines = [f"Cloud {value['cloud']}, mode {value['mode']}", "", "Nodes:"]
+    for node in value["nodes"]:
+        lines.append(f"  * {node['name']}: server {node['server'] or 'unknown'}")
+        lines += list(_ports(node["ports"]))
+    lines += ["", "Failover IPs:"]
+    for item in value["addresses"]:
+        lines += list(_address(item))
+    if not value["addresses"]:
+        lines.append("  none: crm configure primitive ha-vip IPaddr2 params ip=ADDRESS")
+    for item in value["leftovers"]:
+        remedy = f"crm openstack revoke {' '.join(item['addresses'])}"
+        lines.append(
+            f"  * {', '.join(item['addresses'])}: port {item['port']} is left over, no resource has the address ({remedy})"
+        )
+    return "\n".join(lines)
+
+
+def _ports(ports: list[Json]) -> Iterator[str]:
+    if not ports:
+        yield "      no port is known (crm openstack doctor)"
+    for port in ports:
+        addresses = ", ".join(port["fixed_ips"]) or "no address"
+        yield f"      port {port['id']} in {port['network_name'] or port['network']}, {addresses}"
+        if port["port_security"]:
+            yield f"        allowed pairs: {', '.join(port['pairs']) or 'none'}"
+            yield f"        security groups: {', '.join(port['security_groups']) or 'none'}"
+        else:
+            yield "        port security is off: every address may leave it"
+
+
+def _address(item: Json) -> Iterator[str]:
+    name = f"{item['resource']} ({item['address']})" if item["resource"] else item["address"]
+    yield f"  * {name}: {'held by ' + item['holder'] if item['holder'] else 'held by nobody'}"
+    yield f"      own port: {item['port'] or 'none'}; floating IP: {item['floating_ip'] or 'none'}"
+    if item["owned_by"]:
+        yield f"      belongs to the port of {', '.join(item['owned_by'])}"
+    if item["allowed_on"] or not item["owned_by"]:
+        yield f"      allowed on: {', '.join(item['allowed_on']) or 'no node'}"
+    for text in item["drift"]:
+        yield f"      DRIFT: {text}"
