@@ -1,8 +1,5 @@
 """The level that the engines of this cluster speak (base/releases.py says what a level is).
 
-Owns: which level a view has, and that no later one has a lower. Does not own: how engines tell each other what they know
-(links/sessions.py), what belongs to which level.
-
 A view with every configured node has the highest level that all of them know. Any other view has the highest that one of its
 members has spoken before: a node that is away for a moment may come back with the release that it had. So the level changes where
 a view begins, which is one place in the total order for all its members. What was spoken is on the disk of each, and whoever
@@ -26,15 +23,14 @@ LEVEL_FILE = "level"
 class ClusterLevel:
     """Invariant: `spoken` never falls. It is at least LOWEST, and at most `newest`, the highest that this release knows."""
 
-    __slots__ = ("_links", "_output", "newest", "spoken")
-
     def __init__(self, newest: int, links: Links, output: StepOutput, remembered: bytes | None) -> None:
         """`remembered` is what LEVEL_FILE held. Raises Refused where the cluster has spoken a level that this release does not
         know."""
         self.newest = newest
         self._links = links
         self._output = output
-        self.spoken = _read(remembered)
+        text = (remembered or b"").strip()  # a file that cannot be read counts as none: the other members remember the level, too
+        self.spoken = max(LOWEST, int(text)) if text.isdigit() and len(text) <= 3 else LOWEST
         if self.spoken > newest:
             what = f"this release knows levels up to {newest}, and this node's cluster speaks {self.spoken}"
             raise Refused(error("engine.old-release", what, "a level never goes back", "install the release of the other nodes"))
@@ -71,10 +67,3 @@ class ClusterLevel:
 
     def check(self) -> None:
         assert LOWEST <= self.spoken <= self.newest
-
-
-def _read(remembered: bytes | None) -> int:
-    """The level in the file, or LOWEST where the cluster spoke a lower one before it was stopped. One that cannot be read counts
-    as none: the other members remember it, too."""
-    text = (remembered or b"").strip()
-    return max(LOWEST, int(text)) if text.isdigit() and len(text) <= 3 else LOWEST

@@ -1,43 +1,16 @@
-"""corosync.conf and its nodelist, changed while the cluster runs.
-
-One reload of corosync.conf for the whole cluster: every member reads and checks its file, and all apply it or none. No IO.
-
-Owns: the messages of a reload (ask, answer, drop), when it has succeeded, and its deadline. Does not own: reading the file,
-what applying it means.
+"""corosync.conf changed while the cluster runs: all members apply a change or none, and a node that missed it catches up. No IO.
 
     asker      ask, with a digest of every value of its file; or change, with the text that is to replace it everywhere
     each       reads its own file as a whole, or checks the text; answers yes, or what is wrong or different
     all        when the last member's yes is delivered: apply.  At a no, a drop or another view: nobody does
 
-The messages are in the view's total order, so the same one decides at all members: those who move together to the next view
-have delivered the same messages, with the last yes or without it. A node that fails meanwhile reads its file when it starts.
-
-Another nodelist while the engine runs: when all members can apply it at once, and what the engine looks up in it.
-
-Owns: the conditions, and three tables made of a nodelist. Does not own: how all members agree, what each part
-does with it.
+The messages are in the view's total order, so the same one decides at all members: those who move together to the next view have
+delivered the same messages, with the last yes or without it. A node that fails meanwhile reads its file when it starts.
 
 One node is added, removed or replaced at a time, so a majority of the old list and one of the new list always share a node.
 Neither a cut between the first member that applies the change and the last, nor a node that has missed it, leads to two
-partitions with quorum; and that node gets the file when it is back (cluster_reload.py). Where less than a majority may go on
+partitions with quorum; and that node gets the file when it is back. Where less than a majority may go on
 (`two_node` and the like), or votes differ, every node of the list has to take part.
-
-Which corosync.conf counts, where a node was away while the others changed it. No IO.
-
-Owns: the version of the file in force, what peers say of theirs, how the newer one gets to whoever lacks it. Does not own: how
-the members agree on a change (cluster_reload.py), the file on the disk
-(runtime/engine/corosync_conf_reload.py).
-
-    each      FileTold(version, asks)        before its heartbeats, until the peer's version is known to be the same
-    behind    FileTold(version, wants_file)  to a peer that has told a higher one
-    ahead     FileSent(version, text)
-    behind    ends, and starts again with that file
-
-A version is the place in the total order at which the last change was applied: a view, and which change in it. Views are
-numbered like ballots, so of two changes that did not know of each other the later view's counts, at all nodes alike. What a
-partition without quorum has changed counts less than any change with quorum, and less than the file of those who have it now.
-
-Nodes whose versions differ do not hear each other: so nobody is in a view with a node that goes by another nodelist.
 """
 
 from __future__ import annotations
@@ -100,7 +73,7 @@ _REMEDY = "nobody has applied anything; mend it, then try again"
 
 
 @dataclass(slots=True)
-class _Open:
+class _OpenReload:
     """The reload that is under way. `text`: what replaces every member's file, if anything does; `is_relisting`: the nodelist and
     the rules of quorum count, too; `waiting`: who has not answered yes; `draft`: what this node has read and accepted."""
 
@@ -117,8 +90,6 @@ class _Open:
 class Reload:
     """Invariants: at most one is open, the same at all members of a view; a deadline is set exactly while this node has asked."""
 
-    __slots__ = ("_asked", "_boot", "_count", "_local", "_open", "_say", "names", "next_us")
-
     def __init__(self, local: NodeId, boot: int, names: dict[NodeId, str], say: Callable[[int, bytes], None]) -> None:
         """`names` are for people; `say` broadcasts a message in the view's total order, and may raise Full."""
         self._local = local
@@ -127,7 +98,7 @@ class Reload:
         self._say = say
         self._count = 0
         self._asked: int | None = None
-        self._open: _Open | None = None
+        self._open: _OpenReload | None = None
         self.next_us: int | None = None
 
     # ---- the asker ------------------------------------------------------------------------------------------------
@@ -178,7 +149,7 @@ class Reload:
         kind, number, digests, text, confirm_s = _read(word)
         if kind in (_ASK, _CHANGE):
             everybody = dict.fromkeys(members, True)
-            self._opened(now_us, output, _Open(number, sender, digests, text, kind == _CHANGE, confirm_s, everybody))
+            self._opened(now_us, output, _OpenReload(number, sender, digests, text, kind == _CHANGE, confirm_s, everybody))
             return None
 
         opened = self._open
@@ -206,7 +177,7 @@ class Reload:
         draft = opened.draft if is_relisted else replace(opened.draft, nodes=(), quorum=None)
         return replace(draft, confirm_s=opened.confirm_s) if opened.confirm_s else draft
 
-    def _opened(self, now_us: int, output: StepOutput, new: _Open) -> None:
+    def _opened(self, now_us: int, output: StepOutput, new: _OpenReload) -> None:
         if self._open is not None:
             if new.number == self._asked:
                 self._asked = self.next_us = None
@@ -231,7 +202,7 @@ class Reload:
             opened.draft = event.draft
         self._answer(now_us, opened, found)
 
-    def _answer(self, now_us: int, opened: _Open, text: str) -> None:
+    def _answer(self, now_us: int, opened: _OpenReload, text: str) -> None:
         try:
             self._say(now_us, _write_word(_ANSWER, opened.number, text))
         except Full:
@@ -314,9 +285,6 @@ def _read(word: bytes) -> tuple[int, int, tuple[tuple[str, int], ...], str, int]
     return kind, number, digests, text, confirm_s
 
 
-# ---- nodelist change -------------------------------------------------------------------------------------------------
-
-
 def is_relisted(config: EngineConfig, draft: ReloadedSettings) -> bool:
     """Whether the draft changes the nodelist, or the rules of quorum. The expected votes alone are no rule."""
     if draft.quorum is None:
@@ -393,9 +361,20 @@ NEVER_CHANGED = FileVersion(NEVER, NEVER)
 
 
 class FileVersions:
-    """Invariant: the agreed change of `mine` never falls, and is on the disk only after the file that it belongs to."""
+    """Which corosync.conf counts, if a node was away while the others changed it.
 
-    __slots__ = ("_ask_us", "_has_missed", "_members", "_output", "_quorum", "_same", "_view", "config", "mine")
+        each      FileTold(version, asks)        before its heartbeats, until the peer's version is known to be the same
+        behind    FileTold(version, wants_file)  to a peer that has told a higher one
+        ahead     FileSent(version, text)
+        behind    ends, and starts again with that file
+
+    A version is the place in the total order at which the last change was applied: a view, and which change in it. Views are
+    numbered like ballots, so of two changes that did not know of each other the later view's counts, at all nodes alike. What a
+    partition without quorum has changed counts less than any change with quorum, and less than the file of those who have it now.
+    Nodes whose versions differ do not hear each other, so nobody is in a view with a node that has another nodelist.
+
+    Invariant: the agreed change of `mine` never falls, and is on the disk only after the file that it belongs to.
+    """
 
     def __init__(self, config: EngineConfig, quorum: VoteQuorum, output: StepOutput, remembered: bytes | None) -> None:
         """`config` is what is in force, `remembered` what VERSION_FILE held."""
@@ -412,7 +391,6 @@ class FileVersions:
     # ---- changes --------------------------------------------------------------------------------------------------
 
     def installed(self, view: ViewId, members: Sequence[NodeId]) -> None:
-        """Another view begins."""
         self._view, self._members = view, members
 
     def changed(self) -> None:
@@ -446,12 +424,8 @@ class FileVersions:
 
     def beat(self, node: NodeId) -> None:
         """A heartbeat goes to this peer: ask for its version, unless it is known."""
-        if not self.admits(node):
+        if node not in self._same:
             self._tell(node, asks=True)
-
-    def admits(self, node: NodeId) -> bool:
-        """Whether this peer goes by the same file."""
-        return node in self._same
 
     def take(self, now_us: int, sender: NodeId, records: Iterable[Record]) -> bool:
         """What a peer's packet says about files; whether the rest of it counts."""
@@ -460,7 +434,7 @@ class FileVersions:
                 self._told(now_us, sender, record)
             elif isinstance(record, FileSent):
                 self._sent(sender, record)
-        return self.admits(sender)
+        return sender in self._same
 
     def takes(self) -> dict[type, Callable[[int, Incarnation, Any], None]]:
         """Which method takes which record of a peer that counts: not those that `take` has taken before."""
@@ -523,7 +497,6 @@ class FileVersions:
 
 
 def write_version(version: FileVersion) -> bytes:
-    """For the disk."""
     changes = (version.agreed, version.apart)
     return (" ".join(f"{each.view.seq} {each.view.coordinator} {each.number}" for each in changes) + "\n").encode()
 

@@ -1,9 +1,6 @@
-"""The embedded engine: links, detector, membership, ordering, quorum, pulse and client put together. No IO.
+"""The embedded engine: the path of every event through links, detector, membership, total order and quorum. No IO.
 
-Owns: the path of every event through the parts, this node's own stalls, the orderly leave. Does not own: any part's rules.
-
-`start`, then `step` for each event, return the effects in the order in which they have to be performed; there is one timer.
-What a node does that finds its timer fired much too late is in membership_lease.py.
+`start`, then `step` for each event, return the effects in the order in which they have to be performed. There is one timer.
 """
 
 from __future__ import annotations
@@ -33,7 +30,6 @@ from standfast.engine.engine_contract import (
     ViewInstalled,
 )
 from standfast.engine.engine_effects import (
-    ClientGone,
     DatagramReceived,
     EngineEffect,
     EngineInput,
@@ -41,21 +37,20 @@ from standfast.engine.engine_effects import (
     OperatorInput,
     OwnLinks,
     Requested,
-    SendDatagram,
     StepOutput,
     ThirdVoteAnswer,
     in_packets,
 )
 from standfast.engine.engine_protocols import ConfirmedMembership
 from standfast.engine.engine_settings import EngineConfig, ListedNodes
-from standfast.engine.engine_status import KernelAnswer, NetworkFaults, names_of, pass_on, status_of
+from standfast.engine.engine_status import KernelAnswer, NetworkFaults, names_of, status_of
 from standfast.engine.failure_detector import Detector, PeerState
 from standfast.engine.impossible_claims import ImpossibleClaims
 from standfast.engine.links.links import Links, Message
 from standfast.engine.lost_nodes import LostNodeWatch
 from standfast.engine.manager_liveness import GracefulLeave, ManagerEvent, ManagerLiveness
 from standfast.engine.membership import Installed, Membership
-from standfast.engine.membership_lease import Acknowledgements, StallRecovery
+from standfast.engine.membership_lease import Acknowledgements, StallRecovery, ThirdVote
 from standfast.engine.operator_requests import OperatorRequests
 from standfast.engine.packet_format import (
     ENTRY_OVERHEAD_BYTES,
@@ -75,7 +70,6 @@ from standfast.engine.packet_format import (
 )
 from standfast.engine.quorum_settings import QUORUM_FILE, PeerVotes, read_quorum, write_remembered
 from standfast.engine.reachability import ReachabilityTable
-from standfast.engine.third_vote import ThirdVote
 from standfast.engine.total_order import Ordering
 from standfast.engine.view_numbers import SEQ_FILE
 from standfast.engine.votequorum import VoteQuorum, leaving
@@ -88,7 +82,7 @@ class Engine:
     """One node's cluster layer.
 
     Invariants: between steps the output is empty and the timer is set to the earliest thing to do; no pulse is sent while a
-    view is changing or while this node has just resumed; the detector's list and the rows agree.
+    view is changing or while this node has just resumed; the detector and the reachability table agree.
     """
 
     def __init__(
@@ -98,8 +92,7 @@ class Engine:
         configuration cannot be used. `links` replaces the encrypted ones (a simulation of many nodes may do without a cipher)."""
         self._config, self._times = config, config.times
         self._listed = ListedNodes(config)
-        me = Incarnation(config.local, int.from_bytes(entropy(8), "big") or 1)
-        self._me = me
+        me = self._me = Incarnation(config.local, int.from_bytes(entropy(8), "big") or 1)
         self._links = Links(config.links(), entropy) if links is None else links
         self._output = StepOutput()
         self.level = ClusterLevel(config.newest_level, self._links, self._output, remembered.get(LEVEL_FILE))
@@ -134,7 +127,7 @@ class Engine:
     # ---- events and effects ---------------------------------------------------------------------------------------
 
     def start(self, now_us: int) -> tuple[EngineEffect, ...]:
-        """Begin. To be called once, before any step."""
+        """To be called once, before any step."""
         for report in self._quorum.reports:
             self._output.tell(report)
         self._detector.start(now_us)
@@ -154,7 +147,7 @@ class Engine:
         elif isinstance(event, Requested):
             self._requested(now_us, event.request)
         elif isinstance(event, KernelAnswer):
-            pass_on(now_us, event, self._listed, self._links, self._detector, self._faults)
+            self._faults.kernel_answered(now_us, event, self._listed, self._detector)
         elif isinstance(event, ThirdVoteAnswer):
             self.quorum_changed(self._third_vote.said(now_us, event))
             self._confirm_membership(now_us)
@@ -167,7 +160,6 @@ class Engine:
         elif isinstance(event, OperatorInput):
             self._operator.take(now_us, event)
         else:
-            assert isinstance(event, ClientGone)
             self._client.gone(now_us, self._output.tell, is_restart=event.is_restart)
             self._output.has_client = self._client.is_attached
 
@@ -180,30 +172,20 @@ class Engine:
         return self._effects(now_us, next_us)
 
     def _effects(self, now_us: int, next_us: int) -> tuple[EngineEffect, ...]:
-        if self._output.is_empty:  # nothing to send or do: so it is with most heartbeats
-            if next_us == self._timer_us:
-                return ()
-            self._timer_us = next_us
-            return (SetTimer(next_us),)
-        effects, records, spread, halt = self._output.take()
-        for node, written in records.items():
-            effects.extend(self._sealed(now_us, node, written, all_links=False))
-        for node, written in spread.items():
-            effects.extend(self._sealed(now_us, node, written, all_links=True))
-        if halt is not None:
-            effects.append(halt)
-            return tuple(effects)
+        effects: list[EngineEffect] = []
+        if not self._output.is_empty:  # after most heartbeats there is nothing to send or do
+            effects, records, spread, halt = self._output.take()
+            room = self._config.mtu_bytes - LINK_OVERHEAD_BYTES
+            for all_links, by_node in ((False, records), (True, spread)):
+                for node, written in by_node.items():
+                    for packet in in_packets(self._me.boot, written, room):
+                        effects.extend(self._links.send(now_us, node, packet, all_links=all_links))
+            if halt is not None:
+                return (*effects, halt)
         if next_us != self._timer_us:
             self._timer_us = next_us
             effects.append(SetTimer(next_us))
         return tuple(effects)
-
-    def _sealed(self, now_us: int, node: NodeId, records: list[bytes], *, all_links: bool) -> list[SendDatagram]:
-        room = self._config.mtu_bytes - LINK_OVERHEAD_BYTES
-        out: list[SendDatagram] = []
-        for packet in in_packets(self._me.boot, records, room):
-            out.extend(self._links.send(now_us, node, packet, all_links=all_links))
-        return out
 
     def _next_us(self) -> int:
         next_us = self._detector.next_us

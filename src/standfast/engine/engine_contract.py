@@ -8,23 +8,19 @@ Guarantees, tested for every provider by one conformance suite:
 * At most one quorate view at a time, unless the user asked otherwise (`two_node` with a cut, expected_votes set by hand).
 A client that stood still may be told late of one that is over: nobody confirms its membership there, nor delivers what it sends.
 * `Stable(seq)`: every member of the view holds all messages up to `seq` of that view.
-* With a quorum device (third_vote.py) the device confirms a node that is alone, and its pulse may come before the view without
-the peer.
+* With a quorum device (membership_lease.py) the device confirms a node that is alone, and its pulse may come before the view
+without the peer.
 * `MembershipConfirmed(until_us)`: until that instant (CLOCK_MONOTONIC of this host, which processes of one host share) no other
   view can have been agreed without this node, as far as the members can be trusted to keep time within the lease. A node that
   was paused, or that the others no longer acknowledge, is not confirmed: its client must stop acting when `until_us` has passed.
 
 What a provider cannot guarantee is in its types: `View.transitional` is None where the provider knows no transitional views.
-
-What each provider of the cluster layer guarantees beyond this contract, and what it cannot: as a type, not hidden.
-
-Owns: the table. Does not own: how a provider fulfils it (see membership_lease.py, corosync_engine.py, etcd_engine.py, each at
-its head).
+`Guarantees` lists what each one adds. How is told at the head of membership_lease.py, corosync_engine.py and etcd_engine.py.
 """
 
 from __future__ import annotations
 
-from dataclasses import field
+import dataclasses
 from enum import StrEnum
 
 from msgspec import Struct
@@ -103,7 +99,7 @@ class QuorumChanged:
 
 
 class Delivered(Struct, frozen=True):
-    """One message in total order. `seq` counts from 1 in each view. `sender_boot` names the sender's incarnation."""
+    """One message in total order. `seq` counts from 1 in each view."""
 
     view: ViewId
     seq: int
@@ -276,16 +272,13 @@ class EngineStatus:
     peers: tuple[PeerStatus, ...]
     client_attached: bool
     counters: tuple[tuple[str, int], ...] = ()
-    cmap: tuple[tuple[str, str, str], ...] = field(default=())
+    cmap: tuple[tuple[str, str, str], ...] = ()
     device: DeviceStatus | None = None
     level: int = 0
     """The level that the engines speak; 0 where the provider has none."""
     faults: tuple[NetworkFault, ...] = ()
     cut_off: str = ""
     """Why this host reaches nobody, whatever the others do (LostNodes)."""
-
-
-# ---- provider capabilities -------------------------------------------------------------------------------------------
 
 
 class ConfirmedBy(StrEnum):
@@ -316,27 +309,16 @@ class Guarantees:
     announced as ClientAbsent (False: its host leaves the view)."""
 
     engine: str
-    transitional: bool
-    one_view: bool
     confirmed_by: ConfirmedBy
     stable: StableMeans
+    transitional: bool
+    one_view: bool
     tells_absence: bool
 
 
-def _acknowledged(engine: str) -> Guarantees:
-    return Guarantees(
-        engine,
-        transitional=True,
-        one_view=False,
-        confirmed_by=ConfirmedBy.ACKNOWLEDGED,
-        stable=StableMeans.HELD,
-        tells_absence=True,
-    )
-
-
-EMBEDDED = _acknowledged("embedded")
-COROSYNC = _acknowledged("corosync")
-ETCD = Guarantees(
-    "etcd", transitional=False, one_view=True, confirmed_by=ConfirmedBy.LEASED, stable=StableMeans.LOGGED, tells_absence=False
+EMBEDDED = Guarantees(
+    "embedded", ConfirmedBy.ACKNOWLEDGED, StableMeans.HELD, transitional=True, one_view=False, tells_absence=True
 )
+COROSYNC = dataclasses.replace(EMBEDDED, engine="corosync")
+ETCD = Guarantees("etcd", ConfirmedBy.LEASED, StableMeans.LOGGED, transitional=False, one_view=True, tells_absence=False)
 PROMISES = {promises.engine: promises for promises in (EMBEDDED, COROSYNC, ETCD)}

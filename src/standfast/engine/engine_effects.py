@@ -1,14 +1,8 @@
-"""What goes into the embedded engine and what comes out. One way in (`Engine.step`), one way out (a tuple of effects).
+"""What goes into the embedded engine and what comes out: its events, its effects, and the output of one step.
 
-The order of effects is guaranteed: what must be durable (`Persist`) comes before what becomes visible (`SendDatagram`,
-`ToClient`). The runtime performs them in order, and the simulator checks it.
-
-The output of one step of the engine.
-
-Owns: packing all records for one peer into as few packets as fit, and the order of effects. Does not own: encryption (links/).
-
-Order of effects: what the engine's parts asked for, in that order (Persist, ToClient, Tell), then all datagrams. So what is
-durable comes before what is visible to others, because a part asks for Persist before it sends.
+The order of effects is guaranteed. First comes what the engine's parts asked for, in that order, then all datagrams. So what must
+be durable (Persist) precedes what becomes visible (SendDatagram, ToClient), because a part asks for Persist before it sends. The
+runtime performs them in order, and the simulator checks it.
 """
 
 from __future__ import annotations
@@ -101,7 +95,7 @@ class ClientGone(Struct, frozen=True):
 
 
 class OperatorCommand(Struct, frozen=True):
-    """An operator's order through a tool: `verb` is expected_votes | votes | cancel_wait_for_all | kill | leave."""
+    """An operator's command, as a tool gives it and as it is delivered. `verb` is one of operator_requests.VERBS."""
 
     verb: str
     node: NodeId
@@ -346,8 +340,6 @@ class StepOutput:
     """Empty between steps, except what is kept back (`hold_back`) from the client until `release`. `has_client`: whether a client
     receives ToClient. `level`: what the cluster speaks; records that are newer are not sent."""
 
-    __slots__ = ("_effects", "_halt", "_kept", "_membership", "_records", "_spread", "has_client", "level")
-
     def __init__(self) -> None:
         self._effects: list[EngineEffect] = []
         self._halt: Halt | None = None
@@ -417,19 +409,14 @@ class StepOutput:
             for event in kept:
                 self.client(replace(event, quorum=quorum) if isinstance(event, ViewInstalled) else event)
 
-    def ask(
-        self,
-        effect: AskThirdVote | ReleaseThirdVote | ReadFile | ReloadEnded | ChangeSettled | ShowFile | FileCame | LookAtLinks,
-    ) -> None:
+    def ask(self, effect: EngineEffect) -> None:
         """To the quorum device, to the part that reads the configuration, or to the one that knows this host's links."""
         self._effects.append(effect)
 
     def tell(self, report: Report) -> None:
-        """To the log."""
         self._effects.append(Tell(report))
 
     def persist(self, name: str, data: bytes) -> None:
-        """To the disk, before anything that follows."""
         self._effects.append(Persist(name, data))
 
     def halt(self, report: Report, newer_file: FileSent | None = None) -> None:
@@ -438,7 +425,6 @@ class StepOutput:
 
     @property
     def is_empty(self) -> bool:
-        """Whether nothing has to go out."""
         return not (self._effects or self._records or self._spread or self._halt)
 
     def take(self) -> tuple[list[EngineEffect], dict[NodeId, list[bytes]], dict[NodeId, list[bytes]], Halt | None]:

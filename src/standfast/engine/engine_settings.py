@@ -1,7 +1,5 @@
-"""The embedded engine's settings: nodes, addresses, keys, votes and times. Frozen, checked once.
-
-Owns: defaults and limits of the engine's times. Does not own: corosync.conf (config/), which is mapped onto this.
-"""
+"""The embedded engine's settings: nodes, addresses, keys, votes and times. Frozen, and checked once. config/ is mapped onto
+them."""
 
 from __future__ import annotations
 
@@ -141,7 +139,6 @@ class EngineConfig:
 
     @property
     def me(self) -> NodeConfig:
-        """The local node."""
         return next(node for node in self.nodes if node.id == self.local)
 
     @property
@@ -150,7 +147,6 @@ class EngineConfig:
         return tuple(sorted((node for node in self.nodes if node.id != self.local), key=lambda node: node.id))
 
     def links(self) -> LinksConfig:
-        """The links' part of the settings."""
         return LinksConfig(
             local=self.local,
             cluster_name=self.cluster_name,
@@ -165,8 +161,6 @@ class EngineConfig:
 class ListedNodes:
     """What the engine looks up in its nodelist: the votes of each node, its name (its address where it has none), the peers in
     order, and whose an address is."""
-
-    __slots__ = ("names", "owners", "peers", "votes")
 
     def __init__(self, config: EngineConfig) -> None:
         self.votes: dict[NodeId, int] = {node.id: node.votes for node in config.nodes}

@@ -1,18 +1,10 @@
-"""The engine's state as the corosync tools print it.
+"""What the embedded engine shows people: its state as the corosync tools print it (cmap_keys.7), and network faults.
 
-Owns: the choice and names of what is shown (cmap_keys.7). Does not own: any state.
-
-What is wrong between this node and the others, for people: the log, `crm status`, the page and Prometheus.
-
-Owns: the verdicts, their words, and that each is logged when it begins and when it is over. Does not own: any consequence. What
-the engine does about a lost link or a narrow path is decided where that belongs.
+A fault between this node and another goes to the log, when it begins and when it is over, and to `crm status`, the page and
+Prometheus. It has no consequence here: what the engine does about a lost link or a narrow path is decided elsewhere.
 
 One node sees half of a path. So it says which direction fails as far as that can be known: a peer that greets although it has a
 session does not hear the answers; the kernel of a silent one is asked whether the host runs at all.
-
-What kernels say about datagrams and addresses: this host's own, or that of another one.
-
-Owns: whom it concerns, and which parts are told. Does not own: what follows.
 """
 
 from __future__ import annotations
@@ -32,7 +24,7 @@ from standfast.engine.engine_effects import (
     StepOutput,
 )
 from standfast.engine.engine_settings import EngineConfig, ListedNodes
-from standfast.engine.failure_detector import Detector, Peer
+from standfast.engine.failure_detector import Detector
 from standfast.engine.links.links import LinkHealth, Links
 from standfast.engine.links.rejected_datagrams import NO_MEMBER, RejectReason
 from standfast.engine.votequorum import VoteQuorum
@@ -130,14 +122,15 @@ def _cmap(config: EngineConfig, peers: tuple[PeerStatus, ...], quorum: Quorum) -
             addresses = " ".join(f"r({link}) ip({address})" for link, (address, _) in enumerate(peer.links))
             keys.append((f"runtime.members.{peer.node}.ip", "str", addresses))
             keys.append((f"runtime.members.{peer.node}.status", "str", "joined"))
-    keys.append(("runtime.votequorum.this_node_id", "u32", str(config.local)))
-    keys.append(("runtime.votequorum.lowest_node_id", "u32", str(min((p.node for p in peers if p.member), default=config.local))))
-    keys.append(
-        ("runtime.votequorum.highest_node_id", "u32", str(max((p.node for p in peers if p.member), default=config.local)))
-    )
-    keys.append(("runtime.votequorum.two_node", "u8", str(int("2Node" in quorum.flags))))
-    keys.append(("runtime.votequorum.wait_for_all_status", "u8", str(int("WaitForAll" in quorum.flags and not quorum.quorate))))
-    return keys
+    members = [peer.node for peer in peers if peer.member] or [config.local]
+    return [
+        *keys,
+        ("runtime.votequorum.this_node_id", "u32", str(config.local)),
+        ("runtime.votequorum.lowest_node_id", "u32", str(min(members))),
+        ("runtime.votequorum.highest_node_id", "u32", str(max(members))),
+        ("runtime.votequorum.two_node", "u8", str(int("2Node" in quorum.flags))),
+        ("runtime.votequorum.wait_for_all_status", "u8", str(int("WaitForAll" in quorum.flags and not quorum.quorate))),
+    ]
 
 
 def names_of(config: EngineConfig, nodes: Container[NodeId]) -> tuple[str, ...]:
@@ -172,11 +165,11 @@ LOGGED = frozenset((OLD_RELEASE, *(f"links.{reason}" for reason in NO_MEMBER)))
 Key = tuple[str, NodeId, int]
 """(code, peer, link)"""
 
+KernelAnswer = PortUnreachable | PingAnswered | DatagramTooLarge | AddressClaimed
+
 
 class _Absence:
     """What is known of the host of a peer that is away."""
-
-    __slots__ = ("answered_us", "pinged_us", "refused_us", "since_us")
 
     def __init__(self, now_us: int) -> None:
         self.since_us = self.pinged_us = now_us
@@ -208,17 +201,20 @@ class NetworkFaults:
                 found.append(NetworkFault(key[1], key[2], key[0], *texts, lasts_ms))
         return tuple(found)
 
-    def kernel_answered(self, now_us: int, node: NodeId, *, is_refusal: bool) -> None:
-        """The host of a peer runs; with `is_refusal` nothing there listens on our port."""
-        absence = self._absent.get(node)
-        if absence is not None and is_refusal:
-            absence.refused_us = now_us
-        elif absence is not None:
-            absence.answered_us = now_us
-
-    def claimed(self, now_us: int, address: str, mac: str) -> None:
-        """Another host has this node's address."""
-        self._claims[address] = now_us, mac
+    def kernel_answered(self, now_us: int, event: KernelAnswer, listed: ListedNodes, detector: Detector) -> None:
+        """Note what a kernel says, this host's or a peer's, and tell the parts that have to know."""
+        if isinstance(event, AddressClaimed):
+            self._claims[event.address] = now_us, event.mac
+        elif isinstance(event, DatagramTooLarge):
+            self._links.too_large(event.link, event.address, event.size)
+        elif (node := listed.owners.get((event.link, event.address))) is not None:
+            absence = self._absent.get(node) or _Absence(now_us)  # kept only for a peer that is away
+            if isinstance(event, PingAnswered):
+                absence.answered_us = now_us
+                detector.peers[node].ping_answered(event.asked_us)
+            else:
+                absence.refused_us = now_us
+                detector.refused(now_us, node)
 
     def due(self, now_us: int, listed: ListedNodes, detector: Detector, view: View | None, quorum: VoteQuorum) -> None:
         """Look at every peer. To be called often; it looks once a second."""
@@ -244,7 +240,7 @@ class NetworkFaults:
             elif node in members:
                 self._absent.pop(node, None)
                 found.update(self._of_links(now_us, node, name))
-            elif _has_left(detector.peers[node]):
+            elif detector.peers[node].boot == 0 and detector.peers[node].ended_boot:  # it said goodbye, and was not heard since
                 self._absent.pop(node, None)
             else:
                 found.update(self._of_absence(now_us, node, name, listed))
@@ -334,11 +330,6 @@ class NetworkFaults:
         return bool(heard) and now_us - max(heard) < LINK_SILENT_US
 
 
-def _has_left(peer: Peer) -> bool:
-    """Whether it said goodbye, and was not heard since."""
-    return peer.boot == 0 and peer.ended_boot != 0
-
-
 def _too_old(name: str, level: int) -> Report:
     what = f"{name} runs a release that is too old for this cluster, and sees nobody"
     why = f"it {'runs 0.1.0' if level == 1 else f'knows level {level}'}, and may run services a second time"
@@ -349,9 +340,8 @@ def _too_old(name: str, level: int) -> Report:
 def _taken(address: str, mac: str) -> Report:
     what = f"another host, with the MAC {mac}, uses this node's address {address}"
     why = "a copied virtual machine, or an address that was given twice; this node tells the network each time that it has it"
-    return error(
-        "links.address-taken", what, why, f"switch that host off, or give it another address: {mac} in the switch's table"
-    )
+    remedy = f"switch that host off, or give it another address: {mac} in the switch's table"
+    return error("links.address-taken", what, why, remedy)
 
 
 def _twin(name: str, health: tuple[LinkHealth, ...]) -> Report:
@@ -376,29 +366,3 @@ def _narrow(name: str, link: LinkHealth) -> Report:
     what = f"datagrams of more than {link.carries_bytes} bytes do not reach {name} at {link.address[0]}: smaller ones are sent"
     why = "an interface there, here or between has a smaller MTU, such as that of a VPN or a tunnel"
     return notice("links.path-narrow", what, why)
-
-
-# ---- kernel answers --------------------------------------------------------------------------------------------------
-
-
-KernelAnswer = PortUnreachable | PingAnswered | DatagramTooLarge | AddressClaimed
-
-
-def pass_on(
-    now_us: int, event: KernelAnswer, listed: ListedNodes, links: Links, detector: Detector, faults: NetworkFaults
-) -> None:
-    """Tell the parts that have to know."""
-    if isinstance(event, AddressClaimed):
-        faults.claimed(now_us, event.address, event.mac)
-        return
-    if isinstance(event, DatagramTooLarge):
-        links.too_large(event.link, event.address, event.size)
-        return
-    node = listed.owners.get((event.link, event.address))
-    if node is None:
-        return
-    faults.kernel_answered(now_us, node, is_refusal=isinstance(event, PortUnreachable))
-    if isinstance(event, PingAnswered):
-        detector.peers[node].ping_answered(event.asked_us)
-    else:
-        detector.refused(now_us, node)

@@ -1,8 +1,5 @@
 """Impossible claims: records that no correct member can send. The sender has the key, so its packets decrypt, but may be false.
 
-Owns: the check of records against who may send them, the limits of one packet, the counter, and the rate of log lines.
-Does not own: what a possible record leads to, and transmission errors (links/ counts those).
-
 A packet with one impossible claim is dropped as a whole, is counted, and its sender is named in the log, once a minute and kind
 at most. Only what is impossible for this release is one: what is merely late, repeated or of another view is for the other parts
 to ignore. A sender of nothing but impossible claims counts as silent, with the usual bound.
@@ -11,11 +8,11 @@ to ignore. A sender of nothing but impossible claims counts as silent, with the 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import Protocol
 
 from standfast.base.ids import NODES_MAX, US_PER_S, NodeId, name_of
 from standfast.base.report import Report, warning
 from standfast.engine.engine_contract import ViewId
+from standfast.engine.membership import Membership
 from standfast.engine.packet_format import (
     Accept,
     Ack,
@@ -51,34 +48,8 @@ QUIET_US = 60 * US_PER_S
 KINDS_MAX = 16 * NODES_MAX
 
 
-class OwnMembership(Protocol):
-    """What the check needs to know of this node."""
-
-    @property
-    def view(self) -> ViewId:
-        """The view it is in."""
-        ...
-
-    @property
-    def configured(self) -> Sequence[NodeId]:
-        """The nodes of the nodelist."""
-        ...
-
-    @property
-    def seq(self) -> int:
-        """The highest view number that it knows of."""
-        ...
-
-    @property
-    def is_changing(self) -> bool:
-        """Whether it has promised another view."""
-        ...
-
-
 class ImpossibleClaims:
     """Counts impossible and malformed packets, and logs few of them. Invariant: one time is kept for each peer and kind."""
-
-    __slots__ = ("_reported_us", "_tell", "_unreported", "impossible", "malformed", "names")
 
     def __init__(self, tell: Callable[[Report], None], names: Mapping[NodeId, str] | None = None) -> None:
         """`names` are the nodelist's."""
@@ -96,9 +67,9 @@ class ImpossibleClaims:
         remedy = "check that all nodes run the same release"
         self._say(now_us, sender, warning("engine.malformed", what, why, remedy))
 
-    def is_impossible(self, now_us: int, sender: Incarnation, records: Sequence[Record], here: OwnMembership, held: int) -> bool:
+    def is_impossible(self, now_us: int, sender: Incarnation, records: Sequence[Record], here: Membership, held: int) -> bool:
         """Whether a packet holds an impossible claim; then its sender is named. `held`: entries of the view held here."""
-        why = impossible_claim(sender, records, here, held)
+        why = _impossible_claim(sender, records, here, held)
         if not why:
             return False
         self.impossible += 1
@@ -123,7 +94,7 @@ class ImpossibleClaims:
         assert len(self._unreported) <= len(self._reported_us)
 
 
-def impossible_claim(sender: Incarnation, records: Sequence[Record], here: OwnMembership, held: int) -> str:
+def _impossible_claim(sender: Incarnation, records: Sequence[Record], here: Membership, held: int) -> str:
     """What is wrong with a packet, "" when nothing is. `held` is what this node holds of its view."""
     if len(records) > RECORDS_MAX:
         return f"{len(records)} records in one packet"
@@ -132,13 +103,12 @@ def impossible_claim(sender: Incarnation, records: Sequence[Record], here: OwnMe
         if control > CONTROL_MAX:
             return f"{control} requests in one packet"
     for record in records:
-        wrong = _wrong(sender, record, here, held)
-        if wrong:
+        if wrong := _wrong(sender, record, here, held):
             return wrong
     return ""
 
 
-def _wrong(sender: Incarnation, record: Record, here: OwnMembership, held: int) -> str:
+def _wrong(sender: Incarnation, record: Record, here: Membership, held: int) -> str:
     match record:
         case Heartbeat(view=view, promised=promised):
             return _number(max(view.seq, promised.seq), here)
@@ -166,14 +136,12 @@ def _wrong(sender: Incarnation, record: Record, here: OwnMembership, held: int) 
         case Refuse(promised=promised):
             return _number(promised.seq, here)
         case Gossip(rows=rows):
-            return next((wrong for row in rows if (wrong := _row(row.life, row.hears))), "")
-        case _:
-            pass
-
+            twice = (row.life.node for row in rows if len({life.node for life in row.hears}) != len(row.hears))
+            return next((f"that node {node} hears two lives of one node" for node in twice), "")
     return ""
 
 
-def _number(seq: int, here: OwnMembership) -> str:
+def _number(seq: int, here: Membership) -> str:
     limit = max(here.seq, SEQ_FLOOR) + SEQ_STEP
     return f"view number {seq}, and {here.seq} is the highest known" if seq > limit else ""
 
@@ -182,15 +150,8 @@ def _of_coordinator(what: str, view: ViewId, sender: Incarnation) -> str:
     return f"{what} of view {view.seq}.{view.coordinator}, in its own name" if view.coordinator != sender.node else ""
 
 
-def _held(old: ViewId, held: int, here: OwnMembership, mine: int) -> str:
+def _held(old: ViewId, held: int, here: Membership, mine: int) -> str:
     """The coordinator's window is smaller than AHEAD_MAX: no member is further ahead of another."""
     if old == here.view and held > mine + AHEAD_MAX:
         return f"entry {held} of view {old.seq}.{old.coordinator}, which has about {mine}"
-    return ""
-
-
-def _row(life: Incarnation, hears: tuple[Incarnation, ...]) -> str:
-    nodes = [each.node for each in hears]
-    if len(set(nodes)) != len(nodes):
-        return f"that node {life.node} hears two lives of one node"
     return ""

@@ -13,9 +13,6 @@ Nor can a service start elsewhere at once, where nobody fences: a host that is o
 silent for as long as it bears, and then has STOP_US to plan and to stop. It heard them last when they heard it. What it bears is
 not known here, for each host learns from the stalls that it sees; but it is `token` at most, or `frozen_us_max` where kernels
 answer and only the cluster's datagrams are dropped. So nothing starts before that is over, however soon this host gave it up.
-
-Owns: these times, and what the manager was told last. Does not own: who is heard (failure_detector.py), fencing (controller/),
-carriers (runtime/engine/reachable_hosts.py).
 """
 
 from __future__ import annotations
@@ -43,7 +40,7 @@ LOOK_AGAIN_US = US_PER_S
 
 
 class LostNodeWatch:
-    """See the module. Invariants: whoever is lost is missing in the view; only a host that misses somebody is cut off."""
+    """Invariants: whoever is lost is missing in the view; only a host that misses somebody is cut off."""
 
     def __init__(self) -> None:
         self._missing_us: dict[NodeId, int] = {}
@@ -85,7 +82,6 @@ class LostNodeWatch:
         self._left[node] = None
 
     def next_us(self, peers: Mapping[NodeId, Peer]) -> int | None:
-        """When `due` wants to be called."""
         if not self._is_wanted:
             return None
         times = [self._lost_us(peers[node]) for node in self._missing_us if node not in self._lost and node in peers]

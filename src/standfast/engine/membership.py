@@ -1,21 +1,18 @@
 """Membership: the views of one node, and its part in agreeing on them.
 
-Owns: promises, proposals, installation, the reserved sequence numbers. Does not own: who is heard (failure_detector.py), the
-flush itself (total_order.py), quorum, the client.
-
     lowest id of the wanted members        every member
       Propose(id, members)  ------------>  has promised nothing higher, and hears all members: stops delivering
              <-------------------------    Accept(old view, held)
       [Recover(cut, holder)  ----------->  fetches what it lacks;  Ready]        only when a member lacks something
       Install(id, origins)  ------------>  installs
 
-A view id is promised like a ballot of Paxos: a member that has promised a higher one refuses. So two views with one id cannot
-be, and of two rival proposals the higher one wins wherever both are heard. A node alone needs no other: it installs at once.
+A view id is promised like a ballot of Paxos: a member that has promised a higher one refuses. So no two views have one id, and of
+two rival proposals the higher one wins wherever both are heard. A node alone needs no other: it installs at once.
 
-Who is wanted is computed by every node from the same rows (reachability.py). When the answer leaves out a node that is heard,
-the rows may only be late: then nothing is proposed before they have been quiet for SETTLE_US. A node that stood still, or was cut
-off, and finds that the others went on without it, is heard by them again before they count it in: it waits for that, and forms no
-view alone meanwhile.
+Every node computes the wanted members from the same reachability table (reachability.py). If the answer leaves out a node that is
+heard, the table may only be late, so nothing is proposed until it has been quiet for SETTLE_US. A node that stood still or was
+cut off, and finds that the others went on without it, is heard by them again before they count it in. It waits for that, and
+forms no view alone meanwhile.
 """
 
 from __future__ import annotations
@@ -63,8 +60,8 @@ RIVAL_US = 60 * US_PER_MS
 GOSSIP_US = 20 * US_PER_MS
 GOSSIP_REPEAT_US = 50 * US_PER_MS
 GOSSIP_SAME_US = 1_000 * US_PER_MS
-ROWS_WITH_PROPOSAL_MAX = 8
-"""Up to so many configured nodes, a proposal brings the rows to whoever showed others in its last heartbeat."""
+TABLE_WITH_PROPOSAL_MAX = 8
+"""Up to so many configured nodes, a proposal brings the table to a member that showed another in its last heartbeat."""
 
 
 class ViewChangeActions(Protocol):
@@ -72,23 +69,18 @@ class ViewChangeActions(Protocol):
 
     def freeze(self, now_us: int) -> int:
         """The current view is about to end: stop delivering; returns what is held of it."""
-        ...
 
     def held(self) -> int:
         """What is held of the current view."""
-        ...
 
     def recover(self, now_us: int, output: StepOutput, cut: int, holder: NodeId) -> bool:
         """Fetch up to the cut; True when everything is here."""
-        ...
 
     def votes(self) -> PeerVotes:
         """The votes that this node announces."""
-        ...
 
     def install(self, now_us: int, output: StepOutput, installed: Installed) -> None:
         """The view begins."""
-        ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,11 +90,9 @@ class Installed:
     id: ViewId
     origins: tuple[Origin, ...]
     old: ViewId
-    old_members: tuple[Incarnation, ...]
 
     @property
     def members(self) -> tuple[NodeId, ...]:
-        """Sorted ids."""
         return tuple(origin.life.node for origin in self.origins)
 
     @property
@@ -125,7 +115,7 @@ class Membership:
     def __init__(
         self,
         me: Incarnation,
-        rows: ReachabilityTable,
+        table: ReachabilityTable,
         configured: Sequence[NodeId],
         body: ViewChangeActions,
         level: ClusterLevel,
@@ -133,7 +123,7 @@ class Membership:
     ) -> None:
         """`remembered` is what SEQ_FILE held. Raises Refused when that cannot be read: better no node than a repeated id."""
         self.me = me
-        self.rows = rows
+        self.table = table
         self.view = NO_VIEW
         self.members: tuple[Incarnation, ...] = ()
 
@@ -145,8 +135,9 @@ class Membership:
 
         self._body = body
         self._level = level
-        self._seq = self._reserved
-        self._proposal: Proposal | None = None
+        self.seq = self._reserved
+        """The highest view number that this node knows of."""
+        self._proposal: _Proposal | None = None
         self._ready_sent = False
 
         self._peers: dict[NodeId, tuple[int, ViewId, ViewId]] = {}
@@ -154,8 +145,8 @@ class Membership:
 
         self._alone_us = 0
         self._rival_us = 0
-        self._rows_seen = self._moves_seen = -1
-        self._rows_since_us = 0
+        self._changes_seen = self._moves_seen = -1
+        self._changed_us = 0
 
         self._target: tuple[Incarnation, ...] = (me,)
         self._repeat_us: int | None = None
@@ -172,7 +163,7 @@ class Membership:
         """Begin; `alone_us` is how long to listen for others before a first view without them."""
         self._alone_us = now_us + alone_us
         self._consider_us = self._alone_us
-        self._reserve(output, self._seq + 1)
+        self._reserve(output, self.seq + 1)
 
     def takes(self, output: StepOutput) -> dict[type, Callable[[int, Incarnation, Any], None]]:
         """Which method takes which record of a peer."""
@@ -181,13 +172,8 @@ class Membership:
             Refuse: lambda now_us, _, record: self.refused(now_us, record),
             Recover: lambda now_us, life, record: self.recover(now_us, output, life, record),
             Ready: lambda now_us, life, record: self.ready(now_us, output, life, record),
-            Install: lambda now_us, life, record: self.told_to_install(now_us, output, life, record),
+            Install: lambda now_us, life, record: self._told_to_install(now_us, output, life, record),
         }
-
-    @property
-    def seq(self) -> int:
-        """The highest view number that this node knows of."""
-        return self._seq
 
     @property
     def is_changing(self) -> bool:
@@ -196,10 +182,7 @@ class Membership:
 
     @property
     def next_us(self) -> int | None:
-        """When `due` wants to be called, or None."""
         next_us = self._repeat_us
-        if self._consider_us is self._gossip_us is None:
-            return next_us
         for wait_us in (self._consider_us, self._gossip_us):
             if wait_us is not None and (next_us is None or wait_us < next_us):
                 next_us = wait_us
@@ -209,7 +192,7 @@ class Membership:
 
     def heard(self, now_us: int, output: StepOutput, hears: tuple[Incarnation, ...]) -> None:
         """The detector's list changed."""
-        if not self.rows.hear(hears):
+        if not self.table.hear(hears):
             return
         known = {life.node: life.boot for life in hears}
         self._peers = {node: at for node, at in self._peers.items() if known.get(node) == at[0]}
@@ -220,13 +203,13 @@ class Membership:
         """A peer's present view and promise."""
         before = self._peers.get(sender.node)
         self._peers[sender.node] = sender.boot, beat.view, beat.promised
-        self._seq = max(self._seq, beat.promised.seq, beat.view.seq)
+        self.seq = max(self.seq, beat.promised.seq, beat.view.seq)
         if beat.view == self.view:
             self._unconfirmed.pop(sender.node, None)
         if beat.echo_us and beat.held_us <= ECHO_US_MAX:
             self._hears_us[sender.node] = now_us
         self._digests[sender.node] = beat.digest
-        if beat.digest != self.rows.digest:
+        if beat.digest != self.table.digest:
             self._gossip_to(now_us, output, sender.node, beat.digest)
         if before is None or before[2] != beat.promised or beat.promised > self.view:
             # A member that has promised more went on without us, or its Install was lost: asked again with each heartbeat,
@@ -239,13 +222,13 @@ class Membership:
 
     def remind(self, now_us: int, output: StepOutput, node: NodeId) -> None:
         """A peer that this node does not hear may still hear it, and would count it in by its last row: it is told the
-        rows too. (A node that cannot receive has not announced that it had lost the last of its peers.)"""
-        if all(life.node != node for life in self._mine()):
+        table too. (A node that cannot receive has not announced that it had lost the last of its peers.)"""
+        if all(life.node != node for life in self.table.mine):
             self._gossip_to(now_us, output, node, -1)
 
     def gossiped(self, now_us: int, output: StepOutput, sender: Incarnation, gossip: Gossip) -> None:
-        """A peer's rows have come."""
-        if self.rows.learn(gossip, sender):
+        """A peer's table has come."""
+        if self.table.learn(gossip, sender):
             self.consider(now_us, output)
 
     def _gossip(self, now_us: int, output: StepOutput) -> None:
@@ -253,32 +236,29 @@ class Membership:
             self._gossip_us = self._gossiped_us + GOSSIP_US
             return
         self._gossiped_us, self._gossip_us = now_us, None
-        for life in self._mine():
-            output.send_written(life.node, self.rows.written)
+        for life in self.table.mine:
+            output.send_written(life.node, self.table.written)
 
     def _gossip_to(self, now_us: int, output: StepOutput, node: NodeId, theirs: int) -> None:
-        """Their rows differ from ours: send ours, but not the same ones repeatedly (on a one-way link they never get equal)."""
+        """Their table differs from ours: send ours, but not the same one repeatedly (on a one-way link they never get equal)."""
         at_us, mine_then, theirs_then = self._gossiped_to.get(node, (-GOSSIP_SAME_US, 0, 0))
-        is_same = (mine_then, theirs_then) == (self.rows.digest, theirs)
+        is_same = (mine_then, theirs_then) == (self.table.digest, theirs)
         if now_us - at_us < (GOSSIP_SAME_US if is_same else GOSSIP_REPEAT_US):
             return
-        self._gossiped_to[node] = now_us, self.rows.digest, theirs
-        output.send_written(node, self.rows.written)
-
-    def _mine(self) -> tuple[Incarnation, ...]:
-        return self.rows.mine
+        self._gossiped_to[node] = now_us, self.table.digest, theirs
+        output.send_written(node, self.table.written)
 
     # ---- proposing ------------------------------------------------------------------------------------------------
 
     def consider(self, now_us: int, output: StepOutput) -> None:
         """Look at what is wanted, and propose it if it is this node's turn."""
         self._consider_us = None
-        if self.rows.moves != self._moves_seen:
-            self._moves_seen = self.rows.moves
-            self._target = self.rows.target()
+        if self.table.moves != self._moves_seen:
+            self._moves_seen = self.table.moves
+            self._target = self.table.target()
 
-        if self.rows.changes != self._rows_seen:
-            self._rows_seen, self._rows_since_us = self.rows.changes, now_us
+        if self.table.changes != self._changes_seen:
+            self._changes_seen, self._changed_us = self.table.changes, now_us
         target = self._target
         if self.is_suspended or self._is_content(target):
             return
@@ -304,11 +284,11 @@ class Membership:
 
     def _patience(self, now_us: int, target: tuple[Incarnation, ...]) -> int:
         """Until when to wait before proposing `target`."""
-        everybody = len(target) == len(self._mine()) + 1  # no node that is heard is left out
+        everybody = len(target) == len(self.table.mine) + 1  # no node that is heard is left out
         settle_us = SETTLE_US
         if self._is_returning(now_us):
             settle_us = PAIR_RETURN_US if len(self.configured) == 2 else RETURN_US
-        wait_us = max(self._rival_us, now_us if everybody else self._rows_since_us + settle_us)
+        wait_us = max(self._rival_us, now_us if everybody else self._changed_us + settle_us)
         is_joining = any(self._peers[life.node][1] != NO_VIEW for life in target if life.node in self._peers)
         if self.view == NO_VIEW and not is_joining and len(target) < len(self.configured):
             wait_us = max(wait_us, self._alone_us)
@@ -323,16 +303,16 @@ class Membership:
         return any(
             self._peers[life.node][1] > self.view
             and now_us - self._hears_us.get(life.node, -2 * ECHO_US_MAX) < 2 * ECHO_US_MAX
-            and not self.rows.is_heard_by(life)
-            for life in self._mine()
+            and not self.table.is_heard_by(life)
+            for life in self.table.mine
             if life.node in self._peers
         )
 
     def _propose(self, now_us: int, output: StepOutput, target: tuple[Incarnation, ...]) -> None:
-        self._seq = max(self._seq, self.promised.seq) + 1
-        self._reserve(output, self._seq)
-        view = ViewId(self._seq, self.me.node)
-        self._proposal = Proposal(now_us, view, target)
+        self.seq = max(self.seq, self.promised.seq) + 1
+        self._reserve(output, self.seq)
+        view = ViewId(self.seq, self.me.node)
+        self._proposal = _Proposal(now_us, view, target)
         held = self._body.freeze(now_us)
         self._promise(view)
         self._repeat_us = now_us + REPEAT_US
@@ -351,13 +331,13 @@ class Membership:
         self._unconfirmed = {}
         self._ready_sent = False
 
-    def _repeat(self, output: StepOutput, proposal: Proposal, *, is_again: bool = True) -> None:
+    def _repeat(self, output: StepOutput, proposal: _Proposal, *, is_again: bool = True) -> None:
         missing = proposal.missing
         for node in missing:
             # A member that accepts, and knows no better than before, would leave again: on a link that loses most of what it
-            # carries the rows may not have come through, so they are sent along (in a large cluster only with repetitions).
-            if (is_again or len(self.configured) <= ROWS_WITH_PROPOSAL_MAX) and self._digests.get(node) != self.rows.digest:
-                output.send_written(node, self.rows.written)
+            # carries the table may not have come through, so it is sent along (in a large cluster only with repetitions).
+            if (is_again or len(self.configured) <= TABLE_WITH_PROPOSAL_MAX) and self._digests.get(node) != self.table.digest:
+                output.send_written(node, self.table.written)
             output.send(node, Propose(proposal.id, proposal.members))
         if not missing:
             for node, old, cut, holder in proposal.members_behind():
@@ -409,7 +389,7 @@ class Membership:
 
     def refused(self, now_us: int, refuse: Refuse) -> None:
         """A member has promised more than this node proposed."""
-        self._seq = max(self._seq, refuse.promised.seq)
+        self.seq = max(self.seq, refuse.promised.seq)
         if self._proposal is not None and refuse.id == self._proposal.id and refuse.promised.seq >= refuse.id.seq:
             self._proposal = None
             self._rival_us = self._consider_us = now_us + RIVAL_US
@@ -420,7 +400,7 @@ class Membership:
         """The coordinator of a view to be asks this node to stop where it is."""
         if propose.id.coordinator != sender.node or sender not in propose.members or self.me not in propose.members:
             return
-        self._seq = max(self._seq, propose.id.seq)
+        self.seq = max(self.seq, propose.id.seq)
         if propose.id == self.view:
             return
         if propose.id < self.promised or propose.id.seq <= self.view.seq:  # equal numbers of two coordinators do not grow
@@ -428,7 +408,7 @@ class Membership:
             return
 
         if propose.id > self.promised:
-            mine = self._mine()
+            mine = self.table.mine
             if any(life != self.me and life not in mine for life in propose.members):
                 output.send(sender.node, Refuse(propose.id, self.promised))
                 self._gossip_to(now_us, output, sender.node, -1)
@@ -457,7 +437,7 @@ class Membership:
             self._proposal.ready[self.me.node] = True
             self._finish(now_us, output)
 
-    def told_to_install(self, now_us: int, output: StepOutput, sender: Incarnation, install: Install) -> None:
+    def _told_to_install(self, now_us: int, output: StepOutput, sender: Incarnation, install: Install) -> None:
         """All members have what they need: the view begins."""
         if install.id != self.promised or install.id == self.view or sender.node != install.id.coordinator:
             return
@@ -471,17 +451,17 @@ class Membership:
         if install.level > self._level.spoken:
             self._level.install(install.level)
             output.persist(SEQ_FILE, write_seq(self._reserved, install.level))
-        installed = Installed(install.id, install.origins, self.view, self.members)
+        installed = Installed(install.id, install.origins, self.view)
         self.view = install.id
         self.members = tuple(origin.life for origin in install.origins)
-        self.rows.enter(self.view, self.members)
+        self.table.enter(self.view, self.members)
         self._repeat_us = now_us + REPEAT_US if self._unconfirmed else None
         self._body.install(now_us, output, installed)
 
     # ---- time -----------------------------------------------------------------------------------------------------
 
     def due(self, now_us: int, output: StepOutput) -> None:
-        """Repeat what was not answered, gossip what had to wait, check rows that had to settle."""
+        """Repeat what was not answered, gossip what had to wait, check a table that had to settle."""
         if self._gossip_us is not None and now_us >= self._gossip_us:
             self._gossip(now_us, output)
         if self._repeat_us is not None and now_us >= self._repeat_us:
@@ -510,8 +490,8 @@ class Membership:
 
     def quiet(self, output: StepOutput) -> None:
         """Nothing is urgent: reserve more numbers before they are needed in a hurry."""
-        if self._reserved - self._seq < SEQ_LOW:
-            self._reserve(output, max(self._seq, self._reserved) + 1)
+        if self._reserved - self.seq < SEQ_LOW:
+            self._reserve(output, max(self.seq, self._reserved) + 1)
 
     def _reserve(self, output: StepOutput, seq: int) -> None:
         """Durable before visible: no id above the reservation is sent to another node."""
@@ -529,10 +509,9 @@ class Membership:
         assert self.view == NO_VIEW or self.me in self.members
 
 
-class Proposal:
-    """One ballot. Invariant: the members are sorted, and only they can accept or be ready."""
-
-    __slots__ = ("accepts", "begun_us", "id", "members", "ready")
+class _Proposal:
+    """One ballot, as its coordinator keeps it: who has accepted, from where, and what they still lack. Invariant: the members
+    are sorted, and only they can accept or be ready."""
 
     def __init__(self, now_us: int, view: ViewId, members: Sequence[Incarnation]) -> None:
         self.begun_us = now_us
@@ -569,10 +548,8 @@ class Proposal:
     def install(self, level: int) -> Install:
         """The order to install a view of this level, once all members have what they need."""
         cuts = self.cuts()
-        origins = []
-        for life in self.members:
-            accept = self.accepts[life.node]
-            origins.append(Origin(life, accept.old, cuts[accept.old][0], accept.votes))
+        accepts = [(life, self.accepts[life.node]) for life in self.members]
+        origins = [Origin(life, accept.old, cuts[accept.old][0], accept.votes) for life, accept in accepts]
         return Install(self.id, tuple(origins), level)
 
     def check(self) -> None:

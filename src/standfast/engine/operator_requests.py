@@ -1,26 +1,15 @@
-"""What operators order: votes, a node's leave, another corosync.conf. Given at one node, carried out by all, in total order.
+"""What operators command: votes, a node's leave, another corosync.conf. Given at one node, carried out by all, in total order.
 
-Owns: the way of an order into the total order and out of it, and which part of a new file changes what. Does not own: the
-bytes of an order, when a reload has succeeded (cluster_reload.py), the arithmetic of quorum.
-
-Operators' orders: what is refused, and how an accepted one is sent in the view's total order. No IO.
-
-Owns: the verbs and their bytes. Does not own: what an order does to quorum (votequorum.py), the orderly leave
-(manager_liveness.py).
-
-A change of corosync.conf that is taken back unless somebody confirms it in time: so that a wrong address locks nobody out.
-
-Owns: the deadline, and what was in force before. Does not own: the agreement on the change (cluster_reload.py), the files.
-
-All members have applied the change at one place of the order, and each takes it back by itself when the time is over: by then
-they may not hear each other, which is what this is for. A confirmation takes every node of the list, for the same reason.
+A change of corosync.conf can be made to wait for somebody to confirm it, so that a wrong address locks nobody out. All members
+have applied it at one place of the order, and each takes it back by itself when the time is over: by then they may not hear each
+other, which is what this is for. For the same reason, confirming it takes every node of the list.
 """
 
 from __future__ import annotations
 
-from collections.abc import Container, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from standfast.base.bounded_queue import Full
 from standfast.base.byte_reader import Malformed, Reader, Writer
@@ -46,6 +35,16 @@ from standfast.engine.packet_format import EntryKind, FileAsked, FileShown, Inca
 from standfast.engine.quorum_settings import votes_of_device
 from standfast.engine.total_order import Ordering
 from standfast.engine.votequorum import VoteQuorum
+
+VERBS = ("expected_votes", "votes", "cancel_wait_for_all", "kill", "leave", "confirm")
+"""A verb's index is its number in messages."""
+
+
+class UnconfirmedChange(NamedTuple):
+    """At `until_us` the settings `before` come back."""
+
+    until_us: int
+    before: EngineConfig
 
 
 class OperatorActions(Protocol):
@@ -85,7 +84,7 @@ class OperatorRequests:
         self._output = output
         self._files = files
         self._body = body
-        self._unconfirmed = UnconfirmedChange()
+        self._unconfirmed: UnconfirmedChange | None = None
         self._coming: Sequence[NodeId] = ()
         self.is_removed = False
         """Whether this node leaves for good: it will be struck off the nodelist."""
@@ -93,17 +92,15 @@ class OperatorRequests:
 
     @property
     def next_us(self) -> int | None:
-        """When `due` wants to be called, or None."""
-        reload_us, unconfirmed_us = self._reload.next_us, self._unconfirmed.until_us
-        if reload_us is None or unconfirmed_us is None:
-            return unconfirmed_us if reload_us is None else reload_us
-        return min(reload_us, unconfirmed_us)
+        if self._unconfirmed is None:
+            return self._reload.next_us
+        return min(at_us for at_us in (self._unconfirmed.until_us, self._reload.next_us) if at_us is not None)
 
     def due(self, now_us: int) -> None:
         """A reload that takes too long, and a change that nobody has confirmed."""
         self._reload.due(now_us, self._output)
-        before = self._unconfirmed.expired(now_us)
-        if before is not None:
+        if self._unconfirmed is not None and now_us >= self._unconfirmed.until_us:
+            before, self._unconfirmed = self._unconfirmed.before, None
             self._apply(now_us, before)
             self._output.ask(ChangeSettled(is_kept=False))
         self.run_commands(now_us)
@@ -122,7 +119,7 @@ class OperatorRequests:
                 self._body.leave(now_us)
                 return
             case OperatorCommand():
-                self._order(now_us, event)
+                self._send(now_us, event)
             case ReloadAsked():
                 self._change(now_us, event)
             case FileRead():
@@ -137,20 +134,32 @@ class OperatorRequests:
                 self._output.send(asker, FileShown(number, text, fault))
         self.run_commands(now_us)
 
-    def _order(self, now_us: int, event: OperatorCommand) -> None:
-        if event.verb == "confirm":
-            self._may_confirm()
-            event = OperatorCommand(event.verb, event.node, self._files.mark)
-        order = write_command(event, self._nodes, self._quorum)
+    def _send(self, now_us: int, command: OperatorCommand) -> None:
+        """To all members. Raises Refused when it cannot be carried out."""
+        verb, node, value = command.verb, command.node, command.value
+        if verb not in VERBS:
+            raise Refused(error("engine.unknown-verb", f"{verb!r} is no order", remedy="one of " + ", ".join(VERBS)))
+        if verb == "confirm":
+            if self._unconfirmed is None:
+                raise Refused(error("reload.nothing-open", "no change waits to be confirmed"))
+            if self._away:  # it would not learn of it, and go back alone
+                what = f"not confirmed: {self._away} cannot be reached since the change"
+                raise Refused(error("reload.incomplete", what, "", "wait: the old corosync.conf comes back by itself"))
+            value = self._files.mark
+        elif verb == "kill":
+            if node not in self._nodes:
+                raise Refused(error("engine.unknown-node", f"node {node} is not in the nodelist"))
+        elif refusal := self._quorum.refusal(verb, node, value):
+            raise Refused(refusal)
         try:
-            self._say(now_us, order)
+            self._say(now_us, Writer().u8(VERBS.index(verb)).u32(node).u32(value).done())
         except Full as full:
             raise Refused(error("engine.congested", "too much is waiting to be ordered", str(full), "try again")) from None
 
     def _change(self, now_us: int, event: ReloadAsked) -> None:
         """Another corosync.conf for all, or the one that each has on its disk."""
         refusal = self._refusal(event.draft) or (self._obstacle(event.draft) if event.text else "")
-        if self._unconfirmed.until_us is not None:
+        if self._unconfirmed is not None:
             refusal = "the last change waits to be confirmed (crm corosync confirm)"
         elif event.confirm_s and {node.id for node in event.draft.nodes} != set(self._nodes):
             refusal = "a node that comes or goes cannot wait to be confirmed (one that only moves needs a nodeid first)"
@@ -176,25 +185,27 @@ class OperatorRequests:
             if draft is not None:
                 self._follow(now_us, draft)
             return
-        order = read_command(written)
-        if order.verb == "confirm":
-            self._confirmed(now_us, sender, order.value)
-            return
-        if order.verb != "kill":
-            self._body.quorum_changed(self._quorum.adjust(order.verb, order.node, order.value))
-        elif order.node == self._local:
-            self.is_removed = order.value == REMOVED
+        reader = Reader(written)
+        command = OperatorCommand(VERBS[reader.u8("verb", len(VERBS) - 1)], NodeId(reader.u32("node")), reader.u32("value"))
+        reader.end()
+        if command.verb == "confirm":
+            self._confirmed(now_us, sender, command.value)
+        elif command.verb != "kill":
+            self._body.quorum_changed(self._quorum.adjust(command.verb, command.node, command.value))
+        elif command.node == self._local:
+            self.is_removed = command.value == REMOVED
             self._output.tell(notice("engine.killed", "an operator has asked this node to leave"))
             self._body.leave(now_us)
 
     def _confirmed(self, now_us: int, sender: NodeId, mark: int) -> None:
         if self._away:
             return
-        if self._unconfirmed.confirm():
-            self._output.ask(ChangeSettled(is_kept=True))
-            self._files.changed()
-        else:
+        if self._unconfirmed is None:
             self._files.confirmed(now_us, sender, mark)
+            return
+        self._unconfirmed = None
+        self._output.ask(ChangeSettled(is_kept=True))
+        self._files.changed()
 
     def _say(self, now_us: int, order: bytes) -> None:
         self._ordering.broadcast(now_us, self._output, EntryKind.COMMAND, order)
@@ -208,7 +219,7 @@ class OperatorRequests:
         if votes:
             self._body.quorum_changed(self._quorum.adjust("expected_votes", self._local, votes))
         if draft.confirm_s:
-            self._unconfirmed.begin(now_us, draft.confirm_s, before)
+            self._unconfirmed = UnconfirmedChange(now_us + draft.confirm_s * US_PER_S, before)
         else:
             self._files.changed()
 
@@ -223,14 +234,6 @@ class OperatorRequests:
     def _away(self) -> str:
         """The nodes of the list that are not here, for people."""
         return ", ".join(name or str(node) for node, name in self._reload.names.items() if node not in self._body.members())
-
-    def _may_confirm(self) -> None:
-        """Raises Refused where there is nothing to confirm, or somebody would not learn of it, and go back alone."""
-        if self._unconfirmed.until_us is None:
-            raise Refused(error("reload.nothing-open", "no change waits to be confirmed"))
-        if self._away:
-            what = f"not confirmed: {self._away} cannot be reached since the change"
-            raise Refused(error("reload.incomplete", what, "", "wait: the old corosync.conf comes back by itself"))
 
     def _with(self, draft: ReloadedSettings) -> EngineConfig:
         """The settings with what the draft changes. Raises Refused for times that cannot be used."""
@@ -265,64 +268,4 @@ class OperatorRequests:
         return "" if report is None else report.sentence()
 
     def check(self) -> None:
-        """The invariants of what is under way."""
         self._reload.check()
-
-
-# ---- operator commands -----------------------------------------------------------------------------------------------
-
-
-VERBS = ("expected_votes", "votes", "cancel_wait_for_all", "kill", "leave", "confirm")
-"""A verb's index is its number in messages."""
-
-
-def write_command(event: OperatorCommand, nodes: Container[NodeId], quorum: VoteQuorum) -> bytes:
-    """The bytes of an order to all members. Raises Refused when it cannot be carried out."""
-    if event.verb not in VERBS:
-        raise Refused(error("engine.unknown-verb", f"{event.verb!r} is no order", remedy="one of " + ", ".join(VERBS)))
-    if event.verb == "kill":
-        if event.node not in nodes:
-            raise Refused(error("engine.unknown-node", f"node {event.node} is not in the nodelist"))
-    elif event.verb != "confirm":
-        refusal = quorum.refusal(event.verb, event.node, event.value)
-        if refusal is not None:
-            raise Refused(refusal)
-    return Writer().u8(VERBS.index(event.verb)).u32(event.node).u32(event.value).done()
-
-
-def read_command(written: bytes) -> OperatorCommand:
-    """Parse a delivered order. Raises Malformed."""
-    reader = Reader(written)
-    order = OperatorCommand(VERBS[reader.u8("verb", len(VERBS) - 1)], NodeId(reader.u32("node")), reader.u32("value"))
-    reader.end()
-    return order
-
-
-# ---- unconfirmed change ----------------------------------------------------------------------------------------------
-
-
-class UnconfirmedChange:
-    """Invariant: `until_us` is set exactly while a change waits to be confirmed."""
-
-    __slots__ = ("_before", "until_us")
-
-    def __init__(self) -> None:
-        self.until_us: int | None = None
-        self._before: EngineConfig | None = None
-
-    def begin(self, now_us: int, confirm_s: int, before: EngineConfig) -> None:
-        """A change was applied; `before` was in force."""
-        self.until_us, self._before = now_us + confirm_s * US_PER_S, before
-
-    def confirm(self) -> bool:
-        """It stays; whether there was one."""
-        was_open, self.until_us, self._before = self.until_us is not None, None, None
-        return was_open
-
-    def expired(self, now_us: int) -> EngineConfig | None:
-        """What is in force again, where the time is over."""
-        if self.until_us is None or now_us < self.until_us:
-            return None
-        before = self._before
-        self.confirm()
-        return before

@@ -43,7 +43,8 @@ class EntryKind(IntEnum):
 
 class Heartbeat(Struct, frozen=True):
     """A heartbeat. `sent_us` by the sender's clock; `echo_us` is the newest `sent_us` it has from the receiver, `held_us` how
-    long ago that came; `view` and `promised` are the sender's; `digest` is that of the rows it knows. `wants_answer`: a probe."""
+    long ago that came; `view` and `promised` are the sender's; `digest` is that of its reachability table. `wants_answer`: a
+    probe."""
 
     wants_answer: bool
     sent_us: int
@@ -65,7 +66,7 @@ class ReachabilityRow(Struct, frozen=True):
 
 
 class Gossip(Struct, frozen=True):
-    """All rows that the sender knows."""
+    """The sender's reachability table."""
 
     rows: tuple[ReachabilityRow, ...]
 

@@ -1,15 +1,12 @@
-"""The third vote of two nodes, from corosync-qnetd: what this node may do by the server's word, and until when.
+"""The third vote of two nodes, from corosync-qnetd (model: net of corosync-qdevice(8)): what it is worth, and until when. No IO.
 
-Owns: what a vote is worth, when to connect again, what people are told. Does not own: the messages' order (qnetd_session.py),
-which view needs a vote and what it does to quorum (../third_vote.py), sockets.
-
-The server gives the vote to one of two nodes that do not see each other, and tells nobody that he wins before the loser has
-answered that he knows. But a node that it does not hear any more, it gives up, without his knowledge. So a node limits itself:
+The server gives the vote to one of two nodes that do not see each other, and tells neither that it wins before the loser has
+acknowledged. But a node that it does not hear any more, it gives up, without the node's knowledge. So a node limits itself:
 what it was given ends `hold` after the *sending* of the last request that the server has answered. When may the winner begin?
 Rights of the other that are left:
 
 * those of the common view: they end by themselves, at `free_us` (the engine says when);
-* those of a vote that he had before. It ends `hold` after a request that the server had answered before it gave the vote to us.
+* those of a vote that it had before. It ends `hold` after a request that the server had answered before it gave the vote to us.
 
 Nobody can have had the vote before us where the server has known of the common view through the very connection on which it now
 gives us its first decision: as long as it knew us there, it could not count the other as alone. Then the first rule suffices
@@ -23,11 +20,6 @@ earlier than that after it was told. (The server notices a dead node after one a
 view's rights end by then.)
 
 Not covered: two servers that do not know of each other, clocks whose rates differ by more than a hundredth.
-
-A client of corosync-qnetd (model: net of corosync-qdevice(8)), without IO.
-
-Owns: the messages (qnetd_messages.py), the connection's life and what the server's vote is worth. Does not
-own: when a vote is needed and what it does to quorum (../third_vote.py), sockets and TLS (runtime/engine/qnetd_connection.py).
 """
 
 from __future__ import annotations
@@ -36,7 +28,7 @@ from standfast.base.assumptions import over_everywhere_us
 from standfast.base.dataclass import dataclass
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S
-from standfast.base.report import Report, Tell, notice, warning
+from standfast.base.report import Tell, notice, warning
 from standfast.engine.engine_contract import DeviceStatus
 from standfast.engine.engine_effects import ThirdVoteAnswer
 from standfast.engine.qnetd_messages import LOWEST, Answer, Heuristics, Vote
@@ -128,9 +120,7 @@ ClientEffect = Connect | Encrypt | Send | Disconnect | SetTimer | Tell | ThirdVo
 
 
 class QnetdClient:
-    """See the module.
-
-    Invariants (`check`): a vote that is held ends no later than `hold` after an answered request was sent; together with the
+    """Invariants: a vote that is held ends no later than `hold` after an answered request was sent; together with the
     peer none is held; once begun, there is a connection, or a time for the next.
     """
 
@@ -172,17 +162,17 @@ class QnetdClient:
 
         self._out: list[ClientEffect] = []
 
-    # ---- input and output --------------------------------------------------------------------------------------------
-
     def step(self, now_us: int, event: ClientInput) -> tuple[ClientEffect, ...]:
-        """Apply one event; returns the effects in order. `now_us` never goes back."""
         self._now_us = now_us
         self._lapse()  # this node's own limit comes before anything that the event may bring
         try:
             self._take(event)
             if self._session is not None:
                 self._session.due(now_us, is_urgent=self._is_undecided)
-                self._flush()
+                if data := self._session.take():
+                    self._out.append(Send(data))
+                    if self._session.stage is Stage.ENCRYPTING:
+                        self._out.append(Encrypt())
         except Over as over:
             self._out.append(Disconnect())
             self._ended(over.reason, over.remedy)
@@ -207,16 +197,6 @@ class QnetdClient:
                 self._received(data)
             case Broken(reason, remedy):
                 self._ended(reason, remedy)
-            case TimerFired():
-                pass
-
-    def _flush(self) -> None:
-        assert self._session is not None
-        data = self._session.take()
-        if data:
-            self._out.append(Send(data))
-        if self._session.stage is Stage.ENCRYPTING and data:
-            self._out.append(Encrypt())
 
     def check(self) -> None:
         assert self._until_us <= self._now_us + self._hold_us
@@ -253,7 +233,7 @@ class QnetdClient:
         if self._session is not None:
             self._session.tell(self._now_us, event.view, self._heuristics)
         else:
-            self._answer(0, 0, f"{self._server} does not answer: {self._fault or 'no connection yet'}")
+            self._out.append(ThirdVoteAnswer(0, 0, f"{self._server} does not answer: {self._fault or 'no connection yet'}"))
 
     def _was_never_alone(self, free_us: int | None) -> bool:
         """Whether the peer can have had no vote since the common view began. One that had left it before the server knew of it
@@ -267,7 +247,7 @@ class QnetdClient:
 
     @property
     def _heuristics(self) -> Heuristics:
-        """Between equals, whoever serves goes on serving: his checks count as passed, the other's as none."""
+        """Between equals, whoever serves goes on serving: its checks count as passed, the other's as none."""
         serves = self._is_alone and self._now_us < max(self._until_us, self._serves_until_us)
         return Heuristics.PASSED if serves else Heuristics.UNDEFINED
 
@@ -288,17 +268,13 @@ class QnetdClient:
             self._fault = ""
             if self._faults:
                 self._faults.clear()
-                self._tell(notice("quorum.device-back", f"{self._server} answers"))
-            self._mind_age(self._session)
+                self._out.append(Tell(notice("quorum.device-back", f"{self._server} answers")))
+            if self._session.is_old and not self._is_age_told:
+                self._is_age_told = True
+                slow = "it notices a dead node after 10 to 20 s, and only then the other takes over"
+                what, remedy = f"{self._server} is older than 3.0.1: {slow}", "install corosync-qnetd 3.0.1 or newer there"
+                self._out.append(Tell(warning("quorum.device-old", what, "", remedy)))
         self._renew()
-
-    def _mind_age(self, session: Session) -> None:
-        if session.is_old and not self._is_age_told:
-            self._is_age_told = True
-            what = (
-                f"{self._server} is older than 3.0.1: it notices a dead node after 10 to 20 s, and only then the other takes over"
-            )
-            self._tell(warning("quorum.device-old", what, "", "install corosync-qnetd 3.0.1 or newer there"))
 
     def _voted(self, answer: Answer, view: Membership) -> None:
         if self._common_us is None and is_common(answer, view):
@@ -318,7 +294,7 @@ class QnetdClient:
             self._told = "won"
             wait_ms = max(0, self._from_us - self._now_us) // US_PER_MS
             why = f"it may begin in {wait_ms} ms, when the peer has surely let go"
-            self._tell(notice("quorum.device-won", f"the vote of {self._server} is for this node", why))
+            self._out.append(Tell(notice("quorum.device-won", f"the vote of {self._server} is for this node", why)))
 
     @property
     def _limit_us(self) -> int:
@@ -335,26 +311,25 @@ class QnetdClient:
             if not self._until_us:
                 self._won()
             self._until_us = max(self._until_us, self._limit_us)
-            self._answer(self._until_us, self._from_us, f"{self._server} votes for this node", is_first=self._is_first)
+            self._out.append(
+                ThirdVoteAnswer(self._until_us, self._from_us, f"{self._server} votes for this node", is_first=self._is_first)
+            )
         elif self._is_undecided and self._is_first and not self._until_us and self._session.answered_us is not None:
             until_us = self._session.answered_us + GRACE_US
-            self._answer(until_us, until_us, f"{self._server} has not decided yet", is_first=True)
+            self._out.append(ThirdVoteAnswer(until_us, until_us, f"{self._server} has not decided yet", is_first=True))
 
     def _lost(self, reason: str) -> None:
         self._until_us = self._from_us = self._serves_until_us = 0
         self._is_first = False
-        self._answer(0, 0, f"{self._server}: {reason}", is_lost=True)
+        self._out.append(ThirdVoteAnswer(0, 0, f"{self._server}: {reason}", is_lost=True))
         if self._told != "lost":
             self._told = "lost"
             what = f"{self._server} does not vote for this node"
-            self._tell(warning("quorum.device-lost", what, reason, "look for what parts this node from its peer"))
+            self._out.append(Tell(warning("quorum.device-lost", what, reason, "look for what parts this node from its peer")))
 
     def _lapse(self) -> None:
         if self._until_us and self._now_us >= self._until_us:
             self._lost(f"no answer for {self._hold_us / US_PER_S:g} s")
-
-    def _answer(self, until_us: int, from_us: int, reason: str, *, is_first: bool = False, is_lost: bool = False) -> None:
-        self._out.append(ThirdVoteAnswer(until_us, from_us, reason, is_first=is_first, is_lost=is_lost))
 
     # ---- the connection ----------------------------------------------------------------------------------------------
 
@@ -368,11 +343,13 @@ class QnetdClient:
         self._again_us = min(self._again_us * 2, AGAIN_US_MAX)
         self._fault = reason
         if self._is_alone and not self._until_us:
-            self._answer(0, 0, f"{self._server} does not answer: {reason}")
+            self._out.append(ThirdVoteAnswer(0, 0, f"{self._server} does not answer: {reason}"))
         if reason not in self._faults and len(self._faults) < FAULTS_MAX:
             self._faults.append(reason)
             remedy = remedy or "look whether corosync-qnetd runs there, and whether its port (5403/tcp) is open"
-            self._tell(warning("quorum.device-unanswered", f"{self._server} cannot be asked for its vote", reason, remedy))
+            self._out.append(
+                Tell(warning("quorum.device-unanswered", f"{self._server} cannot be asked for its vote", reason, remedy))
+            )
 
     def _go_on(self) -> None:
         if self._view is None:
@@ -388,11 +365,7 @@ class QnetdClient:
         if times:
             self._out.append(SetTimer(max(self._now_us, min(times))))
 
-    def _tell(self, report: Report) -> None:
-        self._out.append(Tell(report))
-
     def status(self, host: str, port: int) -> DeviceStatus:
-        """For people."""
         session = self._session
         is_up = session is not None and session.stage is Stage.UP
         return DeviceStatus(

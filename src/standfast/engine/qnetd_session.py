@@ -1,8 +1,5 @@
 """One connection to corosync-qnetd, from the first message to its end.
 
-Owns: the order of the messages, TLS or not, which requests were answered, and whether the server still lives. Does not own:
-what its vote is worth and when to connect again (qnetd_client.py).
-
     OPENED --PREINIT--> greeted --STARTTLS, TLS--> or at once --INIT--> introduced --node lists--> UP, with an echo every second
 
 Raises Over, with the reason, as soon as the connection is of no use any more.
@@ -80,26 +77,9 @@ class Membership:
 
 
 class Session:
-    """See the module.
-
-    Invariants (`check`): at most AWAITED_MAX requests are remembered; `answered_us` is the sending time of a request that the
+    """Invariants: at most AWAITED_MAX requests are remembered; `answered_us` is the sending time of a request that the
     server has answered, so the server was there at that time or later.
     """
-
-    __slots__ = (
-        "_awaited",
-        "_configured",
-        "_echo_us",
-        "_heard_us",
-        "_identity",
-        "_number",
-        "_out",
-        "_stream",
-        "answered_us",
-        "is_encrypted",
-        "is_old",
-        "stage",
-    )
 
     def __init__(self, now_us: int, identity: Identity) -> None:
         self._identity = identity
@@ -120,7 +100,6 @@ class Session:
     # ---- what goes out -----------------------------------------------------------------------------------------------
 
     def take(self) -> bytes:
-        """What has to be sent now."""
         data = b"".join(self._out)
         self._out.clear()
         return data
@@ -227,7 +206,6 @@ class Session:
 
     @property
     def next_us(self) -> int:
-        """When `due` has something to do."""
         return min(self._silent_us, self._echo_us) if self.stage is Stage.UP else self._silent_us
 
     def check(self) -> None:

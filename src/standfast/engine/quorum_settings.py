@@ -1,14 +1,6 @@
-"""The settings of quorum, and what is kept and sent of votes.
+"""The settings of quorum, and what is sent and kept of votes.
 
-The quorum section as values, and what votequorum makes of settings that contradict each other.
-
-Owns: defaults, the rules between settings (exec/votequorum.c, votequorum_readconfig). Does not own: reading corosync.conf.
-
-What nodes tell each other about votes at each view, what a node keeps on disk, and the bytes of both.
-
-Owns: two small formats. Does not own: when they are sent or written.
-
-What quorum keeps across restarts, in the engine's state folder. Owns: the file's name, and its reading.
+Settings that contradict each other are resolved as in corosync (exec/votequorum.c, votequorum_readconfig).
 """
 
 from __future__ import annotations
@@ -72,13 +64,8 @@ def resolve(settings: QuorumSettings, votes_by_node: Mapping[NodeId, int]) -> tu
     device_votes = votes_of_device(settings, len(votes_by_node))
     configured = settings.expected_votes or sum(votes_by_node.values()) + device_votes
     if not 0 < configured <= VOTES_MAX:
-        raise Refused(
-            error(
-                "quorum.no-votes",
-                f"{configured} expected votes are not 1 .. {VOTES_MAX}",
-                remedy="set nodelist or quorum.expected_votes in corosync.conf",
-            )
-        )
+        what = f"{configured} expected votes are not 1 .. {VOTES_MAX}"
+        raise Refused(error("quorum.no-votes", what, remedy="set nodelist or quorum.expected_votes in corosync.conf"))
 
     rules = Rules(
         expected_votes=configured,
@@ -91,86 +78,40 @@ def resolve(settings: QuorumSettings, votes_by_node: Mapping[NodeId, int]) -> tu
         tracks_expected_votes=settings.expected_votes_tracking or settings.allow_downscale,
         device_votes=device_votes,
     )
+    return _without_contradictions(rules, votes_by_node)
+
+
+def _without_contradictions(rules: Rules, votes_by_node: Mapping[NodeId, int]) -> tuple[Rules, tuple[Report, ...]]:
     reports: list[Report] = []
-    rules = _beside_device(rules, reports)
-    rules = _without_two_node(rules, reports)
-    rules = _without_odd_tie_breaker(rules, sum(votes_by_node.values()), reports)
-    rules = _without_heavy_last_man(rules, votes_by_node, reports)
+    if rules.device_votes:  # it decides instead: votequorum drops two_node, and refuses the other two
+        others = {"auto_tie_breaker": rules.tie_breaker is not None, "last_man_standing": rules.last_man_standing}
+        if names := " and ".join(name for name, is_set in others.items() if is_set):
+            remedy = f"remove {names} from quorum {{ }} in corosync.conf"
+            reports.append(warning("quorum.beside-device", f"{names} switched off", "a quorum device decides instead", remedy))
+        rules = replace(rules, two_node=False, tie_breaker=None, last_man_standing=False)
+
+    if rules.two_node and rules.tie_breaker is not None:
+        why = "auto_tie_breaker decides an even split, and the two exclude each other"
+        remedy = "remove one of the two from quorum { } in corosync.conf"
+        reports.append(warning("quorum.two-node-off", "two_node is switched off", why, remedy))
+        rules = replace(rules, two_node=False)  # wait_for_all was derived from it before, and stays, as in corosync
+
+    node_votes = sum(votes_by_node.values())
+    if rules.tie_breaker is not None and not rules.wait_for_all and node_votes % 2:
+        if rules.last_man_standing:
+            what = "auto_tie_breaker and last_man_standing cannot be had together with an odd number of votes"
+            raise Refused(error("quorum.tie-breaker-last-man", what, remedy="remove last_man_standing and set wait_for_all: 1"))
+        why = f"the nodes have {node_votes} votes, an odd number, and wait_for_all is not set"
+        remedy = "set wait_for_all: 1 in quorum { } of corosync.conf"
+        reports.append(warning("quorum.tie-breaker-off", "auto_tie_breaker is switched off", why, remedy))
+        rules = replace(rules, tie_breaker=None)
+
+    if rules.last_man_standing and max(votes_by_node.values(), default=1) > 1:
+        why = "it counts nodes, and a node has more than one vote"
+        remedy = "set quorum_votes: 1 for all nodes, or remove last_man_standing"
+        reports.append(warning("quorum.last-man-off", "last_man_standing is switched off", why, remedy))
+        rules = replace(rules, last_man_standing=False)
     return rules, tuple(reports)
-
-
-def _beside_device(rules: Rules, reports: list[Report]) -> Rules:
-    """A device decides what these would decide without it (votequorum refuses the last two, and drops the first)."""
-    others = [
-        name
-        for name, is_set in (
-            ("auto_tie_breaker", rules.tie_breaker is not None),
-            ("last_man_standing", rules.last_man_standing),
-        )
-        if is_set
-    ]
-    if not rules.device_votes:
-        return rules
-    if others:
-        names = " and ".join(others)
-        remedy = f"remove {names} from quorum {{ }} in corosync.conf"
-        reports.append(warning("quorum.beside-device", f"{names} switched off", "a quorum device decides instead", remedy))
-    return replace(rules, two_node=False, tie_breaker=None, last_man_standing=False)
-
-
-def _without_two_node(rules: Rules, reports: list[Report]) -> Rules:
-    if not rules.two_node or rules.tie_breaker is None:
-        return rules
-    # wait_for_all was derived from two_node before, and stays: corosync does these two in this order.
-    reports.append(
-        warning(
-            "quorum.two-node-off",
-            "two_node is switched off",
-            "auto_tie_breaker decides an even split, and the two exclude each other",
-            "remove one of the two from quorum { } in corosync.conf",
-        )
-    )
-    return replace(rules, two_node=False)
-
-
-def _without_odd_tie_breaker(rules: Rules, node_votes: int, reports: list[Report]) -> Rules:
-    if rules.tie_breaker is None or rules.wait_for_all or node_votes % 2 == 0:
-        return rules
-    if rules.last_man_standing:
-        raise Refused(
-            error(
-                "quorum.tie-breaker-last-man",
-                "auto_tie_breaker and last_man_standing cannot be had together with an odd number of votes",
-                remedy="remove last_man_standing and set wait_for_all: 1",
-            )
-        )
-
-    reports.append(
-        warning(
-            "quorum.tie-breaker-off",
-            "auto_tie_breaker is switched off",
-            f"the nodes have {node_votes} votes, an odd number, and wait_for_all is not set",
-            "set wait_for_all: 1 in quorum { } of corosync.conf",
-        )
-    )
-    return replace(rules, tie_breaker=None)
-
-
-def _without_heavy_last_man(rules: Rules, votes_by_node: Mapping[NodeId, int], reports: list[Report]) -> Rules:
-    if not rules.last_man_standing or max(votes_by_node.values(), default=1) <= 1:
-        return rules
-    reports.append(
-        warning(
-            "quorum.last-man-off",
-            "last_man_standing is switched off",
-            "it counts nodes, and a node has more than one vote",
-            "set quorum_votes: 1 for all nodes, or remove last_man_standing",
-        )
-    )
-    return replace(rules, last_man_standing=False)
-
-
-# ---- vote messages ---------------------------------------------------------------------------------------------------
 
 
 _QUORATE = 1
@@ -179,6 +120,7 @@ _WAITING = 4
 _FLAGS = _QUORATE | _LEAVING | _WAITING
 """The bits that corosync's nodeinfo message has for the same things (NODE_FLAGS_*)."""
 
+QUORUM_FILE = "quorum"
 _REMEMBERED_VERSION = 1
 
 
@@ -223,7 +165,6 @@ class Remembered:
 
 
 def write_remembered(remembered: Remembered) -> bytes:
-    """The bytes for the disk."""
     return Writer().u8(_REMEMBERED_VERSION).u32(remembered.highest_expected_votes).done()
 
 
@@ -238,12 +179,6 @@ def read_remembered(data: bytes) -> Remembered:
     return remembered
 
 
-# ---- quorum state file -----------------------------------------------------------------------------------------------
-
-
-QUORUM_FILE = "quorum"
-
-
 def read_quorum(data: bytes | None) -> Remembered | None:
     """What an earlier incarnation stored; None where there is none. Raises Refused where it is damaged."""
     if data is None:
@@ -251,11 +186,6 @@ def read_quorum(data: bytes | None) -> Remembered | None:
     try:
         return read_remembered(data)
     except Malformed as bad:
-        raise Refused(
-            error(
-                "engine.quorum-unreadable",
-                f"the file {QUORUM_FILE} of the engine's state folder is damaged",
-                str(bad),
-                "remove it if the votes in corosync.conf are those that hold",
-            )
-        ) from None
+        what = f"the file {QUORUM_FILE} of the engine's state folder is damaged"
+        remedy = "remove it if the votes in corosync.conf are those that hold"
+        raise Refused(error("engine.quorum-unreadable", what, str(bad), remedy)) from None

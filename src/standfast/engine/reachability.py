@@ -1,30 +1,18 @@
-"""Rows: whom each incarnation hears and which view it is in, spread by gossip until all connected nodes know the same.
+"""The reachability table: which node hears which, and so which nodes should form a view.
 
-Owns: the newest row of each incarnation, the digest by which two nodes see that they know different things.
-Does not own: when to gossip, what to conclude (reachability.py).
+Each incarnation has a row: whom it hears, and which view it is in. Gossip spreads the rows until all connected nodes have the
+same table, which they see by its digest. Only rows that can be reached from this node by hearing are kept (its own, the rows of
+those in it, and so on), so a dead node's last row is dropped as soon as no row names it. A node that this one hears, and that has
+sent its own row, is the only source for that row: one member cannot exclude another by false rows. Incarnations are bounded, so
+that invented ones fill no table and no packet.
 
-Only rows that can be reached from this node by hearing (this node's row, the rows of those in it, and so on) are kept: a dead
-node's last row is dropped as soon as no row names it as heard. A node that this one hears, and that has sent its own row, is the
-only source for that row: one member cannot exclude another by false rows. Incarnations are bounded, so that invented ones fill no
-table and no packet.
-
-Which nodes should form a view, and who has accepted the proposal for it.
-
-Which nodes form a view when not all hear all: a partition of the nodes into cliques.
-
-Owns: the choice, as a function of who hears whom alone. Does not own: how that is known.
-
-The best clique is the one with most votes, then most nodes, then most nodes that are together in a view already, then the lowest
-ids; it is removed, and the rest is divided in the same way. Every node that knows the same rows comes to the same partition, and
-as long as the fault does not change the partition does not: so a constant partial cut (A-B and B-C up, A-C down) gives one stable
-view, where Totem flaps without end (corosync issues #750, #760, #659).
+When not all hear all, the nodes are partitioned into cliques. The best clique has most votes, then most nodes, then most nodes
+that are together in a view already, then the lowest ids. It is removed, and the rest is divided in the same way. Every node with
+the same table comes to the same partition, which lasts as long as the fault does. So a constant partial cut (A-B and B-C up, A-C
+down) gives one stable view, where Totem flaps without end (corosync issues #750, #760, #659).
 
     A ---- B ---- C        {A B} {C}       two votes each way: {A B} has the lower ids
     A ---- B ---- C        {B C} {A}       the same, while B and C are together in a view already
-
-A proposal for a view, as its coordinator keeps it: who has accepted, from where, and what they still lack.
-
-Owns: the cut of each view that ends. Does not own: sending, time beyond its own age.
 """
 
 from __future__ import annotations
@@ -39,10 +27,7 @@ from standfast.engine.packet_format import NO_VIEW, ROWS_MAX, Gossip, Incarnatio
 
 
 class ReachabilityTable:
-    """The rows that this node knows, its own included.
-
-    Invariants: one row per incarnation; `digest` is that of the rows; every kept row can be reached from this node's.
-    """
+    """Invariants: one row per incarnation; `digest` is that of the table; every row can be reached from this node's."""
 
     def __init__(self, me: Incarnation, votes: Mapping[NodeId, int]) -> None:
         self.me = me
@@ -80,7 +65,6 @@ class ReachabilityTable:
         return True
 
     def enter(self, view: ViewId, members: tuple[Incarnation, ...]) -> None:
-        """This node is in another view now."""
         mine = self._table[self.me]
         self._table[self.me] = ReachabilityRow(self.me, mine.version + 1, mine.hears, view, members)
         self._prune()  # the members may be incarnations that no row has named before: what is sent must still fit
@@ -140,7 +124,6 @@ class ReachabilityTable:
         return True
 
     def gossip(self) -> Gossip:
-        """All rows, to send."""
         return Gossip(tuple(self._table[life] for life in sorted(self._table)))
 
     def target(self) -> tuple[Incarnation, ...]:
@@ -200,10 +183,8 @@ class ReachabilityTable:
         assert all(life == row.life for life, row in self._table.items())
         assert self.written == write_record(self.gossip())
         assert self.digest == zlib.crc32(self.written)
-        assert (
-            len(self._table) == 1
-            or len({life for r in self._table.values() for life in (r.life, *r.hears, *r.members)}) <= ROWS_MAX
-        )
+        named = {life for row in self._table.values() for life in (row.life, *row.hears, *row.members)}
+        assert len(self._table) == 1 or len(named) <= ROWS_MAX
 
 
 def _hearing(rows: Mapping[Incarnation, ReachabilityRow]) -> dict[Incarnation, tuple[Incarnation, ...]]:

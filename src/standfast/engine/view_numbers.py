@@ -1,7 +1,4 @@
-"""View numbers that were never used before, across restarts: a block of them is made durable before the first is shown.
-
-Owns: the file's format and the reservation. Does not own: which node gives numbers.
-"""
+"""View numbers that were never used before, across restarts: a block of them is made durable before the first is shown."""
 
 from __future__ import annotations
 
@@ -23,8 +20,6 @@ went back to it would see nobody, and of two that may go on alone both would run
 class ViewNumbers:
     """Invariant: `seq`, the highest that was shown or may have been, is at most `limit`, and `limit` is on the disk (once the
     effects are performed in order)."""
-
-    __slots__ = ("_persist", "limit", "seq")
 
     def __init__(self, remembered: bytes | None, persist: Callable[[str, bytes], None]) -> None:
         """`remembered` is what SEQ_FILE held. Raises Refused when it cannot be read: better no node than a repeated number."""
@@ -66,11 +61,7 @@ def read_seq(data: bytes | None) -> int:
     is_whole = number.isdigit() and len(number) < 20 and (level.isdigit() or not level)
     if is_whole and write_seq(int(number)) == f"{text}\n".encode():
         return int(number)
-    raise Refused(
-        error(
-            "engine.view-seq-unreadable",
-            f"the file {SEQ_FILE} of the engine's state folder is damaged",
-            "it keeps view numbers from being used twice, so this node does not start without it",
-            "stop the cluster on all nodes, remove the file on this one, start them again",
-        )
-    )
+    what = f"the file {SEQ_FILE} of the engine's state folder is damaged"
+    why = "it keeps view numbers from being used twice, so this node does not start without it"
+    remedy = "stop the cluster on all nodes, remove the file on this one, start them again"
+    raise Refused(error("engine.view-seq-unreadable", what, why, remedy))

@@ -1,7 +1,4 @@
-"""Votequorum's decision: views and votes in, quorate or not out.
-
-Owns: the arithmetic of corosync's exec/votequorum.c, with its state (so it is a class and no function).
-Does not own: views, time, disk, quorum devices.
+"""Votequorum's decision (corosync, exec/votequorum.c) without IO: views and votes in, quorate or not out, and why.
 
     total = votes of the members
     E     = highest expected votes that a member uses
@@ -12,30 +9,8 @@ Does not own: views, time, disk, quorum devices.
               or exactly half of the expected votes, and the tie-breaker is here, and the other half can't have Q
               but not while wait_for_all waits for total == expected
 
-What may lower Q: joining a quorate partition that uses less, an operator's expected_votes or votes, last_man_standing after
-its window, an orderly leave with allow_downscale.
-
-Votequorum's arithmetic (corosync, exec/votequorum.c) without IO.
-
-Owns: votes, expected votes, two_node, wait_for_all, last_man_standing, auto_tie_breaker, and the sentence that gives the reason.
-Does not own: views, devices' connections.
-
-The interface (settings and formats are in quorum_settings.py), without IO:
-
-    VoteQuorum(settings: QuorumSettings, local: NodeId, votes_by_node: Mapping[NodeId, int], remembered: Remembered | None)
-        raises Refused where corosync would not start; votequorum.reports names what was switched off
-    votequorum.installed(now_us, members: tuple[NodeId, ...], peer_states: Mapping[NodeId, PeerVotes]) -> Quorum
-    votequorum.elapsed(now_us) -> Quorum | None          last_man_standing's window; `next_us`: when to call
-    votequorum.refusal(verb, node, value) -> Report | None    call it on the operator's node, before the order is sent
-    votequorum.adjust(verb, node, value) -> Quorum       expected_votes, votes, cancel_wait_for_all; never raises
-    votequorum.announce() -> PeerVotes                   this node's votes, sent to the others at each view
-    votequorum.remember() -> Remembered                  the highest expected votes, persisted by the engine
-    votequorum.current -> Quorum
-    write_peer_votes / read_peer_votes(Reader), write_remembered / read_remembered: their bytes
-
-Why a partition may act or may not, and what to do where it may not.
-
-Owns: the texts. Does not own: the decision; the caller gives the rule that decided.
+What may lower Q: joining a quorate partition that uses less, an operator's expected_votes or votes, last_man_standing after its
+window, an orderly leave with allow_downscale.
 """
 
 from __future__ import annotations
@@ -43,7 +18,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from copy import deepcopy
 from dataclasses import replace
-from enum import Enum, StrEnum, auto
+from enum import Enum, auto
 
 from standfast.base.ids import US_PER_MS, NodeId, name_of
 from standfast.base.report import Refused, Report, error, warning
@@ -52,24 +27,30 @@ from standfast.engine.engine_protocols import ConfirmedMembership
 from standfast.engine.quorum_settings import VOTES_MAX, PeerVotes, QuorumSettings, Remembered, resolve
 
 
-class _State(Enum):
+class _NodeState(Enum):
     MEMBER = auto()
     LEAVING = auto()
     DEAD = auto()
 
 
+class _Rule(Enum):
+    """The rule that decided."""
+
+    MAJORITY = auto()
+    WAIT_FOR_ALL = auto()
+    AUTO_TIE_BREAKER = auto()
+
+
 class _Node:
     """A node that was a member at some time. `told` is its last announcement."""
-
-    __slots__ = ("expected_votes", "state", "told", "votes")
 
     def __init__(self, votes: int, expected_votes: int) -> None:
         self.votes = votes
         self.expected_votes = expected_votes
-        self.state = _State.MEMBER
+        self.state = _NodeState.MEMBER
         self.told: PeerVotes | None = None
 
-    def seen(self) -> tuple[int, int, _State, PeerVotes | None]:
+    def seen(self) -> tuple[int, int, _NodeState, PeerVotes | None]:
         return self.votes, self.expected_votes, self.state, self.told
 
 
@@ -110,7 +91,7 @@ class VoteQuorum:
         self._needed = 0
         self._quorate = False
         self._waiting = self._rules.wait_for_all
-        self._rule = Rule.MAJORITY
+        self._rule = _Rule.MAJORITY
 
         self._lowest: NodeId | None = None  # of the last view that had a majority; a node that never saw one breaks no tie
         self._highest: NodeId | None = None
@@ -129,25 +110,28 @@ class VoteQuorum:
     def current(self) -> Quorum:
         """The present quorum; before the first view, that of a node alone."""
         votes, _ = self._total()
-        absent = [node for node in self._configured if node not in self._members and node != self.local]
-        return Quorum(
-            quorate=self._quorate,
-            votes=votes,
-            votes_needed=self._needed,
-            expected_votes=self._us.expected_votes,
-            reason=self._device_reason
-            + sentence(
-                self._rule,
-                quorate=self._quorate,
-                votes=votes,
-                needed=self._needed,
-                expected=self._us.expected_votes,
-                two_node=self._rules.two_node,
-                absent=tuple(name_of(node, self._names) for node in absent),
-                shrinks=self.next_us is not None,
-            ),
-            flags=self._flags(),
-        )
+        reason = self._device_reason + self._reason(votes)
+        return Quorum(self._quorate, votes, self._needed, self._us.expected_votes, reason, self._flags())
+
+    def _reason(self, votes: int) -> str:
+        """Why this partition may act or may not, for people."""
+        absent = [name_of(node, self._names) for node in self._configured if node not in self._members and node != self.local]
+        here, needed = f"{votes} of {self._us.expected_votes} votes", self._needed
+        if self._rule is _Rule.WAIT_FOR_ALL:
+            missing = f"; not here: {', '.join(absent)}" if absent else ""
+            return f"{here}: waiting for all nodes since the start or the loss of quorum (wait_for_all){missing}"
+        counted = f"{here}, {needed} needed"
+        if self._rule is _Rule.AUTO_TIE_BREAKER:
+            return f"{counted}: exactly half, and the tie-breaker's half is here (auto_tie_breaker)"
+        if self._quorate:
+            by = " (two_node: either of two nodes may go on alone)" if self._rules.two_node and needed == 1 else ""
+            soon = "; last_man_standing is about to lower the need" if self.next_us is not None and needed > 1 else ""
+            return f"{counted}: quorate{by}{soon}"
+        if not absent:
+            return f"{counted}: not quorate, although every node of the nodelist is here"
+        if len(absent) == 1:
+            return f"{counted}: quorate only with {absent[0]}"
+        return f"{counted}: quorate only with {needed - votes} more from {', '.join(absent)}"
 
     @property
     def lack(self) -> Report | None:
@@ -155,7 +139,7 @@ class VoteQuorum:
         if self._quorate or not self._members:
             return None
         absent = tuple(name_of(node, self._names) for node in self._configured if node not in self._members)
-        return lack_of_quorum(self.current.reason, absent, self._total()[0], waits_for_all=self._rule is Rule.WAIT_FOR_ALL)
+        return lack_of_quorum(self.current.reason, absent, self._total()[0], waits_for_all=self._rule is _Rule.WAIT_FOR_ALL)
 
     def announce(self) -> PeerVotes:
         """What this node announces at each view, before the others' announcements have come."""
@@ -196,7 +180,6 @@ class VoteQuorum:
 
     @property
     def has_device(self) -> bool:
-        """Whether a quorum device has votes."""
         return self._rules.device_votes > 0
 
     def device(self, *, votes: bool, reason: str) -> Quorum:
@@ -225,20 +208,17 @@ class VoteQuorum:
         told = {self.local: self.announce(), **peer_states}
         left = [node for node in self._members if node not in members]
         for node in left:
-            self._nodes[node].state = _State.DEAD
+            self._nodes[node].state = _NodeState.DEAD
         self._maybe_open_window(now_us, members, someone_left=bool(left))
         self._previous, self._members = self._members, tuple(sorted(members))
         for node in self._members:
-            self._told(node, told.get(node) or self._unannounced(node))
+            self._told(node, told.get(node) or PeerVotes(self._configured.get(node, 1), self._us.expected_votes))
         for node in sorted(told):
             # Last, because the members announced their expected votes before they knew of the leave.
             if self._rules.allow_downscale and node not in members and told[node].is_leaving:
                 self._told(node, told[node])
         self._recalculate()
         return self.current
-
-    def _unannounced(self, node: NodeId) -> PeerVotes:
-        return PeerVotes(self._configured.get(node, 1), self._us.expected_votes)
 
     def _maybe_open_window(self, now_us: int, members: tuple[NodeId, ...], *, someone_left: bool) -> None:
         """last_man_standing (votequorum_sync_init)."""
@@ -258,7 +238,7 @@ class VoteQuorum:
         entry.told = told
         entry.votes = told.votes
         leaves = told.is_leaving and self._rules.allow_downscale
-        entry.state = _State.LEAVING if leaves else _State.MEMBER
+        entry.state = _NodeState.LEAVING if leaves else _NodeState.MEMBER
         joins_quorate = told.is_quorate and not self._quorate
         if joins_quorate:
             self._us.expected_votes = told.expected_votes
@@ -319,11 +299,8 @@ class VoteQuorum:
         if not total <= value <= VOTES_MAX:
             return error("quorum.expected-votes", f"expected votes {value} are less than the {total} votes that are here")
         if self._quorate and self._arithmetic(value, may_decrease=True, is_downscale=False) > total:
-            return error(
-                "quorum.expected-votes",
-                f"expected votes {value} would cost this partition its quorum: it has {total} votes",
-                remedy=f"set at most {max(total, 2 * total - 1)}",
-            )
+            what = f"expected votes {value} would cost this partition its quorum: it has {total} votes"
+            return error("quorum.expected-votes", what, remedy=f"set at most {max(total, 2 * total - 1)}")
         return None
 
     def _refuses_votes(self, node: NodeId, value: int) -> Report | None:
@@ -380,10 +357,10 @@ class VoteQuorum:
     # ---- arithmetic -----------------------------------------------------------------------------------------------
 
     def _is_member(self, node: NodeId | None) -> bool:
-        return node is not None and node in self._nodes and self._nodes[node].state is _State.MEMBER
+        return node is not None and node in self._nodes and self._nodes[node].state is _NodeState.MEMBER
 
     def _member_nodes(self) -> list[_Node]:
-        return [entry for entry in self._nodes.values() if entry.state is _State.MEMBER]
+        return [entry for entry in self._nodes.values() if entry.state is _NodeState.MEMBER]
 
     def _total(self) -> tuple[int, int]:
         """Votes and number of the members."""
@@ -424,18 +401,18 @@ class VoteQuorum:
                 is_whole = all(self._is_member(node) for node in self._configured)
             if not is_whole:
                 assert not self._quorate
-                self._rule = Rule.WAIT_FOR_ALL
+                self._rule = _Rule.WAIT_FOR_ALL
                 return
             self._waiting = False
 
-        self._rule = Rule.MAJORITY
+        self._rule = _Rule.MAJORITY
         quorate = total >= self._needed
         if quorate:
-            members = [node for node, entry in self._nodes.items() if entry.state is _State.MEMBER]
+            members = [node for node, entry in self._nodes.items() if entry.state is _NodeState.MEMBER]
             self._lowest, self._highest = min(members), max(members)
         elif self._wins_tie(total):
             quorate = True
-            self._rule = Rule.AUTO_TIE_BREAKER
+            self._rule = _Rule.AUTO_TIE_BREAKER
 
         self._quorate = quorate
         if self._rules.wait_for_all and not self._rules.device_votes:
@@ -471,11 +448,8 @@ def leaving(told: PeerVotes) -> PeerVotes:
     return replace(told, is_leaving=True)
 
 
-# ---- quorum reasons --------------------------------------------------------------------------------------------------
-
-
 def lack_of_quorum(reason: str, absent: tuple[str, ...], votes: int, *, waits_for_all: bool) -> Report:
-    """What somebody is told who finds his services stopped: why, what to type, and when not to."""
+    """What somebody is told who finds the services stopped: why, what to type, and when not to."""
     missing = " and ".join(absent)
     start = f"start {missing}: crm cluster start there" if absent else "corosync-quorumtool -s counts the votes"
     what = "this node has no quorum"
@@ -485,41 +459,3 @@ def lack_of_quorum(reason: str, absent: tuple[str, ...], votes: int, *, waits_fo
     danger = f"if {missing} ran all the same, both sides would serve the same addresses and change the same data"
     remedy = f"{start}. Only if that is surely off, and will not come back soon: {override} here; {danger}"
     return warning("quorum.none", what, reason, remedy)
-
-
-class Rule(StrEnum):
-    """The rule that decided."""
-
-    MAJORITY = "majority"
-    WAIT_FOR_ALL = "wait_for_all"
-    AUTO_TIE_BREAKER = "auto_tie_breaker"
-
-
-def sentence(
-    rule: Rule,
-    *,
-    quorate: bool,
-    votes: int,
-    needed: int,
-    expected: int,
-    two_node: bool,
-    absent: tuple[str, ...],
-    shrinks: bool,
-) -> str:
-    """`absent` are the names of those of the nodelist that are not here; `shrinks`: last_man_standing's window is open."""
-    counted = f"{votes} of {expected} votes, {needed} needed"
-    if rule is Rule.WAIT_FOR_ALL:
-        missing = f"; not here: {', '.join(absent)}" if absent else ""
-        return f"{votes} of {expected} votes: waiting for all nodes since the start or the loss of quorum (wait_for_all){missing}"
-    if rule is Rule.AUTO_TIE_BREAKER:
-        return f"{counted}: exactly half, and the tie-breaker's half is here (auto_tie_breaker)"
-    if quorate:
-        by = " (two_node: either of two nodes may go on alone)" if two_node and needed == 1 else ""
-        soon = "; last_man_standing is about to lower the need" if shrinks and needed > 1 else ""
-        return f"{counted}: quorate{by}{soon}"
-    if not absent:
-        return f"{counted}: not quorate, although every node of the nodelist is here"
-    if len(absent) == 1:
-        return f"{counted}: quorate only with {absent[0]}"
-
-    return f"{counted}: quorate only with {needed - votes} more from {', '.join(absent)}"

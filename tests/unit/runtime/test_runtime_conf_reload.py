@@ -197,7 +197,7 @@ def test_a_reload_that_breaks_off_is_over(host: Host) -> None:
 
     async def ask() -> None:
         host.reloading.change("", host.events.append, lambda outcome: answers.append(outcome.reports[0].code))
-        await asyncio.wait(set(host.reloading._tasks))
+        await asyncio.wait(set(host.reloading._tasks.running))
 
     async def play() -> None:
         asyncio.get_running_loop().set_exception_handler(lambda *_: None)

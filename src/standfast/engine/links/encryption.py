@@ -1,17 +1,8 @@
-"""Keys and encryption of datagrams.
-
-Keys: the cluster's authkey, the ring of one or two live keys, and what is derived from them.
-
-Owns: HKDF-SHA256 (RFC 5869) from the authkey to handshake and traffic keys, and the fingerprint that names a key in the
-clear. Does not own: who uses which key when (sessions.py, links.py), reading key files.
+"""Keys and encryption of datagrams: HKDF-SHA256 (RFC 5869) from the authkey, a clear header, and AES-256-GCM for the rest.
 
 An authkey is never used as a cipher key itself: `extract` is salted with the cluster's name, so that one file copied to two
 clusters still gives two unrelated sets of keys. One shared key cannot tell its holders apart: whoever has it, and the use of a
 node's address, can send as that node.
-
-The datagram's format: a clear header, and everything else encrypted (AES-256-GCM).
-
-Owns: the layout of a datagram, nonce and associated data. Does not own: which key, which counter, who is accepted.
 
     all:        magic "Sf" | version u8 | kind u8 | cluster 4 | sender u32 | link u8
     data:       + session tag 8 | counter u64                  29 bytes, then ciphertext and 16 bytes of tag
@@ -59,13 +50,8 @@ class AuthKey:
 
     def __init__(self, secret: bytes) -> None:
         if not AUTHKEY_BYTES_MIN <= len(secret) <= AUTHKEY_BYTES_MAX:
-            raise Refused(
-                error(
-                    "links.authkey-length",
-                    f"the authkey has {len(secret)} bytes, {AUTHKEY_BYTES_MIN} to {AUTHKEY_BYTES_MAX} are needed",
-                    remedy="make one with corosync-keygen and copy it to every node",
-                )
-            )
+            what = f"the authkey has {len(secret)} bytes, {AUTHKEY_BYTES_MIN} to {AUTHKEY_BYTES_MAX} are needed"
+            raise Refused(error("links.authkey-length", what, remedy="make one with corosync-keygen and copy it to every node"))
         self._secret = bytes(secret)
 
     def reveal(self) -> bytes:
@@ -155,9 +141,6 @@ def cluster_tag(cluster_name: str) -> bytes:
     return hashlib.sha256(b"standfast cluster\0" + cluster_name.encode()).digest()[:4]
 
 
-# ---- datagram encryption ---------------------------------------------------------------------------------------------
-
-
 MAGIC = b"Sf"
 VERSION = 1
 SEAL_BYTES = 16
@@ -199,7 +182,6 @@ class Head(Struct, frozen=True):
     counter: int
 
     def packed(self) -> bytes:
-        """The header's bytes."""
         if self.kind is Kind.DATA:
             return pack_data_head(self.cluster, self.sender, self.link, self.name, self.counter)
         common = (MAGIC, VERSION, self.kind, self.cluster, self.sender, self.link, self.name)
@@ -207,7 +189,6 @@ class Head(Struct, frozen=True):
 
 
 def pack_data_head(cluster: bytes, sender: NodeId, link: int, tag: bytes, counter: int) -> bytes:
-    """The bytes of a DATA datagram's clear header."""
     return _DATA.pack(MAGIC, VERSION, Kind.DATA, cluster, sender, link, tag, counter)
 
 

@@ -1,23 +1,15 @@
-"""Fragments of messages, and how large a datagram may be on each path.
-
-Fragments: messages larger than a datagram are cut here and put together again.
-
-Owns: the cut, the bounded reassembly of one peer. Does not own: loss (total_order.py sends again), order, encryption.
+"""Fragments of messages that are larger than a datagram, and how large a datagram may be on each path.
 
 A message is named by a hash of its bytes. So when total_order.py sends the very same bytes again, the second sending fills the
 holes of the first instead of starting over: with 800 fragments and 1 % loss no single sending would ever arrive complete.
 
 Layout inside an encrypted datagram, after the kind: id u64, count u16, index u16, total u32, bytes.
 
-The largest datagram that reaches a peer on one link, found by probes that may be lost themselves (RFC 8899, as knet does it).
-
-Owns: which size is asked for next, and what follows from an answer or from none. Does not own: a probe's bytes (links.py),
-sockets, whether the peer lives.
-
-A path begins with SMALLEST_BYTES, which every network carries, and asks for the largest size that is allowed: mostly that is
-answered within a round trip, and used from then on. Where it is not, the search goes on in between. A network that becomes
-narrower says nothing, it only loses what is too large; so a size is asked for again when it is used, at most every TRUSTED_US,
-and all traffic goes back to SMALLEST_BYTES when that is not answered. Every SEARCH_AGAIN_US something larger is tried.
+The largest datagram that reaches a peer on one link is found by probes that may be lost themselves (RFC 8899, as in knet). A path
+begins with SMALLEST_BYTES, which every network carries, and asks for the largest size that is allowed: mostly that is answered
+within a round trip, and used from then on. Where it is not, the search goes on in between. A network that becomes narrower says
+nothing, it only loses what is too large; so a size is asked for again when it is used, at most every TRUSTED_US, and all traffic
+goes back to SMALLEST_BYTES when that is not answered. Every SEARCH_AGAIN_US something larger is tried.
 
 Where TINY_BYTES are answered again and again, and SMALLEST_BYTES never, the path is *unusable*: heartbeats pass, but what members
 have to tell each other would not. Where nothing is answered, nothing is known: the peer may be silent, or deaf.
@@ -56,7 +48,7 @@ def split(data: bytes, room: int) -> tuple[bytes, ...]:
     return tuple(_HEAD.pack(name, count, index, total) + data[cuts[index] : cuts[index + 1]] for index in range(count))
 
 
-class Partial:
+class _Partial:
     """An incomplete message."""
 
     __slots__ = ("held_bytes", "missing", "parts", "total", "touched_us")
@@ -79,7 +71,7 @@ class Assembly:
     __slots__ = ("dropped", "held_bytes", "partials")
 
     def __init__(self) -> None:
-        self.partials: dict[tuple[int, int, int], Partial] = {}
+        self.partials: dict[tuple[int, int, int], _Partial] = {}
         self.held_bytes = 0
         self.dropped = 0
 
@@ -93,7 +85,7 @@ class Assembly:
         key = (name, count, total)
         partial = self.partials.get(key)
         if partial is None:
-            partial = Partial(count, total)
+            partial = _Partial(count, total)
         elif partial.parts[index] is not None:
             return None
 
@@ -148,15 +140,12 @@ def _read(fragment: bytes) -> tuple[int, int, int, int, bytes]:
     return name, count, index, total, fragment[FRAGMENT_HEAD_BYTES:]
 
 
-def _whole(partial: Partial, name: int) -> bytes:
+def _whole(partial: _Partial, name: int) -> bytes:
     data = b"".join(part for part in partial.parts if part is not None)
     # The hash decides: two sendings cut at different sizes, or false fragments, can't make a message that was never sent.
     if len(data) != partial.total or hashlib.blake2b(data, digest_size=8).digest() != name.to_bytes(8, "big"):
         raise Malformed("fragment", "the parts do not make the message that was announced")
     return data
-
-
-# ---- path size -------------------------------------------------------------------------------------------------------
 
 
 SMALLEST_BYTES = 512
@@ -188,23 +177,6 @@ class PathSize:
     Invariants: `usable` is at least SMALLEST_BYTES (or what is allowed, if that is less) and at most what is allowed; every size
     up to `_passed` has been answered in this search, and `_lost` was not.
     """
-
-    __slots__ = (
-        "_answered_us",
-        "_asked_us",
-        "_confirms",
-        "_lost",
-        "_passed",
-        "_searched_us",
-        "_tiny",
-        "_too_large",
-        "_unanswered",
-        "_was_used",
-        "allowed",
-        "asked",
-        "smallest",
-        "usable",
-    )
 
     def __init__(self, now_us: int, allowed: int) -> None:
         self.allowed = allowed

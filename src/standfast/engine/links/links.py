@@ -1,8 +1,5 @@
 """Links: the interface of this package. Datagrams in, authenticated messages out; messages in, encrypted datagrams out.
 
-Owns: the order of a datagram's checks, the handshake's steps, and how a message becomes datagrams.
-Does not own: what is known of a peer (sessions.py), silence (failure_detector.py), loss and order (total_order.py), sockets.
-
 A datagram is accepted when, in this order: its header parses; it names our cluster; the sender it claims is in the nodelist
 and has exactly this source address on exactly this link; its session or key is known; its counter is fresh; it decrypts.
 Until it has decrypted, nothing changes but counters, and nothing is answered.
@@ -163,35 +160,26 @@ class Links:
         self._keys: tuple[ClusterKey, ...] = ()
         self._new = b""
         self._own: dict[bytes, AESGCM] = {}
-        self._peers: dict[NodeId, PeerLinks] = {}
-        self._sources: dict[tuple[int, Address], NodeId] = {}
-        for node in sorted(config.peers):
-            if node != config.local:
-                self._add(node, self._used(config.peers[node]))
+        self._list_peers()
         self.rotate(config.keys)
 
-    def _used(self, addresses: tuple[Address | None, ...]) -> dict[int, Address]:
-        """A peer's addresses on the links that this node has, too."""
+    def _list_peers(self) -> None:
+        """Each with its addresses on the links that this node has, too."""
+        self._peers: dict[NodeId, PeerLinks] = {}
+        self._sources: dict[tuple[int, Address], NodeId] = {}
         ours = self._config.local_addresses
-        return {link: address for link, address in enumerate(addresses[: len(ours)]) if address and ours[link]}
-
-    def _add(self, node: NodeId, used: dict[int, Address]) -> None:
-        for link, address in used.items():
-            other = self._sources.setdefault((link, _canonical(address)), node)
-            if other != node:
-                raise Refused(
-                    error(
-                        "links.same-address",
-                        f"nodes {other} and {node} have the same address {address[0]} port {address[1]} on link {link}",
-                        remedy="give each node its own ringX_addr in the nodelist",
-                    )
-                )
-        self._peers[node] = PeerLinks(node, used)
+        for node in sorted(self._config.peers.keys() - {self._config.local}):
+            used = {link: address for link, address in enumerate(self._config.peers[node][: len(ours)]) if address and ours[link]}
+            for link, address in used.items():
+                other = self._sources.setdefault((link, _canonical(address)), node)
+                if other != node:
+                    what = f"nodes {other} and {node} have the same address {address[0]} port {address[1]} on link {link}"
+                    raise Refused(error("links.same-address", what, remedy="give each node its own ringX_addr in the nodelist"))
+            self._peers[node] = PeerLinks(node, used)
 
     # ---- what the engine calls ------------------------------------------------------------------------------------
 
     def session(self, peer: NodeId) -> int | None:
-        """The number of the session with `peer`, or None."""
         session = self._peers[peer].session
         return None if session is None else session.number
 
@@ -213,7 +201,6 @@ class Links:
         return any(p.said_level == FIRST_RELEASE.newest and now_us - p.said_us < LINGER_US for p in self._peers.values())
 
     def health(self, peer: NodeId) -> tuple[LinkHealth, ...]:
-        """Every link to `peer`, by number."""
         p = self._peers[peer]
         found = []
         for link, address in p.addresses.items():
@@ -261,10 +248,7 @@ class Links:
         accepted until the next change: it may apply this one a moment later. Of one that is away another host takes the place."""
         self._config = config
         known = self._peers
-        self._peers, self._sources = {}, {}
-        for node in sorted(config.peers):
-            if node != config.local:
-                self._add(node, self._used(config.peers[node]))
+        self._list_peers()
         for node, p in known.items():
             if node in self._peers:
                 is_there = p.session is not None and not p.is_silent(now_us)
@@ -289,6 +273,7 @@ class Links:
         """Encrypt `data` for `peer`, for its best link or for all of them (then it arrives once by each).
 
         Without a session `data` is dropped and at most the handshake goes out. Data over MESSAGE_BYTES_MAX is a bug.
+        Retransmit the same bytes: large data then fills the holes that the first sending left.
         """
         assert len(data) <= MESSAGE_BYTES_MAX, len(data)
         p = self._peers[peer]
@@ -380,9 +365,7 @@ class Links:
 
     def _is_at(self, link: int, source: Address, sender: NodeId) -> bool:
         found = self._sources.get((link, source))
-        if found is None:
-            found = self._sources.get((link, _canonical(source)))
-        return found == sender
+        return sender == (self._sources.get((link, _canonical(source))) if found is None else found)
 
     @staticmethod
     def _stranger(head: Head, p: PeerLinks | None, link: int) -> str:
@@ -430,7 +413,8 @@ class Links:
         p.hears = content[0]
         kind, body = content[1:2], content[2:]
         if kind == _PROBE:
-            return Inbound(replies=(self._probe_answer(p, session, link, size),))
+            answer = _marked(p.heard(self._lag_us)) + _PROBED + size.to_bytes(_SIZE_BYTES, "big")
+            return Inbound(replies=(self._sealed(p, session, link, answer, is_probe=True),))
         if kind == _PROBED:
             return self._probed(now_us, p, session, link, body)
         if kind == _WHOLE:
@@ -442,10 +426,6 @@ class Links:
         if data is None or p.is_cut_off:  # to whom no message can be sent, that one cannot be a member
             return _NOTHING
         return Inbound(messages=(Message(p.id, session.number, link, data),))
-
-    def _probe_answer(self, p: PeerLinks, session: Session, link: int, size: int) -> SendDatagram:
-        body = size.to_bytes(_SIZE_BYTES, "big")
-        return self._sealed(p, session, link, _marked(p.heard(self._lag_us)) + _PROBED + body, is_probe=True)
 
     def _probed(self, now_us: int, p: PeerLinks, session: Session, link: int, body: bytes) -> Inbound:
         if len(body) != _SIZE_BYTES:
@@ -478,7 +458,7 @@ class Links:
 
         try:
             if head.kind is Kind.HELLO:
-                return self._greeted(now_us, p, head, read_levels(Reader(content)))
+                return self._challenge(now_us, p, head, read_levels(Reader(content)))
             proof = read_proof(content, is_answer=head.kind is Kind.ANSWER)
         except Malformed as bad:
             return self._rejected(now_us, RejectReason.MALFORMED, source, str(bad))
@@ -489,7 +469,7 @@ class Links:
         if not proof.levels.fits(self.levels):
             return self._rejected(now_us, *self._unfit(proof.levels, source))
         if head.kind is Kind.CHALLENGE:
-            return self._challenged(now_us, p, head, proof)
+            return self._challenge(now_us, p, head, proof.levels, proof.given)
 
         return self._answered(now_us, p, head, source, proof)
 
@@ -507,16 +487,15 @@ class Links:
         its peers know, without asking what it knows itself."""
         return Levels(min(self.levels.newest, levels.newest), self.levels.needed)
 
-    def _greeted(self, now_us: int, p: PeerLinks, head: Head, levels: Levels) -> Inbound:
-        p.hello_us = now_us
-        challenge = self._challenger.challenge(now_us, p.id, head.boot, p.epoch)
-        content = write_proof(Proof(head.boot, challenge, levels=self._told(levels)))
-        return Inbound(replies=(self._handshake(p, head.link, Kind.CHALLENGE, head.name, content),))
-
-    def _challenged(self, now_us: int, p: PeerLinks, head: Head, proof: Proof) -> Inbound:
-        challenge = self._challenger.challenge(now_us, p.id, head.boot, p.epoch)
-        content = write_proof(Proof(head.boot, proof.given, challenge, self._told(proof.levels)))
-        return Inbound(replies=(self._handshake(p, head.link, Kind.ANSWER, head.name, content),))
+    def _challenge(self, now_us: int, p: PeerLinks, head: Head, levels: Levels, given: bytes = b"") -> Inbound:
+        """Answer a HELLO with our challenge, or a CHALLENGE with the one that it has `given` and ours."""
+        ours = self._challenger.challenge(now_us, p.id, head.boot, p.epoch)
+        if head.kind is Kind.HELLO:
+            p.hello_us = now_us
+            kind, proof = Kind.CHALLENGE, Proof(head.boot, ours, levels=self._told(levels))
+        else:
+            kind, proof = Kind.ANSWER, Proof(head.boot, given, ours, self._told(levels))
+        return Inbound(replies=(self._handshake(p, head.link, kind, head.name, write_proof(proof)),))
 
     def _answered(self, now_us: int, p: PeerLinks, head: Head, source: Address, proof: Proof) -> Inbound:
         """ANSWER or CONFIRM: the peer returns a challenge of ours."""
@@ -556,7 +535,6 @@ class Links:
             p.paths = {}
 
     def check(self) -> None:
-        """The invariants that hold between any two calls, for tests and the simulator."""
         self._rejections.check()
         assert len(self._own) == len(self._keys)
         for p in self._peers.values():

@@ -1,15 +1,4 @@
-"""Datagrams that are not accepted: counted, reported, limited in rate.
-
-Counts and reports datagrams that were rejected.
-
-Owns: the counters, and one report a minute per kind and source. Does not own: any decision; counting changes nothing else.
-Invariant: at most SOURCES_MAX sources are remembered, so that forged addresses cannot fill memory; beyond that it only counts.
-
-Rate limit: how many datagrams of one peer are accepted, so that a flood is dropped before it costs much.
-
-Owns: one peer's allowance of one kind. Does not own: how much is allowed, and what is reported about the rest.
-The generic cell rate algorithm: one number, the instant at which the last accepted one would be due at an even rate.
-"""
+"""Datagrams that are not accepted: counted, reported once a minute for each kind and source, and limited in rate."""
 
 from __future__ import annotations
 
@@ -111,9 +100,8 @@ NO_MEMBER = (RejectReason.OTHER_KEY, RejectReason.FOREIGN_CLUSTER, RejectReason.
 
 
 class RejectedDatagrams:
-    """Counts every rejected datagram and reports few."""
-
-    __slots__ = ("_details", "_reported_us", "_since", "counters")
+    """Counts every rejected datagram and reports few. Invariant: at most SOURCES_MAX sources are remembered, so that forged
+    addresses cannot fill memory; beyond that it only counts."""
 
     def __init__(self) -> None:
         self.counters = dict.fromkeys(RejectReason, 0)
@@ -167,11 +155,9 @@ class RejectedDatagrams:
         assert self._details.keys() == self._reported_us.keys()
 
 
-# ---- rate limit ------------------------------------------------------------------------------------------------------
-
-
 class RateLimit:
-    """An allowance of `per_s` datagrams a second, a second's worth at once. Invariant: `due_us` is at most a second ahead."""
+    """An allowance of `per_s` datagrams a second, a second's worth at once (the generic cell rate algorithm). Invariant:
+    `due_us`, when the last accepted one would be due at an even rate, is at most a second ahead."""
 
     __slots__ = ("_step_us", "due_us")
 

@@ -1,6 +1,4 @@
-"""Sessions: how two engines, both just started or one of them, authenticate each other.
-
-Owns: the challenge, the four handshake contents, and what a session holds. Does not own: keys, addresses, sending.
+"""Sessions: how two engines authenticate each other, and what is known of a peer: its sessions, and which link is used.
 
     A  HELLO      I am boot a                                                          ->  B
     A  <-  CHALLENGE  I am boot b; you sent a; prove that you run now: c                   B
@@ -16,16 +14,6 @@ another boot of ours. Each challenge allows one session and no second.
 A handshake ends with what its sender knows and needs (`Levels`). Only release 0.1.0 says nothing of levels. It is answered all
 the same: it cannot read that, and its log says that the peer runs another release.
 
-The replay window: which counters of a session have been seen (RFC 4303 3.4.3, with 1,024 bits instead of 32).
-
-Owns: one window. Does not own: when a counter may be marked, which is only after the datagram was decrypted.
-Invariant: nothing is ever accepted twice, and nothing older than `WINDOW` below the highest.
-
-What is known of one peer: its addresses, its session and former ones, and which of its links is used.
-
-Owns: the choice of a link, and of two engines that both say they are this peer. Does not own: datagrams and their checks
-(links.py).
-
 Twins. A virtual machine that was copied and runs beside its original has the same node id, key, and often address. Both answer
 our challenges, each by its own boot. Of an engine that was started again the former boot is never heard any more; so a former
 boot that proves to run shows that there are two. The one that was there first stays, for as long as it is heard.
@@ -35,6 +23,7 @@ from __future__ import annotations
 
 import hmac
 from collections.abc import Sequence
+from dataclasses import field
 
 from standfast.base.byte_reader import Reader, Writer
 from standfast.base.dataclass import dataclass
@@ -50,7 +39,8 @@ _MASK = (1 << WINDOW) - 1
 
 
 class ReplayWindow:
-    """Bit `i` of `seen` stands for the counter `highest - i`."""
+    """Which counters of a session have been seen (RFC 4303 3.4.3, with 1,024 bits instead of 32): bit `i` of `seen` stands for
+    `highest - i`. Invariant: nothing is accepted twice, and nothing older than WINDOW below the highest."""
 
     __slots__ = ("highest", "seen")
 
@@ -59,7 +49,6 @@ class ReplayWindow:
         self.seen = 0
 
     def is_fresh(self, counter: int) -> bool:
-        """Whether `counter` may still be marked."""
         behind = self.highest - counter
         return behind < 0 or (behind < WINDOW and not (self.seen >> behind) & 1)
 
@@ -83,9 +72,6 @@ class ReplayWindow:
         assert 0 <= self.seen <= _MASK
         assert (self.highest == -1) == (self.seen == 0)
         assert self.seen == 0 or self.seen & 1
-
-
-# ---- handshake -------------------------------------------------------------------------------------------------------
 
 
 CHALLENGE_BYTES = 16
@@ -148,7 +134,6 @@ class Proof:
 
 
 def write_proof(proof: Proof) -> bytes:
-    """The bytes of a Proof."""
     return proof.boot + proof.given + proof.asked + write_levels(proof.levels)
 
 
@@ -231,58 +216,32 @@ TWIN_GONE_US = 10 * US_PER_S
 """A twin that has not tried to take the session for so long is gone."""
 
 
+@dataclass(slots=True, eq=False)
 class PeerLinks:
-    """One peer. Mutable, owned by Links.
+    """One peer. Mutable, owned by Links. Invariants: no session in `former` is the present one; `heard_us` is of the present
+    one."""
 
-    Invariants: a session in `former` is not the present one; `heard_us` is of the present one.
-    """
-
-    __slots__ = (
-        "addresses",
-        "assembly",
-        "counter",
-        "data_rate",
-        "epoch",
-        "former",
-        "greeted_us",
-        "handshake_rate",
-        "heard_us",
-        "hears",
-        "hello_us",
-        "id",
-        "is_cut_off",
-        "paths",
-        "said_level",
-        "said_us",
-        "session",
-        "settled_us",
-        "twin_us",
-    )
-
-    def __init__(self, node: NodeId, addresses: dict[int, Address]) -> None:
-        self.id = node
-        self.addresses = addresses
-        self.session: Session | None = None
-        self.epoch = 0
-        self.counter = 0
-        self.greeted_us: int | None = None
-        self.assembly = Assembly()
-        self.heard_us: dict[int, int] = {}
-        self.hears = 0
-        self.said_level = 0
-        self.said_us = 0
-        self.former: dict[bytes, Session] = {}
-        self.settled_us: int | None = None
-        self.hello_us: int | None = None
-        self.twin_us: int | None = None
-        self.data_rate = RateLimit(DATA_PER_S)
-        self.handshake_rate = RateLimit(HANDSHAKES_PER_S)
-        self.paths: dict[int, PathSize] = {}
-        """By link number; none for a peer whose release does not answer probes."""
-        self.is_cut_off = False
-        """No link on which it is heard carries datagrams of a useful size."""
-
-    # ---- links ----------------------------------------------------------------------------------------------------
+    id: NodeId
+    addresses: dict[int, Address]
+    session: Session | None = None
+    epoch: int = 0
+    counter: int = 0
+    greeted_us: int | None = None
+    assembly: Assembly = field(default_factory=Assembly)
+    heard_us: dict[int, int] = field(default_factory=dict)
+    hears: int = 0
+    said_level: int = 0
+    said_us: int = 0
+    former: dict[bytes, Session] = field(default_factory=dict)
+    settled_us: int | None = None
+    hello_us: int | None = None
+    twin_us: int | None = None
+    data_rate: RateLimit = field(default_factory=lambda: RateLimit(DATA_PER_S))
+    handshake_rate: RateLimit = field(default_factory=lambda: RateLimit(HANDSHAKES_PER_S))
+    paths: dict[int, PathSize] = field(default_factory=dict)
+    """By link number; none for a peer whose release does not answer probes."""
+    is_cut_off: bool = False
+    """No link on which it is heard carries datagrams of a useful size."""
 
     def heard(self, lag_us: int) -> list[int]:
         """Links that brought something not long before the freshest did."""
@@ -312,22 +271,17 @@ class PeerLinks:
             link in self.paths and self.paths[link].is_unusable for link in heard
         )
 
-    # ---- sessions -------------------------------------------------------------------------------------------------
-
     def known(self, boot: bytes) -> Session | None:
         """The present session or a former one, by the peer's boot."""
         return self.session if self.session is not None and self.session.boot == boot else self.former.get(boot)
 
     def is_silent(self, now_us: int) -> bool:
-        """Whether nothing was heard in the present session for a while."""
         return now_us - max(self.heard_us.values(), default=0) >= SESSION_SILENT_US
 
     def has_twin(self, now_us: int) -> bool:
-        """Whether a second engine says that it is this peer."""
         return self.twin_us is not None and now_us - self.twin_us < TWIN_GONE_US
 
     def is_deaf(self, now_us: int) -> bool:
-        """Whether it goes on greeting: our answers do not reach it."""
         return self.hello_us is not None and now_us - self.hello_us < DEAF_US
 
     def gives_way(self, now_us: int, boot: bytes) -> bool:

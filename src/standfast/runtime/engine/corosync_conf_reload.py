@@ -1,19 +1,11 @@
-"""corosync.conf read again, or replaced, while the engine runs; outside its loop, since names in it may take seconds to resolve.
+"""corosync.conf on this host while the engine runs: read again, replaced, shown to other nodes, and its names resolved.
 
-Owns: the file on this host, what of it is in force, the tool that waits for the answer. Does not own: whether the cluster applies
-another one (engine/cluster_reload.py).
+This is done outside the engine's loop, since names may take seconds to resolve. Whether the cluster applies another file is
+decided in engine/cluster_reload.py.
 
 A text that is to replace every member's file is stored beside it before this host agrees, and takes its place when all have
 agreed. A host that dies between the two does not know what the others did: `settle_interrupted`. Where a change has to be
 confirmed, the former file stays beside the new one until then.
-
-The corosync.conf of every member, for a tool that compares them: over the engine's own datagrams, so no host needs SSH for it.
-
-Owns: how long to wait, and asking again what was lost. Does not own: what is different (shell/).
-
-Names of other nodes that were not known when the engine started: looked up again until they are.
-
-Owns: when that happens, and which addresses are taken over. Does not own: what the engine does with them.
 """
 
 from __future__ import annotations
@@ -57,8 +49,22 @@ CHANGES_SHOWN = 12
 
 Answer = Callable[[int, Json], None]
 
+Step = Callable[[EngineInput], None]
 
-class Outcome(NamedTuple):
+
+class Tasks:
+    """Work in the background. The loop holds its tasks only weakly, so they are kept here until they end."""
+
+    def __init__(self) -> None:
+        self.running: set[asyncio.Task[None]] = set()
+
+    def begin(self, work: Coroutine[Any, Any, None]) -> None:
+        task = asyncio.get_running_loop().create_task(work)
+        self.running.add(task)
+        task.add_done_callback(self.running.discard)
+
+
+class ReloadOutcome(NamedTuple):
     """Whether all members apply the file now, and what there is to say about it."""
 
     is_applied: bool
@@ -74,7 +80,6 @@ class ConfigSource(NamedTuple):
     settings: Callable[[ClusterConfig], tuple[tuple[NodeConfig, ...], QuorumSettings]]
 
     def text(self) -> str:
-        """The file as it is."""
         return self.path.read_text(encoding="utf-8", errors="replace")
 
     @property
@@ -149,10 +154,10 @@ class Reloading:
         self._read: tuple[ReadFile, ClusterConfig] | None = None
         self._ended: int | None = None
         self._former: ClusterConfig | None = None
-        self._waiting: Callable[[Outcome], None] | None = None
+        self._waiting: Callable[[ReloadOutcome], None] | None = None
         self._changed: tuple[str, ...] = ()
         self._changed_by = ""
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks = Tasks()
         self.listen: Callable[[tuple[Address, ...]], None] = lambda _: None
         """Called with this node's addresses before it agrees to them: the others may use them at once. Raises Refused."""
 
@@ -164,11 +169,11 @@ class Reloading:
         nodes, _ = self._source.settings(config)
         return tuple(address for node in nodes if node.id == self._node for address in node.addresses if address is not None)
 
-    def ask(self, caller: Caller, request: Json, step: Callable[[EngineInput], None], answer: Answer) -> None:
+    def ask(self, caller: Caller, request: Json, step: Step, answer: Answer) -> None:
         """Somebody wants a reload, or with `text` another file for all; `answer` gets the reply, at once or when all members have
         answered."""
 
-        def reply(outcome: Outcome) -> None:
+        def reply(outcome: ReloadOutcome) -> None:
             if outcome.is_applied:
                 answer(caller.connection, success(request, reports=[report._asdict() for report in outcome.reports]))
             else:
@@ -186,19 +191,19 @@ class Reloading:
     def change(
         self,
         text: str,
-        step: Callable[[EngineInput], None],
-        done: Callable[[Outcome], None],
+        step: Step,
+        done: Callable[[ReloadOutcome], None],
         confirm_s: int = 0,
         user: str = "a host that joins",
     ) -> None:
         """Ask all members to read their files again, or to replace them by `text`; `done` learns what came of it."""
         if self._waiting is None:
             self._waiting, self._changed, self._changed_by = done, (), user
-            self._begin(self._ask(text, confirm_s, step))
+            self._tasks.begin(self._ask(text, confirm_s, step))
         else:
             done(_failed(error("reload.under-way", "another reload is under way", "", "wait a few seconds, then try again")))
 
-    async def _ask(self, text: str, confirm_s: int, step: Callable[[EngineInput], None]) -> None:
+    async def _ask(self, text: str, confirm_s: int, step: Step) -> None:
         try:
             config, draft = await asyncio.to_thread(self._drafted, text)
             if text:
@@ -212,12 +217,9 @@ class Reloading:
             )
             raise
 
-    def perform(
-        self, effect: ReadFile | ReloadEnded | ChangeSettled, step: Callable[[EngineInput], None], tell: Callable[[Report], None]
-    ) -> None:
-        """Do what the engine asks for."""
+    def perform(self, effect: ReadFile | ReloadEnded | ChangeSettled, step: Step, tell: Callable[[Report], None]) -> None:
         if isinstance(effect, ReadFile):
-            self._begin(self._file(effect, step))
+            self._tasks.begin(self._file(effect, step))
             return
         if isinstance(effect, ChangeSettled):
             tell(self._settled(is_kept=effect.is_kept))
@@ -229,7 +231,7 @@ class Reloading:
                 tell(report)
         finally:
             if effect.is_asker:
-                self._reply(Outcome(effect.is_applied, reports))
+                self._reply(ReloadOutcome(effect.is_applied, reports))
 
     def _carry_out(self, effect: ReloadEnded, tell: Callable[[Report], None]) -> tuple[Report, ...]:
         """Follow what all have agreed to, or forget it."""
@@ -244,7 +246,7 @@ class Reloading:
             self._source.next_path.unlink(missing_ok=True)
         return effect.reports
 
-    async def _file(self, asked: ReadFile, step: Callable[[EngineInput], None]) -> None:
+    async def _file(self, asked: ReadFile, step: Step) -> None:
         try:
             config, draft = await asyncio.to_thread(self._drafted, asked.text)
             self.listen(self._own(config))
@@ -347,19 +349,14 @@ class Reloading:
             reports.append(warning("config.restart-needed", what, ended.obstacle, remedy))
         return tuple(reports)
 
-    def _reply(self, outcome: Outcome) -> None:
+    def _reply(self, outcome: ReloadOutcome) -> None:
         waiting, self._waiting = self._waiting, None
         if waiting is not None:
             waiting(outcome)
 
-    def _begin(self, work: Coroutine[Any, Any, None]) -> None:
-        task = asyncio.get_running_loop().create_task(work)
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
 
-
-def _failed(*reports: Report) -> Outcome:
-    return Outcome(is_applied=False, reports=reports)
+def _failed(*reports: Report) -> ReloadOutcome:
+    return ReloadOutcome(is_applied=False, reports=reports)
 
 
 def _shown(names: tuple[str, ...]) -> str:
@@ -368,37 +365,29 @@ def _shown(names: tuple[str, ...]) -> str:
     return ", ".join(dict.fromkeys(name.rpartition(".")[0] if name.rpartition(".")[0] in nodes else name for name in names))
 
 
-# ---- compared files --------------------------------------------------------------------------------------------------
-
-
 ASK_EVERY_S = 0.3
 ASKS_MAX = 10
 
-Step = Callable[[EngineInput], None]
-
 
 class ComparedFiles:
-    """Invariant: only questions that are open collect answers."""
+    """The corosync.conf of every member, for a tool that compares them. The files come over the engine's own datagrams, so no
+    host needs SSH for it. Invariant: only questions that are open collect answers."""
 
     def __init__(self, source: ConfigSource) -> None:
         self._source = source
         self._open: dict[int, dict[NodeId, FileCame]] = {}
         self._count = 0
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks = Tasks()
 
-    def ask(
-        self, caller: Caller, request: Json, peers: Sequence[NodeId], step: Step, answer: Callable[[int, Json], None]
-    ) -> None:
+    def ask(self, caller: Caller, request: Json, peers: Sequence[NodeId], step: Step, answer: Answer) -> None:
         """A tool wants the files of `peers`, the other members; `answer` gets the reply."""
         if caller.uid != 0:
             refusal = error("engine.not-root", "only root may read corosync.conf of the others", "", "use sudo")
             answer(caller.connection, failure(request, refusal, exit_code=4))
             return
-        self._begin(self._ask(caller, request, peers, step, answer))
+        self._tasks.begin(self._ask(caller, request, peers, step, answer))
 
-    async def _ask(
-        self, caller: Caller, request: Json, peers: Sequence[NodeId], step: Step, answer: Callable[[int, Json], None]
-    ) -> None:
+    async def _ask(self, caller: Caller, request: Json, peers: Sequence[NodeId], step: Step, answer: Answer) -> None:
         self._count += 1
         number = self._count
         came: dict[NodeId, FileCame] = {}
@@ -419,13 +408,13 @@ class ComparedFiles:
         finally:
             del self._open[number]
 
-        files = [_answer(node, came.get(node)) for node in peers]
+        found = [came.get(node) or FileCame(number, node, "", "it has not answered") for node in peers]
+        files = [{"node": each.node, "text": each.text, "fault": each.fault} for each in found]
         answer(caller.connection, success(request, files=files))
 
     def perform(self, effect: ShowFile | FileCame, step: Step) -> None:
-        """Do what the engine asks for."""
         if isinstance(effect, ShowFile):
-            self._begin(self._show(effect, step))
+            self._tasks.begin(self._show(effect, step))
         elif effect.number in self._open:
             self._open[effect.number][effect.node] = effect
 
@@ -435,20 +424,6 @@ class ComparedFiles:
         except OSError as refused:
             text, fault = "", f"{self._source.path} cannot be read: {refused.strerror or refused}"
         step(FileFound(effect.number, effect.asker, text, fault))
-
-    def _begin(self, work: Coroutine[Any, Any, None]) -> None:
-        task = asyncio.get_running_loop().create_task(work)
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
-
-
-def _answer(node: NodeId, came: FileCame | None) -> Json:
-    if came is None:
-        return {"node": node, "text": "", "fault": "it has not answered"}
-    return {"node": node, "text": came.text, "fault": came.fault}
-
-
-# ---- awaited names ---------------------------------------------------------------------------------------------------
 
 
 RETRY_S = 3.0

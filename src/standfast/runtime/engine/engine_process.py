@@ -133,7 +133,7 @@ class EngineHost:
         self._joining = joining
         self._compared = compared
         joining.change = lambda text, done: reloading.change(text, self._step, done)
-        joining.running = self._running
+        joining.running = lambda: tuple(peer.name for peer in engine.status(now_us()).peers if peer.member)
         self._reopen_logs = reopen_logs
 
         self._sockets: list[socket.socket] = []
@@ -354,11 +354,7 @@ class EngineHost:
         if self._timer is not None:
             self._timer.cancel()
         # The loop's clock is the monotonic clock; call_at never fires early by more than its resolution.
-        self._timer = asyncio.get_running_loop().call_at(at_us / 1e6, self._fired)
-
-    def _fired(self) -> None:
-        self._timer = None
-        self._step(TimerFired())
+        self._timer = asyncio.get_running_loop().call_at(at_us / 1e6, self._step, TimerFired())
 
     def _persist(self, name: str, data: bytes) -> bool:
         try:
@@ -460,9 +456,6 @@ class EngineHost:
             except Refused as refusal:
                 answer = failure(request, *refusal.reports, exit_code=refusal.exit_code)
         self._tools.send(caller.connection, answer)
-
-    def _running(self) -> tuple[str, ...]:
-        return tuple(peer.name for peer in self._engine.status(now_us()).peers if peer.member)
 
     def _status(self, _: Caller, request: Json) -> Json:
         status = self._engine.status(now_us())

@@ -1,13 +1,7 @@
-"""A member's side of joins by token: its socket, the files that are handed out, and the tool that makes a token.
+"""A member's side of joins by token, and the cluster's key on disk, which a joining host is given.
 
-Performs the effects of a `JoinServer`. Owns: reading the key and the configuration for a host that may have them. Does not own:
-who may join (joining/), whether the cluster takes it in (corosync_conf_reload.py).
-
-The cluster's key on disk, and on the way to another one: `authkey`, and beside it `authkey.next`.
-
-Owns: the two files, and which ring they mean. Does not own: who may change keys when (engine_process.py), what makes a key good
-(config/authkey_check.py). A crash between any two steps leaves files that a start understands: the old key alone, both, or the
-new one alone.
+Performs the effects of a `JoinServer`: joining/ decides who may join, and the members decide together whether the nodelist
+changes.
 """
 
 from __future__ import annotations
@@ -29,7 +23,7 @@ from standfast.joining.join_messages import JoinPackage
 from standfast.joining.join_token import INVITE, TTL_S, Address, Invitations
 from standfast.runtime import local_host
 from standfast.runtime.api_server import Caller, Json, failure, success
-from standfast.runtime.engine.corosync_conf_reload import ConfigSource, Outcome
+from standfast.runtime.engine.corosync_conf_reload import ConfigSource, ReloadOutcome, Tasks
 from standfast.runtime.journal_file import read_file, write_file
 
 FILE = "invitations"
@@ -56,8 +50,8 @@ class JoinHost:
         self._tell = tell
         self._server = JoinServer(self._read_invitations(), os.urandom)
         self._socket: socket.socket | None = None
-        self._tasks: set[asyncio.Task[None]] = set()
-        self.change: Callable[[str, Callable[[Outcome], None]], None]
+        self._tasks = Tasks()
+        self.change: Callable[[str, Callable[[ReloadOutcome], None]], None]
         """Asks all members for another corosync.conf (Reloading.change)."""
         self.running: Callable[[], tuple[str, ...]] = tuple
         """The names of the members."""
@@ -105,9 +99,7 @@ class JoinHost:
                 case Tell(report):
                     self._tell(report)
                 case Admit():
-                    task = asyncio.get_running_loop().create_task(self._admit(effect))
-                    self._tasks.add(task)
-                    task.add_done_callback(self._tasks.discard)
+                    self._tasks.begin(self._admit(effect))
 
     async def _admit(self, admit: Admit) -> None:
         """Change the nodelist, unless the host stands in it from an earlier attempt; then hand out the files."""
@@ -144,7 +136,7 @@ class JoinHost:
         after = edit(text, config, request.name, admit.address, request.addresses)
         return "" if after == text else after, self._package(admit, request.name)
 
-    def _changed(self, admit: Admit, outcome: Outcome) -> None:
+    def _changed(self, admit: Admit, outcome: ReloadOutcome) -> None:
         if not outcome.is_applied:
             self._step(Admitted(admit.number, None, outcome.reports))
             return
@@ -178,11 +170,9 @@ def _now_s() -> int:
     return int(time.time())
 
 
-# ---- authkey file ----------------------------------------------------------------------------------------------------
-
-
 class KeyFiles:
-    """`path` is `totem.keyfile`."""
+    """`authkey` (`path` is `totem.keyfile`), and during a key change `authkey.next` beside it. A crash between any two steps
+    leaves files that a start understands: the old key alone, both, or the new one alone."""
 
     def __init__(self, path: Path) -> None:
         self.path = path

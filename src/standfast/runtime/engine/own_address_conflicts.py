@@ -4,8 +4,7 @@ A virtual machine that was copied comes up beside its original with the same add
 its address to whoever asks whether that is taken, and again whenever another host claims it. So the second one does not start. A
 host that only has the address, and no engine, sends no announcement: it keeps nobody out of the cluster.
 
-Owns: the question, the answer to a claim. Does not own: who waits (node_start.py), what people are told
-(engine_status.py). IPv4 only: for IPv6 the kernel does it (RFC 4862), see config/nodelist.py.
+IPv4 only: for IPv6 the kernel does it (RFC 4862), see config/nodelist.py.
 """
 
 from __future__ import annotations
@@ -151,5 +150,4 @@ class AddressWatch:
         return next((each for each in self._own().places.values() if each.name == name), None)
 
     def close(self) -> None:
-        """Listen no longer."""
         self._neighbours.close()

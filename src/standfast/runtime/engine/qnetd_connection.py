@@ -1,15 +1,12 @@
-"""The engine's connection to corosync-qnetd: one TCP connection, TLS on it where both want it, and the client's timer. Decides
-nothing.
+"""The engine's connection to corosync-qnetd: TCP, TLS on it if both want it, and the client's timer. Decides nothing.
 
-The certificate that corosync-qdevice-net-certutil leaves on a node, for Python's `ssl`.
+corosync-qdevice-net-certutil keeps key, certificate and the server's authority in a database that only NSS reads. `pk12util` of
+libnss3-tools, which that tool needs itself, exports all three. Without it, the PKCS#12 file that the tool leaves beside the
+database is used. Nothing is written to a disk.
 
-The tool keeps key, certificate and the server's authority in a database of NSS, which nothing but NSS reads. `pk12util` of
-libnss3-tools, which the tool itself needs, exports all three; where it is missing, the PKCS#12 file counts that the tool leaves
-beside the database. Nothing is written to a disk.
-
-Opening such an export takes a second or two of computing that nothing else in the process gets through (it is meant to be
-slow). So it is done by a process of its own, this module: `python -m standfast.runtime.engine.qnetd_connection FOLDER` prints
-all as PEM, the key first.
+Opening such an export takes a second or two of computing that nothing else in the process gets through (it is meant to be slow).
+So it is done by a process of its own, this module: `python -m standfast.runtime.engine.qnetd_connection FOLDER` prints all as
+PEM, the key first.
 """
 
 from __future__ import annotations
@@ -53,7 +50,7 @@ class Server:
 
 
 class QnetdConnection:
-    """See the module. Invariants: Connect and Encrypt are answered exactly once, never from inside `perform`; what an earlier
+    """Invariants: Connect and Encrypt are answered exactly once, never from inside `perform`; what an earlier
     connection still says is not heard."""
 
     def __init__(
@@ -80,7 +77,6 @@ class QnetdConnection:
         self._no_context = ""
 
     def perform(self, effect: AskThirdVote | ReleaseThirdVote) -> None:
-        """What the engine wants of it."""
         ring = Ring(effect.view.coordinator, effect.view.seq)
         event: qnetd.ClientInput
         if isinstance(effect, AskThirdVote):
@@ -91,13 +87,11 @@ class QnetdConnection:
         self._loop.call_soon(self._step, event)
 
     async def close(self) -> None:
-        """The engine ends."""
         if self._timer is not None:
             self._timer.cancel()
         self._hang_up()
 
     def status(self) -> DeviceStatus:
-        """For the tools."""
         return self._client.status(self._server.host, self._server.port)
 
     # ---- events and effects ------------------------------------------------------------------------------------------
@@ -108,10 +102,6 @@ class QnetdConnection:
             if isinstance(event, qnetd.Broken):
                 self._hang_up()
             self._step(event)
-
-    def _fired(self) -> None:
-        self._timer = None
-        self._step(TimerFired())
 
     def _step(self, event: qnetd.ClientInput) -> None:
         for effect in self._client.step(time.monotonic_ns() // 1000, event):
@@ -124,7 +114,7 @@ class QnetdConnection:
                 case SetTimer(at_us):
                     if self._timer is not None:
                         self._timer.cancel()
-                    self._timer = self._loop.call_at(at_us / 1e6, self._fired)
+                    self._timer = self._loop.call_at(at_us / 1e6, self._step, TimerFired())
                 case Tell(report):
                     self._tell(report)
                 case qnetd.Connect():
@@ -186,23 +176,20 @@ class QnetdConnection:
 
     async def _read_certificate(self) -> None:
         """Again whenever the database has changed: a new certificate needs no restart."""
-        changed_ns = database_changed_ns()
+        changed_ns = _database_changed_ns()
         if self._context_ns == changed_ns and (self._context is not None or self._no_context):
             return
 
         self._context, self._context_ns = None, changed_ns
         reader = await asyncio.create_subprocess_exec(
-            *command(),
-            stdin=asyncio.subprocess.DEVNULL,
-            stdout=asyncio.subprocess.PIPE,
-            stderr=asyncio.subprocess.PIPE,
+            *command(), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE
         )
         printed, complaint = await reader.communicate()
         try:
             if reader.returncode:
                 self._no_context = complaint.decode(errors="replace").strip()[-300:]
             else:
-                self._context = context_of(printed)
+                self._context = _context_of(printed)
         except (ssl.SSLError, ValueError) as bad:
             self._no_context = f"its certificate is not accepted: {bad}"
 
@@ -246,9 +233,6 @@ class _Wire(asyncio.Protocol):
         self._transport = encrypted
 
 
-# ---- nss certificates ------------------------------------------------------------------------------------------------
-
-
 FOLDER = Path("/etc/corosync/qdevice/net/nssdb")
 NICKNAME = "Cluster Cert"
 SERVER = "Qnetd Server"
@@ -263,7 +247,7 @@ def command(folder: Path = FOLDER) -> list[str]:
     return [sys.executable, "-m", __name__, str(folder)]
 
 
-def database_changed_ns(folder: Path = FOLDER) -> int:
+def _database_changed_ns(folder: Path = FOLDER) -> int:
     """When the database was changed last; 0: there is none."""
     try:
         return (folder / "cert9.db").stat().st_mtime_ns
@@ -271,7 +255,7 @@ def database_changed_ns(folder: Path = FOLDER) -> int:
         return 0
 
 
-def context_of(printed: bytes) -> ssl.SSLContext:
+def _context_of(printed: bytes) -> ssl.SSLContext:
     """How to talk to the server, from what `command` has printed. Raises ssl.SSLError."""
     key, own, *authorities = printed.split(_BEGIN)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -318,7 +302,7 @@ def _opened(folder: Path, data: bytes) -> bytes:
 
 
 def _export(folder: Path) -> bytes:
-    if not database_changed_ns(folder):
+    if not _database_changed_ns(folder):
         raise _refusal(folder, "there is no database of certificates")
     reading, writing = os.pipe()
     target = ["-o", f"/dev/fd/{writing}", "-W", ""]

@@ -1,17 +1,11 @@
-"""Whether this host reaches anybody, and whether a silent one is up.
-
-Whether a host's kernel is up: ICMP echo, from one link's address (RFC 792, RFC 4443).
-
-Owns: the raw socket, the question's bytes, and which answers are accepted. Does not own: when to ask, what an answer means.
+"""Whether a silent host is up (ICMP echo: RFC 792, RFC 4443), and whether this host can reach anybody (netdevice(7)).
 
 A question carries a cookie of this process, so only who sees the question can answer it; the time in it comes back, so a late
 answer proves no more than it should. Echo replies are not among what Linux limits by default (icmp(7), icmp_ratemask). Without
 the right to a raw socket nothing is asked, and only the lack of datagrams counts, as it does where ICMP is filtered.
 
-Can this host reach anybody? Its interfaces, as the kernel shows them (netdevice(7)).
-
-Only where no interface can lead to another host is the host cut off: of two hosts that are joined by one cable, both lose the
-carrier when one of them dies, and the other goes on for its clients.
+This host is cut off only if no interface can lead to another host. Of two hosts that are joined by one cable, both lose the
+carrier when one of them dies, and the other keeps serving its clients.
 """
 
 from __future__ import annotations
@@ -149,9 +143,6 @@ def _checksum(data: bytes) -> int:
     while total > 0xFFFF:
         total = (total & 0xFFFF) + (total >> 16)
     return ~total & 0xFFFF
-
-
-# ---- own links -------------------------------------------------------------------------------------------------------
 
 
 _SIOCGIFFLAGS, _SIOCGIFADDR = 0x8913, 0x8915
