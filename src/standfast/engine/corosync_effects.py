@@ -132,9 +132,9 @@ LEASE_MS_MAX = 10_000
 
 @dataclass(frozen=True, slots=True)
 class CorosyncTimes:
-    """In milliseconds. `lease_ms` of a pulse; `grace_ms`: how long a manager may be gone from a living host, and `silence_ms`:
-    how long it may send nothing, before it is announced absent; `state_ms`: how long a State is waited for; `gather_ms`:
-    how long Corosync takes at the most from a host's last sign of life to a ring without it."""
+    """In milliseconds. `lease_ms` of a confirmation; `grace_ms`: how long a manager may be gone from a living host, and
+    `silence_ms`: how long it may send nothing, before it is announced absent; `state_ms`: how long a State is waited for;
+    `gather_ms`: how long Corosync takes at the most from a host's last sign of life to a ring without it."""
 
     lease_ms: int = 1500
     grace_ms: int = 1500

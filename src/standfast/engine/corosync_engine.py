@@ -10,13 +10,13 @@ when that is not the view in force, and its sender sends it again. A manager tha
 *away*: the view goes on, and if it is not back within its grace, its absence is announced, in order. One that falls silent is
 announced absent too; one that does not send its State in time is excluded, and joins again when it runs.
 
-*The pulse.* Each member sends a Heartbeat in order every `beat_us`, and in it names the latest Heartbeat of each other that it
-has delivered in this view. Let s be the latest instant such that Heartbeats sent since were named so by enough members; the pulse
-is s + lease, as in membership_lease.py and for the same reason: a member that goes on to another view stops naming Heartbeats of
-this one first. This rests on CPG's order alone, not on Corosync's timing. Members whose manager is away cannot confirm; where too
-few are left, those that are left do, and for a single one its own Heartbeat does: it comes back only with the token, so Corosync
-cannot have formed a ring without this node before then, nor for its consensus timeout after. So a lease no longer than that
-timeout ends before any view without this node.
+*The confirmation.* Each member sends a Heartbeat in order every `beat_us`, and in it names the latest Heartbeat of each other
+that it has delivered in this view. Let s be the latest instant such that Heartbeats sent since were named so by enough members;
+the confirmation is s + lease, as in membership_lease.py and for the same reason: a member that goes on to another view stops
+naming Heartbeats of this one first. This rests on CPG's order alone, not on Corosync's timing. Members whose manager is away
+cannot confirm; where too few are left, those that are left do, and for a single one its own Heartbeat does: it comes back only
+with the token, so Corosync cannot have formed a ring without this node before then, nor for its consensus timeout after. So a
+lease no longer than that timeout ends before any view without this node.
 
 Interruption: the process may end after any method. What must not be used twice (view numbers) is durable before it is shown.
 """
@@ -458,7 +458,7 @@ class CorosyncEngine(OtherEngine[CorosyncInput, CorosyncEffect]):
             self._client(ClientAbsent(self._view_id, self._count, node))
             self._hold()
 
-    # ---- the pulse --------------------------------------------------------------------------------------------------
+    # ---- the confirmation --------------------------------------------------------------------------------------------------
 
     def _beat_came(self, now_us: int, sender: NodeId, beat: Heartbeat) -> None:
         echo_us = next((sent_us for node, sent_us in beat.echoes if node == self._local), 0)

@@ -81,8 +81,8 @@ LINK_OVERHEAD_BYTES = 64
 class Engine:
     """One node's cluster layer.
 
-    Invariants: between steps the output is empty and the timer is set to the earliest thing to do; no pulse is sent while a
-    view is changing or while this node has just resumed; the detector and the reachability table agree.
+    Invariants: between steps the output is empty and the timer is set to the earliest thing to do; no confirmation is sent while
+    a view is changing or while this node has just resumed; the detector and the reachability table agree.
     """
 
     def __init__(
@@ -419,10 +419,10 @@ class Engine:
         names, until_us = tuple(self._listed.names.items()), self._lost.stopping_until_us(self._detector.peers, view.members)
         self._output.client(ViewInstalled(view, self._quorum.current, names, until_us))
 
-    # ---- the pulse ------------------------------------------------------------------------------------------------
+    # ---- the confirmation ------------------------------------------------------------------------------------------------
 
     def _confirm_membership(self, now_us: int, *, is_last: bool = False) -> None:
-        """Send a pulse when the confirmed time has grown enough, or by any amount when a peer is silent."""
+        """Send a confirmation when the confirmed time has grown enough, or by any amount when a peer is silent."""
         view, m = self._view, self._membership
         if view is None or m.is_changing or self._stall.is_waiting or self._graceful_leave.is_leaving:
             return

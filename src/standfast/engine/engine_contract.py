@@ -8,8 +8,8 @@ Guarantees, tested for every provider by one conformance suite:
 * At most one quorate view at a time, unless the user asked otherwise (`two_node` with a cut, expected_votes set by hand).
 A client that stood still may be told late of one that is over: nobody confirms its membership there, nor delivers what it sends.
 * `Stable(seq)`: every member of the view holds all messages up to `seq` of that view.
-* With a quorum device (membership_lease.py) the device confirms a node that is alone, and its pulse may come before the view
-without the peer.
+* With a quorum device (membership_lease.py) the device confirms a node that is alone, and its confirmation may come before the
+view without the peer.
 * `MembershipConfirmed(until_us)`: until that instant (CLOCK_MONOTONIC of this host, which processes of one host share) no other
   view can have been agreed without this node, as far as the members can be trusted to keep time within the lease. A node that
   was paused, or that the others no longer acknowledge, is not confirmed: its client must stop acting when `until_us` has passed.
@@ -34,7 +34,7 @@ PAYLOAD_BYTES_MAX = 1 << 20
 """Largest message a client may broadcast: 1 MiB, as CPG's."""
 
 CONFIRMATION_STEP_US = 100 * US_PER_MS
-"""A pulse is sent when the confirmed time has grown by so much: the kernel's lease of an address is renewed with each."""
+"""A confirmation is sent when the confirmed time has grown by so much: the kernel's lease of an address is renewed with each."""
 
 
 class ViewId(Struct, frozen=True, order=True):
@@ -190,7 +190,7 @@ class Broadcast(Struct, frozen=True):
 
 
 class Alive(Struct, frozen=True):
-    """The manager answers a pulse: it is not hung."""
+    """The manager answers a confirmation: it is not hung."""
 
 
 class Leave(Struct, frozen=True):
@@ -285,7 +285,7 @@ class ConfirmedBy(StrEnum):
     """What `MembershipConfirmed(until_us)` rests on.
 
     ACKNOWLEDGED: members of this view answered a heartbeat sent not longer ago than the lease; whoever goes on to another
-    view stops answering first. Another view may be *agreed* before the pulse ends, by at most the lease.
+    view stops answering first. Another view may be *agreed* before the confirmation ends, by at most the lease.
     LEASED: a store that decides alone about membership counts this node in until then: no other view can be agreed
     earlier.
     """

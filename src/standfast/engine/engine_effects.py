@@ -398,7 +398,7 @@ class StepOutput:
             self._effects.append(ToKeeper(self._membership.current))
 
     def hold_back(self) -> None:
-        """From now on the client gets only pulses. The ordering's flow control bounds what that can be."""
+        """From now on the client gets only confirmations. The ordering's flow control bounds what that can be."""
         if self._kept is None:
             self._kept = []
 

@@ -17,12 +17,12 @@ from standfast.engine.quorum_settings import QuorumSettings
 TIME_MS_MAX = 3_600_000
 
 HEARTBEATS_OLD = 2
-"""A pulse rests on a heartbeat sent so many pauses, at most, before the last heartbeat of the peer that answered it."""
+"""A confirmation rests on a heartbeat sent so many pauses, at most, before the last heartbeat of the peer that answered it."""
 
 CONFIRMATIONS_PER_LEASE = 5
-"""A new pulse is sent when it reaches a fifth of the lease further than the last one: every third heartbeat at the defaults. The
-last pulse reaches 1.25 s beyond the moment at which an engine is stopped (the lease, less three heartbeats since, less the one on
-its way): a second's pause and the way back are tolerated (ADR 0018)."""
+"""A new confirmation is sent when it reaches a fifth of the lease further than the last one: every third heartbeat at the
+defaults. The last confirmation reaches 1.25 s beyond the moment at which an engine is stopped (the lease, less three heartbeats
+since, less the one on its way): a second's pause and the way back are tolerated (ADR 0018)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,13 +31,13 @@ class Times:
 
     `heartbeat_ms` between two heartbeats to a peer; `suspect_ms` of silence and it is probed every `probe_ms`; it is lost when
     the silence reaches its bound, which adapts between `floor_ms` and `token_ms`. `lease_ms`: see membership_lease.py; it has to
-    outlast the bound by the age of an answered heartbeat, or a lone survivor's pulse lapses before the view without its peer is
-    installed. So what a node learns never raises the bound beyond that (`learned_us_max`). `restart_ms`: how long an engine whose
-    process has ended may take to be back before its node is lost. `manager_start_ms`: how long the first manager may take to come
-    after the engine's start. `manager_restart_ms`: how long it may be away, and `manager_silence_ms`: how long it may leave a
-    message unanswered, before the others are told that it is gone and take over what it ran. Until then the address keeper holds
-    this node's failover IPs. A manager that works on a large change, on a host without a free processor, answers after many
-    seconds; one that hangs is rare, and its services go on meanwhile.
+    outlast the bound by the age of an answered heartbeat, or a lone survivor's confirmation lapses before the view without its
+    peer is installed. So what a node learns never raises the bound beyond that (`learned_us_max`). `restart_ms`: how long an
+    engine whose process has ended may take to be back before its node is lost. `manager_start_ms`: how long the first manager may
+    take to come after the engine's start. `manager_restart_ms`: how long it may be away, and `manager_silence_ms`: how long it
+    may leave a message unanswered, before the others are told that it is gone and take over what it ran. Until then the address
+    keeper holds this node's failover IPs. A manager that works on a large change, on a host without a free processor, answers
+    after many seconds; one that hangs is rare, and its services go on meanwhile.
     """
 
     heartbeat_ms: int = 125
@@ -62,7 +62,8 @@ class Times:
     """The longest silence of a peer whose kernel answers: half as much again as `token`, as far as the lease allows."""
 
     restart_us_max: int = field(init=False)
-    """The longest silence of a peer whose port is closed: `restart_ms`, as far as `token` and the pulse that it had allow."""
+    """The longest silence of a peer whose port is closed: `restart_ms`, as far as `token` and the confirmation that it had
+    allow."""
 
     bound_us_min: int = field(init=False)
     """The shortest; a token below the floor lowers it, because the user asked for that."""
@@ -77,7 +78,7 @@ class Times:
     """Pause between probes of a suspect."""
 
     lease_us: int = field(init=False)
-    """How far a pulse reaches beyond the instant that was confirmed."""
+    """How far a confirmation reaches beyond the instant that was confirmed."""
 
     def __post_init__(self) -> None:
         for each in fields(self):
@@ -89,11 +90,11 @@ class Times:
         heartbeat_us = min(self.heartbeat_ms * US_PER_MS, suspect_us * 2 // 3)
         bound_us_max, lease_us = self.token_ms * US_PER_MS, self.lease_ms * US_PER_MS
         answered_us = lease_us - HEARTBEATS_OLD * heartbeat_us
-        last_pulse_us = answered_us - lease_us // CONFIRMATIONS_PER_LEASE
+        last_confirmation_us = answered_us - lease_us // CONFIRMATIONS_PER_LEASE
         derived = {
             "bound_us_max": bound_us_max,
             "learned_us_max": max(bound_us_min, min(bound_us_max, answered_us)),
-            "restart_us_max": max(bound_us_min, min(self.restart_ms * US_PER_MS, bound_us_max, last_pulse_us)),
+            "restart_us_max": max(bound_us_min, min(self.restart_ms * US_PER_MS, bound_us_max, last_confirmation_us)),
             "frozen_us_max": max(bound_us_max, min(bound_us_max * 3 // 2, answered_us)),
             "bound_us_min": bound_us_min,
             "suspect_us": suspect_us,

@@ -9,11 +9,11 @@ force. Whoever was in a view is left out of a later one only after its key has g
 it on a majority of its disks before anybody reads it, ahead of everything later: so it is stable when it is delivered (LOGGED,
 not held).
 
-*The pulse.* etcd counts a lease from when it hears of a renewal, which is after it was sent. So until `sent + ttl` the key exists
-and no view without this node can be written: that is the pulse, where the view in force was still this node's when it was read
-after the renewal; less a tenth for clocks that run at different rates. (A leader that was deposed may answer for at most one more
-election timeout, and its successor gives every lease that much more: etcd, lease/lessor.go, Promote.) When nothing was renewed
-for a whole ttl, this node ends the session, perhaps before etcd does.
+*The confirmation.* etcd counts a lease from when it hears of a renewal, which is after it was sent. So until `sent + ttl` the key
+exists and no view without this node can be written: that is the confirmation, where the view in force was still this node's when
+it was read after the renewal; less a tenth for clocks that run at different rates. (A leader that was deposed may answer for at
+most one more election timeout, and its successor gives every lease that much more: etcd, lease/lessor.go, Promote.) When nothing
+was renewed for a whole ttl, this node ends the session, perhaps before etcd does.
 
 What etcd cannot do is in `engine_contract.ETCD`: no transitional views; a manager that ends takes its node out of the view.
 """

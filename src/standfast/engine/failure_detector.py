@@ -384,7 +384,7 @@ class Peer:
     `losses` counts those of which each came within a minute of the return before it; `borne_us` is the silence after which it was
     lost last, 0 where that was no silence.
 
-    Invariants: `bound_us` is within the configured limits, and this node's own pulse outlasts it; only a HELD peer is on
+    Invariants: `bound_us` is within the configured limits, and this node's own confirmation outlasts it; only a HELD peer is on
     probation; `heard_us` is never in the future.
     """
 

@@ -37,8 +37,8 @@ class ManagerEvent(Enum):
 
 
 class ManagerLiveness:
-    """Invariant: a deadline is set exactly while the client is AWAY, or HERE with a pulse unanswered, or NEVER seen yet after
-    `begin`."""
+    """Invariant: a deadline is set exactly while the client is AWAY, or HERE with a confirmation unanswered, or NEVER seen yet
+    after `begin`."""
 
     def __init__(self, times: Times) -> None:
         self.times = times

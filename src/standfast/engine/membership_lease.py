@@ -9,16 +9,16 @@ Enough is: for two members, both; for more, members whose votes (X's included) a
 than quorum needs, or all, where the view has less than that.
 
 What is guaranteed. A member Y that goes on to a view without X first promises it, and from then on acknowledges nothing for V. So
-let T be the instant of that promise by whichever of the acknowledgers is first: X never sends a pulse that reaches beyond T +
-lease. Any view W without X that holds enough members of V to be quorate beside it, or for two members any view of the other,
-contains such a Y; so when W is installed at T', every pulse of X ends before T' + lease. On a quiet network it ends `bound` (375
-ms) earlier, because Y hears nothing of X for that long before.
+let T be the instant of that promise by whichever of the acknowledgers is first: X never sends a confirmation that reaches beyond
+T + lease. Any view W without X that holds enough members of V to be quorate beside it, or for two members any view of the other,
+contains such a Y; so when W is installed at T', every confirmation of X ends before T' + lease. On a quiet network it ends
+`bound` (375 ms) earlier, because Y hears nothing of X for that long before.
 
 What is not guaranteed. That no other view exists before `until`: views form within the bound, and who wants to be alone with a
 resource must wait for `until` (the leased address does, and probes before it is taken). Clocks of different hosts are never
-compared; they only have to run at the same rate over one lease. A node alone in its view has no peer to confirm it: its pulse is
-now + lease while it does not notice a stall of its own. If it is frozen between the pulse and its use, only what expires by
-itself (the kernel's own lifetime of the address, a watchdog) covers that.
+compared; they only have to run at the same rate over one lease. A node alone in its view has no peer to confirm it: its
+confirmation is now + lease while it does not notice a stall of its own. If it is frozen between the confirmation and its use,
+only what expires by itself (the kernel's own lifetime of the address, a watchdog) covers that.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ class Acknowledgements:
     """Acknowledgements of one view. Invariant: instants only grow, and none is from before another view's end."""
 
     def __init__(self, local: NodeId, members: Sequence[NodeId], shown_us: int = 0) -> None:
-        """`shown_us`: how far the last pulse reached, where the manager does not learn of this view at once."""
+        """`shown_us`: how far the last confirmation reached, where the manager does not learn of this view at once."""
         self._local = local
         self._acked_us: dict[NodeId, int] = {node: 0 for node in members if node != local}
         self.shown_us = shown_us
@@ -51,7 +51,7 @@ class Acknowledgements:
             self._acked_us[node] = max(self._acked_us[node], beat.echo_us)
 
     def shows(self, now_us: int, until_us: int, lease_us: int, *, is_last: bool) -> bool:
-        """Whether a pulse until then is worth sending: a fifth of a lease more than the last one, or a second, since SBD's
+        """Whether a confirmation until then is worth sending: a fifth of a lease more than the last one, or a second, since SBD's
         watcher trusts none for long; or anything more when no further confirmation may come (`is_last`)."""
         more_us = until_us - self.shown_us
         return until_us > now_us and more_us > 0 and (is_last or more_us >= min(lease_us // CONFIRMATIONS_PER_LEASE, US_PER_S))
@@ -82,7 +82,7 @@ PAUSES_MAX = 8
 """So many pauses are remembered."""
 
 RECENT_US = 3 * US_PER_S
-"""For so long after a stall, a node alone sends no pulse while it hears a peer: a common view comes first."""
+"""For so long after a stall, a node alone sends no confirmation while it hears a peer: a common view comes first."""
 
 
 class StallRecovery:
@@ -196,14 +196,14 @@ class ThirdVote:
     is for us and begins a moment later, it is kept back until then. So it is as long as the device answers and has not decided,
     for up to UNDECIDED_US_MAX.)
 
-        view without the peer --- asked ---> for us, first:  pulses go on at once; the view is shown, with quorum, after the lease
-                                             for us, later:  nothing is kept; quorum from `from_us` on
+        view without the peer --- asked ---> for us, first:  confirmations go on at once; the view is shown, with quorum, after
+                                             the lease for us, later:  nothing is kept; quorum from `from_us` on
                                              against us:     the view is shown at once, without quorum
                                              no answer:      the same after the lease
         `until_us` passes without a new vote: quorum is lost.
 
-    While the view is kept back, pulses reach no further than the vote. Afterwards the manager knows that there is no quorum, and
-    pulses go on for what no-quorum-policy leaves running.
+    While the view is kept back, confirmations reach no further than the vote. Afterwards the manager knows that there is no
+    quorum, and confirmations go on for what no-quorum-policy leaves running.
 
     Without a device nothing here has an effect. Invariants: a vote that was not asked for has no effect; it counts only between
     `from_us` and `until_us` of the last vote.
@@ -301,8 +301,8 @@ class ThirdVote:
             self._output.release(self._quorum.current)
 
     def confirmed_end_us(self, now_us: int) -> int | None:
-        """How far a pulse may reach at most; None: no device limits it. Nor does it, once the manager knows that this view has no
-        quorum: what goes on then, does so by no-quorum-policy."""
+        """How far a confirmation may reach at most; None: no device limits it. Nor does it, once the manager knows that this view
+        has no quorum: what goes on then, does so by no-quorum-policy."""
         if not self._quorum.has_device or self._was_here or not (self._counts or self.is_holding_back):
             return None
         answer = self._answer

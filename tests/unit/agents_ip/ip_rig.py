@@ -50,7 +50,7 @@ ROUTES = (Route("172.16.0.0/24", "eth0", 0), Route("fd00::/64", "eth0", 256))
 
 
 class Rig:
-    """One node: the machine under test, a kernel that keeps leases, a stranger that may answer, pulses while `pulsing`."""
+    """One node: the machine under test, a kernel that keeps leases, a stranger that may answer, confirmations while `pulsing`."""
 
     def __init__(self, *, pulsing: bool = True) -> None:
         self.ips = FailoverIps(PEERS)
@@ -73,7 +73,7 @@ class Rig:
         self.switch_says, self.switch_answers_all = PEER, False
         self.gateway = b""  # the MAC that answers for every address
         self.pulsing = pulsing
-        self.next_pulse = 0
+        self.next_confirmation = 0
         self.until = 0
         self.frozen = False
         self.stubborn = False  # somebody adds the address again whenever it is deleted
@@ -112,11 +112,11 @@ class Rig:
         self.log.append(f"{self.now / MS:g}: {text}")
 
     def run(self, duration: int) -> None:
-        """Let time pass: pulses, kernel expiries, queued events and the machine's timer, each at its time."""
+        """Let time pass: confirmations, kernel expiries, queued events and the machine's timer, each at its time."""
         end = self.now + duration
         while True:
             due = [t for t in (self.timer, *(e for e in self.up.values())) if t is not None]
-            due += [self.next_pulse] if self.pulsing else []
+            due += [self.next_confirmation] if self.pulsing else []
             due += [self.queue[0][0]] if self.queue else []
             now = min((t for t in due if not (self.frozen and t <= self.now)), default=end + 1)
             if self.frozen:
@@ -139,14 +139,14 @@ class Rig:
     def one_event(self) -> None:
         if self.queue and self.queue[0][0] <= self.now:
             self.give(heapq.heappop(self.queue)[2])
-        elif self.pulsing and self.next_pulse <= self.now:
-            self.next_pulse = self.now + 500 * MS
-            self.pulse(self.now + 1500 * MS)
+        elif self.pulsing and self.next_confirmation <= self.now:
+            self.next_confirmation = self.now + 500 * MS
+            self.confirmation(self.now + 1500 * MS)
         elif self.timer is not None and self.timer <= self.now:
             self.timer = None
             self.give(TimerFired())
 
-    def pulse(self, until: int) -> None:
+    def confirmation(self, until: int) -> None:
         self.until = max(self.until, until)
         self.give(MayHoldUntil(until))
 

@@ -24,7 +24,7 @@ else:
 
 INTERRUPTIONS: dict[str, Callable[[Rig], object]] = {
     "revoked": lambda rig: rig.give(Revoked("out of quorum")),
-    "pulse lost": lambda rig: setattr(rig, "pulsing", False),
+    "confirmation lost": lambda rig: setattr(rig, "pulsing", False),
     "interface gone": lambda rig: rig.set_link(index=0),
     "forgotten": lambda rig: rig.give(EndNative(1)),
     "stopped": lambda rig: rig.operate("stop"),
@@ -54,7 +54,7 @@ def test_a_start_cut_at_every_step_leaves_nothing_up(how: str, after_ms: int) ->
     assert not rig.is_up
     if how == "forgotten":
         assert run not in rig.done
-    elif not was_done and how != "pulse lost":  # the evidence of before is good for a while
+    elif not was_done and how != "confirmation lost":  # the evidence of before is good for a while
         assert rig.done[run].rc == (5 if how == "interface gone" else 1)
     if run in rig.done and rig.done[run].rc == 0 and how != "stopped":
         assert [c.rc for c in rig.changed] == [7]
@@ -103,8 +103,8 @@ class AnyLife(RuleBasedStateMachine):
         self.rig.run(ms * MS)
 
     @rule(ms=st.sampled_from([-10, 0, 1, 300, 1500, 3000]))
-    def pulse(self, ms: int) -> None:
-        self.rig.pulse(self.rig.now + ms * MS)
+    def confirmation(self, ms: int) -> None:
+        self.rig.confirmation(self.rig.now + ms * MS)
 
     @rule(action=st.sampled_from(["start", "start", "stop", "monitor", "validate-all", "nonsense"]), flag=st.booleans())
     def operate(self, action: str, flag: bool) -> None:

@@ -196,15 +196,15 @@ def test_it_does_not_come_back_while_the_other_half_holds_it() -> None:
     assert rig.is_up, "the other one has let go, and the views still have not met"
 
 
-@pytest.mark.parametrize("last_pulse_ms", range(4_000, 9_000, 500))
-def test_the_rest_between_two_rounds_may_end_without_evidence(last_pulse_ms: int) -> None:
+@pytest.mark.parametrize("last_confirmation_ms", range(4_000, 9_000, 500))
+def test_the_rest_between_two_rounds_may_end_without_evidence(last_confirmation_ms: int) -> None:
     """The other half answers for longer than any lease lives: a rest; when that is over there may be no evidence to ask with."""
     rig = cut_off()
     rig.cut, rig.stranger_until = False, rig.now + 60 * S
-    rig.run(last_pulse_ms * MS)
+    rig.run(last_confirmation_ms * MS)
     rig.pulsing = False
     rig.run(30 * S)
-    rig.pulsing, rig.next_pulse, rig.stranger_until = True, rig.now, 0
+    rig.pulsing, rig.next_confirmation, rig.stranger_until = True, rig.now, 0
     rig.run(1200 * MS)
     assert rig.is_up
 
@@ -216,7 +216,7 @@ def test_without_evidence_nothing_comes_back() -> None:
     rig.cut = False
     rig.run(10 * S)
     assert not any("put" in line for line in rig.log)
-    rig.pulsing, rig.next_pulse = True, rig.now
+    rig.pulsing, rig.next_confirmation = True, rig.now
     rig.run(200 * MS)
     assert rig.is_up
 
@@ -576,7 +576,7 @@ INTERRUPTIONS: dict[str, Callable[[Rig], object]] = {
     "stopped": lambda rig: rig.operate("stop"),
     "started": lambda rig: rig.operate("start"),
     "revoked": lambda rig: rig.give(Revoked("this node leaves the cluster")),
-    "pulse lost": lambda rig: setattr(rig, "pulsing", False),
+    "confirmation lost": lambda rig: setattr(rig, "pulsing", False),
     "link lost": lambda rig: rig.set_link(carrier=False),
     "interface gone": lambda rig: rig.set_link(index=0),
     "frozen": lambda rig: setattr(rig, "frozen", True),

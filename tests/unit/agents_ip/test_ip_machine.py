@@ -336,7 +336,7 @@ def test_two_that_ask_at_once_the_lower_mac_goes_first() -> None:
 def test_a_silence_that_was_slept_through_is_none(asked: int) -> None:
     """Stopped while it asked, for less than its evidence lives; meanwhile another asks, hears nothing and takes it."""
     rig = Rig()
-    rig.pulse(20 * S)
+    rig.confirmation(20 * S)
     rig.run(10 * MS)
     rig.operate("start")
     rig.run((10 * asked - 5) * MS)
@@ -348,7 +348,7 @@ def test_a_silence_that_was_slept_through_is_none(asked: int) -> None:
 
 def test_a_host_that_is_always_late_serves_in_the_end() -> None:
     rig = Rig()
-    rig.pulse(60 * S)
+    rig.confirmation(60 * S)
     rig.run(10 * MS)
     rig.operate("start")
     for _ in range(16):
@@ -389,7 +389,7 @@ def test_a_claim_is_defended_once_and_reported_if_it_goes_on() -> None:
 # ---- losing it ------------------------------------------------------------------------------------------------------
 
 
-def test_without_pulses_it_is_dropped_when_the_evidence_ends() -> None:
+def test_without_confirmations_it_is_dropped_when_the_evidence_ends() -> None:
     rig = Rig().started()
     rig.pulsing = False
     rig.run(3 * S)
@@ -412,12 +412,12 @@ def test_a_pause_longer_than_the_lease_never_puts_it_back(pause_ms: int) -> None
     assert "this node was paused for" in rig.changed[0].reason
 
 
-def test_a_pause_that_wakes_to_a_new_pulse_first() -> None:
+def test_a_pause_that_wakes_to_a_new_confirmation_first() -> None:
     """The worst order: the evidence is renewed before anything else is noticed."""
     rig = Rig().started()
     rig.now += 10 * S
     rig.up.clear()
-    rig.pulse(rig.now + 2 * S)
+    rig.confirmation(rig.now + 2 * S)
     rig.run(5 * S)
     assert not rig.is_up
     assert [c.rc for c in rig.changed] == [7]
@@ -557,7 +557,7 @@ def test_start_without_evidence_waits_for_it_then_asks() -> None:
     run = rig.operate("start")
     rig.run(1 * S)
     assert rig.log == []
-    rig.pulsing, rig.next_pulse = True, rig.now
+    rig.pulsing, rig.next_confirmation = True, rig.now
     rig.run(100 * MS)
     assert rig.done[run].rc == 0
 
@@ -630,7 +630,7 @@ def test_adopted_without_an_outage() -> None:
     rig.pulsing = False
     rig = reborn(rig)
     rig.run(800 * MS)
-    rig.pulsing, rig.next_pulse = True, rig.now
+    rig.pulsing, rig.next_confirmation = True, rig.now
     rig.run(10 * S)
     assert rig.is_up
     assert not any("put" in line or "ends" in line for line in rig.log), rig.log
@@ -642,13 +642,13 @@ def test_adopted_without_an_outage() -> None:
 
 
 def test_adopted_looks_before_it_renews() -> None:
-    """The kernel ended the lease, and the pulse is heard before netlink's word of it."""
+    """The kernel ended the lease, and the confirmation is heard before netlink's word of it."""
     rig = Rig().started()
     rig.pulsing = False
     rig = reborn(rig)
     rig.now += 900 * MS
     rig.up.clear()
-    rig.pulse(rig.now + 1500 * MS)
+    rig.confirmation(rig.now + 1500 * MS)
     rig.run(1 * S)
     assert not rig.is_up
     assert not any("put" in line for line in rig.log)
@@ -677,7 +677,7 @@ def test_start_of_an_adopted_address_keeps_it_up() -> None:
     rig = reborn(rig)
     run = rig.operate("start")
     rig.run(500 * MS)
-    rig.pulsing, rig.next_pulse = True, rig.now
+    rig.pulsing, rig.next_confirmation = True, rig.now
     rig.run(500 * MS)
     assert rig.done[run].rc == 0
     assert not any("drop" in line or "ends" in line for line in rig.log)

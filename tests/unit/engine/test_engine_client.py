@@ -1,4 +1,4 @@
-"""The manager's presence, the leave, the stall and the pulse's arithmetic, each as a small conversation."""
+"""The manager's presence, the leave, the stall and the confirmation's arithmetic, each as a small conversation."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def test_a_manager_that_hangs_is_absent_until_it_answers() -> None:
     c.take(0, ManagerEvent.ATTACHED)
     c.take(0, ManagerEvent.CONFIRMATION_SENT)
     c.take(500 * MS, ManagerEvent.CONFIRMATION_SENT)
-    assert c.deadline_us == 30_000 * MS, "counted from the first pulse that was not answered"
+    assert c.deadline_us == 30_000 * MS, "counted from the first confirmation that was not answered"
     assert c.take(30_000 * MS, ManagerEvent.EXPIRED)
     assert c.is_attached
     c.take(30_100 * MS, ManagerEvent.ANSWERED)

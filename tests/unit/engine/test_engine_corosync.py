@@ -332,7 +332,7 @@ def test_a_message_on_its_way_when_the_group_changes_is_delivered_once_in_the_ne
     world.history.check()
 
 
-def test_pulses_come_while_others_answer_and_end_when_they_do_not() -> None:
+def test_confirmations_come_while_others_answer_and_end_when_they_do_not() -> None:
     world = cluster()
     world.run(3000 * MS)
     assert world.hosts[A].told.pulse_us > world.now_us + 500 * MS
@@ -722,7 +722,7 @@ def test_the_lease_follows_corosyncs_consensus_unless_the_file_says_it() -> None
     assert lease_ms_of(3600, 700, 1500) == 700
 
 
-def test_a_pulse_is_worth_its_lease_and_no_more() -> None:
+def test_a_confirmation_is_worth_its_lease_and_no_more() -> None:
     world = cluster()
     world.run(3000 * MS)
     for host in world.hosts.values():

@@ -151,7 +151,7 @@ def test_a_stall_longer_than_can_be_borne_does_not_make_the_next_death_take_long
     back_us = heard_until_counted(d, now_us + 1_600 * MS)
     assert lost_after(d, back_us) == 375
     back_us = heard_until_counted(d, back_us + 1_400 * MS)
-    assert lost_after(d, back_us) == 1_500, "a survivor's own pulse outlasts that, whatever token is"
+    assert lost_after(d, back_us) == 1_500, "a survivor's own confirmation outlasts that, whatever token is"
 
 
 def beat(echo_us: int, held_us: int = 0) -> Heartbeat:
@@ -232,7 +232,9 @@ def test_an_engine_that_has_ended_may_take_a_second_to_be_back() -> None:
 def test_nothing_shorter_than_the_address_needs_is_borne_of_an_engine_that_has_ended() -> None:
     assert Times(token_ms=400).restart_us_max == 400 * MS, "never longer than the user's token"
     assert Times(token_ms=10_000).restart_us_max == 1_000 * MS
-    assert Times(lease_ms=1_300).restart_us_max // MS == 790, "the next engine confirms the address before its last pulse ends"
+    assert Times(lease_ms=1_300).restart_us_max // MS == 790, (
+        "the next engine confirms the address before its last confirmation ends"
+    )
 
 
 def test_an_engine_that_is_back_is_counted_in_without_a_break() -> None:

@@ -107,7 +107,7 @@ def test_a_death_that_one_member_sees_late_parts_no_healthy_ones() -> None:
 
 @pytest.mark.parametrize("paused", [A, B])
 @pytest.mark.parametrize("nodes", [2, 3])
-def test_a_pause_of_a_second_is_no_death_and_nobody_loses_its_pulse(nodes: int, paused: NodeId) -> None:
+def test_a_pause_of_a_second_is_no_death_and_nobody_loses_its_confirmation(nodes: int, paused: NodeId) -> None:
     world, ears = settled(nodes)
     for _ in range(8):
         world.pause(paused)
@@ -119,11 +119,11 @@ def test_a_pause_of_a_second_is_no_death_and_nobody_loses_its_pulse(nodes: int, 
         reaches_us = 0
         for at_us, _, confirmed_by in [each for each in ears.events(MembershipConfirmed) if each[1] == node]:
             assert isinstance(confirmed_by, MembershipConfirmed)
-            assert not reaches_us or world.hosts[node].local_us(at_us) <= reaches_us, "the pulse had lapsed"
+            assert not reaches_us or world.hosts[node].local_us(at_us) <= reaches_us, "the confirmation had lapsed"
             reaches_us = confirmed_by.until_us
 
 
-def test_a_longer_pause_is_a_death_and_the_sleeper_has_no_pulse_when_the_others_go_on() -> None:
+def test_a_longer_pause_is_a_death_and_the_sleeper_has_no_confirmation_when_the_others_go_on() -> None:
     for seed in range(1, 9):
         world = EngineWorld(seed, 2)
         ears = Ears(world)
@@ -147,7 +147,7 @@ def test_a_longer_pause_is_a_death_and_the_sleeper_has_no_pulse_when_the_others_
             if n == A and at >= paused_us and isinstance(confirmed_by, MembershipConfirmed)
         ]
         for (_, before), (at_us, _) in itertools.pairwise(survivor):
-            assert world.hosts[A].local_us(at_us) <= before.until_us, "the survivor's own pulse lapsed meanwhile"
+            assert world.hosts[A].local_us(at_us) <= before.until_us, "the survivor's own confirmation lapsed meanwhile"
 
 
 def test_a_lone_node_has_its_view_after_375_ms_and_two_share_one_at_once() -> None:
@@ -234,11 +234,11 @@ def test_flow_control_says_stop_and_go() -> None:
     assert len(ears.events(Delivered)) == 6_000
 
 
-def test_pulses_come_with_every_third_heartbeat_and_end_with_the_peer() -> None:
+def test_confirmations_come_with_every_third_heartbeat_and_end_with_the_peer() -> None:
     world, ears = settled()
     world.run(10 * US_PER_S)
-    pulses = [at for at, node, _ in ears.events(MembershipConfirmed) if node == A]
-    assert 24 <= len(pulses) <= 30
+    confirmations = [at for at, node, _ in ears.events(MembershipConfirmed) if node == A]
+    assert 24 <= len(confirmations) <= 30
     world.network.cut(1, 2, 0)  # A is not heard any more, but hears
     cut_us = world.now_us
     ears.heard.clear()
@@ -307,7 +307,7 @@ def test_a_late_timer_is_a_stall_and_is_said() -> None:
         effects = engine.step(at_us, TimerFired())
     timers = [e.at_us for e in effects if isinstance(e, SetTimer)]
     effects = engine.step(timers[0] + 5 * US_PER_S, TimerFired())
-    assert not [e for e in effects if isinstance(e, ToClient)], "no pulse right after waking"
+    assert not [e for e in effects if isinstance(e, ToClient)], "no confirmation right after waking"
     said: list[str] = []
     while not said:
         at_us = next(e.at_us for e in reversed(effects) if isinstance(e, SetTimer))
@@ -360,18 +360,19 @@ def test_an_idle_pair_does_little() -> None:
 
 
 def test_a_starved_survivor_goes_on_confirming_itself() -> None:
-    """Alone in its view, paused for 200 ms again and again: nobody else could have been asked, so the pulse must not lapse."""
+    """Alone in its view, paused for 200 ms again and again: nobody else could have been asked, so the confirmation must not
+    lapse."""
     world = EngineWorld(5, 1)
     engine = Engine(world.config(A), bytes, {})
-    timer_us, pulses = 0, []
+    timer_us, confirmations = 0, []
     effects = (*engine.start(0), *engine.step(0, Requested(Attach())))
     for turn in range(80):
         timer_us = next((e.at_us for e in reversed(effects) if isinstance(e, SetTimer)), timer_us)
         now_us = timer_us + (200 * US_PER_MS if turn > 20 else 0)
         effects = engine.step(now_us, TimerFired())
         if any(isinstance(e, ToClient) and isinstance(e.event, MembershipConfirmed) for e in effects):
-            pulses.append(now_us)
+            confirmations.append(now_us)
             effects = (*effects, *engine.step(now_us, Requested(Alive())))
-    gaps = [later - earlier for earlier, later in itertools.pairwise(pulses)]
-    assert len(pulses) > 20
-    assert max(gaps) < 1500 * US_PER_MS, "the lease of a pulse"
+    gaps = [later - earlier for earlier, later in itertools.pairwise(confirmations)]
+    assert len(confirmations) > 20
+    assert max(gaps) < 1500 * US_PER_MS, "the lease of a confirmation"

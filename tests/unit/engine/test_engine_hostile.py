@@ -1,4 +1,5 @@
-"""A member that has the key and lies, sends giant lists or floods: bounded, named in the log, and the others keep view and pulse.
+"""A member that has the key and lies, sends giant lists or floods: bounded, named in the log, and the others keep view and
+confirmation.
 
 The liar is node 3 of three (or node 1, the coordinator): its engine runs as it should, and whoever holds its key and its address
 sends more in its name. So everything below goes through the seals, as it would on a wire.

@@ -36,7 +36,7 @@ class WithDevice(EngineWorld):
 
 
 class Pair:
-    """The world, with what a manager on each node knows: its view, its quorum, how far its pulse reaches."""
+    """The world, with what a manager on each node knows: its view, its quorum, how far its confirmation reaches."""
 
     def __init__(self, latency_us: int = 80 * US_PER_MS) -> None:
         self.world = WithDevice(7, 2, quorum=QuorumSettings(two_node=True, device_votes=1))
@@ -49,7 +49,7 @@ class Pair:
         self.calls: list[str] = []
         self.quorate: dict[NodeId, list[tuple[int, bool]]] = {A: [], B: []}
         self.members: dict[NodeId, int] = {A: 0, B: 0}
-        self.pulse_us = dict.fromkeys((A, B), 0)
+        self.confirmation_us = dict.fromkeys((A, B), 0)
         self.reason = ""
         self.world.listeners.append(self.heard)
         for node in (A, B):
@@ -71,7 +71,7 @@ class Pair:
                 self.quorate[node].append((now_us, quorum.quorate))
                 self.reason = quorum.reason
             case ToClient(MembershipConfirmed(until_us)) if self.quorate[node][-1][1]:  # else it may hold nothing by it
-                self.pulse_us[node] = self.world.hosts[node].world_us(until_us)
+                self.confirmation_us[node] = self.world.hosts[node].world_us(until_us)
             case _:
                 pass
 
@@ -104,8 +104,8 @@ class Pair:
         self.world.network.cut(2, 1, 0)
 
     def holds(self, node: NodeId) -> bool:
-        """Whether its manager may act: quorum, and a pulse that has not ended."""
-        return self.quorate[node][-1][1] and self.pulse_us[node] > self.world.now_us
+        """Whether its manager may act: quorum, and a confirmation that has not ended."""
+        return self.quorate[node][-1][1] and self.confirmation_us[node] > self.world.now_us
 
 
 def test_while_both_are_there_neutron_is_not_asked_for_anything() -> None:
@@ -142,7 +142,7 @@ def test_the_winner_begins_only_when_the_loser_has_surely_let_go() -> None:
     until_us = 0
     while not (pair.members[B] == 1 and pair.quorate[B][-1][1]):
         pair.world.run(5 * US_PER_MS)
-        until_us = max(until_us, pair.pulse_us[A])
+        until_us = max(until_us, pair.confirmation_us[A])
         assert pair.world.now_us < 20 * US_PER_S
     assert until_us <= pair.world.now_us
     pair.world.run(100 * US_PER_MS)
@@ -157,7 +157,7 @@ def test_without_an_answer_both_let_go_within_the_lease() -> None:
     pair.world.run(3 * US_PER_S)
     for node in (A, B):
         assert not pair.quorate[node][-1][1]
-        assert pair.pulse_us[node] <= pair.world.now_us
+        assert pair.confirmation_us[node] <= pair.world.now_us
     assert "Neutron does not answer" in pair.reason
     pair.is_away[B] = False
     pair.world.run(10 * US_PER_S)

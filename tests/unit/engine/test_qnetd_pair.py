@@ -25,7 +25,7 @@ class Pair:
         self.device.server = SimulatedQnetd(is_old=is_old)
         self.quorate = dict.fromkeys((A, B), False)
         self.members = dict.fromkeys((A, B), 0)
-        self.pulse_us = dict.fromkeys((A, B), 0)
+        self.confirmation_us = dict.fromkeys((A, B), 0)
         self.reason = dict.fromkeys((A, B), "")
         self.world.listeners.append(self.heard)
         for node in (A, B):
@@ -42,11 +42,11 @@ class Pair:
             case ToClient(QuorumChanged(quorum)):
                 self.quorate[node], self.reason[node] = quorum.quorate, quorum.reason
             case ToClient(MembershipConfirmed(until_us)):
-                self.pulse_us[node] = self.world.hosts[node].world_us(until_us)
+                self.confirmation_us[node] = self.world.hosts[node].world_us(until_us)
 
     def holds(self, node: NodeId) -> bool:
         """Whether it may go on with what it runs."""
-        return self.quorate[node] and self.pulse_us[node] > self.world.now_us
+        return self.quorate[node] and self.confirmation_us[node] > self.world.now_us
 
     def begins(self, node: NodeId) -> bool:
         """Whether it may take over what the other had."""
@@ -202,14 +202,14 @@ def test_a_survivor_serves_on_with_a_server_far_away(phase_ms: int) -> None:
     assert all(each[0] for each in pair.watch(5 * US_PER_S))
 
 
-def test_without_a_vote_the_pulse_goes_on_for_those_who_need_no_quorum() -> None:
+def test_without_a_vote_the_confirmation_goes_on_for_those_who_need_no_quorum() -> None:
     pair = Pair()
     pair.device.stop()
     pair.part()
     pair.watch(5 * US_PER_S)
     for node in (A, B):
         assert not pair.quorate[node]
-        assert pair.pulse_us[node] > pair.world.now_us, "no-quorum-policy=ignore relies on it"
+        assert pair.confirmation_us[node] > pair.world.now_us, "no-quorum-policy=ignore relies on it"
 
 
 def test_a_node_that_starts_alone_waits_for_what_the_other_may_still_have() -> None:

@@ -1,4 +1,4 @@
-"""An engine that follows one that crashed: what wait_for_all waits for has come before, while that one's pulse lasts."""
+"""An engine that follows one that crashed: what wait_for_all waits for has come before, while that one's confirmation lasts."""
 
 from __future__ import annotations
 
