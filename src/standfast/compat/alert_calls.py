@@ -128,15 +128,12 @@ def events_of(published: Mapping[str, object], root: etree._Element, local: str)
             delegate, client = (str(published.get(name) or "") for name in ("delegate", "client"))
             desc = f"Operation {task} of {node} by {delegate or '<no-one>'} for {client}@{local}: {word}"
             yield Event("fencing", {"node": node, "task": task, "desc": desc, "rc": rc})
-        case {"kind": "action", "state": "done", "node": str(node), "resource": str(resource)} if local == _teller(published):
-            event = _operation(published, root, node, resource)
-            if event is not None:
+        case {"kind": "action", "state": "done", "node": str(node), "resource": str(resource)}:
+            # The alerts of a remote node are sent by the member that has the connection to it.
+            if published.get("through", node) != local:
+                return
+            if event := _operation(published, root, node, resource):
                 yield event
-
-
-def _teller(action: Mapping[str, object]) -> object:
-    """The member that sends the alerts of an operation: its own, or that with the connection to a remote node."""
-    return action.get("through", action["node"])
 
 
 def _operation(published: Mapping[str, object], root: etree._Element, node: str, resource: str) -> Event | None:
@@ -194,18 +191,11 @@ def attribute_events(
 ) -> list[Event]:
     """The attributes that differ."""
     changed = [key for key in sorted({*before, *after}) if before.get(key) != after.get(key)]
-    return [
-        Event(
-            "attribute",
-            {
-                "node": node,
-                "nodeid": _node_id(root, node),
-                "attribute_name": name,
-                "attribute_value": after.get((node, name), ""),
-            },
-        )
+    facts = (
+        {"node": node, "nodeid": _node_id(root, node), "attribute_name": name, "attribute_value": after.get((node, name), "")}
         for node, name in changed
-    ]
+    )
+    return [Event("attribute", each) for each in facts]
 
 
 def sentence(environment: Mapping[str, str]) -> str:

@@ -1,9 +1,4 @@
-"""A CIB with a user's permissions, and a patchset, as Pacemaker's tools print them.
-
-A CIB with what a user may do in it: `cibadmin -Q --user NAME --show-access`, as colours, text or XML namespaces.
-
-A patchset (`<diff format="2">`) shown change by change, as Pacemaker's tools do: `++` added, `+` changed, `--` removed.
-"""
+"""A CIB with a user's permissions (`cibadmin --show-access`), and a patchset, as Pacemaker's tools print them."""
 
 from __future__ import annotations
 
@@ -45,7 +40,7 @@ def access_text(xml: str, caller: Caller, form: str) -> str:
 
 def _lines(element: Element, access: dict[Element, str], form: str, depth: int, outer: str) -> list[str]:
     own, indent = access[element], "  " * depth
-    tag = etree.tostring(_shallow(element), encoding="unicode")
+    tag = etree.tostring(etree.Element(str(element.tag), dict(element.items())), encoding="unicode")
     before, after = (COLORS[own], PLAIN) if form == "color" else ("", "")
     lines = []
     if form == "text" and own != outer:
@@ -58,20 +53,14 @@ def _lines(element: Element, access: dict[Element, str], form: str, depth: int, 
     return [*lines, f"{indent}{before}</{element.tag!s}>{after}\n"]
 
 
-def _shallow(element: Element) -> Element:
-    return etree.Element(str(element.tag), dict(element.items()))
-
-
 def _in_namespaces(root: Element, access: dict[Element, str]) -> str:
     """An element whose access differs from its parent's is in the namespace of its own."""
     text = "".join(_lines(root, access, "plain", 0, ""))
     spaces = " ".join(f'xmlns:pcmk-access-{name}="{NAMESPACE}{name}"' for name in ("writable", "readable", "denied"))
     lines = text.splitlines(keepends=True)
-    for at, element in enumerate(_walk(root)):
-        place, is_end = element
+    for at, (place, is_end) in enumerate(_walk(root)):
         parent = place.getparent()
-        changed = parent is None or access[parent] != access[place]
-        if changed:
+        if parent is None or access[parent] != access[place]:
             name, prefixed = str(place.tag), f"pcmk-access-{SPACES[access[place]]}:{place.tag!s}"
             lines[at] = lines[at].replace(f"</{name}" if is_end else f"<{name}", f"</{prefixed}" if is_end else f"<{prefixed}", 1)
     lines[0] = lines[0].replace(">\n", f" {spaces}>\n")
@@ -85,11 +74,8 @@ def _walk(element: Element) -> list[tuple[Element, bool]]:
     return [(element, False), *(item for child in element for item in _walk(child)), (element, True)]
 
 
-# ---- patch text ------------------------------------------------------------------------------------------------------
-
-
 def patch_text(patchset: Element) -> str:
-    """All lines: the versions, then each change."""
+    """The versions, then each change: `++` added, `+` changed, `--` removed."""
     lines = _versions(patchset)
     for change in patchset.iterfind("change"):
         path = change.get("path", "")
@@ -115,11 +101,8 @@ def _versions(patchset: Element) -> list[str]:
 
 
 def _created(path: str, change: Element) -> list[str]:
-    lines = [
-        line
-        for child in change
-        for line in etree.tostring(child, encoding="unicode", pretty_print=True, with_tail=False).splitlines()
-    ]
+    texts = (etree.tostring(child, encoding="unicode", pretty_print=True, with_tail=False) for child in change)
+    lines = [line for text in texts for line in text.splitlines()]
     start = f"++ {path}:  "
     return [(start if at == 0 else "++" + " " * (len(start) - 2)) + line for at, line in enumerate(lines)]
 

@@ -1,11 +1,4 @@
-"""What a look at the status finds wrong, with what to do about it: for `crm cluster health` and the page.
-
-Promoted resources whose place no other host could take: the next lost host is an outage, and until then all looks well.
-
-An agent forbids a promotion by a negative score: a replica has just started, or its data have parted from the primary's, and then
-it never catches up by itself. MariaDB's does not, but says by another attribute whether a replica follows, where `crm script run
-mariadb` has configured that.
-"""
+"""What is wrong according to the status, and what to do about it: for `crm cluster health`, `crm status` and the page."""
 
 from __future__ import annotations
 
@@ -139,7 +132,7 @@ def returning(engine: Mapping[str, Any] | None) -> dict[str, int]:
     return {str(peer["node"]): 1 + peer["probation_ms"] // 1000 for peer in peers if peer.get("probation_ms")}
 
 
-def returning_sentence(node: str, seconds: int) -> str:
+def _returning_sentence(node: str, seconds: int) -> str:
     """Why a node that can be reached is offline."""
     return f"{node} is heard again: it is a member in {seconds} s if nothing breaks until then, because it came and went"
 
@@ -163,7 +156,7 @@ def _clock(second: int) -> str:
     return ctime_text(second).split()[3]
 
 
-def cut_off_sentence(fault: str) -> str:
+def _cut_off_sentence(fault: str) -> str:
     """Why this host fences nobody."""
     return f"this host is cut off ({fault}): it fences nobody, takes over no service, and waits"
 
@@ -171,10 +164,10 @@ def cut_off_sentence(fault: str) -> str:
 def remarks(situation: Situation, engine: Mapping[str, Any] | None) -> list[str]:
     """What `crm status` says below the nodes, where one is on its way back."""
     back_in_s, fault = returning(engine), str((engine or {}).get("cut_off") or "")
-    out = [cut_off_sentence(fault)] if fault else []
+    out = [_cut_off_sentence(fault)] if fault else []
     lost = [node for node in sorted(situation.nodes, key=lambda node: node.name) if not node.online and node.id in back_in_s]
-    out += [returning_sentence(node.name, back_in_s[node.id]) for node in lost]
-    return [*out, *_came_back(situation), *(f"{each.what} ({each.remedy})" for each in bad_replicas(situation))]
+    out += [_returning_sentence(node.name, back_in_s[node.id]) for node in lost]
+    return [*out, *_came_back(situation), *(f"{each.what} ({each.remedy})" for each in _bad_replicas(situation))]
 
 
 def findings(
@@ -193,12 +186,12 @@ def findings(
         goes_on = f"; services go on all the same (no-quorum-policy={policy})" if policy == "ignore" else ""
         yield Finding(f"no quorum{goes_on}", "bring back the nodes that are missing; crm corosync status quorum counts the votes")
     if fault := str((engine or {}).get("cut_off") or ""):
-        yield Finding(cut_off_sentence(fault), "look at the cable of this host, and at its switch")
+        yield Finding(_cut_off_sentence(fault), "look at the cable of this host, and at its switch")
     too_old = [str(fault["node"]) for fault in faults_of(engine) if fault["code"] == "links.old-release"]
     yield from _nodes(situation, returning(engine), too_old)
     yield from (Finding(sentence, SET_THEM) for sentence in clocks_apart(status))
     yield from _resources(situation)
-    yield from (Finding(each.what, each.remedy, each.resource) for each in bad_replicas(situation))
+    yield from _bad_replicas(situation)
     for each in status.get("conflicts", ()):
         from standfast.cib.merge_conflicts import KEEP  # with lxml, which `crm status` has no use for
 
@@ -213,7 +206,7 @@ def _nodes(situation: Situation, back_in_s: Mapping[str, int], too_old: Collecti
             yield Finding(f"node {node.name} is lost and not fenced yet", remedy, node=node.name)
         elif not node.online and node.id in back_in_s:
             remedy = f"wait; should it go on: cable, switch port, or crm history node {node.name}"
-            yield Finding(returning_sentence(node.name, back_in_s[node.id]), remedy, node=node.name)
+            yield Finding(_returning_sentence(node.name, back_in_s[node.id]), remedy, node=node.name)
         elif not node.online and node.id in too_old:
             remedy = "install the other nodes' release there, and start it again"
             yield Finding(f"node {node.name} is offline: its release is too old", remedy, node=node.name)
@@ -241,12 +234,8 @@ def _resources(situation: Situation) -> Iterator[Finding]:
                 remedy = (
                     f"look at cable, switch port, VLAN and firewall of {failure.node}: it comes back by itself when they work"
                 )
-                yield Finding(
-                    f"{failure.node} does not serve {failure.resource}: {failure.exit_reason}",
-                    remedy,
-                    failure.resource,
-                    failure.node,
-                )
+                what = f"{failure.node} does not serve {failure.resource}: {failure.exit_reason}"
+                yield Finding(what, remedy, failure.resource, failure.node)
             continue
         if said := node_attributes.check_failure_on(failure.exit_reason or "", failure.node):
             remedy = f"see to it on {failure.node}: this goes when the check succeeds"
@@ -254,10 +243,8 @@ def _resources(situation: Situation) -> Iterator[Finding]:
             continue
         failed.setdefault((failure.resource, failure.task, _result(failure)), []).append(failure)
     connected = {node.name for node in situation.nodes if node.kind == "remote" and node.online}
-    yield from (
-        _failed(resource, task, result, where, is_connected=resource in connected)
-        for (resource, task, result), where in failed.items()
-    )
+    for (resource, task, result), where in failed.items():
+        yield _failed(resource, task, result, where, is_connected=resource in connected)
 
 
 def _failed(resource: str, task: str, result: str, where: list[OperationStatus], *, is_connected: bool) -> Finding:
@@ -266,13 +253,11 @@ def _failed(resource: str, task: str, result: str, where: list[OperationStatus],
     remedy = f"crm resource why {resource} says more; repair it first, then: crm resource cleanup {resource}"
     if is_connected_again(result, where[0].rc) and not is_connected:
         remedy = f"start its host, with pacemaker_remote (or standfast-remote): members connect to {resource} by themselves"
-    return Finding(
+    what, last_s = (
         f"{task} of {resource} failed on {listed(sorted(nodes))}: {result}",
-        remedy,
-        resource,
-        nodes[0] if len(nodes) == 1 else "",
-        max(failure.last_rc_change_s for failure in where),
+        max(each.last_rc_change_s for each in where),
     )
+    return Finding(what, remedy, resource, nodes[0] if len(nodes) == 1 else "", last_s)
 
 
 def _result(failure: OperationStatus) -> str:
@@ -284,27 +269,18 @@ def _result(failure: OperationStatus) -> str:
     return f"{ocf_text(failure.rc)} (exit code {failure.rc})"
 
 
-# ---- takeover findings -----------------------------------------------------------------------------------------------
-
-
-class BadReplica(NamedTuple):
-    """`resource` is promoted, and what another host has would not do in its place."""
-
-    resource: str
-    what: str
-    remedy: str
-
-
 FOLLOWS = "-follows"
 """How the attribute ends by which MariaDB's agent says whether its replica is up to date (1) or behind, or has stopped (0)."""
-
 LOOK = "if it stays so: mysql -e 'show slave status\\G' there says why (docs/databases.md, MariaDB)"
-
 WAIT = "wait a minute; if it stays so, copy the data there anew (PostgreSQL: docs/databases.md)"
 
 
-def bad_replicas(situation: Situation) -> Iterator[BadReplica]:
-    """See the module."""
+def _bad_replicas(situation: Situation) -> Iterator[Finding]:
+    """Promoted resources that no other host could take over: all looks well, but the next lost host is an outage.
+
+    An agent forbids a promotion by a negative score: the replica has just started, or its data have diverged and it never catches
+    up. MariaDB's agent does not. It says by another attribute whether a replica follows, if `crm script run mariadb` configured
+    that."""
     scores = {node.name: dict(node.attributes) for node in situation.nodes}
     for clone in situation.resources:
         if clone.kind != "clone" or all(each.role != "Promoted" for each in clone.children):
@@ -312,10 +288,10 @@ def bad_replicas(situation: Situation) -> Iterator[BadReplica]:
         waiting = [(each, node) for each in clone.children if each.role == "Unpromoted" for node in each.nodes]
         if waiting and all(_score(each, scores.get(node, {})).startswith("-") for each, node in waiting):
             nodes = listed(sorted(node for _, node in waiting))
-            yield BadReplica(clone.id, f"{nodes} could not take {clone.id} over: its agent does not trust the data there", WAIT)
+            yield Finding(f"{nodes} could not take {clone.id} over: its agent does not trust the data there", WAIT, clone.id)
         behind = [node for each, node in waiting if scores.get(node, {}).get(_name(each) + FOLLOWS) == "0"]
         if behind:
-            yield BadReplica(clone.id, f"{listed(sorted(behind))} lacks data of {clone.id}: it is behind, or gets none", LOOK)
+            yield Finding(f"{listed(sorted(behind))} lacks data of {clone.id}: it is behind, or gets none", LOOK, clone.id)
 
 
 def _score(instance: ResourceStatus, attributes: dict[str, str]) -> str:

@@ -1,15 +1,7 @@
-"""The output of Corosync's tools, made from EngineStatus.
+"""EngineStatus (engine/engine_contract.py, as JSON) as the texts of corosync-cfgtool, -quorumtool, -cmapctl and -qdevice-tool.
 
-EngineStatus (engine/engine_contract.py, as plain JSON) to the texts of corosync-cfgtool, corosync-quorumtool and
-corosync-cmapctl.
-
-Owns: widths, text and order, taken from tools/ of corosync 3.1.7; scripts and exporters parse them. Does not own: connections,
-options, clocks: a date comes in as text. A key that the engine does not list among `cmap` is derived from the rest of the status.
-
-A quorum device (DeviceStatus within EngineStatus, as plain JSON) to the texts of corosync-qdevice-tool.
-
-Owns: words and order, taken from corosync-qdevice 3.0.3; pcs and scripts parse them. What has no counterpart here is left out
-of -v.
+Widths, words and order are those of corosync 3.1.7 and corosync-qdevice 3.0.3, because scripts, pcs and exporters parse them.
+What has no counterpart here is left out. A key that the engine does not list in `cmap` is derived from the rest of the status.
 """
 
 from __future__ import annotations
@@ -262,7 +254,7 @@ def _plain(address: str) -> str:
         return address
 
 
-# ---- qdevice text ----------------------------------------------------------------------------------------------------
+# ---- corosync-qdevice-tool -------------------------------------------------------------------------------------------
 
 
 TIE_BREAKERS = {"lowest": "Node with lowest node ID", "highest": "Node with highest node ID"}

@@ -1,13 +1,7 @@
-"""What `crm status` reports beside the services: faults between the nodes, clocks, long operations.
+"""What `crm status`, the page and the exporter report besides the services: faults between nodes, clocks, long operations.
 
-What the engine finds wrong between the nodes (EngineStatus as JSON, `faults`): for `crm status`, the page and Prometheus.
-
-Owns: the forms, and the nodes' names in them: the engine calls a node by its address where corosync.conf has no name for it. Does
-not own: the verdicts (engine/engine_status.py).
-
-Wall clocks that differ between the nodes: failures expire, rules hold and the history is sorted by them.
-
-Operations that take long: the cluster waits for them, and so does whoever stops or moves a service.
+The verdicts about faults are the engine's (engine/engine_status.py). It calls a node by its address if corosync.conf has no name
+for it, so the cluster's names are put in here.
 """
 
 from __future__ import annotations
@@ -23,6 +17,12 @@ from standfast.base.report import Report, Severity
 MINUTE_MS = 60_000
 SHOWN_MAX = 10
 """A switch that fails is behind as many faults as there are nodes and links."""
+APART_S = 60
+"""Messages take seconds on a busy host; clocks that nobody sets are a minute apart within weeks."""
+SET_THEM = "date tells which clock is wrong; there: timedatectl set-ntp true, or chronyc makestep"
+LONG_S = 10
+PENDING = -1
+"""The status of an operation that has not ended."""
 
 Engine = Mapping[str, Any] | None
 Fault = Mapping[str, Any]
@@ -94,15 +94,6 @@ def _what(fault: Fault) -> str:
     return f"{fault['what']}, for {f'{hours} h {rest} min' if hours else f'{minutes} min'}"
 
 
-# ---- clock findings --------------------------------------------------------------------------------------------------
-
-
-APART_S = 60
-"""Messages take seconds on a busy host; clocks that nobody sets are a minute apart within weeks."""
-
-SET_THEM = "date tells which clock is wrong; there: timedatectl set-ntp true, or chronyc makestep"
-
-
 def clocks_apart(status: Mapping[str, Any]) -> Iterator[str]:
     """A sentence for each node whose clock is far from the middle one; `status` is the reply to that verb."""
     ahead_s: Mapping[str, int] = status.get("clocks_ahead_s") or {}
@@ -118,16 +109,8 @@ def clocks_apart(status: Mapping[str, Any]) -> Iterator[str]:
             )
 
 
-# ---- long operations -------------------------------------------------------------------------------------------------
-
-
-LONG_S = 10
-PENDING = -1
-"""The status of an operation that has not ended."""
-
-
 def taking_long(status: Mapping[str, Any], situation: Situation) -> Iterator[str]:
-    """A sentence for each; `status` is the reply to that verb, `situation` a part of it."""
+    """A sentence for each operation that keeps the cluster waiting. `status` is the reply to that verb."""
     for each in situation.operations:
         if each.status != PENDING or each.interval_ms or not each.last_rc_change_s:
             continue

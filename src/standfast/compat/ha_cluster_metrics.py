@@ -41,28 +41,17 @@ class Family(NamedTuple):
 def pacemaker_families(status: etree._Element, cib: etree._Element) -> list[Family]:
     """`status` is what `crm_mon --output-as=xml` prints; `cib` has at least the constraints."""
     options = _only(status, "summary/cluster_options")
+    stonith, maintenance = _flag(options, "stonith-enabled"), _flag(options, "maintenance-mode")
+    meaning = "in the cluster; 1 means the {} is in that status, 0 otherwise"
+    thresholds = _histories(status, "migration-threshold")
     return [
-        _family("stonith_enabled", "Whether or not stonith is enabled", [({}, _flag(options, "stonith-enabled"))]),
-        _family(
-            "maintenance_mode_enabled",
-            "Whether or not cluster wide maintenance-mode is enabled",
-            [({}, _flag(options, "maintenance-mode"))],
-        ),
-        _family(
-            "nodes", "The status of each node in the cluster; 1 means the node is in that status, 0 otherwise", _nodes(status)
-        ),
+        _family("stonith_enabled", "Whether or not stonith is enabled", [({}, stonith)]),
+        _family("maintenance_mode_enabled", "Whether or not cluster wide maintenance-mode is enabled", [({}, maintenance)]),
+        _family("nodes", f"The status of each node {meaning.format('node')}", _nodes(status)),
         _family("node_attributes", "Metadata attributes of each node; value is always 1", _attributes(status)),
-        _family(
-            "resources",
-            "The status of each resource in the cluster; 1 means the resource is in that status, 0 otherwise",
-            _resources(status),
-        ),
+        _family("resources", f"The status of each resource {meaning.format('resource')}", _resources(status)),
         _family("fail_count", "The Fail count number per node and resource id", _histories(status, "fail-count")),
-        _family(
-            "migration_threshold",
-            "The migration_threshold number per node and resource id",
-            _histories(status, "migration-threshold"),
-        ),
+        _family("migration_threshold", "The migration_threshold number per node and resource id", thresholds),
         _family("config_last_change", "The timestamp of the last change of the cluster configuration", _last_change(status)),
         _family("location_constraints", "Resource location constraints. The value indicates the score.", _locations(cib)),
     ]
@@ -79,22 +68,16 @@ def corosync_families(status: Mapping[str, Any]) -> list[Family]:
     }
     members = view["members"] if view else []
     peers = {peer["node"]: peer for peer in status["peers"]}
-    listed = [
-        (
-            {"node_id": str(node), "node": corosync_text.member_name(status, node), "local": _word(node == local)},
-            peers[node]["votes"],
-        )
-        for node in members
-        if node in peers
-    ]
+    listed = []
+    for node in filter(peers.__contains__, members):
+        labels = {"node_id": str(node), "node": corosync_text.member_name(status, node), "local": str(node == local).lower()}
+        listed.append((labels, peers[node]["votes"]))
     if "Qdevice" in quorum.get("flags", ()):
         listed.append(({"node_id": "0", "node": "Qdevice", "local": "false"}, int(corosync_text.casts_vote(status))))
-    links = list(_links(status, members))
+    links, by_type = list(_links(status, members)), [({"type": kind}, count) for kind, count in votes.items()]
     return [
         _family("quorate", "Whether or not the cluster is quorate", [({}, int(quorum["quorate"]))], "corosync"),
-        _family(
-            "quorum_votes", "Cluster quorum votes; one line per type", [({"type": k}, v) for k, v in votes.items()], "corosync"
-        ),
+        _family("quorum_votes", "Cluster quorum votes; one line per type", by_type, "corosync"),
         _family("member_votes", "How many votes each member node has contributed with to the current quorum", listed, "corosync"),
         _family("rings", "The status of each Corosync ring; 1 means healthy, 0 means faulty.", links, "corosync"),
         _family("ring_errors", "The total number of faulty corosync rings", [({}, sum(not up for _, up in links))], "corosync"),
@@ -165,18 +148,11 @@ def _last_change(status: etree._Element) -> list[tuple[dict[str, str], float]]:
 
 
 def _locations(cib: etree._Element) -> list[tuple[dict[str, str], float]]:
-    return [
-        (
-            {
-                "constraint": item.get("id", ""),
-                "node": item.get("node", ""),
-                "resource": item.get("rsc", ""),
-                "role": item.get("role", "").lower(),
-            },
-            _score(item.get("score", "")),
-        )
-        for item in cib.iter("rsc_location")
-    ]
+    found = []
+    for item in cib.iter("rsc_location"):
+        labels = {"constraint": item.get("id", ""), "node": item.get("node", ""), "resource": item.get("rsc", "")}
+        found.append(({**labels, "role": item.get("role", "").lower()}, _score(item.get("score", ""))))
+    return found
 
 
 def _links(status: Mapping[str, Any], members: Sequence[int]) -> Iterator[tuple[dict[str, str], int]]:
@@ -196,10 +172,6 @@ def _score(text: str) -> float:
 
 def _flag(element: etree._Element, name: str) -> float:
     return float(element.get(name) == "true")
-
-
-def _word(value: bool) -> str:
-    return "true" if value else "false"
 
 
 def _only(root: etree._Element, path: str) -> etree._Element:

@@ -1,6 +1,4 @@
-"""`move`, `ban` and `clear`, and how long they last.
-
-What `move`, `ban` and `clear` mean, in `crm resource` and `crm_resource`: location constraints, as Pacemaker 2.1.5 makes them.
+"""What `move`, `ban` and `clear` mean in `crm resource` and `crm_resource`: location constraints, as Pacemaker 2.1.5 makes them.
 
     web runs on n1        it shall run    and not    the constraints
     move web n2           on n2                      cli-prefer-web
@@ -11,12 +9,8 @@ What `move`, `ban` and `clear` mean, in `crm resource` and `crm_resource`: locat
     <rsc_location id="cli-prefer-web" rsc="web" role="Started" node="n2" score="INFINITY"/>
     <rsc_location id="cli-ban-web-on-n1" rsc="web" role="Started" node="n1" score="-INFINITY"/>
 
-With a lifetime, a rule with a date takes the place of node and score. They stay until they are cleared: that surprises people,
-so whoever calls this must say it. Pure. Does not own: what is refused, and in which words.
-
-How long a move or a ban counts: an ISO 8601 duration (`PT5M`, `P1M`) from now on, or for the shell the date of its end.
-
-How a refresh ends in Pacemaker's crm_resource: scripts wait for the last line.
+With a lifetime (an ISO 8601 duration, or for the shell a date), a rule takes the place of node and score. The constraints stay
+until they are cleared. That surprises people, so callers must say it. Pure. Callers decide what is refused, and in which words.
 """
 
 from __future__ import annotations
@@ -33,6 +27,7 @@ from standfast.base.report import Refused, error
 from standfast.scheduler.iso8601_dates import Duration, moment_text, parse_date, parse_duration
 
 PREFER, BAN = "cli-prefer-", "cli-ban-"
+_DATE = re.compile(r"\d{4}-\d{2}-\d{2}(?:[ T]\d{2}:\d{2}(?::\d{2})?(?:Z|[+-]\d{2}:?\d{2})?)?\Z", re.ASCII)
 
 
 class Placed(NamedTuple):
@@ -138,15 +133,8 @@ def _read(constraint: Element) -> Placed:
     expression = constraint.find("rule/expression[@attribute='#uname']")
     date = constraint.find("rule/date_expression")
     node = constraint.get("node") or ("" if expression is None else expression.get("value"))
-    return Placed(
-        constraint.get("id") or "", constraint.get("rsc") or "", node or "", "" if date is None else date.get("end") or ""
-    )
-
-
-# ---- lifetimes -------------------------------------------------------------------------------------------------------
-
-
-_DATE = re.compile(r"\d{4}-\d{2}-\d{2}(?:[ T]\d{2}:\d{2}(?::\d{2})?(?:Z|[+-]\d{2}:?\d{2})?)?\Z", re.ASCII)
+    end = "" if date is None else date.get("end", "")
+    return Placed(constraint.get("id", ""), constraint.get("rsc", ""), node or "", end)
 
 
 def is_lifetime(text: str) -> bool:
@@ -170,11 +158,8 @@ def _duration(text: str) -> Duration | None:
     return found if found != Duration() else None
 
 
-# ---- refresh replies -------------------------------------------------------------------------------------------------
-
-
 def reply_lines(cleaned: int) -> list[str]:
-    """One reply for each history that was forgotten; at least one, as for all resources at once."""
+    """How a refresh ends in Pacemaker: a reply for each forgotten history, at least one. Scripts wait for the last line."""
     count = max(cleaned, 1)
     waiting = f"Waiting for {count} {'reply' if count == 1 else 'replies'} from the controller"
     return [waiting, *["... got reply"] * (count - 1), "... got reply (done)"]

@@ -1,20 +1,11 @@
-"""The output of `crm_simulate`.
+"""The output of `crm_simulate`: its text, the transition graph, the graph for dot(1), and the CIB. Pure.
 
-A simulation as `crm_simulate` prints it: status, modifications, scores, summary, what was executed, status again.
-
-Owns: titles, order and blank lines of the whole text. Does not own: the sections of a status: they are crm_mon's.
-
-Pacemaker: lib/pacemaker/pcmk_simulate.c, pcmk_output.c.
-
-The output of crm_simulate in all its forms: text, XML, transition graph, graph for dot(1), CIB.
-
-Owns: what each form holds. Does not own: the simulation (scheduler/simulate.py), the content of its text, where the forms are
-written to. Pure: elements and strings in, strings out.
+Titles, order and blank lines are Pacemaker's (lib/pacemaker/pcmk_simulate.c, pcmk_output.c). The sections of a status are
+crm_mon's, and the simulation itself is in scheduler/simulate.py.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from copy import deepcopy
 
 from lxml import etree
@@ -27,13 +18,11 @@ from standfast.compat.status_text_parts import FULL as FULL_VIEW
 from standfast.compat.status_text_parts import cluster_option, maintenance_notice
 from standfast.compat.status_text_resources import nodes_section, resources_section
 from standfast.scheduler.decision import Load, Plan, Score
-from standfast.scheduler.injected_events import Injections, Note
+from standfast.scheduler.injected_events import Injections as Injections  # noqa: PLC0414 - callers need it with Asked
+from standfast.scheduler.injected_events import Note
 from standfast.scheduler.iso8601_dates import parse_date
 from standfast.scheduler.placement.score_changes import score_text
 from standfast.scheduler.simulate import Request, Simulation, simulate
-
-Extra = Callable[[Situation], list[list[str]]]
-"""Further sections of a status."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +34,21 @@ class Wanted:
     quiet: bool = False
 
 
-FULL = Wanted()
+@dataclass(frozen=True, slots=True)
+class Asked:
+    """The options of crm_simulate. `plan` and `run` are -R and -S, `failing` -F, `date` -t; `is_saved` says that the CIB is
+    not the live one, and private parameters may have been blanked; `attributes` and `failures` are -A and -c."""
+
+    injections: Injections
+    failing: tuple[str, ...] = ()
+    plan: bool = True
+    run: bool = True
+    date: str = ""
+    is_saved: bool = True
+    wanted: Wanted = Wanted()
+    attributes: bool = False
+    failures: bool = False
+    as_xml: bool = False
 
 
 def report(cib: etree._Element, now_s: int) -> tuple[Plan, list[str]]:
@@ -63,9 +66,9 @@ def preamble(cib: etree._Element) -> list[str]:
     return [f"Schema validation of configuration is disabled ({why})"]
 
 
-def text_of(found: Simulation, wanted: Wanted = FULL, extra: Extra | None = None) -> list[str]:
+def text_of(found: Simulation, asked: Asked = Asked(Injections())) -> list[str]:  # noqa: B008 - frozen
     """The lines of the whole report."""
-    clock = [found.clock] if found.clock else []
+    wanted, clock = asked.wanted, [found.clock] if found.clock else []
     lines = list(clock)
     if wanted.quiet:
         if found.plan is not None:
@@ -75,24 +78,24 @@ def text_of(found: Simulation, wanted: Wanted = FULL, extra: Extra | None = None
     warnings = _warnings(found.before)
     if warnings:
         lines += [*warnings, ""]
-    lines += ["Current cluster status:", *_status(found.before, extra)]
+    lines += ["Current cluster status:", *_status(found.before, asked)]
     if found.notes is not None:
         lines += ["", "Performing Requested Modifications:", *_items(found.notes), *clock]
     if found.plan is not None:
         lines += _score_section(found, wanted)
-        lines += ["", "Transition Summary:", *summary_lines(found.plan)]
+        lines += ["", "Transition Summary:", *_summary_lines(found.plan)]
 
     if found.outcome is not None and found.after is not None:
         lines += ["", "Executing Cluster Transition:", *_items(found.outcome.notes), *clock]
-        lines += ["", "Revised Cluster Status:", *_status(found.after, extra)]
+        lines += ["", "Revised Cluster Status:", *_status(found.after, asked)]
 
     return lines
 
 
-def _status(situation: Situation, extra: Extra | None) -> list[str]:
+def _status(situation: Situation, asked: Asked) -> list[str]:
     """crm_mon's sections, one level deeper than it has them."""
     sections = [nodes_section(situation, FULL_VIEW), resources_section(situation, FULL_VIEW)]
-    sections += extra(situation) if extra is not None else []
+    sections += _sections(situation, asked)
     lines: list[str] = []
     for title, *items in filter(None, sections):
         lines += ["", f"  * {title}", *(f"  {item}" for item in items)]
@@ -128,15 +131,13 @@ def _score_section(found: Simulation, wanted: Wanted) -> list[str]:
     parts = (["Assignment Scores"] if wanted.scores else []) + (["Utilization Information"] if wanted.utilization else [])
     if not parts:
         return []
-    lines = [
-        _allocation_text(item) for item in allocations(found.plan, wanted)
-    ]  # 2.1.5 makes no list of them: scripts count words
+    lines = [_allocation_text(item) for item in allocations(found.plan, wanted)]  # no bullets in 2.1.5: scripts count words
     if wanted.quiet and wanted.scores:
         return lines
     return [*([] if wanted.quiet else [""]), f"{' and '.join(parts)}:", *lines]
 
 
-def summary_lines(plan: Plan) -> list[str]:
+def _summary_lines(plan: Plan) -> list[str]:
     """The lines of the transition summary. Node actions without a reason are not shown, as in Pacemaker. Columns are as
     wide as the widest entry needs (a name that is longer than all before it gets two more blanks, as in Pacemaker)."""
     lines = []
@@ -185,42 +186,6 @@ def _allocation_text(item: Score | Load) -> str:
     return f"{item.function}: {item.resource} allocation score on {item.node}: {points}"
 
 
-# ---- simulation output -----------------------------------------------------------------------------------------------
-
-
-__all__ = [
-    "Asked",
-    "Injections",
-    "Simulation",
-    "Wanted",
-    "cib_text",
-    "complaints",
-    "configuration_complaints",
-    "dot_text",
-    "graph_text",
-    "run",
-    "text",
-    "unpacking_errors",
-]
-
-
-@dataclass(frozen=True, slots=True)
-class Asked:
-    """The options of crm_simulate. `plan` and `run` are -R and -S, `failing` -F, `date` -t; `is_saved` says that the CIB is
-    not the live one, and private parameters may have been blanked; `attributes` and `failures` are -A and -c."""
-
-    injections: Injections
-    failing: tuple[str, ...] = ()
-    plan: bool = True
-    run: bool = True
-    date: str = ""
-    is_saved: bool = True
-    wanted: Wanted = Wanted()
-    attributes: bool = False
-    failures: bool = False
-    as_xml: bool = False
-
-
 def run(cib: etree._Element, asked: Asked, now_s: int, utc_offset_s: int = 0) -> Simulation:
     """Simulate; `utc_offset_s` applies to dates without a zone.
 
@@ -259,14 +224,12 @@ def unpacking_errors(cib: etree._Element, now_s: int) -> list[Report]:
 
 
 def text(found: Simulation, asked: Asked) -> str:
-    """The whole text, with the requested parts."""
-    lines = text_of(found, asked.wanted, lambda situation: _sections(situation, asked))
-    return "".join(f"{line}\n" for line in lines)
+    return "".join(f"{line}\n" for line in text_of(found, asked))
 
 
 def summary(found: Simulation) -> list[str]:
     """The lines of the transition summary alone."""
-    return [] if found.plan is None else summary_lines(found.plan)
+    return [] if found.plan is None else _summary_lines(found.plan)
 
 
 def _sections(situation: Situation, asked: Asked) -> list[list[str]]:

@@ -8,12 +8,13 @@ from __future__ import annotations
 from standfast.base.cluster_status import Situation
 from standfast.compat.date_text import Date, ctime_text
 from standfast.compat.result_xml import Tree, begin_result, end_result
-from standfast.compat.simulation_text import Asked, Simulation, allocations, complaints
+from standfast.compat.simulation_text import Asked, allocations, complaints
 from standfast.compat.status_text_parts import View
 from standfast.compat.status_xml import status_body
 from standfast.scheduler.decision import Change, Load
 from standfast.scheduler.injected_events import Note
 from standfast.scheduler.placement.score_changes import score_text
+from standfast.scheduler.simulate import Simulation
 
 
 def render_simulation(found: Simulation, asked: Asked, request: str, code: int = 0, date: Date = ctime_text) -> str:

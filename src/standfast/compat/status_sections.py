@@ -1,10 +1,7 @@
-"""Sections of the status that have a command of their own: the fencing history, and tickets.
+"""Sections of the status that have a command of their own, as text and as XML: the fencing history, and tickets.
 
-The fencing history as crm_mon and stonith_admin print it (lib/fencing/st_output.c of 2.1.5), as text and as XML.
-
-A record is what the `status` and `fence.history` verbs give (api/api_protocol.py): an object of plain values.
-
-Tickets of a multi-site cluster, as the CIB's status section has them and as Pacemaker's tools show them.
+The history is worded as in lib/fencing/st_output.c of Pacemaker 2.1.5. A record is what the verbs `status` and `fence.history`
+return (api/api_protocol.py).
 """
 
 from __future__ import annotations
@@ -127,11 +124,7 @@ def ticket_line(ticket: Ticket, *, details: bool = False, date: Date = ctime_tex
 def ticket_xml(tree: Tree, ticket: Ticket, date: Date = ctime_text, *, details: bool = True) -> None:
     """One <ticket>; without `details` only what crm_mon's schema allows, which pcs checks."""
     when = _seconds(ticket.state.get("last-granted", ""))
-    known = {
-        "id": ticket.id,
-        "status": "granted" if ticket.granted else "revoked",
-        "standby": "true" if ticket.standby else "false",
-    }
+    known = {"id": ticket.id, "status": "granted" if ticket.granted else "revoked", "standby": str(ticket.standby).lower()}
     others = {key: value for key, value in ticket.state.items() if details and key not in (*DATES, "standby")}
     tree.element("ticket", {**known, "last-granted": date(when) if when else None, **others})
 

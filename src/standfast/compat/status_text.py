@@ -1,9 +1,6 @@
-"""The `status` reply to the text that `crm_mon -1 -r` of Pacemaker 2.1.5 prints, and its variants by option.
+"""The `status` reply as the text of `crm_mon` in Pacemaker 2.1.5, and that text as an HTML page. Pure: dates come from `date`.
 
-Owns: text, order and indents, because people and scripts rely on them (lib/pengine/pe_output.c, native.c, group.c, clone.c of
-2.1.5). Does not own: the situation itself, nor the command's options. Pure: dates come from `date`.
-
-The status as a page for a browser, for `crm_mon --output-as=html`: the sections of the text as headings and lists.
+People and scripts rely on words, order and indents (lib/pengine/pe_output.c, native.c, group.c, clone.c).
 """
 
 from __future__ import annotations
@@ -30,6 +27,7 @@ from standfast.compat.status_text_parts import (
     is_named,
     maintenance_notice,
     resolved,
+    section,
     shows_node,
     sorted_nodes,
     wanted_in,
@@ -59,20 +57,17 @@ def render(status: Mapping[str, Any], view: View = FULL, date: Date = ctime_text
         sections.append(history_section(situation, view, date))
     if view.failures:
         sections.append(failures_section(situation, view, date))
-    for title, sentences in fencing_sections(status.get("fencing", ()), view.fencing) if view.fencing else ():
-        page = Page()
-        page.begin(title)
-        for text in sentences:
-            page.item(text)
-        sections.append(page.lines)
-
+    if view.fencing:
+        sections += [section(title, lines) for title, lines in fencing_sections(status.get("fencing", ()), view.fencing)]
     if view.tickets:
-        sections.append(tickets_section(situation, date))
+        tickets = (ticket_line(Ticket(name, dict(state)), date=date) for name, state in situation.tickets)
+        sections.append(section("Tickets", [line.replace("\t", ": ", 1) for line in tickets]))
     if view.bans is not None:
-        sections.append(bans_section(situation, view))
-    if view.failures:
-        sections.append(conflicts_section(status))
-    lines = "\n\n".join("\n".join(section) for section in sections if section)
+        sections.append(section("Negative Location Constraints", list(_ban_lines(situation, view))))
+    if view.failures:  # ours alone, so it comes last: scripts find the other sections where they were
+        conflicts = [f"{each['text']}: {each['remedy']}" for each in status.get("conflicts", ())]
+        sections.append(section("Conflicting Changes (made while the nodes were apart)", conflicts))
+    lines = "\n\n".join("\n".join(each) for each in sections if each)
     return lines + "\n" if lines else ""
 
 
@@ -82,9 +77,8 @@ def render_simple(status: Mapping[str, Any]) -> tuple[str, bool]:
     offline = [node.name for node in sorted_nodes(situation) if not node.online]
     online = [node for node in situation.nodes if node.online]
     if offline or not status["dc"]:
-        words = (["No DC"] if not status["dc"] else []) + (
-            [" ".join(f"offline node: {name}" for name in offline)] if offline else []
-        )
+        words = [] if status["dc"] else ["No DC"]
+        words += [" ".join(f"offline node: {name}" for name in offline)] if offline else []
         return f"CLUSTER WARN: {', '.join(words)}\n", False
     standby = sum(node.standby for node in online)
     maintenance = sum(node.maintenance and not node.standby for node in online)
@@ -207,9 +201,7 @@ def attributes_section(situation: Situation, view: View) -> list[str]:
 def history_section(situation: Situation, view: View, date: Date) -> list[str]:
     """Operations by node and resource, or the fail counts alone."""
     page = Page()
-    first = {operation.node: at for at, operation in reversed(list(enumerate(situation.operations)))}
-    online = [node for node in situation.nodes if node.online and shows_node(view, node.name)]
-    online.sort(key=lambda node: first.get(node.name, len(first)))  # the order of the status section
+    online = history_nodes(situation, view)
     if not online:
         return []
 
@@ -221,7 +213,7 @@ def history_section(situation: Situation, view: View, date: Date) -> list[str]:
             count = fail_count(situation, resource, node.name)
             if not wanted_in(resource, situation, view) or not (view.operations or count.count):
                 continue
-            title = f"{resource}: {history_text(count, date)}"
+            title = f"{resource}: {_history_text(count, date)}"
             if not view.operations:
                 page.item(title)
                 continue
@@ -236,16 +228,21 @@ def history_section(situation: Situation, view: View, date: Date) -> list[str]:
     return page.lines
 
 
+def history_nodes(situation: Situation, view: View) -> list[NodeStatus]:
+    """The online nodes that a view shows, in the order of the status section."""
+    first = {operation.node: at for at, operation in reversed(list(enumerate(situation.operations)))}
+    online = [node for node in situation.nodes if node.online and shows_node(view, node.name)]
+    return sorted(online, key=lambda node: first.get(node.name, len(first)))
+
+
 def node_history(situation: Situation, node: str) -> list[tuple[str, list[OperationStatus]]]:
     """By resource, in the order of the history: the operations worth showing, by call. Notifications and probes that found
     nothing are not shown."""
     found: dict[str, list[OperationStatus]] = {}
     for operation in situation.operations:
-        if operation.node != node or operation.task == "notify":
-            continue
-        if task_name(operation) == "probe" and operation.rc == 7:
-            continue
-        found.setdefault(operation.resource, []).append(operation)
+        is_absent = task_name(operation) == "probe" and operation.rc == 7
+        if operation.node == node and operation.task != "notify" and not is_absent:
+            found.setdefault(operation.resource, []).append(operation)
     return [(resource, sorted(operations, key=call_order)) for resource, operations in found.items()]
 
 
@@ -264,7 +261,7 @@ def fail_count(situation: Situation, resource: str, node: str) -> FailCount:
     return FailCount(resource, node, 0, int(text) if text.isdecimal() else INFINITY, 0)
 
 
-def history_text(count: FailCount, date: Date) -> str:
+def _history_text(count: FailCount, date: Date) -> str:
     """`migration-threshold=N fail-count=N last-failure='DATE'`."""
     text = f"migration-threshold={count.threshold}"
     text += f" fail-count={count.count}" if count.count else ""
@@ -299,20 +296,13 @@ def shown_failures(situation: Situation, view: View) -> list[OperationStatus]:
 
 def failures_section(situation: Situation, view: View, date: Date) -> list[str]:
     """Failed operations, in technical or in simple form; no lines where there are none."""
-    failures = shown_failures(situation, view)
-    if not failures:
-        return []
-    page = Page()
-    page.begin("Failed Resource Actions")
-    for operation in failures:
-        page.item(_technical(operation, date) if view.detail else _friendly(operation, date))
-    return page.lines
+    line = _technical if view.detail else _friendly
+    return section("Failed Resource Actions", [line(operation, date) for operation in shown_failures(situation, view)])
 
 
 def _friendly(operation: OperationStatus, date: Date) -> str:
     interval = f"{interval_text(operation.interval_ms)}-interval " if operation.interval_ms else ""
-    task = "probe" if task_name(operation) == "probe" else operation.task
-    text = f"{_subject(operation)} {interval}{task} on {operation.node}"
+    text = f"{_subject(operation)} {interval}{task_name(operation)} on {operation.node}"
     if operation.status == 0:
         text += f" returned '{ocf_text(operation.rc)}'" + (f" ({operation.exit_reason})" if operation.exit_reason else "")
     else:
@@ -338,38 +328,11 @@ def _technical(operation: OperationStatus, date: Date) -> str:
     return text + ("" if operation.exec_ms is None else f", exec={operation.exec_ms}ms")
 
 
-# ---- tickets and constraints ------------------------------------------------------------------------------------------
-
-
-def tickets_section(situation: Situation, date: Date) -> list[str]:
-    """The tickets of a multi-site cluster; no lines where there are none."""
-    page = Page()
-    page.begin("Tickets")
-    for name, state in situation.tickets:
-        page.item(ticket_line(Ticket(name, dict(state)), date=date).replace("\t", ": ", 1))
-    return page.lines if situation.tickets else []
-
-
-def conflicts_section(status: Mapping[str, Any]) -> list[str]:
-    """Ours alone, and at the end: whoever reads the other sections finds them where they were."""
-    page = Page()
-    found = status.get("conflicts", ())
-    if found:
-        page.begin("Conflicting Changes (made while the nodes were apart)")
-    for each in found:
-        page.item(f"{each['text']}: {each['remedy']}")
-    return page.lines
-
-
-def bans_section(situation: Situation, view: View) -> list[str]:
-    """Constraints that ban resources from nodes; no lines where there is nothing."""
-    page = Page()
-    page.begin("Negative Location Constraints")
+def _ban_lines(situation: Situation, view: View) -> Iterator[str]:
     names = {node.name: display_name(node, view) for node in situation.nodes}
     for ban in shown_bans(situation, view):
         role = "as promoted role " if ban.promoted_only else ""
-        page.item(f"{ban.id}\tprevents {ban.resource} from running {role}on {names.get(ban.node, ban.node)}")
-    return page.lines if len(page.lines) > 1 else []
+        yield f"{ban.id}\tprevents {ban.resource} from running {role}on {names.get(ban.node, ban.node)}"
 
 
 def shown_bans(situation: Situation, view: View) -> list[Ban]:
@@ -377,7 +340,7 @@ def shown_bans(situation: Situation, view: View) -> list[Ban]:
     return [ban for ban in situation.bans if ban.id.startswith(view.bans or "") and wanted_in(ban.resource, situation, view)]
 
 
-# ---- status html -----------------------------------------------------------------------------------------------------
+# ---- HTML ------------------------------------------------------------------------------------------------------------
 
 
 TITLE = "Cluster Status"

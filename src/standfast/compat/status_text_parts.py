@@ -1,15 +1,12 @@
-"""What all sections of the status text share: options, lines, the order of names, filters.
+"""What all sections of the status share: the options of a view, lines with bullets, and which nodes and resources are shown.
 
-What the parts of the status text share: the options of a view, lines with bullets, and the order of names.
-
-Which nodes and resources a status shows: all of them, or those of crm_mon's --node and --resource, by name or by tag.
-
-A resource is shown when it is named itself, when something in it is, and when it belongs to a clone, group or bundle that is.
+crm_mon's --node and --resource choose by name or by tag. A resource is shown if it is named itself, if something in it is, or if
+it belongs to a clone, group or bundle that is.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
 from standfast.base.cluster_status import NodeStatus, ResourceStatus, Situation
@@ -75,8 +72,12 @@ class Page:
         self.level += 1
 
     def end(self) -> None:
-        """End the present level."""
         self.level -= 1
+
+
+def section(title: str, items: Sequence[str]) -> list[str]:
+    """A title and its items; no lines if there are no items."""
+    return [f"{title}:", *(f"  * {item}" for item in items)] if items else []
 
 
 def cluster_option(situation: Situation, name: str) -> str:
@@ -105,9 +106,6 @@ def count_text(number: int, noun: str) -> str:
 def sorted_nodes(situation: Situation) -> list[NodeStatus]:
     """Nodes in the order of their names."""
     return sorted(situation.nodes, key=lambda node: name_key(node.name))
-
-
-# ---- status filter ---------------------------------------------------------------------------------------------------
 
 
 def resolved(view: View, situation: Situation) -> View:

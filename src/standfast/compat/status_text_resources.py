@@ -1,13 +1,4 @@
-"""The nodes and the resources in the status text.
-
-The resources of the status text: primitives, groups and clones as Pacemaker 2.1.5 prints them (native.c, group.c, clone.c).
-
-Owns: one resource's line, and which lines a group or clone makes of its members. Does not own: the other sections.
-
-The nodes of the status text: lists by state, and a line for each that is neither just online nor offline (node_text of 2.1.5).
-
-Owns: how a node is named and what is said of it. Does not own: the other sections.
-"""
+"""The nodes and resources of the status text, as Pacemaker 2.1.5 prints them (native.c, group.c, clone.c, node_text)."""
 
 from __future__ import annotations
 
@@ -103,7 +94,7 @@ def resources_section(situation: Situation, view: View) -> list[str]:
     page.begin(title)
     if is_counted:
         natives = [resource for resource in situation.resources if resource.kind == "primitive" and is_named(view, resource.id)]
-        brief_lines(page, natives, inactive=view.inactive, with_nodes=True)
+        _brief_lines(page, natives, inactive=view.inactive, with_nodes=True)
     for resource in situation.resources:
         if is_listed(resource, view) and is_wanted(resource, view) and not (is_counted and resource.kind == "primitive"):
             _resource(page, resource, situation, view, parent=None)
@@ -145,12 +136,12 @@ def _resource(page: Page, resource: ResourceStatus, situation: Situation, view: 
         _bundle(page, resource, situation, view)
     elif resource.kind == "group":
         _group(page, resource, situation, view, parent)
-    elif view.detail or not is_internal(resource):
+    elif view.detail or not _is_internal(resource):
         described = view.detail or view.descriptions
         page.item(resource_text(resource, situation, parent=parent, with_node=view.places, described=described))
 
 
-def is_internal(resource: ResourceStatus) -> bool:
+def _is_internal(resource: ResourceStatus) -> bool:
     """Whether a resource is implied by another one: a guest node's connection."""
     return is_true(dict(resource.meta).get("internal_rsc", "false"))
 
@@ -177,14 +168,8 @@ def _bundle(page: Page, bundle: ResourceStatus, situation: Situation, view: View
             continue
         name = (connection or container).id + (f" ({replica.label})" if replica.label else "")
         # Shown where the container is: the replica itself is the node of what runs inside.
-        page.item(
-            resource_text(
-                replace(child or container, nodes=container.nodes, unclean=container.unclean),
-                situation,
-                name=name,
-                with_node=view.places,
-            )
-        )
+        shown = replace(child or container, nodes=container.nodes, unclean=container.unclean)
+        page.item(resource_text(shown, situation, name=name, with_node=view.places))
     page.end()
 
 
@@ -204,7 +189,6 @@ def resource_text(
     *,
     with_node: bool = True,
     parent: ResourceStatus | None = None,
-    nodes: bool = True,
     name: str = "",
     described: bool = False,
 ) -> str:
@@ -230,7 +214,7 @@ def resource_text(
         marks = [*marks, NOT_SERVED]
     text += f" ({', '.join(marks)})" if marks else ""
     text += f" ({resource.description})" if described and resource.description else ""
-    if nodes and with_node and len(resource.nodes) > 1:
+    if with_node and len(resource.nodes) > 1:
         text += f" [ {' '.join(resource.nodes)} ]"
     return text
 
@@ -298,14 +282,14 @@ def _group(page: Page, group: ResourceStatus, situation: Situation, view: View, 
         words.append("disabled")
     page.begin(f"Resource Group: {group.id}" + (f" ({', '.join(words)})" if words else ""))
     if view.brief:
-        brief_lines(page, children, inactive=True, with_nodes=True)
+        _brief_lines(page, children, inactive=True, with_nodes=True)
     else:
         for child in children:
             _resource(page, child, situation, view, parent=parent)
     page.end()
 
 
-def brief_lines(page: Page, resources: Iterable[ResourceStatus], *, inactive: bool, with_nodes: bool, on: str = "") -> None:
+def _brief_lines(page: Page, resources: Iterable[ResourceStatus], *, inactive: bool, with_nodes: bool, on: str = "") -> None:
     """Counts by agent and node: pe__rscs_brief_output. With `on`, of that node alone."""
     total: dict[str, int] = {}
     active: dict[str, dict[str, int]] = {}
@@ -336,41 +320,31 @@ def _clone(page: Page, clone: ResourceStatus, situation: Situation, view: View) 
             (promoted if _role(child) in {"Promoted", "Master"} else started).append(where)
 
     stopped = _stopped(clone, situation, view, len(promoted) + len(started)) if view.inactive and not view.detail else {}
-    if not (full or promoted or started or stopped):
-        if view.inactive and not (promoted or started):
-            page.begin(_clone_title(clone))
-            page.end()
+    if not (full or promoted or started or stopped or view.inactive):
         return
 
     page.begin(_clone_title(clone))
     for child in full:
         _resource(page, child, situation, replace(view, resource_ids=None), parent=clone)
-    if not view.detail:
-        _instances(page, clone, promoted, started, stopped)
-    page.end()
-
-
-def _instances(page: Page, clone: ResourceStatus, promoted: list[str], started: list[str], stopped: dict[str, list[str]]) -> None:
     word = "Started"
     if is_promotable(clone):
         word = "Unpromoted (target-role)" if _instances_are_aimed(clone, "unpromoted", "slave") else "Unpromoted"
-    lines = {"Promoted": promoted, word: started, **stopped}
-    for title, names in lines.items():
+    for title, names in {"Promoted": promoted, word: started, **stopped}.items():
         if names:
             page.item(f"{title}: [ {' '.join(sorted(names, key=name_key))} ]")
+    page.end()
 
 
 def _clone_title(clone: ResourceStatus) -> str:
     child = base_id(clone.children[0].id) if clone.children else "unknown"
-    words = []
-    if is_promotable(clone):
-        words.append("promotable")
-    if is_unique(clone):
-        words.append("unique")
-    if clone.maintenance or not clone.managed:
-        words.append("unmanaged")
-    if is_disabled(clone):
-        words.append("disabled")
+    is_unmanaged = clone.maintenance or not clone.managed
+    marks = {
+        "promotable": is_promotable(clone),
+        "unique": is_unique(clone),
+        "unmanaged": is_unmanaged,
+        "disabled": is_disabled(clone),
+    }
+    words = [word for word, holds in marks.items() if holds]
     return f"Clone Set: {clone.id} [{child}]" + (f" ({', '.join(words)})" if words else "")
 
 
@@ -424,10 +398,10 @@ def _candidates(clone: ResourceStatus, situation: Situation) -> set[str]:
         return set(clone.candidates)
     # An older daemon does not say. What is outside a bundle can't run in its replicas, named as their connections are.
     bundles = [top for top in situation.resources if top.kind == "bundle"]
-    return {node.name for node in situation.nodes} - {leaf.id for leaf in leaves(bundles) if is_internal(leaf)}
+    return {node.name for node in situation.nodes} - {leaf.id for leaf in leaves(bundles) if _is_internal(leaf)}
 
 
-# ---- status text nodes -----------------------------------------------------------------------------------------------
+# ---- nodes -----------------------------------------------------------------------------------------------------------
 
 
 def display_name(node: NodeStatus, view: View) -> str:
@@ -437,9 +411,7 @@ def display_name(node: NodeStatus, view: View) -> str:
 
 
 def _prefix(node: NodeStatus) -> str:
-    if node.launcher:
-        return "Guest"
-    return "Remote" if node.kind == "remote" else ""
+    return "Guest" if node.launcher else "Remote" if node.kind == "remote" else ""
 
 
 def nodes_section(situation: Situation, view: View, remarks: Sequence[str] = ()) -> list[str]:
@@ -492,7 +464,7 @@ def _node(page: Page, node: NodeStatus, situation: Situation, view: View) -> Non
         (leaf, clone_of(top))
         for leaf, top in placed(situation, node.name)
         if (is_wanted(top, view) if not view.brief else is_named(view, leaf.id))
-        and (view.detail or view.brief or not is_internal(leaf))
+        and (view.detail or view.brief or not _is_internal(leaf))
     ]
     if view.brief and not running:
         return
@@ -500,7 +472,7 @@ def _node(page: Page, node: NodeStatus, situation: Situation, view: View) -> Non
     page.begin(text)
     page.begin("Resources")
     if view.brief:
-        brief_lines(page, [leaf for leaf, _ in running], inactive=False, with_nodes=False, on=node.name)
+        _brief_lines(page, [leaf for leaf, _ in running], inactive=False, with_nodes=False, on=node.name)
     else:
         for leaf, clone in running:
             page.item(resource_text(leaf, situation, with_node=False, parent=clone, described=True))

@@ -19,6 +19,7 @@ from standfast.compat.status_sections import Ticket, ticket_xml
 from standfast.compat.status_sections import attributes as fence_event
 from standfast.compat.status_text import (
     fail_count,
+    history_nodes,
     is_mixed,
     node_history,
     shown_attributes,
@@ -77,16 +78,14 @@ def render_xml(
         _summary(tree, status, situation, view, date)
     status_body(tree, situation, view, date)
     if view.fencing and status.get("fencing"):
-        tree.open("fence_history", status="0")
-        for record in status["fencing"]:
-            tree.leaf("fence_event", **{f"{name.replace('-', '_')}__": value for name, value in fence_event(record).items()})
-        tree.close()
+        with tree.open("fence_history", status="0"):
+            for record in status["fencing"]:
+                tree.element("fence_event", fence_event(record))
 
     if view.tickets and situation.tickets:
-        tree.open("tickets")
-        for name, ticket in situation.tickets:
-            ticket_xml(tree, Ticket(name, dict(ticket)), date, details=False)
-        tree.close()
+        with tree.open("tickets"):
+            for name, ticket in situation.tickets:
+                ticket_xml(tree, Ticket(name, dict(ticket)), date, details=False)
 
     if view.bans is not None:
         _bans(tree, situation, view)
@@ -101,12 +100,11 @@ def _bans(tree: Tree, situation: Situation, view: View) -> None:
     bans = shown_bans(situation, view)
     if not bans:
         return
-    tree.open("bans")
-    for ban in bans:
-        promoted = _bool(ban.promoted_only)
-        tree.leaf("ban", id=ban.id, resource=ban.resource, node=ban.node, weight=str(ban.score),
-                  promoted_only__=promoted, master_only=promoted)  # fmt: skip
-    tree.close()
+    with tree.open("bans"):
+        for ban in bans:
+            promoted = _bool(ban.promoted_only)
+            tree.leaf("ban", id=ban.id, resource=ban.resource, node=ban.node, weight=str(ban.score),
+                      promoted_only__=promoted, master_only=promoted)  # fmt: skip
 
 
 def status_body(tree: Tree, situation: Situation, view: View, date: Date) -> None:
@@ -116,11 +114,10 @@ def status_body(tree: Tree, situation: Situation, view: View, date: Date) -> Non
     if view.resources and not (view.by_node and not view.inactive):
         shown = [item for item in situation.resources if is_listed(item, view)]
         if shown:
-            tree.open("resources")
-            for resource in shown:
-                if is_wanted(resource, view):
-                    resource_xml(tree, resource, situation, view)
-            tree.close()
+            with tree.open("resources"):
+                for resource in shown:
+                    if is_wanted(resource, view):
+                        resource_xml(tree, resource, situation, view)
     if view.attributes:
         _attributes(tree, situation, view)
     if view.operations or view.fail_counts:
@@ -133,41 +130,30 @@ def timings_xml(request: str, timings: Sequence[tuple[str, float]]) -> str:
     """The document of `crm_simulate --profile`: seconds by file."""
     tree = begin_result(request)
     if timings:
-        tree.open("timings")
-        for path, seconds in timings:
-            tree.leaf("timing", file=path, duration=f"{seconds:.6f}")
-        tree.close()
+        with tree.open("timings"):
+            for path, seconds in timings:
+                tree.leaf("timing", file=path, duration=f"{seconds:.6f}")
     return end_result(tree)
 
 
 def _summary(tree: Tree, status: Mapping[str, Any], situation: Situation, view: View, date: Date) -> None:
-    tree.open("summary")
-    if view.has("stack"):
-        tree.leaf("stack", type=status["stack"])
-    if view.has("dc") or not status["dc"]:
-        _dc(tree, status, situation)
-    if view.has("times"):
-        tree.leaf("last_update", time=date(int(status["now_s"])))
-        tree.leaf(
-            "last_change",
-            time=status["last_change"],
-            user=status["last_change_user"],
-            client=status["last_change_client"],
-            origin=status["last_change_node"],
-        )
+    with tree.open("summary"):
+        if view.has("stack"):
+            tree.leaf("stack", type=status["stack"])
+        if view.has("dc") or not status["dc"]:
+            _dc(tree, status, situation)
+        if view.has("times"):
+            tree.leaf("last_update", time=date(int(status["now_s"])))
+            user, client, origin = (status[f"last_change_{key}"] for key in ("user", "client", "node"))
+            tree.leaf("last_change", time=status["last_change"], user=user, client=client, origin=origin)
 
-    if view.has("counts"):
-        tree.leaf("nodes_configured", number=str(len(situation.nodes)))
-        tree.leaf(
-            "resources_configured",
-            number=str(situation.instances),
-            disabled=str(situation.disabled),
-            blocked=str(situation.blocked),
-        )
+        if view.has("counts"):
+            tree.leaf("nodes_configured", number=str(len(situation.nodes)))
+            number, disabled, blocked = map(str, (situation.instances, situation.disabled, situation.blocked))
+            tree.leaf("resources_configured", number=number, disabled=disabled, blocked=blocked)
 
-    if view.options:
-        _options(tree, situation)
-    tree.close()
+        if view.options:
+            _options(tree, situation)
 
 
 def _dc(tree: Tree, status: Mapping[str, Any], situation: Situation) -> None:
@@ -201,17 +187,15 @@ def _options(tree: Tree, situation: Situation) -> None:
 
 
 def _nodes(tree: Tree, situation: Situation, view: View) -> None:
-    tree.open("nodes")
-    for node in sorted_nodes(situation):
-        if not shows_node(view, node.name):
-            continue
-        tree.open("node", **_node(node))
-        if view.by_node:
-            for leaf, top in placed(situation, node.name):
-                if is_wanted(top, view):
-                    _primitive(tree, leaf, situation, clone_of(top))
-        tree.close()
-    tree.close()
+    with tree.open("nodes"):
+        for node in sorted_nodes(situation):
+            if not shows_node(view, node.name):
+                continue
+            with tree.open("node", **_node(node)):
+                if view.by_node:
+                    for leaf, top in placed(situation, node.name):
+                        if is_wanted(top, view):
+                            _primitive(tree, leaf, situation, clone_of(top))
 
 
 def _node(node: NodeStatus) -> dict[str, str | None]:
@@ -293,7 +277,7 @@ def _shown_children(resource: ResourceStatus, view: View) -> list[ResourceStatus
 
 
 def _primitive(tree: Tree, resource: ResourceStatus, situation: Situation, clone: ResourceStatus | None) -> None:
-    tree.open(
+    with tree.open(
         "resource",
         id=resource.id if clone is not None and is_unique(clone) else base_id(resource.id),
         resource_agent=resource.agent,
@@ -307,12 +291,11 @@ def _primitive(tree: Tree, resource: ResourceStatus, situation: Situation, clone
         failure_ignored=_bool(resource.failure_ignored),
         nodes_running_on=str(len(resource.nodes)),
         pending=resource.pending or None,
-    )
-    by_name = {node.name: node for node in situation.nodes}
-    for name in resource.nodes:
-        node = by_name.get(name)
-        tree.leaf("node", name=name, id=node.id if node else "", cached=_bool(node is not None and node.online))
-    tree.close()
+    ):
+        by_name = {node.name: node for node in situation.nodes}
+        for name in resource.nodes:
+            node = by_name.get(name)
+            tree.leaf("node", name=name, id=node.id if node else "", cached=_bool(node is not None and node.online))
 
 
 def _attributes(tree: Tree, situation: Situation, view: View) -> None:
@@ -320,62 +303,56 @@ def _attributes(tree: Tree, situation: Situation, view: View) -> None:
     shown = [node for node in nodes if shown_attributes(node)]
     if not shown:
         return
-    tree.open("node_attributes")
-    for node in shown:
-        tree.open("node", name=node.name)
-        expected = dict(node.expected)
-        for name, value in shown_attributes(node):
-            tree.leaf("attribute", name=name, value=value, expected=expected.get(name))
-        tree.close()
-    tree.close()
+    with tree.open("node_attributes"):
+        for node in shown:
+            with tree.open("node", name=node.name):
+                expected = dict(node.expected)
+                for name, value in shown_attributes(node):
+                    tree.leaf("attribute", name=name, value=value, expected=expected.get(name))
 
 
 def _history(tree: Tree, situation: Situation, view: View, date: Date) -> None:
-    order = {operation.node: at for at, operation in reversed(list(enumerate(situation.operations)))}
-    online = [node for node in situation.nodes if node.online and shows_node(view, node.name)]
+    online = history_nodes(situation, view)
     if not online:
         return
-    tree.open("node_history")
-    for node in sorted(online, key=lambda node: order.get(node.name, len(order))):
-        history = [
-            (resource, operations)
-            for resource, operations in node_history(situation, node.name)
-            if wanted_in(resource, situation, view) and (view.operations or fail_count(situation, resource, node.name).count)
-        ]
-        if history:
-            tree.open("node", name=node.name)
-            for resource, operations in history:
-                _resource_history(tree, situation, node.name, resource, operations, view, date)
-            tree.close()
-    tree.close()
+    with tree.open("node_history"):
+        for node in online:
+            history = [
+                (resource, operations)
+                for resource, operations in node_history(situation, node.name)
+                if wanted_in(resource, situation, view) and (view.operations or fail_count(situation, resource, node.name).count)
+            ]
+            if history:
+                with tree.open("node", name=node.name):
+                    for resource, operations in history:
+                        _resource_history(tree, situation, node.name, resource, operations, view, date)
 
 
 def _resource_history(
     tree: Tree, situation: Situation, node: str, resource: str, operations: list[OperationStatus], view: View, date: Date
 ) -> None:
     count = fail_count(situation, resource, node)
-    tree.open(
+    with tree.open(
         "resource_history",
         id=resource,
         orphan="false",
         migration_threshold__=str(count.threshold),
         fail_count__=str(count.count) if count.count else None,
         last_failure__=date(count.last_failure_s) if count.last_failure_s else None,
-    )
-    for operation in operations if view.operations else ():
-        timed = view.timing
-        tree.leaf(
-            "operation_history",
-            call=str(operation.call),
-            task=task_name(operation),
-            rc=str(operation.rc),
-            rc_text=ocf_text(operation.rc),
-            interval=f"{operation.interval_ms}ms" if operation.interval_ms else None,
-            last_rc_change__=date(operation.last_rc_change_s) if timed and operation.last_rc_change_s else None,
-            exec_time__=f"{operation.exec_ms}ms" if timed and operation.exec_ms is not None else None,
-            queue_time__=f"{operation.queue_ms}ms" if timed and operation.queue_ms is not None else None,
-        )
-    tree.close()
+    ):
+        for operation in operations if view.operations else ():
+            timed = view.timing
+            tree.leaf(
+                "operation_history",
+                call=str(operation.call),
+                task=task_name(operation),
+                rc=str(operation.rc),
+                rc_text=ocf_text(operation.rc),
+                interval=f"{operation.interval_ms}ms" if operation.interval_ms else None,
+                last_rc_change__=date(operation.last_rc_change_s) if timed and operation.last_rc_change_s else None,
+                exec_time__=f"{operation.exec_ms}ms" if timed and operation.exec_ms is not None else None,
+                queue_time__=f"{operation.queue_ms}ms" if timed and operation.queue_ms is not None else None,
+            )
 
 
 def _failures(tree: Tree, situation: Situation, view: View) -> None:
@@ -383,23 +360,22 @@ def _failures(tree: Tree, situation: Situation, view: View) -> None:
     if not failures:
         return
 
-    tree.open("failures")
-    for operation in failures:
-        dated = operation.last_rc_change_s > 0
-        made_up = f"{operation.resource}_{operation.task}_{operation.interval_ms}"
-        tree.leaf(
-            "failure",
-            **{"op_key" if operation.has_key else "id": operation.key or made_up},
-            node=operation.node,
-            exitstatus=ocf_text(operation.rc),
-            exitreason="none" if operation.exit_reason is None else operation.exit_reason,
-            exitcode=str(operation.rc),
-            call=str(operation.call),
-            status=execution_text(operation.status),
-            last_rc_change__=iso_text(operation.last_rc_change_s) if dated else None,
-            queued=str(operation.queue_ms) if dated and operation.queue_ms is not None else None,
-            exec=str(operation.exec_ms) if dated and operation.exec_ms is not None else None,
-            interval=str(operation.interval_ms) if dated else None,
-            task=operation.task if dated else None,
-        )
-    tree.close()
+    with tree.open("failures"):
+        for operation in failures:
+            dated = operation.last_rc_change_s > 0
+            made_up = f"{operation.resource}_{operation.task}_{operation.interval_ms}"
+            tree.leaf(
+                "failure",
+                **{"op_key" if operation.has_key else "id": operation.key or made_up},
+                node=operation.node,
+                exitstatus=ocf_text(operation.rc),
+                exitreason="none" if operation.exit_reason is None else operation.exit_reason,
+                exitcode=str(operation.rc),
+                call=str(operation.call),
+                status=execution_text(operation.status),
+                last_rc_change__=iso_text(operation.last_rc_change_s) if dated else None,
+                queued=str(operation.queue_ms) if dated and operation.queue_ms is not None else None,
+                exec=str(operation.exec_ms) if dated and operation.exec_ms is not None else None,
+                interval=str(operation.interval_ms) if dated else None,
+                task=operation.task if dated else None,
+            )

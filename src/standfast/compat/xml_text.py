@@ -1,13 +1,7 @@
-"""XML as plain text, for tools that must start fast; and where the CIB keeps attributes.
+"""Small XML as plain text, and where the CIB keeps options and attributes. Agents' calls must start fast and load no XML library.
 
-Small XML as text, for tools that must start fast: writing elements, and reading the attributes of well-formed replies.
-
-Reading is for what the manager itself serialised (double quotes, no CDATA, no DOCTYPE); users' input goes to the manager,
-whose parser checks it.
-
-Where options and attributes stand in the CIB, under which ids, and the XML that sets one, as Pacemaker's own tools have it.
-
-Shell, tools and manager ask here, so that each finds what the others have set. Text alone: agents' calls load no XML library.
+Reading is only for what the manager serialised (double quotes, no CDATA, no DOCTYPE). Users' input goes to the manager, whose
+parser checks it. Shell, tools and manager all take places and ids from here, so that each finds what the others have set.
 """
 
 from __future__ import annotations
@@ -20,12 +14,14 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
     from re import Match
 
+    Levels = tuple[tuple[str, dict[str, str]], ...]
+
 
 _ENTITY = r"&(?:#x([0-9A-Fa-f]+)|#([0-9]+)|(amp|lt|gt|quot|apos));"
 _NAMED = {"amp": "&", "lt": "<", "gt": ">", "quot": '"', "apos": "'"}
 
 
-def unescape(text: str) -> str:
+def _unescape(text: str) -> str:
     """The inverse of what a serialiser writes."""
     if "&" not in text:
         return text
@@ -64,7 +60,7 @@ def _start_tag(text: str) -> tuple[str, dict[str, str]]:
     for at in range(0, len(pieces) - 1, 2):
         if ">" in pieces[at]:
             break
-        attributes[pieces[at].split()[-1].rstrip("=")] = unescape(pieces[at + 1])
+        attributes[pieces[at].split()[-1].rstrip("=")] = _unescape(pieces[at + 1])
     return pieces[0].partition(">")[0].rstrip("/").split()[0], attributes
 
 
@@ -78,8 +74,6 @@ def xpath_text(text: str) -> str:
 # ---- attribute places ------------------------------------------------------------------------------------------------
 
 
-if TYPE_CHECKING:
-    Levels = tuple[tuple[str, dict[str, str]], ...]
 OPTION_SETS = {
     "crm_config": ("cluster_property_set", "cib-bootstrap-options"),
     "rsc_defaults": ("meta_attributes", "rsc-options"),
@@ -111,9 +105,8 @@ def node_place(node_id: str, *, is_utilization: bool = False) -> Place:
     """The permanent attributes of a node."""
     set_tag = "utilization" if is_utilization else "instance_attributes"
     path = f"/cib/configuration/nodes/node[@id={xpath_text(node_id)}]/{set_tag}"
-    return Place(
-        "nodes", path, (("node", {"id": node_id}),), set_tag, f"nodes-{node_id}{'-utilization' if is_utilization else ''}"
-    )
+    set_id = f"nodes-{node_id}{'-utilization' if is_utilization else ''}"
+    return Place("nodes", path, (("node", {"id": node_id}),), set_tag, set_id)
 
 
 def status_place(node: str, node_id: str, set_tag: str = "instance_attributes") -> Place:
@@ -130,12 +123,7 @@ def lost_state(node_id: str) -> str:
 
 def pair_id(set_id: str, name: str) -> str:
     """The id of a new attribute in a set."""
-    return f"{set_id}-{clean_id(name)}"
-
-
-def clean_id(text: str) -> str:
-    """A text as part of an XML id."""
-    return "".join(char if char.isascii() and (char.isalnum() or char in "_.-") else "." for char in text)
+    return f"{set_id}-" + "".join(char if char.isascii() and (char.isalnum() or char in "_.-") else "." for char in name)
 
 
 def setting(place: Place, name: str, value: str, *, set_id: str = "", own_id: str = "") -> str:

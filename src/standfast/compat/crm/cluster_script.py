@@ -1,18 +1,8 @@
-"""Cluster scripts in crmsh's format, and the forms that its templates made.
+"""Reads crmsh's cluster scripts (format 2.2) and the forms that its `template new` made, and fills values into their texts.
 
-A cluster script of crmsh (format 2.2): what it asks for, what it includes, what it does.
-
-Owns: reading the values that YAML gives, from files that anybody may have written. Does not own: YAML and files
-(shell/editing/run_script.py), what comes of given parameters (script_actions.py).
-An agent that is included becomes a script of its own, which makes one primitive.
-
-Texts of cluster scripts with places for values: `{{ip}}`, `{{virtual-ip:id}}`, `{{#options}}... {{options}}{{/options}}`.
-
-Owns: filling them in. Does not own: what values there are (script_actions.py).
-
-Forms that crmsh's `template new` made: their values, and the text of the template with places for them, in one file.
-
-Only read: this shell makes forms of its own kind (shell/levels/configure_parts.py).
+Anybody may have written these files. An included agent becomes a script of its own that makes one primitive. Placeholders are
+`{{ip}}`, `{{virtual-ip:id}}` and `{{#options}}...{{/options}}`. Forms are only read: this shell makes forms of its own kind
+(shell/levels/configure_parts.py). YAML and files are in shell/editing/run_script.py, given parameters in script_actions.py.
 """
 
 from __future__ import annotations
@@ -22,6 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import field, replace
 from typing import Any
 
+from standfast.base.cib_values import is_true
 from standfast.base.dataclass import dataclass
 from standfast.base.report import Refused, error
 from standfast.executor.agent_metadata import AgentMetadata
@@ -117,13 +108,15 @@ def read_script(name: str, data: Any, load: Load, describe: Describe) -> Script:
     actions = tuple(_action(item, name) for item in _items(data, "actions", name))
     if "actions" not in data:
         actions = tuple(ScriptAction("include", part.included_as) for part in parts)
-    _check_includes(name, actions, parts)
-    first = next((part.script for part in parts), None)
+    for action in actions:
+        if action.kind == "include" and all(part.included_as != action.text for part in parts):
+            raise _wrong(name, f"an action includes {action.text}, which the script does not")
+    first = parts[0].script if parts else Script(name)
     return Script(
         name,
         _text(data.get("category")) or "Custom",
-        _text(data.get("shortdesc")) or (first.shortdesc if first is not None else ""),
-        _text(data.get("longdesc")) or (first.longdesc if first is not None else ""),
+        _text(data.get("shortdesc")) or first.shortdesc,
+        _text(data.get("longdesc")) or first.longdesc,
         own,
         tuple(parts),
         actions,
@@ -131,7 +124,7 @@ def read_script(name: str, data: Any, load: Load, describe: Describe) -> Script:
     )
 
 
-def agent_script(name: str, include: Yaml, agent: str, metadata: AgentMetadata | None) -> Script:
+def _agent_script(name: str, include: Yaml, agent: str, metadata: AgentMetadata | None) -> Script:
     """A script that makes one primitive of an agent: with the parameters that the agent, where it is installed, and the include
     name."""
     found = {"id": ScriptParameter("id", "the name of the resource", type="resource", is_required=True, is_unique=True)}
@@ -165,7 +158,7 @@ def _include(item: Yaml, script: str, own: Sequence[ScriptParameter], load: Load
     if "agent" in item:
         agent = _text(item["agent"])
         name = _text(item.get("name")) or agent.rpartition(":")[2]
-        made = agent_script(name, item, agent, describe(agent))
+        made = _agent_script(name, item, agent, describe(agent))
         # What the script is about has its parameters at the top: `id`, not `apache:id`.
         taken = {parameter.name for parameter in own} & {parameter.name for parameter in made.parameters}
         return Part("" if name == script and not taken else name, name, made, is_required)
@@ -184,13 +177,8 @@ def _include(item: Yaml, script: str, own: Sequence[ScriptParameter], load: Load
             if one.get("value") is not None
         ]
 
-    return Part(name, name, _described(included, item), is_required, tuple(defaults))
-
-
-def _described(script: Script, item: Yaml) -> Script:
-    """A script as the one that includes it tells of it."""
-    texts = (_text(item.get("shortdesc")) or script.shortdesc, _text(item.get("longdesc")) or script.longdesc)
-    return replace(script, shortdesc=texts[0], longdesc=texts[1])
+    shortdesc, longdesc = _text(item.get("shortdesc")) or included.shortdesc, _text(item.get("longdesc")) or included.longdesc
+    return Part(name, name, replace(included, shortdesc=shortdesc, longdesc=longdesc), is_required, tuple(defaults))
 
 
 def _steps_part(item: Yaml, script: str) -> Part:
@@ -240,13 +228,6 @@ def _work(value: Any, item: Yaml) -> str:
     return f"{_text(value)} to {_text(item['to'])}" if "copy" in item and "to" in item else _text(value)
 
 
-def _check_includes(script: str, actions: Sequence[ScriptAction], parts: Sequence[Part]) -> None:
-    known = {part.included_as for part in parts}
-    for action in actions:
-        if action.kind == "include" and action.text not in known:
-            raise _wrong(script, f"an action includes {action.text}, which the script does not")
-
-
 def _items(data: Yaml, name: str, script: str) -> list[Yaml]:
     found = data.get(name) or ()
     if not isinstance(found, Sequence) or not all(isinstance(item, Mapping) for item in found):
@@ -262,8 +243,6 @@ def _text(value: Any) -> str:
 
 
 def _boolean(value: Any) -> bool:
-    from standfast.base.cib_values import is_true
-
     return is_true(_text(value))
 
 
@@ -303,7 +282,8 @@ def fill(template: str, values: Mapping[str, Value], depth: int = 0) -> str:
         offset = head.end()
         if not kind:
             text = value.text if isinstance(value, Scope) else value or ""
-            parts.append(_escaped(text) if template[: head.start()].endswith('"') else text)
+            is_quoted = template[: head.start()].endswith('"')
+            parts.append(text.replace("\\", "\\\\").replace('"', '\\"') if is_quoted else text)
             continue
         end = template.find(f"{{{{/{name}}}}}", offset)
         if end < 0:
@@ -324,11 +304,6 @@ def value_of(path: str, values: Mapping[str, Value]) -> Value | None:
             return None
         values = inner.values
     return values.get(names[-1])
-
-
-def _escaped(text: str) -> str:
-    """A value between double quotes of the grammar."""
-    return text.replace("\\", "\\\\").replace('"', '\\"')
 
 
 def joined(text: str) -> str:

@@ -190,6 +190,12 @@ def children_of(element: etree._Element) -> list[etree._Element]:
     return list(element.iterchildren(*grammar_tables.CHILD_TAGS))
 
 
+def operations_of(primitive: etree._Element) -> etree._Element:
+    """Its one `<operations>`, created if it is missing."""
+    found = primitive.find("operations")
+    return found if found is not None else etree.SubElement(primitive, "operations")
+
+
 REFERENCES = ("rsc", "with-rsc", "first", "then")
 
 

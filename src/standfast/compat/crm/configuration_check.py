@@ -1,21 +1,8 @@
-"""Checks of a configuration before a commit, beyond the grammar and the schema.
+"""Checks of a configuration before a commit, beyond the grammar and the schema. Pure: the agents' meta-data is passed in.
 
-Checks of a configuration beyond the grammar and the schema. Pure: agents' meta-data is given.
-
-An ERROR will not work (an agent that is not installed, a required parameter missing); a WARNING is probably not intended.
-Neither changes anything; the shell asks before it commits over errors. The text is close to crmsh's, which people know.
-
-Which file systems two hosts destroy when both mount them. Pure: an agent's parameters in, a path out.
-
-Not there: those made for several hosts, files of a server, and DRBD, whose kernel module lets one host write.
-
-What two nodes do that can't see each other: without fencing both go on, else each may fence the other. Pure: a CIB in, a
-report out.
-
-With `two_node` both partitions are quorate, so both fence. Without a delay both succeed, and after that both wait for
-each other (`wait_for_all`): no resource runs until the network is repaired. Pacemaker and its tools don't report this.
-
-The timeouts that an agent advises for its operations, written into the configuration of a resource.
+An ERROR will not work: an agent is not installed, or a required parameter is missing. A WARNING is probably not intended. The
+shell asks before it commits despite errors. The wording is close to crmsh's, which people know. `set_advised_timeouts` is the
+only function here that changes anything.
 """
 
 from __future__ import annotations
@@ -25,6 +12,7 @@ import copy
 import ipaddress
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping
+from functools import cache
 
 from lxml import etree
 from lxml.etree import _Element as Element
@@ -38,7 +26,7 @@ from standfast.base.primitive_settings import parameters_of as device_parameters
 from standfast.base.report import Refused, Report, error, warning
 from standfast.base.unknown_names import did_you_mean, nearest_word
 from standfast.compat.crm import grammar_tables
-from standfast.compat.crm.configuration import Configuration, Object, assign, parent_of, references_of, used_ids
+from standfast.compat.crm.configuration import Configuration, Object, assign, operations_of, parent_of, references_of, used_ids
 from standfast.compat.crm.option_names import check_defaults, check_meta, check_operations
 from standfast.executor.agent_metadata import AgentMetadata
 from standfast.fencing.fencing_devices import delay_ms, knows
@@ -75,6 +63,10 @@ _OF_A_PROMOTABLE_CLONE = ("Promoted", "Unpromoted", "Master", "Slave")
 MISTYPED = 0.8
 """So much like a word that is known (0 to 1) is a slip, not a word of its own."""
 _UNADVERTISED = ("notify", "reload", "reload-agent", "migrate_to", "migrate_from", "meta-data", "validate-all")
+ALWAYS, PROMOTABLE = ("start", "stop"), ("promote", "demote")
+"""The operations that get an advised timeout even if they are not configured."""
+ONE_HOST_AT_A_TIME = frozenset(("btrfs", "exfat", "ext2", "ext3", "ext4", "f2fs", "jfs", "reiserfs", "vfat", "xfs"))
+"""File systems that are destroyed if two hosts mount them."""
 
 
 def span_ms(text: str | None) -> int | None:
@@ -94,14 +86,7 @@ class Facts:
         self.nodes = frozenset(name.lower() for name in (*configuration.node_names(), *self._remote_nodes()))
         self.tags = frozenset(item.ident for item in self.objects if item.keyword == "tag")
         self.default_timeout_ms = self._default_timeout_ms()
-        self._host_addresses = host_addresses
-        self._addresses: Mapping[str, str] | None = None
-
-    def host_of(self, address: str) -> str:
-        """The host with this address of its own, or an empty text."""
-        if self._addresses is None:
-            self._addresses = self._host_addresses()
-        return self._addresses.get(address, "")
+        self.host_addresses = cache(host_addresses)
 
     def _remote_nodes(self) -> Iterator[str]:
         """The nodes that resources stand for: what `ocf:pacemaker:remote` connects to, and guests."""
@@ -137,9 +122,7 @@ def check(
         configuration.keep_index()
     facts = Facts(configuration, host_addresses, is_watched)
     chosen = [item for item in facts.objects if only is None or item.ident in only]
-    found: list[Report] = []
-    for item in chosen:
-        found.extend(_check_object(facts, item, agents))
+    found = [report for item in chosen for report in _check_object(facts, item, agents)]
     found.extend(_check_unique(facts, agents, only))
     if any(item.keyword in ("primitive", "property") for item in chosen):
         found.extend(_check_fencing(facts))
@@ -170,11 +153,8 @@ def reduced(configuration: Configuration, element: etree._Element) -> etree._Ele
 
 def parameters_of(element: etree._Element) -> dict[str, str]:
     """Instance attributes of a reduced primitive; what comes later (the primitive after its template) wins."""
-    return {
-        pair.get("name") or "": pair.get("value") or ""
-        for pair in element.iterfind("instance_attributes/nvpair")
-        if pair.get("name")
-    }
+    pairs = element.iterfind("instance_attributes/nvpair")
+    return {pair.get("name", ""): pair.get("value", "") for pair in pairs if pair.get("name")}
 
 
 def _check_object(facts: Facts, item: Object, agents: Agents) -> Iterator[Report]:
@@ -215,15 +195,17 @@ def _check_primitive(facts: Facts, item: Object, agents: Agents) -> Iterator[Rep
     given = parameters_of(element)
     references = element.find("instance_attributes[@id-ref]") is not None or element.find(".//nvpair[@id-ref]") is not None
     if given.get("ip") and not references and _is_native(element):
-        yield from _check_failover_ip(item, given)
+        try:
+            ipaddr2_parameters.parse(tuple(given.items()))
+        except Refused as refused:  # the agent would refuse to start
+            yield from (report._replace(what=f"{item.ident}: {report.what}") for report in refused.reports)
         yield from _check_timeouts(facts, item, element, metadata)
         return
 
     for parameter in metadata.parameters:
         missing = parameter.required and not given.get(parameter.name) and not references and item.keyword == "primitive"
-        if missing and not (
-            kind == "stonith" and (parameter.name in _TARGET or (agent_type, parameter.name) == (SBD_AGENT, DISKS))
-        ):
+        is_supplied = kind == "stonith" and (parameter.name in _TARGET or (agent_type, parameter.name) == (SBD_AGENT, DISKS))
+        if missing and not is_supplied:
             what = f'{item.ident}: required parameter "{parameter.name}" is not defined'
             yield error("crm.no-parameter", what, parameter.shortdesc, f"crm ra info {name}")
 
@@ -247,7 +229,7 @@ def _check_address(facts: Facts, item: Object, element: etree._Element) -> Itera
     address = (given.get("ip") or given.get("ipv6addr") or "").partition("/")[0].strip()
     with contextlib.suppress(ValueError):
         address = str(ipaddress.ip_address(address))
-    host = facts.host_of(address) if address else ""
+    host = facts.host_addresses().get(address) if address else ""
     if host:
         what = f"{item.ident}: {address} is the address of the host {host} itself"
         why = f"when {item.ident} stops or moves, {host} is off the network"
@@ -259,14 +241,6 @@ def _is_native(element: etree._Element) -> bool:
     wants = [pair.get("value") or "" for pair in element.iterfind("meta_attributes/nvpair[@name='native']")]
     agent = tuple(element.get(name) or "" for name in ("class", "provider", "type"))
     return agent == FAILOVER_IP and not any(is_false(value) for value in wants)
-
-
-def _check_failover_ip(item: Object, given: dict[str, str]) -> Iterator[Report]:
-    """What the agent would refuse to start with."""
-    try:
-        ipaddr2_parameters.parse(tuple(given.items()))
-    except Refused as refused:
-        yield from (report._replace(what=f"{item.ident}: {report.what}") for report in refused.reports)
 
 
 def _check_names(item: Object, kind: str, given: dict[str, str], metadata: AgentMetadata) -> Iterator[Report]:
@@ -296,10 +270,8 @@ def _check_timeouts(facts: Facts, item: Object, element: etree._Element, metadat
             continue
         timeout, wanted = span_ms(op.get("timeout")), advised.get(action)
         if timeout is not None and wanted is not None and timeout < wanted:
-            what = (
-                f"{item.ident}: specified timeout {op.get('timeout')} for {name} is smaller than the advised {wanted / 1000:g}s"
-            )
-            yield warning("crm.short-timeout", what)
+            advice = f"is smaller than the advised {wanted / 1000:g}s"
+            yield warning("crm.short-timeout", f"{item.ident}: specified timeout {op.get('timeout')} for {name} {advice}")
 
     is_promoted = any(op.get("role") in _OF_A_PROMOTABLE_CLONE for op in element.iterfind("operations/op"))
     for name in ("start", "stop", "monitor", *(("promote", "demote") if is_promoted else ())):
@@ -411,12 +383,6 @@ def _check_fencing(facts: Facts) -> Iterator[Report]:
         )
 
 
-# ---- shared file systems ---------------------------------------------------------------------------------------------
-
-
-ONE_HOST_AT_A_TIME = frozenset(("btrfs", "exfat", "ext2", "ext3", "ext4", "f2fs", "jfs", "reiserfs", "vfat", "xfs"))
-
-
 def is_own_disk(parameters: Mapping[str, str]) -> bool:
     """Whether one host at a time mounts it and writes to it."""
     is_read_only = "ro" in parameters.get("options", "").split(",")
@@ -424,12 +390,9 @@ def is_own_disk(parameters: Mapping[str, str]) -> bool:
 
 
 def exposed_disk(agent: str, parameters: Mapping[str, str]) -> str:
-    """The disk that this resource mounts and that needs fencing; "" where it has none."""
+    """The disk that this resource mounts and that needs fencing, or "". DRBD needs none: its module lets only one host write."""
     device = parameters.get("device", "")
     return device if agent == "Filesystem" and is_own_disk(parameters) and not device.startswith("/dev/drbd") else ""
-
-
-# ---- fence race ------------------------------------------------------------------------------------------------------
 
 
 def split_brain(root: Element) -> Report | None:
@@ -445,17 +408,18 @@ def split_brain(root: Element) -> Report | None:
 
 
 def fence_race(root: Element) -> Report | None:
-    """The report about the configuration of a cluster with two_node; None where there are not two nodes with devices, or one of
-    them is fenced after a longer (or random) delay."""
+    """The warning for a cluster with two_node whose nodes may fence each other; None if one of them has a head start.
+
+    With two_node both partitions are quorate, so both fence. Without a delay both succeed and then wait for each other
+    (wait_for_all): no resource runs until the network is repaired. Pacemaker and its tools don't report this."""
     configuration = root if root.tag == "configuration" else root.find("configuration")
     if configuration is None:
         return None
 
     is_enabled = option_value(configuration, "fencing-enabled") == "true"
     has_head_start = interval_ms(option_value(configuration, "priority-fencing-delay")) > 0
-    nodes = [
-        n.get("uname") or "" for n in configuration.iterfind("nodes/node") if n.get("type", "member") in ("member", "normal")
-    ]
+    members = (node for node in configuration.iterfind("nodes/node") if node.get("type", "member") in ("member", "normal"))
+    nodes = [node.get("uname") or "" for node in members]
     if not is_enabled or len(nodes) != 2 or has_head_start:
         return None
 
@@ -481,13 +445,6 @@ def _waits_ms(devices: list[FenceDevice], target: str) -> int | None:
     return min(least) if fit and least == other else None
 
 
-# ---- advised timeouts ------------------------------------------------------------------------------------------------
-
-
-ALWAYS = ("start", "stop")
-PROMOTABLE = ("promote", "demote")
-
-
 def set_advised_timeouts(element: etree._Element, metadata: AgentMetadata, *, is_promotable: bool = False) -> bool:
     """Give each operation of a primitive its advised timeout; start and stop (promote and demote) are added where they are
     missing, monitors are not. False when the agent advises nothing."""
@@ -506,16 +463,9 @@ def set_advised_timeouts(element: etree._Element, metadata: AgentMetadata, *, is
     for action in advice:
         if action.name in missing:
             missing.remove(action.name)
-            _add(element, action.name, action.timeout)
+            etree.SubElement(operations_of(element), "op", {"name": action.name, "timeout": action.timeout, "interval": "0"})
             changes = True
 
     if changes:
         assign(element, used_ids(element.getroottree().getroot()) - used_ids(element), None)
     return changes
-
-
-def _add(element: etree._Element, name: str, timeout: str) -> None:
-    holder = element.find("operations")
-    if holder is None:
-        holder = etree.SubElement(element, "operations")
-    etree.SubElement(holder, "op", {"name": name, "timeout": timeout, "interval": "0"})

@@ -1,12 +1,7 @@
 """Changes to a Configuration: define, load, delete, rename. Each is applied completely or not at all.
 
-Every public function works on a copy and returns the new Configuration with notices; an error
-raises Refused and leaves the old one as it was. `running` are the resources that may not be deleted or renamed.
-
-Values that `show` hides (passw*=******) and that come back with the text: `show > FILE`, edited, `load replace FILE`.
-
-What the configuration has takes the place of the stars, so that a copy that is brought back loses no password. Where it has
-nothing, the text is refused: stars as the password of a fence device are found out when the device is needed.
+Every public function works on a copy and returns the new Configuration with notices. An error raises Refused and leaves the old
+one as it was. `running` are the resources that may not be deleted or renamed.
 """
 
 from __future__ import annotations
@@ -32,6 +27,7 @@ from standfast.compat.crm.configuration import (
     children_of,
     detach,
     name_operation,
+    operations_of,
     parent_of,
     redirect,
     references_of,
@@ -39,6 +35,7 @@ from standfast.compat.crm.configuration import (
     used_ids,
 )
 from standfast.compat.crm.configuration_text import is_same, spread_levels
+from standfast.compat.crm.lexer import ID
 from standfast.compat.crm.option_names import modernised
 from standfast.compat.crm.remove_objects import redirect_constraints, remove
 from standfast.compat.crm.statement_parser import Definition
@@ -70,19 +67,16 @@ def define(configuration: Configuration, definition: Definition) -> Changed:
 
 def add(draft: WorkingCopy, definition: Definition) -> tuple[Report, ...]:
     """`define` in place, for thousands of statements one after another. Refused leaves the document as it was."""
-    restore(draft.document, (definition,))
+    _restore_masked(draft.document, (definition,))
     renamed, notices = modernised(definition, drops=False)
-    parts = separated(renamed)
+    parts = _separated(renamed)
     for part in parts:
         if part.keyword in (*grammar_tables.SET_KEYWORDS, "node", "monitor"):
             continue
         item = draft.document.find(part.ident)
         if item is not None:
-            _refuse(
-                part.where,
-                f"{part.ident} is in use already by a {item.keyword}",
-                remedy=f"crm configure edit {part.ident}, or delete it first",
-            )
+            remedy = f"crm configure edit {part.ident}, or delete it first"
+            _refuse(part.where, f"{part.ident} is in use already by a {item.keyword}", remedy=remedy)
         _refuse_unknown_names(draft, part)
 
     draft.notices = list(notices)
@@ -99,11 +93,11 @@ def load(
     running: Collection[str] = (),
 ) -> Changed:
     """A whole text. `chosen` are the objects that an EDIT was given to change; others of the text must be new."""
-    restore(configuration, definitions)
+    _restore_masked(configuration, definitions)
     draft = WorkingCopy(configuration.copy(), running)
     pairs = [modernised(definition, drops=True) for definition in definitions]
     draft.notices += [report for _, reports in pairs for report in reports]
-    definitions = separated([part for parts, _ in pairs for part in parts])
+    definitions = _separated([part for parts, _ in pairs for part in parts])
     _refuse_duplicates(definitions)
 
     named = {(item.keyword == "node", _ident_in(draft.document, item)) for item in definitions}
@@ -113,9 +107,8 @@ def load(
 
     # A text without a node's line does not make the node leave: it is a member in any case.
     gone = [item for item in old if item.keyword != "node" and (False, item.ident) not in named]
-    _refuse_running(
-        draft, [name for item in gone if item.keyword in grammar_tables.RESOURCE_KEYWORDS for name in stopped_with(item)]
-    )
+    resources = (item for item in gone if item.keyword in grammar_tables.RESOURCE_KEYWORDS)
+    _refuse_running(draft, [name for item in resources for name in stopped_with(item)])
     if method is Method.REPLACE:
         gone = old
 
@@ -131,7 +124,7 @@ def load(
 
     if method is not Method.REPLACE:
         remove(draft, [item for item in gone if item.keyword not in first])
-    check_references(draft.document, {definition.ident: definition.where for definition in definitions})
+    _check_references(draft.document, {definition.ident: definition.where for definition in definitions})
     return draft.finished(), tuple(draft.notices)
 
 
@@ -148,7 +141,7 @@ def _free_exchanged_members(document: Configuration, definitions: Sequence[Defin
                 top_of(previous.element).addprevious(child)
 
 
-def separated(definitions: Sequence[Definition]) -> list[Definition]:
+def _separated(definitions: Sequence[Definition]) -> list[Definition]:
     """Containers that were written as XML hold their resources; here each of those becomes a definition of its own, unless the
     text has one already, and the container names it, as in a statement."""
     found: list[Definition] = []
@@ -207,8 +200,6 @@ def stopped_with(item: Object) -> list[str]:
 
 def rename(configuration: Configuration, old: str, new: str, running: Collection[str] = ()) -> Changed:
     """A new id for an object that does not run, in the object and wherever it is named; ids made from it stay."""
-    from standfast.compat.crm.lexer import ID
-
     draft = WorkingCopy(configuration.copy(), running)
     item = draft.document.find(old)
     if item is None:
@@ -316,28 +307,20 @@ def _take_in(members: list[tuple[etree._Element, etree._Element]]) -> list[etree
 def _previous(to: Configuration, definition: Definition) -> Object | None:
     if definition.keyword == "node":
         return to.find_node(definition.element.get("id") or "") or to.find_node(definition.element.get("uname") or "")
-    if definition.keyword in grammar_tables.SET_KEYWORDS:
-        return to.find_set(definition.keyword, definition.ident) or to.find(definition.ident)
     return to.find(definition.ident)
 
 
 def _merged(old: etree._Element, new: etree._Element) -> etree._Element:
     """The old set or node, updated with the pairs of the new one."""
     merged = copy.deepcopy(old)
-    for name, value in new.attrib.items():
-        if name != "id":
-            merged.set(str(name), str(value))
+    merged.attrib.update({name: value for name, value in new.items() if name != "id"})
 
     for child in new.iterchildren(etree.Element):
-        same = [
-            found
-            for found in merged.iterchildren(str(child.tag))
-            if child.tag != "nvpair" or found.get("name") == child.get("name")
-        ]
+        siblings = merged.iterchildren(str(child.tag))
+        same = [found for found in siblings if child.tag != "nvpair" or found.get("name") == child.get("name")]
         if same and child.tag == "nvpair":
             same[0].attrib.pop("value", None)
-            for name, value in child.attrib.items():
-                same[0].set(str(name), str(value))
+            same[0].attrib.update(child.items())
         elif same and child.tag in ("instance_attributes", "utilization"):
             merged.replace(same[0], _merged(same[0], child))
         elif not any(is_same(found, child, with_ids=False) for found in same):
@@ -390,10 +373,7 @@ def _put_monitor(draft: WorkingCopy, definition: Definition) -> None:
     for found in element.iterfind("operations/op"):
         if all(found.get(name) == op.get(name) for name in ("name", "interval", "role")):
             _refuse(definition.where, f"{definition.ident} already has a monitor with interval {op.get('interval')}")
-    operations = element.find("operations")
-    if operations is None:
-        operations = etree.SubElement(element, "operations")
-    operations.append(op)
+    operations_of(element).append(op)
     name_operation(op, definition.ident, draft.used)
     assign(element, draft.used, None)
 
@@ -417,7 +397,7 @@ def _resolve_references(draft: WorkingCopy, element: etree._Element, where: str)
 # ---- refusals ------------------------------------------------------------------------------------------------------------
 
 
-def check_references(to: Configuration, places: dict[str, str]) -> None:
+def _check_references(to: Configuration, places: dict[str, str]) -> None:
     """Refuse constraints that name resources, and primitives that name templates, which do not exist."""
     known = {item.ident for item in to.objects() if item.keyword in grammar_tables.RESOURCE_KEYWORDS}
     tags = {item.ident for item in to.objects() if item.keyword == "tag"}
@@ -437,7 +417,7 @@ def check_references(to: Configuration, places: dict[str, str]) -> None:
 
 
 def _refuse_unknown_names(draft: WorkingCopy, definition: Definition) -> None:
-    """`check_references` for one statement."""
+    """`_check_references` for one statement."""
     names = references_of(definition.element) if definition.keyword in grammar_tables.CONSTRAINT_KEYWORDS else []
     if definition.keyword == "primitive" and definition.element.get("template"):
         names = [definition.element.get("template") or ""]
@@ -518,10 +498,8 @@ def _old_objects(to: Configuration, method: Method, chosen: Sequence[Object]) ->
 
 
 def _ident_in(to: Configuration, definition: Definition) -> str:
-    if definition.keyword == "node":
-        found = _previous(to, definition)
-        return found.ident if found is not None else definition.ident
-    return definition.ident
+    found = _previous(to, definition) if definition.keyword == "node" else None
+    return found.ident if found is not None else definition.ident
 
 
 def _processing_rank(definition: Definition) -> int:
@@ -530,24 +508,19 @@ def _processing_rank(definition: Definition) -> int:
     return grammar_tables.RANK_OF_KEYWORD[definition.keyword]
 
 
-# ---- masked values ---------------------------------------------------------------------------------------------------
+def _restore_masked(configuration: Configuration, definitions: Iterable[Definition]) -> None:
+    """Put the stored values in place of the stars that `show` printed, so that a text that is loaded back loses no password.
 
-
-def restore(configuration: Configuration, definitions: Iterable[Definition]) -> None:
-    """Put the stored values into the definitions. Raises Refused where there is none."""
-    for definition in definitions:
-        for pair in definition.element.iter("nvpair"):
-            if pair.get("value") == OBSCURED:
-                pair.set("value", _stored(configuration, definition, pair))
-
-
-def _stored(configuration: Configuration, definition: Definition, pair: etree._Element) -> str:
-    name = pair.get("name") or ""
-    owner = next((above.get("id") for above in pair.iterancestors("primitive", "group", "clone", "master")), definition.ident)
-    found = configuration.find(owner or "")
-    values = {inner.get("value") or "" for inner in found.element.iter("nvpair") if inner.get("name") == name} if found else set()
-    if len(values) != 1:
-        what = f"{owner}: the value of {name} is hidden in this text ({OBSCURED})"
-        why = "the configuration has several" if values else "the configuration has none that it could stand for"
-        raise Refused(error("crm.hidden-value", what, why, f"write the value of {name} into the text", definition.where))
-    return values.pop()
+    Raises Refused if no value is stored: stars as the password of a fence device are only noticed when the device is needed."""
+    masked = ((each, pair) for each in definitions for pair in each.element.iter("nvpair") if pair.get("value") == OBSCURED)
+    for definition, pair in masked:
+        name = pair.get("name") or ""
+        owner = next((above.get("id") for above in pair.iterancestors("primitive", "group", "clone", "master")), definition.ident)
+        found = configuration.find(owner or "")
+        stored = () if found is None else found.element.iter("nvpair")
+        values = {inner.get("value") or "" for inner in stored if inner.get("name") == name}
+        if len(values) != 1:
+            what = f"{owner}: the value of {name} is hidden in this text ({OBSCURED})"
+            why = "the configuration has several" if values else "the configuration has none that it could stand for"
+            raise Refused(error("crm.hidden-value", what, why, f"write the value of {name} into the text", definition.where))
+        pair.set("value", values.pop())

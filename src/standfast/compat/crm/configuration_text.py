@@ -9,6 +9,7 @@ from collections.abc import Iterable, Sequence
 
 from lxml import etree
 
+from standfast.base.primitive_settings import OBSCURED
 from standfast.base.report import Refused, error
 from standfast.base.unknown_names import did_you_mean
 from standfast.compat.crm import grammar_tables
@@ -40,9 +41,7 @@ def show(
 
 def show_xml(configuration: Configuration, objects: Iterable[Object] | None = None, obscured: Sequence[str] = ()) -> str:
     """A `<cib>` with the chosen objects only, in their sections, indented; with the sections that no CIB can do without."""
-    root = etree.Element("cib")
-    for name, value in configuration.root.attrib.items():
-        root.set(str(name), str(value))
+    root = etree.Element("cib", dict(configuration.root.items()))
     if objects is None:
         shown = copy.deepcopy(configuration.configuration)
         root.append(shown)
@@ -51,7 +50,7 @@ def show_xml(configuration: Configuration, objects: Iterable[Object] | None = No
         _copy_objects(configuration, shown, list(objects))
     for found in shown.iter("nvpair"):
         if found.get("value") is not None and any(fnmatch.fnmatchcase(found.get("name") or "", glob) for glob in obscured):
-            found.set("value", "******")
+            found.set("value", OBSCURED)
     clean = etree.fromstring(etree.tostring(root), etree.XMLParser(remove_blank_text=True))
     for container in clean.iter("group", "clone", "master"):
         container.extend(list(container.iterchildren(*grammar_tables.CHILD_TAGS)))  # members behind attributes, as crmsh has them
@@ -72,20 +71,17 @@ def _copy_objects(configuration: Configuration, shown: etree._Element, objects: 
 
 
 def _render(configuration: Configuration, item: Object, plain: Style, masked: Style, used: set[str]) -> str:
-    is_text = item.keyword != "xml" and is_plain(item)
-    if not is_text and item.keyword != "xml":
-        if not used:
+    if item.keyword != "xml":
+        is_common = is_plain(item)
+        if not is_common and not used:
             used |= used_ids(configuration.root)
-        is_text = is_expressible(configuration, item, plain, used)
-    if not is_text:
-        element = item.element
-        if masked.obscured:
-            element = copy.deepcopy(element)
-            for found in element.iter("nvpair"):
-                if any(fnmatch.fnmatchcase(found.get("name") or "", glob) for glob in masked.obscured):
-                    found.set("value", "******")
-        return xml_statement(element, item.keyword)
-    return statement(item.keyword, item.element, masked)
+        if is_common or is_expressible(configuration, item, plain, used):
+            return statement(item.keyword, item.element, masked)
+    element = copy.deepcopy(item.element) if masked.obscured else item.element
+    for found in element.iter("nvpair"):
+        if any(fnmatch.fnmatchcase(found.get("name") or "", glob) for glob in masked.obscured):
+            found.set("value", OBSCURED)
+    return xml_statement(element, item.keyword)
 
 
 _PLAIN_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]*")
@@ -93,8 +89,6 @@ _PLAIN_NODE = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]*")
 _PLAIN_VALUE = re.compile(r"[ !#-\[\]-~]*")
 _PLAIN_SETS = frozenset(("instance_attributes", "meta_attributes", "utilization"))
 _PLAIN_PAIR = frozenset(("id", "name", "value"))
-
-
 _PLAIN_SCORE = re.compile(r"0|-?[1-9][0-9]{0,5}|-?INFINITY")
 _PLAIN_CONSTRAINTS = {
     "location": (["id", "node", "rsc", "score"], ("node", "rsc")),
@@ -110,7 +104,8 @@ def is_plain(item: Object) -> bool:
     """Whether an object is of the common kind whose statement always reads back as the same: no rules, references, templates
     or comments, no name twice, no unusual character. Ten thousand of them are not parsed again only to be shown."""
     if item.keyword == "node":
-        return _is_plain_node(item.element)
+        is_bare = sorted(item.element.keys()) == ["id", "uname"] and not len(item.element)
+        return is_bare and all(map(_PLAIN_NODE.fullmatch, item.element.values()))
     if not _is_name(item.ident):
         return False
     if item.keyword in grammar_tables.SET_KEYWORDS:
@@ -124,10 +119,6 @@ def is_plain(item: Object) -> bool:
 
 def _is_name(text: str | None) -> bool:
     return text is not None and _PLAIN_NAME.fullmatch(text) is not None and text.lower() not in _MEANS_MORE
-
-
-def _is_plain_node(element: etree._Element) -> bool:
-    return sorted(element.keys()) == ["id", "uname"] and not len(element) and all(map(_PLAIN_NODE.fullmatch, element.values()))
 
 
 def _is_plain_constraint(item: Object) -> bool:
@@ -153,11 +144,20 @@ def _is_plain_container(element: etree._Element) -> bool:
 
 
 def _is_plain_set(holder: etree._Element) -> bool:
-    return holder.keys() == ["id"] and len(holder) > 0 and _has_plain_pairs(holder)
+    names = set()
+    for pair in holder:
+        attributes = dict(pair.items())
+        if pair.tag != "nvpair" or attributes.keys() != _PLAIN_PAIR:
+            return False
+        name, value = attributes["name"], attributes["value"]
+        if name in names or not _PLAIN_NAME.fullmatch(name) or not _PLAIN_VALUE.fullmatch(value):
+            return False
+        names.add(name)
+    return bool(names) and holder.keys() == ["id"]
 
 
 def _is_plain_primitive(item: Object) -> bool:
-    if "template" in item.element.attrib:
+    if "template" in item.element.attrib or "description" in item.element.attrib:
         return False
     seen = set()
     for child in item.element:
@@ -170,9 +170,7 @@ def _is_plain_primitive(item: Object) -> bool:
                 return False
         elif child.tag not in _PLAIN_SETS or not _is_plain_set(child):
             return False
-    return (
-        all(_PLAIN_VALUE.fullmatch(value) for value in item.element.attrib.values()) and "description" not in item.element.attrib
-    )
+    return all(map(_PLAIN_VALUE.fullmatch, item.element.values()))
 
 
 def _is_plain_operation(op: etree._Element) -> bool:
@@ -183,19 +181,6 @@ def _is_plain_operation(op: etree._Element) -> bool:
         and _PLAIN_NAME.fullmatch(op.get("name") or "") is not None
         and all(name in grammar_tables.OP_ATTRIBUTES and _PLAIN_VALUE.fullmatch(value) for name, value in op.attrib.items())
     )
-
-
-def _has_plain_pairs(holder: etree._Element) -> bool:
-    names = set()
-    for pair in holder:
-        attributes = dict(pair.items())
-        if pair.tag != "nvpair" or attributes.keys() != _PLAIN_PAIR:
-            return False
-        name, value = attributes["name"], attributes["value"]
-        if name in names or not _PLAIN_NAME.fullmatch(name) or not _PLAIN_VALUE.fullmatch(value):
-            return False
-        names.add(name)
-    return True
 
 
 def is_expressible(configuration: Configuration, item: Object, style: Style, used: set[str]) -> bool:
@@ -236,20 +221,12 @@ def is_expressible(configuration: Configuration, item: Object, style: Style, use
 def spread_levels(element: etree._Element, nodes: Sequence[str]) -> etree._Element:
     """A topology whose levels without target are repeated for each node."""
     spread = etree.Element(element.tag)
-    plain = [level for level in element if level.get("target") is None and _has_no_target(level)]
-    for node in nodes if plain else ():
-        for level in plain:
-            found = etree.SubElement(spread, "fencing-level", {"target": node})
-            for name, value in level.attrib.items():
-                found.set(str(name), str(value))
-    for level in element:
-        if level not in plain:
-            spread.append(copy.deepcopy(level))
+    plain = [
+        level for level in element if all(level.get(name) is None for name in ("target", "target-pattern", "target-attribute"))
+    ]
+    spread.extend(etree.Element("fencing-level", {"target": node, **dict(level.items())}) for node in nodes for level in plain)
+    spread.extend(copy.deepcopy(level) for level in element if level not in plain)
     return spread
-
-
-def _has_no_target(level: etree._Element) -> bool:
-    return level.get("target-pattern") is None and level.get("target-attribute") is None
 
 
 Shape = tuple[str, tuple[tuple[str, str], ...], tuple["Shape", ...]]
@@ -263,14 +240,8 @@ def _shape(element: etree._Element, *, with_ids: bool = True) -> Shape:
     # Each level of a topology has its own index, so that their order has no meaning.
     children.sort(key=None if element.tag == "fencing-topology" else lambda shape: shape[0])
     defaults = (("boolean-op", "and"), ("sequential", "true"), ("require-all", "true"), ("type", "normal"))
-    attributes = tuple(
-        sorted(
-            (str(n), str(v))
-            for n, v in element.attrib.items()
-            if ((n, v) not in defaults or element.tag == "primitive") and (with_ids or n != "id")
-        )
-    )
-    return str(element.tag), attributes, tuple(children)
+    told = ((name, value) for name, value in element.items() if (name, value) not in defaults or element.tag == "primitive")
+    return str(element.tag), tuple(sorted(pair for pair in told if with_ids or pair[0] != "id")), tuple(children)
 
 
 def is_same(one: etree._Element, other: etree._Element, *, with_ids: bool = True) -> bool:
@@ -312,20 +283,15 @@ def _select_one(configuration: Configuration, everything: list[Object], word: st
         written = name.lower().replace("-", "_")
         keyword = grammar_tables.KEYWORD_ALIASES.get(written, written)
         if keyword not in grammar_tables.RANK_OF_KEYWORD:
-            raise Refused(
-                error("crm.no-type", f"there is no type of object {name!r}", "", ", ".join(grammar_tables.RANK_OF_KEYWORD))
-            )
+            remedy = ", ".join(grammar_tables.RANK_OF_KEYWORD)
+            raise Refused(error("crm.no-type", f"there is no type of object {name!r}", "", remedy))
         return [item for item in everything if item.keyword == keyword]
     if colon and kind == "tag":
         tag = configuration.find(name)
         named = [found.get("id") for found in tag.element.iterchildren("obj_ref")] if tag is not None else []
         return [item for item in everything if item.ident in named]
     if colon and kind == "related":
-        return [
-            item
-            for item in everything
-            if fnmatch.fnmatchcase(item.name, name) or is_related(item, name) or _is_of_agent(item, name)
-        ]
+        return [item for item in everything if _is_related(item, name)]
 
     found = [item for item in everything if fnmatch.fnmatchcase(item.name, word) or fnmatch.fnmatchcase(item.ident, word)]
     if not found and not any(char in word for char in "*?["):
@@ -340,21 +306,16 @@ def no_such_object(configuration: Configuration, name: str) -> Refused:
     return Refused(error("crm.no-object", f"object {name} does not exist", "", remedy))
 
 
-def is_related(item: Object, ident: str) -> bool:
-    """Whether an object names the resource `ident`: constraint, container, tag, or user of a template."""
+def _is_related(item: Object, name: str) -> bool:
+    """Whether an object has that name, names that resource, or is of that agent (type, class:type or class:provider:type)."""
     element = item.element
     if item.keyword in grammar_tables.CONSTRAINT_KEYWORDS:
-        return ident in references_of(element)
-    if item.keyword == "tag":
-        return any(found.get("id") == ident for found in element.iterchildren("obj_ref"))
-    if item.keyword in grammar_tables.CONTAINER_KEYWORDS:
-        return any(child.get("id") == ident for child in element.iterchildren(*grammar_tables.CHILD_TAGS))
-    return element.get("template") == ident
-
-
-def _is_of_agent(item: Object, agent: str) -> bool:
-    """Whether a resource is of this agent, named by type, class:type or class:provider:type."""
-    *family, kind = agent.split(":")
-    element = item.element
-    names = [element.get("class"), element.get("provider")] if len(family) > 1 else [element.get("class")]
-    return element.get("class") is not None and element.get("type") == kind and (not family or family == names)
+        named = references_of(element)
+    elif item.keyword in ("tag", *grammar_tables.CONTAINER_KEYWORDS):
+        named = [child.get("id", "") for child in element.iterchildren("obj_ref", *grammar_tables.CHILD_TAGS)]
+    else:
+        named = [element.attrib["template"]] if "template" in element.attrib else []
+    *family, kind = name.split(":")
+    own = [element.get("class"), element.get("provider")] if len(family) > 1 else [element.get("class")]
+    is_of_agent = element.get("class") is not None and element.get("type") == kind and (not family or family == own)
+    return fnmatch.fnmatchcase(item.name, name) or name in named or is_of_agent

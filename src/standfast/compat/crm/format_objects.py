@@ -1,18 +1,13 @@
-"""CIB elements as statements of `crm configure`.
+"""CIB elements as the statements that `crm configure show` prints, and as `xml <...>` where a statement cannot express them.
 
-CIB objects -> statements of `crm configure`, as `show` prints them; and `xml <...>` for what a statement cannot express.
-
-CIB elements -> the parts inside a statement: pairs, attribute sets, rules, dates, scores, resource sets.
-
-Values that match `[\\w.-]+` are bare, all others in double quotes with `\\"`; INFINITY is `inf`; a rule's INFINITY is left out;
-`$id` is printed only when something refers to it.
+Values that match `[\\w.-]+` are bare, all others in double quotes with `\\"`. INFINITY is `inf`, and a rule's INFINITY is left
+out. `$id` is printed only if something refers to it.
 """
 
 from __future__ import annotations
 
 import fnmatch
 import re
-from collections.abc import Callable
 from functools import lru_cache
 
 from lxml import etree
@@ -27,6 +22,9 @@ BARE = re.compile(r"[\w.-]+")
 NAMES_KEPT = 1024
 """Answers about names that are kept: ten thousand resources have the same few."""
 _ESCAPE = re.compile(r'"|\\(?=["\\]|\Z)')  # a backslash before anything else is literal, as in a POSIX shell
+_SET_WORDS = {"instance_attributes": "params", "meta_attributes": "meta", "utilization": "utilization"}
+_NODE_SETS = {"instance_attributes": "attributes", "utilization": "utilization"}
+_ALERT_SETS = {"instance_attributes": "attributes", "meta_attributes": "meta"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,14 +61,14 @@ def attribute(element: etree._Element, style: Style) -> str:
     if reference is not None:
         return f"@{reference}:{name}" if name else f"@{reference}"
     value = element.get("value")
-    if value is not None and style.obscured and is_obscured(name or "", style.obscured):
+    if value is not None and style.obscured and _is_obscured(name or "", style.obscured):
         value = OBSCURED
     text = _word(name or "") if value is None else f"{_word(name or '')}={quote(value)}"
     return f"${ident}:{text}" if ident and style.is_referenced(element) else text
 
 
 @lru_cache(NAMES_KEPT)
-def is_obscured(name: str, patterns: tuple[str, ...]) -> bool:
+def _is_obscured(name: str, patterns: tuple[str, ...]) -> bool:
     """Whether the values of a name are masked."""
     return any(fnmatch.fnmatchcase(name, pattern) for pattern in patterns)
 
@@ -78,10 +76,10 @@ def is_obscured(name: str, patterns: tuple[str, ...]) -> bool:
 @lru_cache(NAMES_KEPT)
 def _word(name: str) -> str:
     """A name, quoted when it would not read back as one word."""
-    return name if not re.search(r"[\s'\"\\]", name) else '"' + _ESCAPE.sub(r"\\\g<0>", name) + '"'
+    return quote(name) if re.search(r"[\s'\"\\]", name) else name
 
 
-def attribute_set(keyword: str, element: etree._Element, style: Style) -> str:
+def _attribute_set(keyword: str, element: etree._Element, style: Style) -> str:
     """`KEYWORD [$id=..] [SCORE:] {rule ...} {name=value}` on one line."""
     parts = [keyword]
     if element.get("id-ref") is not None:
@@ -153,18 +151,17 @@ def operation(element: etree._Element, style: Style) -> list[str]:
     lines = [" ".join(parts)]
     for child in element.iterchildren("instance_attributes", "meta_attributes"):
         keyword = "op_params" if child.tag == "instance_attributes" else "op_meta"
-        lines.append(attribute_set(keyword, child, style))
+        lines.append(_attribute_set(keyword, child, style))
     return lines
 
 
-def resource_sets(element: etree._Element) -> list[str]:
+def _resource_sets(element: etree._Element) -> list[str]:
     """The words of all resource sets of a constraint."""
     out: list[str] = []
     count = 0
     is_plain = True
     for found in element.iterchildren("resource_set"):
-        needs_all = _is_true(found.get("require-all"))
-        in_turn = _is_true(found.get("sequential"))
+        needs_all, in_turn = is_true(found.get("require-all", "true")), is_true(found.get("sequential", "true"))
         is_plain = needs_all and in_turn
         opening, closing = ("[", "]") if not needs_all else ("(", ")") if not in_turn else ("", "")
         qualifier = found.get("action") if element.tag == "rsc_order" else found.get("role")
@@ -183,17 +180,6 @@ def resource_sets(element: etree._Element) -> list[str]:
     return out
 
 
-def _is_true(text: str | None) -> bool:
-    return text is None or is_true(text)
-
-
-def member(element: etree._Element, name: str, qualifier: str) -> str:
-    """`RSC[:ROLE]` of a short constraint; `name` is rsc, with-rsc, first or then."""
-    resource = element.get(name) or ""
-    word = element.get(f"{name}-{qualifier}") or element.get(f"{name}-instance")
-    return f"{resource}:{word}" if word else resource
-
-
 def referenced_ids(root: etree._Element) -> frozenset[tuple[str, str]]:
     """(tag, id) for every `id-ref` in a document."""
     return frozenset(
@@ -201,32 +187,9 @@ def referenced_ids(root: etree._Element) -> frozenset[tuple[str, str]]:
     )
 
 
-CONTAINER_TAGS = frozenset((*grammar_tables.CONTAINER_ENGINES, "network", "storage"))
-
-
-def container(element: etree._Element) -> str:
-    """docker, podman, rkt, network or storage of a bundle with its mappings, on one line."""
-    parts = [str(element.tag)]
-    parts.extend(pair(str(name), str(value)) for name, value in element.attrib.items())
-    for child in element.iterchildren("port-mapping", "storage-mapping"):
-        parts.append(str(child.tag))
-        parts.extend(pair(str(name), str(value)) for name, value in child.attrib.items())
-    return " ".join(parts)
-
-
-# ---- format objects --------------------------------------------------------------------------------------------------
-
-
-PRIMITIVE_SETS = {"instance_attributes": "params", "meta_attributes": "meta", "utilization": "utilization"}
-NODE_SETS = {"instance_attributes": "attributes", "utilization": "utilization"}
-ALERT_SETS = {"instance_attributes": "attributes", "meta_attributes": "meta"}
-
-
 def statement(keyword: str, element: etree._Element, style: Style = Style()) -> str:  # noqa: B008 - frozen
     """The object as one statement, its parts on lines of their own joined by ` \\`, newline, TAB. Comments come first."""
-    lines = [_HEADS[keyword](element)]
-    if keyword in ("primitive", "rsc_template"):
-        lines[0] += f" {agent(element, style)}"
+    lines = [_head(keyword, element, style)]
     if element.get("description") and keyword != "fencing_topology":
         lines.append(pair("description", element.get("description")))
     comments = []
@@ -234,7 +197,7 @@ def statement(keyword: str, element: etree._Element, style: Style = Style()) -> 
         if not isinstance(child.tag, str):  # a comment
             comments.append(_comment(child.text or ""))
         else:
-            lines.extend(_PARTS.get(keyword, _no_parts)(child, style))
+            lines.extend(_parts(keyword, child, style))
     if keyword == "fencing_topology":
         lines = _topology(element, style)
     return "\n".join([*comments, " \\\n\t".join(lines)])
@@ -267,164 +230,110 @@ def agent(element: etree._Element, style: Style) -> str:
     return ":".join(part for part in parts if part)
 
 
-# ---- first lines -----------------------------------------------------------------------------------------------------
+def _head(keyword: str, element: etree._Element, style: Style) -> str:
+    """The first line of a statement."""
+    ident = element.get("id") or ""
+    match keyword:
+        case "node":
+            uname, kind = element.get("uname") or "", element.get("type")
+            number = "" if ident == uname else f" {ident}:" if BARE.fullmatch(ident) else f' $id="{ident}"'
+            return f"node{number} {uname}" + (f":{kind}" if kind and kind != "normal" else "")
+        case "property" | "rsc_defaults" | "op_defaults":
+            if element.get("id-ref") is not None:
+                return f"{keyword} {pair('$id-ref', element.get('id-ref'))}"
+            return f"{keyword} {ident}:" if BARE.fullmatch(ident) else f"{keyword} {pair('$id', ident)}"
+        case "primitive" | "rsc_template":
+            words = [agent(element, style)]
+        case "group" | "clone" | "ms" | "tag":
+            words = [child.get("id") or "" for child in element.iterchildren(*grammar_tables.CHILD_TAGS, "member", "obj_ref")]
+        case "alert":
+            words = [quote(element.get("path") or "")]
+        case _:
+            words = _constraint_words(keyword, element) if keyword in grammar_tables.CONSTRAINT_KEYWORDS else []
+    return " ".join([keyword, ident, *words])
 
 
-def _node_head(element: etree._Element) -> str:
-    ident, uname = element.get("id") or "", element.get("uname") or ""
-    head = "node"
-    if ident != uname:
-        head += f" {ident}:" if re.fullmatch(r"[\w.-]+", ident) else f' $id="{ident}"'
-    kind = element.get("type")
-    return f"{head} {uname}:{kind}" if kind and kind != "normal" else f"{head} {uname}"
+def _constraint_words(keyword: str, element: etree._Element) -> list[str]:
+    """What follows the id of a constraint."""
 
+    def settings(*names: str) -> list[str]:
+        return [f"{name}={element.get(name)}" for name in names if element.get(name)]
 
-def _primitive_head(element: etree._Element) -> str:
-    keyword = grammar_tables.KEYWORD_OF_TAG[str(element.tag)]
-    return f"{keyword} {element.get('id')}"
-
-
-def _container_head(element: etree._Element) -> str:
-    keyword = grammar_tables.KEYWORD_OF_TAG[str(element.tag)]
-    members = [child.get("id") or "" for child in element if child.tag in (*grammar_tables.CHILD_TAGS, "member")]
-    return " ".join([keyword, element.get("id") or "", *members])
-
-
-def _location_head(element: etree._Element) -> str:
-    if element.get("rsc") is not None:
-        subject = element.get("rsc") or ""
-    elif element.get("rsc-pattern") is not None:
-        subject = _quoted(f"/{element.get('rsc-pattern')}/")
-    else:
-        subject = f"{{ {' '.join(resource_sets(element))} }}"
-    parts = ["location", element.get("id") or "", subject]
-    parts.extend(f"{name}={element.get(name)}" for name in ("role", "resource-discovery") if element.get(name))
-    if element.get("node") is not None:
-        parts.append(f"{score(element)}: {element.get('node')}")
-    return " ".join(parts)
-
-
-def _colocation_head(element: etree._Element) -> str:
-    parts = ["colocation", element.get("id") or "", f"{score(element)}:"]
-    parts.extend(_members(element, "role", ("rsc", "with-rsc")))
-    if element.get("node-attribute"):
-        parts.append(pair("node-attribute", element.get("node-attribute")))
-    return " ".join(parts)
-
-
-def _order_head(element: etree._Element) -> str:
-    parts = ["order", element.get("id") or ""]
-    kind = score(element) or element.get("kind")
-    if kind:
-        parts.append(f"{kind}:")
-    parts.extend(_members(element, "action", ("first", "then")))
-    if element.get("symmetrical"):
-        parts.append(f"symmetrical={element.get('symmetrical')}")
-    return " ".join(parts)
-
-
-def _ticket_head(element: etree._Element) -> str:
-    parts = ["rsc_ticket", element.get("id") or "", f"{element.get('ticket')}:", *_members(element, "role", ("rsc",))]
-    if element.get("loss-policy"):
-        parts.append(f"loss-policy={element.get('loss-policy')}")
-    return " ".join(parts)
+    if keyword == "colocation":
+        by = element.get("node-attribute")
+        return [
+            f"{score(element)}:",
+            *_members(element, "role", ("rsc", "with-rsc")),
+            *([pair("node-attribute", by)] if by else []),
+        ]
+    if keyword == "order":
+        kind = score(element) or element.get("kind")
+        return [*([f"{kind}:"] if kind else []), *_members(element, "action", ("first", "then")), *settings("symmetrical")]
+    if keyword == "rsc_ticket":
+        return [f"{element.get('ticket')}:", *_members(element, "role", ("rsc",)), *settings("loss-policy")]
+    subject, pattern, node = element.get("rsc"), element.get("rsc-pattern"), element.get("node")
+    if subject is None:
+        subject = f"{{ {' '.join(_resource_sets(element))} }}" if pattern is None else _word(f"/{pattern}/")
+    return [subject, *settings("role", "resource-discovery"), *([] if node is None else [f"{score(element)}: {node}"])]
 
 
 def _members(element: etree._Element, qualifier: str, names: tuple[str, ...]) -> list[str]:
+    """The resource sets of a constraint, or `RSC[:ROLE]` for each of `names`: rsc, with-rsc, first or then."""
     if element.find("resource_set") is not None:
-        return resource_sets(element)
-    return [member(element, name, qualifier) for name in names]
+        return _resource_sets(element)
+    words = {name: element.get(f"{name}-{qualifier}") or element.get(f"{name}-instance") for name in names}
+    return [element.get(name, "") + (f":{word}" if word else "") for name, word in words.items()]
 
 
-def _property_head(keyword: str) -> Callable[[etree._Element], str]:
-    def head(element: etree._Element) -> str:
-        if element.get("id-ref") is not None:
-            return f"{keyword} {pair('$id-ref', element.get('id-ref'))}"
-        ident = element.get("id") or ""
-        return f"{keyword} {ident}:" if re.fullmatch(r"[\w.-]+", ident) else f"{keyword} {pair('$id', ident)}"
-
-    return head
-
-
-def _plain_head(keyword: str) -> Callable[[etree._Element], str]:
-    return lambda element: f"{keyword} {element.get('id')}"
-
-
-def _tag_head(element: etree._Element) -> str:
-    return " ".join(["tag", element.get("id") or "", *(child.get("id") or "" for child in element.iterchildren("obj_ref"))])
-
-
-def _alert_head(element: etree._Element) -> str:
-    return f"alert {element.get('id')} {quote(element.get('path') or '')}"
-
-
-def _quoted(text: str) -> str:
-    return text if not re.search(r"[\s'\"\\]", text) else quote(text)
-
-
-# ---- the lines after the first -----------------------------------------------------------------------------------------
-
-
-def _no_parts(_child: etree._Element, _style: Style) -> list[str]:
-    return []
-
-
-def _node_parts(child: etree._Element, style: Style) -> list[str]:
-    return [attribute_set(NODE_SETS[str(child.tag)], child, style)] if child.tag in NODE_SETS else []
-
-
-def _primitive_parts(child: etree._Element, style: Style) -> list[str]:
-    if child.tag in PRIMITIVE_SETS:
-        return [attribute_set(PRIMITIVE_SETS[str(child.tag)], child, style)]
-    if child.tag != "operations":
-        return []
-    lines = []
-    spec = [pair(f"${name}", child.get(name)) for name in ("id", "id-ref") if child.get(name) is not None]
-    if spec:
-        lines.append(" ".join(["operations", *spec]))
-    for found in child.iterchildren("op"):
-        lines.extend(operation(found, style))
-    return lines
-
-
-def _container_parts(child: etree._Element, style: Style) -> list[str]:
-    if child.tag in ("instance_attributes", "meta_attributes"):
-        return [attribute_set(PRIMITIVE_SETS[str(child.tag)], child, style)]
+def _parts(keyword: str, child: etree._Element, style: Style) -> list[str]:
+    """The lines that one child of an object adds after the first."""
+    tag = str(child.tag)
+    match keyword:
+        case "node" if tag in _NODE_SETS:
+            return [_attribute_set(_NODE_SETS[tag], child, style)]
+        case "primitive" | "rsc_template" if tag == "operations":
+            spec = [pair(f"${name}", child.get(name)) for name in ("id", "id-ref") if child.get(name) is not None]
+            lines = [line for found in child.iterchildren("op") for line in operation(found, style)]
+            return [" ".join(["operations", *spec]), *lines] if spec else lines
+        case "primitive" | "rsc_template" if tag in _SET_WORDS:
+            return [_attribute_set(_SET_WORDS[tag], child, style)]
+        case "group" | "clone" | "ms" if tag in ("instance_attributes", "meta_attributes"):
+            return [_attribute_set(_SET_WORDS[tag], child, style)]
+        case "bundle":
+            return _bundle_parts(child, style)
+        case "location" | "property" | "rsc_defaults" | "op_defaults" if tag == "rule":
+            return [f"rule {rule(child, style)}"]
+        case "property" | "rsc_defaults" | "op_defaults" if tag == "nvpair":
+            return [attribute(child, style)]
+        case "role" | "user" | "acl_target" | "acl_group":
+            return [_acl_part(child)]
+        case "alert":
+            return _alert_parts(child, style)
     return []
 
 
 def _bundle_parts(child: etree._Element, style: Style) -> list[str]:
     if child.tag == "meta_attributes":
-        return [attribute_set("meta", child, style)]
+        return [_attribute_set("meta", child, style)]
     if child.tag in ("primitive", "member"):
         return [f"primitive {child.get('id')}"]
-    return [container(child)] if child.tag in CONTAINER_TAGS else []
+    if child.tag not in (*grammar_tables.CONTAINER_ENGINES, "network", "storage"):
+        return []
+    with_mappings = (child, *child.iterchildren("port-mapping", "storage-mapping"))
+    return [" ".join(word for each in with_mappings for word in (str(each.tag), *(pair(*item) for item in each.items())))]
 
 
-def _location_parts(child: etree._Element, style: Style) -> list[str]:
-    return [f"rule {rule(child, style)}"] if child.tag == "rule" else []
-
-
-def _property_parts(child: etree._Element, style: Style) -> list[str]:
-    if child.tag == "rule":
-        return [f"rule {rule(child, style)}"]
-    return [attribute(child, style)] if child.tag == "nvpair" else []
-
-
-def _acl_parts(child: etree._Element, _style: Style) -> list[str]:
+def _acl_part(child: etree._Element) -> str:
     if child.tag == "acl_permission":
         parts = [child.get("kind") or ""]
         if child.get("description"):
             parts.append(pair("description", child.get("description")))
         parts.extend(_spec(name, child.get(key)) for key, name in grammar_tables.ACL_SPEC_NAMES if child.get(key) is not None)
-        return [" ".join(parts)]
-    if child.tag == "role":
-        return [child.get("id") or ""]
-    if child.tag == "role_ref":
-        return [f"role:{child.get('id')}"]
-    return [
-        " ".join([str(child.tag), *(_spec(name, child.get(name)) for name in grammar_tables.ACL_RULE_SPECS if child.get(name))])
-    ]
+        return " ".join(parts)
+    if child.tag in ("role", "role_ref"):
+        return child.get("id", "") if child.tag == "role" else f"role:{child.get('id')}"
+    specs = (_spec(name, child.get(name)) for name in grammar_tables.ACL_RULE_SPECS if child.get(name))
+    return " ".join([str(child.tag), *specs])
 
 
 def _spec(name: str, value: str | None) -> str:
@@ -438,15 +347,12 @@ def _spec(name: str, value: str | None) -> str:
                 if match and not (shortcut == "location" and match.group(1) != match.group(2)):
                     names = match.groups()[:1] if shortcut == "location" else match.groups()
                     return ":".join([shortcut, *names])
-        text = quote(text)
-    elif re.search(r"[\s'\"\\]", text):
-        text = quote(text)
-    return f"{name}:{text}"
+    return f"{name}:{quote(text) if name == 'xpath' else _word(text)}"
 
 
 def _alert_parts(child: etree._Element, style: Style) -> list[str]:
-    if child.tag in ALERT_SETS:
-        return [attribute_set(ALERT_SETS[str(child.tag)], child, style)]
+    if child.tag in _ALERT_SETS:
+        return [_attribute_set(_ALERT_SETS[str(child.tag)], child, style)]
     if child.tag == "select":
         parts = ["select"]
         for selection in child.iterchildren(etree.Element):
@@ -461,9 +367,9 @@ def _alert_parts(child: etree._Element, style: Style) -> list[str]:
     if child.get("description"):
         parts.append(pair("description", child.get("description")))
     sets = child.iterchildren("instance_attributes", "meta_attributes")
-    parts.extend(attribute_set(ALERT_SETS[str(found.tag)], found, style) for found in sets)
+    parts.extend(_attribute_set(_ALERT_SETS[str(found.tag)], found, style) for found in sets)
     # Braces keep attributes of the alert, which would follow, apart from those of the recipient.
-    later = [sibling.tag for sibling in child.itersiblings() if sibling.tag in ALERT_SETS]
+    later = [sibling.tag for sibling in child.itersiblings() if sibling.tag in _ALERT_SETS]
     return [" ".join(["to", "{", *parts, "}"] if later else ["to", *parts])]
 
 
@@ -472,7 +378,7 @@ def _topology(element: etree._Element, style: Style) -> list[str]:
     targets: dict[str, list[tuple[int, str]]] = {}
     for level in element.iterchildren("fencing-level"):
         if level.get("target-pattern") is not None:
-            target = f"pattern:{_quoted(level.get('target-pattern') or '')}"
+            target = f"pattern:{_word(level.get('target-pattern') or '')}"
         elif level.get("target-attribute") is not None:
             target = f"attr:{level.get('target-attribute')}={level.get('target-value')}"
         else:
@@ -483,47 +389,3 @@ def _topology(element: etree._Element, style: Style) -> list[str]:
     if lines and len(set(lines)) == 1 and len(targets) == style.nodes and all(name.endswith(":") for name in targets):
         return [f"fencing_topology {lines[0]}"]
     return ["fencing_topology", *(f"{target} {line}" for target, line in zip(targets, lines, strict=True))]
-
-
-_HEADS: dict[str, Callable[[etree._Element], str]] = {
-    "node": _node_head,
-    "primitive": _primitive_head,
-    "rsc_template": _primitive_head,
-    "bundle": _plain_head("bundle"),
-    "group": _container_head,
-    "clone": _container_head,
-    "ms": _container_head,
-    "location": _location_head,
-    "colocation": _colocation_head,
-    "order": _order_head,
-    "rsc_ticket": _ticket_head,
-    "fencing_topology": lambda _element: "fencing_topology",
-    "property": _property_head("property"),
-    "rsc_defaults": _property_head("rsc_defaults"),
-    "op_defaults": _property_head("op_defaults"),
-    "tag": _tag_head,
-    "role": _plain_head("role"),
-    "user": _plain_head("user"),
-    "acl_target": _plain_head("acl_target"),
-    "acl_group": _plain_head("acl_group"),
-    "alert": _alert_head,
-}
-
-_PARTS: dict[str, Callable[[etree._Element, Style], list[str]]] = {
-    "node": _node_parts,
-    "primitive": _primitive_parts,
-    "rsc_template": _primitive_parts,
-    "bundle": _bundle_parts,
-    "group": _container_parts,
-    "clone": _container_parts,
-    "ms": _container_parts,
-    "location": _location_parts,
-    "property": _property_parts,
-    "rsc_defaults": _property_parts,
-    "op_defaults": _property_parts,
-    "role": _acl_parts,
-    "user": _acl_parts,
-    "acl_target": _acl_parts,
-    "acl_group": _acl_parts,
-    "alert": _alert_parts,
-}

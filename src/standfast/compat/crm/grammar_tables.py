@@ -5,100 +5,44 @@ Sources: Pacemaker's schemas 3.9 (`resources`, `rule`, `constraints`) and the te
 
 from __future__ import annotations
 
-TAG_OF_KEYWORD = {
-    "node": "node",
-    "primitive": "primitive",
-    "rsc_template": "template",
-    "bundle": "bundle",
-    "group": "group",
-    "clone": "clone",
-    "ms": "master",
-    "location": "rsc_location",
-    "colocation": "rsc_colocation",
-    "order": "rsc_order",
-    "rsc_ticket": "rsc_ticket",
-    "fencing_topology": "fencing-topology",
-    "property": "cluster_property_set",
-    "rsc_defaults": "meta_attributes",
-    "op_defaults": "meta_attributes",
-    "tag": "tag",
-    "role": "acl_role",
-    "user": "acl_user",
-    "acl_target": "acl_target",
-    "acl_group": "acl_group",
-    "alert": "alert",
+_OBJECTS = {
+    "node": ("node", "nodes", 0),
+    "rsc_template": ("template", "resources", 1),
+    "primitive": ("primitive", "resources", 2),
+    "bundle": ("bundle", "resources", 3),
+    "group": ("group", "resources", 4),
+    "ms": ("master", "resources", 5),
+    "clone": ("clone", "resources", 6),
+    "tag": ("tag", "tags", 7),
+    "location": ("rsc_location", "constraints", 8),
+    "colocation": ("rsc_colocation", "constraints", 8),
+    "order": ("rsc_order", "constraints", 8),
+    "rsc_ticket": ("rsc_ticket", "constraints", 9),
+    "fencing_topology": ("fencing-topology", "", 9),
+    "property": ("cluster_property_set", "crm_config", 10),
+    "rsc_defaults": ("meta_attributes", "rsc_defaults", 11),
+    "op_defaults": ("meta_attributes", "op_defaults", 12),
+    "role": ("acl_role", "acls", 13),
+    "acl_target": ("acl_target", "acls", 14),
+    "acl_group": ("acl_group", "acls", 14),
+    "user": ("acl_user", "acls", 14),
+    "alert": ("alert", "alerts", 15),
 }
-"""Keyword to CIB tag. `rsc_defaults` and `op_defaults` name a `meta_attributes` set inside the section of that name."""
+"""By keyword: the tag, the section, and the rank in `show`, which prints simple objects before those that name them."""
 
+TAG_OF_KEYWORD = {keyword: tag for keyword, (tag, _, _) in _OBJECTS.items()}
+SECTION_OF_KEYWORD = {keyword: section for keyword, (_, section, _) in _OBJECTS.items()}
+RANK_OF_KEYWORD = {keyword: rank for keyword, (_, _, rank) in _OBJECTS.items()} | {"xml": 16}
 KEYWORD_OF_TAG = {tag: keyword for keyword, tag in TAG_OF_KEYWORD.items() if tag != "meta_attributes"}
-
 KEYWORD_ALIASES = {"master": "ms", "collocation": "colocation"}
 
-SECTION_OF_KEYWORD = {
-    "node": "nodes",
-    "primitive": "resources",
-    "rsc_template": "resources",
-    "bundle": "resources",
-    "group": "resources",
-    "clone": "resources",
-    "ms": "resources",
-    "location": "constraints",
-    "colocation": "constraints",
-    "order": "constraints",
-    "rsc_ticket": "constraints",
-    "fencing_topology": "",
-    "property": "crm_config",
-    "rsc_defaults": "rsc_defaults",
-    "op_defaults": "op_defaults",
-    "tag": "tags",
-    "role": "acls",
-    "user": "acls",
-    "acl_target": "acls",
-    "acl_group": "acls",
-    "alert": "alerts",
-}
-
 SECTION_ORDER = (
-    "crm_config",
-    "nodes",
-    "resources",
-    "constraints",
-    "fencing-topology",
-    "acls",
-    "tags",
-    "alerts",
-    "rsc_defaults",
-    "op_defaults",
-)
+    "crm_config", "nodes", "resources", "constraints", "fencing-topology", "acls", "tags", "alerts",
+    "rsc_defaults", "op_defaults",
+)  # fmt: skip
 """The order in which new sections are put into `<configuration>`. The schema interleaves, so any order is valid."""
 REQUIRED_SECTIONS = SECTION_ORDER[:4]
 """Those that the schema asks for."""
-
-RANK_OF_KEYWORD = {
-    "node": 0,
-    "rsc_template": 1,
-    "primitive": 2,
-    "bundle": 3,
-    "group": 4,
-    "ms": 5,
-    "clone": 6,
-    "tag": 7,
-    "location": 8,
-    "colocation": 8,
-    "order": 8,
-    "rsc_ticket": 9,
-    "fencing_topology": 9,
-    "property": 10,
-    "rsc_defaults": 11,
-    "op_defaults": 12,
-    "role": 13,
-    "acl_target": 14,
-    "acl_group": 14,
-    "user": 14,
-    "alert": 15,
-    "xml": 16,
-}
-"""The order of `show`: simple objects before the ones that name them; inside a rank by id."""
 
 DEFAULT_IDS = {
     "property": "cib-bootstrap-options",
@@ -119,21 +63,10 @@ ATTRIBUTE_TERMINATORS = frozenset(
 )
 """Words that end a list of name=value pairs, so no attribute can have such a name without a value."""
 
-OP_ATTRIBUTES = frozenset(
-    (
-        "id",
-        "name",
-        "interval",
-        "description",
-        "start-delay",
-        "interval-origin",
-        "timeout",
-        "enabled",
-        "record-pending",
-        "role",
-        "on-fail",
-    )
-)
+OP_ATTRIBUTES = frozenset((
+    "id", "name", "interval", "description", "start-delay", "interval-origin", "timeout", "enabled", "record-pending", "role",
+    "on-fail",
+))  # fmt: skip
 """Attributes of `<op>` in resources-3.9.rng; any other name given to `op` is a parameter of the operation."""
 
 ROLES = ("Stopped", "Started", "Promoted", "Unpromoted", "Master", "Slave")
@@ -141,7 +74,6 @@ ACTIONS = ("start", "promote", "demote", "stop")
 ORDER_KINDS = ("Optional", "Mandatory", "Serialize")
 LOSS_POLICIES = ("stop", "demote", "fence", "freeze")
 DISCOVERY = ("always", "never", "exclusive")
-NODE_TYPES = ("normal", "member", "ping", "remote")
 EXPRESSION_TYPES = ("string", "integer", "number", "version")
 BINARY_OPERATIONS = ("lt", "gt", "lte", "gte", "eq", "ne")
 UNARY_OPERATIONS = ("defined", "not_defined")
@@ -154,61 +86,25 @@ DATE_OPERATIONS = {
     "date_spec": "date_spec",
 }
 DATE_FIELDS = (
-    "years",
-    "months",
-    "weeks",
-    "days",
-    "hours",
-    "minutes",
-    "seconds",
-    "monthdays",
-    "weekdays",
-    "yearsdays",
-    "yeardays",
-    "weekyears",
-    "moon",
-)
+    "years", "months", "weeks", "days", "hours", "minutes", "seconds", "monthdays", "weekdays", "yearsdays", "yeardays",
+    "weekyears", "moon",
+)  # fmt: skip
 SCORE_WORDS = {"advisory": "0", "mandatory": "INFINITY"}
 CONTAINER_ENGINES = ("docker", "podman", "rkt")
 
 ID_SUFFIXES = {
-    "instance_attributes": "instance_attributes",
-    "meta_attributes": "meta_attributes",
-    "utilization": "utilization",
-    "operations": "ops",
-    "rule": "rule",
-    "expression": "expression",
+    **{tag: tag for tag in ("instance_attributes", "meta_attributes", "utilization", "read", "write", "deny")},
+    **{tag: tag for tag in ("rule", "expression", "duration", "date_spec")},
     "date_expression": "expression",
-    "duration": "duration",
-    "date_spec": "date_spec",
-    "read": "read",
-    "write": "write",
-    "deny": "deny",
+    "operations": "ops",
 }
 """The suffix to the parent's id for a child without an id."""
 
-IDLESS_TAGS = frozenset(
-    (
-        "operations",
-        "fencing-topology",
-        "network",
-        "docker",
-        "podman",
-        "rkt",
-        "storage",
-        "select",
-        "select_attributes",
-        "select_fencing",
-        "select_nodes",
-        "select_resources",
-        "resource_ref",
-        "obj_ref",
-        "role_ref",
-        "rsc_defaults",
-        "op_defaults",
-        "member",
-    )
-)
+IDLESS_TAGS = frozenset((
+    "operations", "fencing-topology", "rsc_defaults", "op_defaults", "network", "storage", *CONTAINER_ENGINES,
+    "select", "select_attributes", "select_fencing", "select_nodes", "select_resources",
+    "resource_ref", "obj_ref", "role_ref", "member",
+))  # fmt: skip
 """Elements that need no id, or whose id names another object."""
 
 SIBLING_KEYS = {
@@ -252,46 +148,13 @@ ACL_SHORTCUTS: dict[str, tuple[str, ...]] = {
 
 ALERT_SELECTIONS = ("nodes", "fencing", "resources", "attributes")
 
-RSC_META_ATTRIBUTES = frozenset(
-    (
-        "allow-migrate",
-        "allow-unhealthy-nodes",
-        "container-attribute-target",
-        "critical",
-        "description",
-        "failure-timeout",
-        "interval-origin",
-        "is-managed",
-        "maintenance",
-        "migration-threshold",
-        "multiple-active",
-        "priority",
-        "provides",
-        "remote-addr",
-        "remote-allow-migrate",
-        "remote-connect-timeout",
-        "remote-node",
-        "remote-port",
-        "requires",
-        "resource-stickiness",
-        "restart-type",
-        "target-role",
-    )
-)
-CLONE_META_ATTRIBUTES = frozenset(
-    (
-        "clone-max",
-        "clone-min",
-        "clone-node-max",
-        "clone-state",
-        "globally-unique",
-        "interleave",
-        "master-max",
-        "master-node-max",
-        "notify",
-        "ordered",
-        "promotable",
-        "promoted-max",
-        "promoted-node-max",
-    )
-)
+RSC_META_ATTRIBUTES = frozenset((
+    "allow-migrate", "allow-unhealthy-nodes", "container-attribute-target", "critical", "description", "failure-timeout",
+    "interval-origin", "is-managed", "maintenance", "migration-threshold", "multiple-active", "priority", "provides",
+    "remote-addr", "remote-allow-migrate", "remote-connect-timeout", "remote-node", "remote-port", "requires",
+    "resource-stickiness", "restart-type", "target-role",
+))  # fmt: skip
+CLONE_META_ATTRIBUTES = frozenset((
+    "clone-max", "clone-min", "clone-node-max", "clone-state", "globally-unique", "interleave", "master-max", "master-node-max",
+    "notify", "ordered", "promotable", "promoted-max", "promoted-node-max",
+))  # fmt: skip

@@ -1,21 +1,13 @@
-"""keepalived.conf: how it is read, and what to type to get the same from Standfast.
+"""Reads a keepalived.conf (keepalived.conf(5)), and converts it to a text for `crm configure load` with remarks.
 
-What a pair that runs keepalived types to get the same from Standfast: a text for `crm configure load`, with remarks.
-
-`files` are the hosts' keepalived.conf, this host's first. What follows from several of them (whose address it is by priority, and
-whether a check can move it at all) is told where there are several.
-
-Reads a keepalived.conf (keepalived.conf(5)) into typed values: instances of VRRP, their addresses, checks and scripts.
-
-Owns: the file's syntax and what its words mean to keepalived. Does not own: what takes their place. Words that are not known here
-are kept with their lines, so that whoever imports a file is told of each.
+Unknown words are kept with their line numbers, so that the import can report each. With the files of several hosts (this host's
+first), the import also tells where an address is at home by priority, and whether a check could move it at all.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import field
 from ipaddress import IPv4Interface, IPv6Interface, ip_interface
 from types import MappingProxyType
 
@@ -117,7 +109,7 @@ class KeepalivedConf:
     instances: tuple[Instance, ...] = ()
     scripts: tuple[CheckScript, ...] = ()
     groups: tuple[SyncGroup, ...] = ()
-    others: tuple[tuple[str, str], ...] = field(default=())
+    others: tuple[tuple[str, str], ...] = ()
 
 
 WITHOUT_MEANING = frozenset((
@@ -209,7 +201,7 @@ def _script(one: Statement) -> CheckScript:
     return CheckScript(
         one.words[1] if len(one.words) > 1 else "check",
         one.line,
-        " ".join(found["script"].words[1:]) if "script" in found else "",
+        _value(found, "script"),
         _number(_value(found, "interval"), 1),
         _number(_value(found, "timeout"), 0),
         _number(_value(found, "fall"), 1),
@@ -279,10 +271,8 @@ class _Lines:
         yield from self._missing
         if self._conditions and self._host not in self._conditions:
             host, line = next(iter(self._conditions.items()))
-            yield (
-                line,
-                f"@{host}: no such line is for {self._host or 'this host'}. HOST=FILE on the command line names it as they do",
-            )
+            why = f"no such line is for {self._host or 'this host'}"
+            yield line, f"@{host}: {why}. HOST=FILE on the command line names it as they do"
 
     def of(self, text: str, path: str, inside: str, depth: int = 0) -> Iterator[tuple[str, str]]:
         """(line, text) of a file; `inside` is "" for the first."""
@@ -538,9 +528,8 @@ class _Import:
 
     def _doubt(self, host: str) -> None:
         """Say that a name in the text is not sure."""
-        remark = (
-            f"{host} may be called otherwise: a router_id need not be the host's name. HOST=FILE on the command line names it"
-        )
+        why = "a router_id need not be the host's name"
+        remark = f"{host} may be called otherwise: {why}. HOST=FILE on the command line names it"
         if host in self._guessed and remark not in self._remarks:
             self._remarks.append(remark)
 

@@ -1,13 +1,8 @@
-"""The lexer of `crm configure`, and a cursor over its tokens.
+"""The lexer of `crm configure`, and a cursor over the tokens of a statement. Every token carries its line and column.
 
-Text of `crm configure` -> statements of tokens, each with the line and column it came from.
-
-Owns: continuation lines (a trailing backslash), comments (a line that starts with #), shell quoting as POSIX has it, limits.
-Does not own: the meaning of words. `xml` statements keep their text unchanged, because XML has its own quotes.
-Raises Refused (`crm.syntax`, where = SOURCE:LINE:COLUMN) for an open quote, a dangling backslash, a character that no XML
-document may hold, or a text beyond the limits.
-
-A cursor over the tokens of one statement: peek, match, expect, refuse with the position of the wrong word.
+Owns: continuation lines, comments, POSIX shell quoting, limits. `xml` statements keep their text, because XML has its own quotes.
+Raises Refused (`crm.syntax`, where = SOURCE:LINE:COLUMN) for an open quote, a dangling backslash, a character that XML forbids,
+or a text beyond the limits.
 """
 
 from __future__ import annotations
@@ -68,15 +63,10 @@ class Statement:
     @property
     def where(self) -> str:
         """`SOURCE:LINE:COLUMN` of the first word."""
-        return place(self.source, self.tokens[0].line, self.tokens[0].column)
+        return f"{self.source}:{self.tokens[0].line}:{self.tokens[0].column}"
 
 
-def place(source: str, line: int, column: int) -> str:
-    """A position in the form that all reports of the grammar use."""
-    return f"{source}:{line}:{column}"
-
-
-def look_alike(word: str) -> str:
+def _look_alike(word: str) -> str:
     """Why a word is not what it looks like; an empty text when it is."""
     found = next((char for char in word if char in _MEANT), "") if not word.isascii() else ""
     return f"{found} is U+{ord(found):04X}, not {_MEANT[found]}" if found else ""
@@ -84,7 +74,7 @@ def look_alike(word: str) -> str:
 
 def refuse(source: str, line: int, column: int, what: str, why: str = "", remedy: str = "") -> NoReturn:
     """Raise the report of a syntax error at a position."""
-    raise Refused(error("crm.syntax", what, why, remedy, place(source, line, column)))
+    raise Refused(error("crm.syntax", what, why, remedy, f"{source}:{line}:{column}"))
 
 
 @dataclass(slots=True)
@@ -125,9 +115,8 @@ def each_statement(text: str, source: str) -> Iterator[Statement | Refused]:
     if bad:
         line = text.count("\n", 0, bad.start()) + 1
         column = bad.start() - (text.rfind("\n", 0, bad.start()) + 1) + 1
-        refuse(
-            source, line, column, f"the character U+{ord(bad.group()):04X} cannot stand in a configuration", remedy="remove it"
-        )
+        what = f"the character U+{ord(bad.group()):04X} cannot stand in a configuration"
+        refuse(source, line, column, what, remedy="remove it")
 
     if "crm(" in text:
         text = _PROMPT.sub(lambda found: " " * len(found.group()), text)  # places stay as they are
@@ -253,9 +242,8 @@ def _word(logical: _Logical, source: str, start: int) -> tuple[str, int]:
             parts.append(part)
         elif char == "\\":
             if offset + 1 == len(text):
-                refuse(
-                    source, *logical.position(offset), "a backslash with nothing after it", remedy="write \\\\ for a backslash"
-                )
+                remedy = "write \\\\ for a backslash"
+                refuse(source, *logical.position(offset), "a backslash with nothing after it", remedy=remedy)
             parts.append(text[offset + 1])
             offset += 2
         else:
@@ -263,7 +251,7 @@ def _word(logical: _Logical, source: str, start: int) -> tuple[str, int]:
             assert plain is not None
             typographic = None if plain.group().isascii() else _TYPOGRAPHIC_QUOTE.search(plain.group())
             if typographic is not None and (offset == start or typographic.start(1)):
-                refuse(source, *logical.position(offset + typographic.start(1)), look_alike(typographic[1]), "it quotes nothing")
+                refuse(source, *logical.position(offset + typographic.start(1)), _look_alike(typographic[1]), "it quotes nothing")
             parts.append(plain.group())
             offset = plain.end()
 
@@ -309,12 +297,10 @@ class Cursor:
 
     @property
     def has_more(self) -> bool:
-        """Whether a word is left."""
         return self.index < len(self.tokens)
 
     @property
     def remaining(self) -> int:
-        """How many words are left."""
         return len(self.tokens) - self.index
 
     def peek(self) -> str | None:
@@ -335,7 +321,6 @@ class Cursor:
         return token.text
 
     def take_rest(self) -> list[Token]:
-        """All words that are left."""
         rest = self.tokens[self.index :]
         self.index = len(self.tokens)
         return rest
@@ -352,12 +337,10 @@ class Cursor:
     def accept_word(self, *words: str) -> str | None:
         """Step over the next word if it is one of `words` in any case; gives that word as it stands in `words`."""
         word = self.peek()
-        if word is not None:
-            for wanted in words:
-                if word.lower() == wanted.lower():
-                    self.index += 1
-                    return wanted
-        return None
+        found = next((wanted for wanted in words if word is not None and word.lower() == wanted.lower()), None)
+        if found is not None:
+            self.index += 1
+        return found
 
     def expect(self, pattern: re.Pattern[str], what: str) -> re.Match[str]:
         """The match of the next word, or an error that names `what` was expected."""
@@ -376,13 +359,11 @@ class Cursor:
         """An id that XML accepts: a letter or underscore, then letters, digits, dots, dashes, underscores."""
         ident = self.expect(IDENT, what).group()
         if not ID.fullmatch(ident):
-            self.refuse(
-                f"{ident!r} cannot be an id",
-                "an id starts with a letter or _ and goes on with letters, digits, . - _",
-                at=self.index - 1,
+            self.refuse_last(
+                f"{ident!r} cannot be an id", "an id starts with a letter or _ and goes on with letters, digits, . - _"
             )
         if len(ident) > NAME_CHARS_MAX:
-            self.refuse(f"the id {ident[:20]}... has {len(ident)} characters", f"{NAME_CHARS_MAX} are allowed", at=self.index - 1)
+            self.refuse_last(f"the id {ident[:20]}... has {len(ident)} characters", f"{NAME_CHARS_MAX} are allowed")
         return ident
 
     def step_into(self, prefix: str) -> None:
@@ -390,34 +371,30 @@ class Cursor:
         word = self.peek() or ""
         if word.startswith(prefix) and word != prefix:
             token = self.tokens[self.index]
-            rest = replace(token, text=word.removeprefix(prefix), column=token.column + len(prefix))
-            self.tokens[self.index] = rest
+            self.tokens[self.index] = replace(token, text=word.removeprefix(prefix), column=token.column + len(prefix))
 
     def expect_resource(self) -> str:
-        """The name of a resource."""
         return self.expect(RESOURCE, "a resource").group()
 
     def description(self) -> str:
         """The text of `description=` if it is next, else an empty text."""
         return self.group(1) if self.accept(DESCRIPTION) else ""
 
-    def where(self, index: int | None = None) -> tuple[int, int]:
-        """Line and column of a word (the one at the cursor); past the end, of the end."""
-        at = self.index if index is None else index
-        if at < len(self.tokens):
-            return self.tokens[at].line, self.tokens[at].column
-        return self.statement.end
-
     def refuse(self, what: str, why: str = "", remedy: str = "", at: int | None = None) -> NoReturn:
-        """Raise the report of a syntax error at the word at the cursor, or at word number `at`."""
-        keyword = self.tokens[0].text.lower()
+        """Raise a syntax error at the word at the cursor, or at word number `at`; past the last word, at the end."""
         index = self.index if at is None else at
-        why = (look_alike(self.tokens[index].text) if index < len(self.tokens) else "") or why
-        refuse(self.statement.source, *self.where(at), f"{keyword}: {what}", why, remedy)
+        line, column = self.statement.end
+        if index < len(self.tokens):
+            token = self.tokens[index]
+            line, column, why = token.line, token.column, _look_alike(token.text) or why
+        refuse(self.statement.source, line, column, f"{self.tokens[0].text.lower()}: {what}", why, remedy)
+
+    def refuse_last(self, what: str, why: str = "", remedy: str = "") -> NoReturn:
+        """The same at the word that was just read."""
+        self.refuse(what, why, remedy, self.index - 1)
 
     def finish(self, expected: Iterable[str] = ()) -> None:
         """Refuse whatever is left, suggesting the most similar of the words allowed there."""
         word = self.peek()
-        if word is None:
-            return
-        self.refuse(f"{word!r} is not expected here", remedy=did_you_mean(word.lower(), expected))
+        if word is not None:
+            self.refuse(f"{word!r} is not expected here", remedy=did_you_mean(word.lower(), expected))

@@ -1,6 +1,6 @@
-"""What `crm script run` sets today to save data, and a configuration that is older, or of somebody's own, lacks.
+"""Warnings about settings that protect data, which `crm script run` makes today and an older or hand-written configuration lacks.
 
-Pure. One warning for each resource, with the commands that add what is missing. What somebody has set otherwise is his decision.
+Pure. Each resource gets one warning, with the commands that add what is missing. A value that was set differently is left alone.
 """
 
 from __future__ import annotations
@@ -21,7 +21,6 @@ _REPLICATES = ("async", "sync")
 
 
 def missing_protection(configuration: Configuration) -> Iterator[Report]:
-    """See the module."""
     for item in configuration.objects():
         element = reduced(configuration, item.element) if item.keyword == "primitive" else None
         if element is None or (element.get("class"), element.get("provider")) != ("ocf", "heartbeat"):

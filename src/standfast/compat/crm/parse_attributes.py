@@ -30,12 +30,13 @@ COMPARISON = re.compile(
 
 
 def new(tag: str, **attributes: str) -> etree._Element:
-    """An element; an empty value means: leave the attribute out. `_` in a name means `-`."""
-    element = etree.Element(tag)
-    for name, value in attributes.items():
-        if value:
-            element.set(name.rstrip("_").replace("_", "-"), value)
-    return element
+    """An element; an attribute with an empty value is left out. `_` in a name means `-`."""
+    return etree.Element(tag, {name.rstrip("_").replace("_", "-"): value for name, value in attributes.items() if value})
+
+
+def read_description(cursor: Cursor, element: etree._Element) -> None:
+    if text := cursor.description():
+        element.set("description", text)
 
 
 def read_pairs(
@@ -48,24 +49,19 @@ def read_pairs(
         if cursor.accept(PAIR_REFERENCE):
             pairs.append(new("nvpair", id_ref=cursor.group(1), name=cursor.group(2)))
         elif cursor.accept(PAIR_WITH_ID):
-            pair = new("nvpair", id=cursor.group(1), name=cursor.group(2) or cursor.group(1))
-            pair.set("value", cursor.group(3))
-            pairs.append(pair)
+            ident, name = cursor.group(1), cursor.group(2) or cursor.group(1)
+            pairs.append(etree.Element("nvpair", {"id": ident, "name": name, "value": cursor.group(3)}))
         elif cursor.accept(PAIR):
-            pair = new("nvpair", name=cursor.group(1))
-            pair.set("value", cursor.group(2))
-            pairs.append(pair)
+            pairs.append(etree.Element("nvpair", {"name": cursor.group(1), "value": cursor.group(2)}))
         elif cursor.accept(PAIR_NAME):
             if word.startswith("#"):
                 why = "a # starts a comment at the beginning of a line only"
-                cursor.refuse(
-                    f"{word} is no attribute: {why}", remedy="put the comment on a line of its own", at=cursor.index - 1
-                )
+                cursor.refuse_last(f"{word} is no attribute: {why}", remedy="put the comment on a line of its own")
             if needs_values:
                 following = cursor.peek() or ""
                 value = following if re.fullmatch(r"[\w.+-]+", following) else "VALUE"
                 remedy = f"write {word}={value}{', without blanks' if following == '=' else ''}"
-                cursor.refuse(f"{word} needs a value", remedy=remedy, at=cursor.index - 1)
+                cursor.refuse_last(f"{word} needs a value", remedy=remedy)
             pairs.append(new("nvpair", name=word))
         else:
             break
@@ -79,22 +75,18 @@ def read_set(cursor: Cursor, tag: str, terminators: Collection[str] = grammar_ta
     if cursor.accept(ID_SPEC):
         name, value = cursor.group(1).lower(), cursor.group(2)
         if not value:
-            cursor.refuse(f"${name} needs an id", at=cursor.index - 1)
+            cursor.refuse_last(f"${name} needs an id")
         element.set(name, value)
         if name == "id-ref":
             return element
     if cursor.accept(SCORE):
-        element.set("score", _plain_score(cursor))
-    for rule in read_rules(cursor):
-        element.append(rule)
-    for pair in read_pairs(cursor, terminators, needs_values=tag in ("meta_attributes", "utilization")):
-        element.append(pair)
+        kind, value = read_score(cursor, cursor.group(1))
+        if kind != "score":
+            cursor.refuse_last(f"{value!r} is not a score", remedy="a number or inf")
+        element.set("score", value)
+    element.extend(read_rules(cursor))
+    element.extend(read_pairs(cursor, terminators, needs_values=tag in ("meta_attributes", "utilization")))
     return element
-
-
-def is_empty(element: etree._Element) -> bool:
-    """Whether nothing at all was written in a set."""
-    return len(element) == 0 and not element.attrib
 
 
 def read_sets(
@@ -107,7 +99,7 @@ def read_sets(
     """Any number of `KEYWORD ATTRS`, appended to `out`; the first set may leave out the keyword `implicit`."""
     if implicit and (word := cursor.peek()) is not None and word.lower() not in names:
         element = read_set(cursor, names[implicit], terminators)
-        if not is_empty(element):
+        if len(element) or element.attrib:
             out.append(element)
     while (name := cursor.accept_word(*names)) is not None:
         out.append(read_set(cursor, names[name], terminators))
@@ -140,7 +132,7 @@ def _read_rule(cursor: Cursor) -> etree._Element:
     operator = ""
     while (word := cursor.accept_word("and", "or")) is not None:
         if operator and word != operator:
-            cursor.refuse("and / or cannot be mixed in one rule", remedy="write two rules", at=cursor.index - 1)
+            cursor.refuse_last("and / or cannot be mixed in one rule", remedy="write two rules")
         operator = word
         rule.append(_read_expression(cursor))
 
@@ -153,14 +145,11 @@ def _read_expression(cursor: Cursor) -> etree._Element:
     if cursor.accept_word("date"):
         return _read_date(cursor)
     unary = cursor.accept_word(*grammar_tables.UNARY_OPERATIONS)
-    if unary:
-        attribute = cursor.expect(IDENT, "the name of an attribute").group()
-        return new("expression", operation=unary, attribute=attribute)
     attribute = cursor.expect(IDENT, "the name of an attribute").group()
+    if unary:
+        return new("expression", operation=unary, attribute=attribute)
     match = cursor.expect(COMPARISON, f"a comparison ({', '.join(grammar_tables.BINARY_OPERATIONS)})")
-    element = new("expression", operation=match.group(2).lower(), attribute=attribute)
-    if match.group(1):
-        element.set("type", match.group(1).lower())
+    element = new("expression", operation=match.group(2).lower(), attribute=attribute, type=cursor.group(1).lower())
     value = cursor.take("a value to compare with")
     source = VALUE_SOURCE.fullmatch(value)
     element.set("value", source.group(2) if source else value)
@@ -204,7 +193,7 @@ def _read_date_fields(cursor: Cursor) -> dict[str, str]:
             cursor.index -= 1  # it belongs to what follows the rule
             break
         if not value:
-            cursor.refuse(f"{name} needs a value", at=cursor.index - 1)
+            cursor.refuse_last(f"{name} needs a value")
         fields[name] = value
     return fields
 
@@ -218,15 +207,8 @@ def read_score(cursor: Cursor, text: str) -> tuple[str, str]:
     if number:
         return "score", number.group(1) + ("INFINITY" if number.group(2) else number.group(3))
     if not IDENT.fullmatch(text):
-        cursor.refuse(f"{text!r} is neither a score nor the name of a node attribute", at=cursor.index - 1)
+        cursor.refuse_last(f"{text!r} is neither a score nor the name of a node attribute")
     return "score-attribute", text
-
-
-def _plain_score(cursor: Cursor) -> str:
-    kind, value = read_score(cursor, cursor.group(1))
-    if kind != "score":
-        cursor.refuse(f"{value!r} is not a score", remedy="a number or inf", at=cursor.index - 1)
-    return value
 
 
 def canonical(cursor: Cursor, word: str, known: Collection[str], what: str) -> str:

@@ -1,6 +1,4 @@
-"""The parsers for nodes, resources and constraints in `crm configure`.
-
-node, primitive, rsc_template, group, clone, ms and bundle.
+"""The parsers for nodes, resources and constraints in `crm configure`. Each begins after the keyword.
 
     node   ::= node [$id=ID | ID:] UNAME[:TYPE] [description=S] {[attributes|utilization] ATTRS}
     prim   ::= primitive ID (RA | @TEMPLATE) [description=S] {[params|meta|utilization] ATTRS | operations IDSPEC | OP}
@@ -9,18 +7,14 @@ node, primitive, rsc_template, group, clone, ms and bundle.
     clone  ::= clone ID CHILD [description=S] {params|meta ATTRS}
     bundle ::= bundle ID {docker|podman|rkt K=V... | network K=V... {port-mapping K=V...}
                | storage {storage-mapping K=V...} | meta ATTRS | primitive ID}
-
-Members are left as `<member id=.../>`; configuration.py replaces them by the resources of that name.
-
-location, colocation, order and rsc_ticket, with their resource sets.
-
     loc  ::= location ID (RSC | /REGEX/ | "{" RSET "}") {role=R | resource-discovery=W} (SCORE: NODE | RULE...)
     col  ::= colocation ID SCORE: (RSC[:ROLE] WITH[:ROLE] | RSET...) [node-attribute=A]
     ord  ::= order ID [KIND: | SCORE:] (RSC[:ACTION] RSC[:ACTION] | RSET...) [symmetrical=BOOL]
     tick ::= rsc_ticket ID TICKET: RSC[:ROLE]... [loss-policy=P]
     RSET ::= a b:Q ... | "(" a b ")" | "[" a b "]"; inside sequential=B require-all=B; a change of role or action starts a new set
 
-Round brackets mean sequential=false, square ones require-all=false too. `_rsc_set_` marks a set that would read as a pair.
+Members are left as `<member id=.../>`, which configuration_edit.py replaces by the resources. Round brackets mean
+sequential=false, square ones require-all=false too. `_rsc_set_` marks a set that would read as a pair.
 """
 
 from __future__ import annotations
@@ -33,6 +27,7 @@ from lxml import etree
 
 from standfast.base.dataclass import dataclass
 from standfast.compat.crm import grammar_tables
+from standfast.compat.crm.configuration import operations_of
 from standfast.compat.crm.lexer import IDENT, Cursor, Token, refuse
 from standfast.compat.crm.parse_attributes import (
     ID_SPEC,
@@ -40,6 +35,7 @@ from standfast.compat.crm.parse_attributes import (
     SCORE,
     canonical,
     new,
+    read_description,
     read_pairs,
     read_rules,
     read_score,
@@ -68,7 +64,6 @@ def heartbeat_only(agent_type: str) -> tuple[str, ...]:
 
 
 def read_node(cursor: Cursor) -> etree._Element:
-    """`node ...` after the keyword."""
     element = etree.Element("node")
     if cursor.accept(FIRST_ID):
         element.set("id", cursor.group(1) or cursor.group(2))
@@ -76,7 +71,7 @@ def read_node(cursor: Cursor) -> etree._Element:
     element.set("uname", match.group(1))
     if match.group(2):
         element.set("type", match.group(2).lower())
-    _describe(cursor, element)
+    read_description(cursor, element)
     read_sets(cursor, element, NODE_SETS, "attributes")
     for pair in element.iter("nvpair"):
         if pair.get("value") is None and pair.get("id-ref") is None:
@@ -86,21 +81,23 @@ def read_node(cursor: Cursor) -> etree._Element:
 
 
 def read_primitive(cursor: Cursor, tag: str, providers: Providers) -> etree._Element:
-    """`primitive ...` (tag primitive) or `rsc_template ...` (tag template) after the keyword."""
+    """`primitive` or `rsc_template`."""
     element = new(tag, id=cursor.expect_id("an id"))
     if tag == "primitive" and cursor.accept(TEMPLATE):
         element.set("template", cursor.group(1))
     else:
         _read_agent(cursor, element, providers)
 
-    _describe(cursor, element)
+    read_description(cursor, element)
     is_first = True
     while cursor.has_more:
         at = cursor.index
         if cursor.peek_is("operations"):
-            _read_operations(cursor, element)
+            cursor.take("operations")
+            match = cursor.expect(ID_SPEC, "$id=ID or $id-ref=ID")
+            operations_of(element).set(match.group(1).lower(), match.group(2))
         elif cursor.peek_is("op"):
-            _operations(element).append(_read_op(cursor))
+            operations_of(element).append(_read_op(cursor))
         elif is_first or cursor.peek_is(*PRIMITIVE_SETS):
             read_sets(cursor, element, PRIMITIVE_SETS, "params" if is_first else "")
         is_first = False
@@ -112,29 +109,28 @@ def read_primitive(cursor: Cursor, tag: str, providers: Providers) -> etree._Ele
 
 
 def read_group(cursor: Cursor) -> etree._Element:
-    """`group ...` after the keyword; members may come before the attributes only."""
+    """Members may only come before the attributes."""
     element = new("group", id=cursor.expect_id("an id"))
     members: list[str] = []
     while (word := cursor.peek()) is not None and "=" not in word and word.lower() not in CONTAINER_SETS:
         name = cursor.expect_resource()
         if name in members:
-            cursor.refuse(f"{name} is listed more than once", at=cursor.index - 1)
+            cursor.refuse_last(f"{name} is listed more than once")
         members.append(name)
     if not members:
         cursor.refuse("a group needs at least one member")
-    _describe(cursor, element)
+    read_description(cursor, element)
     read_sets(cursor, element, CONTAINER_SETS, "params")
     cursor.finish(CONTAINER_SETS)
-    for name in members:
-        element.append(new("member", id=name))
+    element.extend(new("member", id=name) for name in members)
     return element
 
 
 def read_clone(cursor: Cursor, tag: str) -> etree._Element:
-    """`clone ...` or `ms ...` after the keyword."""
+    """`clone` or `ms`."""
     element = new(tag, id=cursor.expect_id("an id"))
     child = cursor.expect_resource()
-    _describe(cursor, element)
+    read_description(cursor, element)
     read_sets(cursor, element, CONTAINER_SETS, "params")
     cursor.finish(CONTAINER_SETS)
     element.append(new("member", id=child))
@@ -142,9 +138,8 @@ def read_clone(cursor: Cursor, tag: str) -> etree._Element:
 
 
 def read_bundle(cursor: Cursor) -> etree._Element:
-    """`bundle ...` after the keyword."""
     element = new("bundle", id=cursor.expect_id("an id"))
-    _describe(cursor, element)
+    read_description(cursor, element)
     parts = (*grammar_tables.CONTAINER_ENGINES, "network", "storage", "meta", "primitive")
     while (part := cursor.accept_word(*parts)) is not None:
         if part == "primitive":
@@ -158,7 +153,7 @@ def read_bundle(cursor: Cursor) -> etree._Element:
 
 
 def read_monitor(cursor: Cursor) -> etree._Element:
-    """`monitor RSC[:ROLE] INTERVAL[:TIMEOUT]`: an `<op rsc=...>` for configuration.py to put into the resource."""
+    """`monitor RSC[:ROLE] INTERVAL[:TIMEOUT]`: an `<op rsc=...>` that configuration_edit.py puts into the resource."""
     resource, _, role = cursor.expect_resource().partition(":")
     element = new("op", name="monitor", rsc=resource)
     if role:
@@ -195,29 +190,8 @@ def _read_agent(cursor: Cursor, element: etree._Element, providers: Providers) -
     name = cursor.expect(AGENT, "an agent ([CLASS:[PROVIDER:]]TYPE)").group()
     kind, provider, agent_type = split_agent(name, providers)
     if not agent_type:
-        cursor.refuse(f"{name!r} is not [CLASS:[PROVIDER:]]TYPE", remedy="for example ocf:heartbeat:IPaddr2", at=cursor.index - 1)
-    element.set("class", kind)
-    if provider:
-        element.set("provider", provider)
-    element.set("type", agent_type)
-
-
-def _describe(cursor: Cursor, element: etree._Element) -> None:
-    text = cursor.description()
-    if text:
-        element.set("description", text)
-
-
-def _operations(element: etree._Element) -> etree._Element:
-    """The one `<operations>` of a primitive, made when it is missing."""
-    found = element.find("operations")
-    return found if found is not None else etree.SubElement(element, "operations")
-
-
-def _read_operations(cursor: Cursor, element: etree._Element) -> None:
-    cursor.take("operations")
-    match = cursor.expect(ID_SPEC, "$id=ID or $id-ref=ID")
-    _operations(element).set(match.group(1).lower(), match.group(2))
+        cursor.refuse_last(f"{name!r} is not [CLASS:[PROVIDER:]]TYPE", remedy="for example ocf:heartbeat:IPaddr2")
+    element.attrib.update({name: part for name, part in (("class", kind), ("provider", provider), ("type", agent_type)) if part})
 
 
 def _read_op(cursor: Cursor) -> etree._Element:
@@ -251,17 +225,13 @@ def _read_container(cursor: Cursor, tag: str, parts: tuple[str, ...]) -> etree._
             target = etree.SubElement(element, mappings[tag])
             continue
         match = cursor.expect(PAIR, f"name=value for {tag}")
-        target.set(_attribute_name(cursor, match.group(1)), match.group(2))
+        if not re.fullmatch(r"[A-Za-z_][\w.-]*", match.group(1), re.ASCII):
+            cursor.refuse_last(f"{match.group(1)!r} cannot be the name of an attribute")
+        target.set(match.group(1), match.group(2))
     return element
 
 
-def _attribute_name(cursor: Cursor, name: str) -> str:
-    if not re.fullmatch(r"[A-Za-z_][\w.-]*", name, re.ASCII):
-        cursor.refuse(f"{name!r} cannot be the name of an attribute", at=cursor.index - 1)
-    return name
-
-
-# ---- parse constraints -----------------------------------------------------------------------------------------------
+# ---- constraints -----------------------------------------------------------------------------------------------------
 
 
 PATTERN = re.compile(r"/(.+)/", re.DOTALL)
@@ -276,7 +246,6 @@ CLOSING = {"(": ")", "[": "]"}
 
 
 def read_location(cursor: Cursor) -> etree._Element:
-    """`location ...` after the keyword."""
     element = new("rsc_location", id=cursor.expect_id("an id"))
     if cursor.accept(PATTERN):
         element.set("rsc-pattern", cursor.group(1))
@@ -287,8 +256,7 @@ def read_location(cursor: Cursor) -> etree._Element:
             cursor.index += 1
         if not cursor.accept_word("}"):
             cursor.refuse("the brace { is never closed")
-        for resource_set in read_resource_sets(cursor, members, "role"):
-            element.append(resource_set)
+        element.extend(_read_resource_sets(cursor, members, "role"))
     else:
         element.set("rsc", cursor.expect_resource())
 
@@ -308,22 +276,20 @@ def read_location(cursor: Cursor) -> etree._Element:
 
 
 def read_colocation(cursor: Cursor) -> etree._Element:
-    """`colocation ...` after the keyword."""
     element = new("rsc_colocation", id=cursor.expect_id("an id"))
     cursor.expect(SCORE, "SCORE:")
     kind, value = read_score(cursor, cursor.group(1))
     if kind != "score":  # the schema has had no score-attribute here since 3.0
-        cursor.refuse(f"{value!r} is not a score", remedy="a number, inf or -inf", at=cursor.index - 1)
+        cursor.refuse_last(f"{value!r} is not a score", remedy="a number, inf or -inf")
     element.set("score", value)
-    tail = _take_tail(cursor, NODE_ATTRIBUTE)
-    if tail:
+    if tail := _take_tail(cursor, NODE_ATTRIBUTE):
         element.set("node-attribute", tail)
     _read_members(cursor, element, "role", ("rsc", "with-rsc"))
     return element
 
 
 def read_order(cursor: Cursor) -> etree._Element:
-    """`order ...` after the keyword. An old numeric score means Optional when 0, else Mandatory."""
+    """An old numeric score means Optional if it is 0, otherwise Mandatory."""
     element = new("rsc_order", id=cursor.expect_id("an id"))
     if cursor.accept(SCORE):
         word = cursor.group(1)
@@ -333,22 +299,17 @@ def read_order(cursor: Cursor) -> etree._Element:
         elif re.fullmatch(r"[+-]?(inf|INF)(inity|INITY)?|[+-]?[0-9]+", word):
             element.set("kind", "Optional" if word == "0" else "Mandatory")
         else:
-            cursor.refuse(
-                f"{word!r} is not a kind of order", remedy=f"one of: {', '.join(grammar_tables.ORDER_KINDS)}", at=cursor.index - 1
-            )
-    tail = _take_tail(cursor, SYMMETRICAL)
-    if tail:
+            cursor.refuse_last(f"{word!r} is not a kind of order", remedy=f"one of: {', '.join(grammar_tables.ORDER_KINDS)}")
+    if tail := _take_tail(cursor, SYMMETRICAL):
         element.set("symmetrical", "true" if TRUTH[tail.lower()] else "false")
     _read_members(cursor, element, "action", ("first", "then"))
     return element
 
 
 def read_ticket(cursor: Cursor) -> etree._Element:
-    """`rsc_ticket ...` after the keyword."""
     element = new("rsc_ticket", id=cursor.expect_id("an id"))
     element.set("ticket", cursor.expect(SCORE, "TICKET:").group(1))
-    tail = _take_tail(cursor, LOSS_POLICY)
-    if tail:
+    if tail := _take_tail(cursor, LOSS_POLICY):
         element.set("loss-policy", tail.lower())
     _read_members(cursor, element, "role", ("rsc",))
     return element
@@ -377,15 +338,14 @@ def _read_members(cursor: Cursor, element: etree._Element, qualifier: str, names
     if cursor.remaining == len(names) and not any(token.text[0:1] in "([" for token in cursor.tokens[cursor.index :]):
         for name in names:
             _read_member(cursor, element, qualifier, name)
-        return
-    for resource_set in read_resource_sets(cursor, cursor.take_rest(), qualifier):
-        element.append(resource_set)
+    else:
+        element.extend(_read_resource_sets(cursor, cursor.take_rest(), qualifier))
 
 
 def _read_member(cursor: Cursor, element: etree._Element, qualifier: str, name: str) -> None:
     resource, colon, word = cursor.take("a resource").partition(":")
     if not resource or "=" in resource:
-        cursor.refuse(f"{resource!r} is not a resource", at=cursor.index - 1)
+        cursor.refuse_last(f"{resource!r} is not a resource")
     element.set(name, resource)
     if word.isdigit():
         element.set(f"{name}-instance", word)
@@ -394,7 +354,7 @@ def _read_member(cursor: Cursor, element: etree._Element, qualifier: str, name: 
         element.set(f"{name}-{qualifier}", canonical(cursor, word, known, f"a valid {qualifier}"))
 
 
-def read_resource_sets(cursor: Cursor, tokens: list[Token], qualifier: str) -> list[etree._Element]:
+def _read_resource_sets(cursor: Cursor, tokens: list[Token], qualifier: str) -> list[etree._Element]:
     """RSET... as `<resource_set>` elements; `qualifier` is what a colon after a resource means, role or action."""
     reader = _SetReader(cursor, qualifier)
     for token in _split_brackets(tokens):
@@ -435,7 +395,6 @@ class _SetReader:
     flags: dict[str, bool] = field(default_factory=dict)
 
     def read(self, token: Token) -> None:
-        """One word of the set."""
         flag = SET_FLAG.fullmatch(token.text)
         if token.text == "_rsc_set_":
             return
@@ -459,7 +418,6 @@ class _SetReader:
         self._save()
 
     def refuse(self, token: Token, what: str, remedy: str = "") -> None:
-        """A syntax error at `token`."""
         refuse(self.cursor.statement.source, token.line, token.column, what, "", remedy)
 
     def _open(self, token: Token) -> None:
@@ -506,7 +464,6 @@ class _SetReader:
                 element.set(name, "false")
         if self.word:
             element.set(self.qualifier, self.word)
-        for name in self.members:
-            element.append(new("resource_ref", id=name))
+        element.extend(new("resource_ref", id=name) for name in self.members)
         self.sets.append(element)
         self.members, self.word = [], ""

@@ -1,13 +1,11 @@
-"""Removing objects from a configuration, with all that has no meaning without them.
+"""Removes objects from a configuration, with everything that has no meaning without them.
 
-Members of a deleted container become resources of their own; a clone goes with the group that it held; constraints and tags lose
-what is gone, and go when nothing is left of them.
+The members of a deleted container become resources of their own, and a clone goes with the group that it held. Constraints and
+tags lose what is gone, and go if nothing is left of them.
 
-The sets of a constraint, when resources that they name become one (a group), or one becomes several (a group is dissolved).
-
-A constraint over sets says something about pairs: x starts before y, x is where y is. What is done here keeps as many of these as
-sets can say. Of sets in Pacemaker Explained, "Constraining Sets of Resources": inside a sequential one of a colocation who comes
-later follows who comes earlier, and between sets it is the other way round.
+A constraint over sets says something about pairs: x starts before y, x is where y is. When resources become a group, or a group
+is dissolved, as many of these pairs are kept as sets can express. Inside a sequential set of a colocation a later resource
+follows an earlier one, and between sets it is the other way round (Pacemaker Explained, "Constraining Sets of Resources").
 
     order o Mandatory: vip db app        group srv vip db        order o Mandatory: srv app
 """
@@ -64,14 +62,14 @@ def redirect_constraints(draft: WorkingCopy, member: str, container: str) -> Non
     for item in draft.constraints_on(member):
         draft.rename_references(item, member, container)
         draft.say(f"{item.keyword}:{item.ident} now applies to {container} instead of {member}")
-        lost = name_once(item.element, container)
+        lost = _name_once(item.element, container)
         for one, other in sorted(lost):
             draft.warn(f"{item.keyword}:{item.ident} no longer says that {one} {_RELATION[item.keyword]} {other}")
         names = references_of(item.element)
         if len(set(names)) == 1 and item.keyword in _RELATION:
             _take_out(draft, item, quietly=True)
         else:
-            without_sets(item.element)
+            _without_sets(item.element)
 
 
 _RELATION = {"order": "comes before", "colocation": "runs with"}
@@ -84,7 +82,7 @@ def _leave_to_members(draft: WorkingCopy, container: str, members: Sequence[str]
         if len(members) == 1:
             draft.rename_references(item, container, members[0])
         else:
-            name_members(item.element, container, members)
+            _name_members(item.element, container, members)
             assign(item.element, draft.used)
             draft.constraint_added(item)
         draft.say(f"{item.keyword}:{item.ident} now applies to {', '.join(members)} instead of {container}")
@@ -133,11 +131,10 @@ def _drop_references(draft: WorkingCopy, gone: Collection[str], *, quietly: bool
         if is_half or (is_empty and not element.get("rsc-pattern")):
             _take_out(draft, item, quietly=True)
         else:
-            without_sets(element)
+            _without_sets(element)
         if not quietly:
-            draft.say(
-                f"{item.keyword}:{item.ident} updated" if draft.holds(element) else f"hanging {item.keyword}:{item.ident} deleted"
-            )
+            label = f"{item.keyword}:{item.ident}"
+            draft.say(f"{label} updated" if draft.holds(element) else f"hanging {label} deleted")
 
 
 # ---- resource sets ---------------------------------------------------------------------------------------------------
@@ -167,7 +164,7 @@ def pairs(element: etree._Element) -> Pairs:
     return frozenset((one, other) for one, other in (*inside, *between) if one != other)
 
 
-def name_once(element: etree._Element, name: str) -> Pairs:
+def _name_once(element: etree._Element, name: str) -> Pairs:
     """Leave one of several places in which the sets name a resource: the last one that keeps the most; returns what is lost."""
     places = [reference for reference in element.iterfind("resource_set/resource_ref") if reference.get("id") == name]
     if len(places) < 2:
@@ -200,7 +197,7 @@ def _remove(reference: etree._Element) -> None:
         constraint.remove(holder)
 
 
-def name_members(element: etree._Element, name: str, members: Sequence[str]) -> None:
+def _name_members(element: etree._Element, name: str, members: Sequence[str]) -> None:
     """Name these instead of one resource, in its place and in their order. What named it without sets gets some, without ids."""
     if any(element.get(end) == name for end, _ in _ENDS[str(element.tag)]):
         _into_sets(element)
@@ -224,7 +221,7 @@ def _into_sets(element: etree._Element) -> None:
         element.insert(0, found)
 
 
-def without_sets(element: etree._Element) -> None:
+def _without_sets(element: etree._Element) -> None:
     """Sets that name no more resources than a constraint without sets can, one after the other, are not needed any more."""
     sets = element.findall("resource_set")
     named = [reference for found in sets for reference in found]

@@ -7,8 +7,9 @@ from __future__ import annotations
 
 import ipaddress
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
+from functools import partial
 
 from standfast.base.cib_values import FALSE, TRUE
 from standfast.base.dataclass import dataclass
@@ -190,25 +191,17 @@ def _expected(parameter: ScriptParameter, value: str) -> str:
             return "an id (letters, digits, . _ -, not beginning with a digit)"
         case "email" if not re.fullmatch(r"[^@\s]+@[^@\s]+", value):
             return "an e-mail address"
-        case "ip_address" if not _is_address(value):
+        case "ip_address" if not _is_parsed_by(ipaddress.ip_address, value):
             return "an IP address"
-        case "ip_network" if not _is_network(value):
+        case "ip_network" if not _is_parsed_by(partial(ipaddress.ip_network, strict=False), value):
             return "a network such as 192.168.1.0/24"
 
     return ""
 
 
-def _is_address(value: str) -> bool:
+def _is_parsed_by(parse: Callable[[str], object], value: str) -> bool:
     try:
-        ipaddress.ip_address(value)
-    except ValueError:
-        return False
-    return True
-
-
-def _is_network(value: str) -> bool:
-    try:
-        ipaddress.ip_network(value, strict=False)
+        parse(value)
     except ValueError:
         return False
     return True

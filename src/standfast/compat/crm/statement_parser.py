@@ -1,10 +1,6 @@
-"""The parser of `crm configure`.
+"""The parser of `crm configure`: a statement becomes a Definition, an element that is not yet part of a CIB.
 
-Statement -> Definition: the element that a statement of `crm configure` describes, not yet joined to a CIB.
-
-Pure; the only context is which providers have an agent of a given type on this host.
-
-property, rsc_defaults, op_defaults, fencing_topology, tag, role, user, acl_target, acl_group, alert and xml.
+Pure. Nodes, resources and constraints are in parse_objects.py. The other parsers are here, and each begins after the keyword:
 
 prop  ::= (property|rsc_defaults|op_defaults) [$id=ID | ID: | $id-ref=ID] {RULE} {K=V}
 fence ::= fencing_topology (DEV[,DEV]... | {(NODE: | attr:A=V | pattern:RE) DEV[,DEV]...})
@@ -17,6 +13,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
+from functools import partial
 
 from lxml import etree
 
@@ -24,7 +21,7 @@ from standfast.base.dataclass import dataclass
 from standfast.base.unknown_names import did_you_mean
 from standfast.compat.crm import grammar_tables, parse_objects
 from standfast.compat.crm.lexer import ID, Cursor, Statement, statements
-from standfast.compat.crm.parse_attributes import ID_SPEC, new, read_pairs, read_rules, read_sets
+from standfast.compat.crm.parse_attributes import ID_SPEC, new, read_description, read_pairs, read_rules, read_sets
 from standfast.compat.crm.parse_objects import Providers, heartbeat_only
 
 SET_ID = re.compile(r"([\w.-]+):", re.ASCII)
@@ -41,20 +38,20 @@ ALERT_SETS = {"attributes": "instance_attributes", "meta": "meta_attributes"}
 ALERT_WORDS = frozenset(("attributes", "meta", "to", "select", "}", "rule"))
 
 
-def read_property_set(cursor: Cursor, keyword: str) -> etree._Element:
-    """`property`, `rsc_defaults` or `op_defaults` after the keyword, with its default id where none is given."""
+def _read_property_set(cursor: Cursor, keyword: str) -> etree._Element:
+    """`property`, `rsc_defaults` or `op_defaults`, with its default id if none is given."""
     element = etree.Element(grammar_tables.TAG_OF_KEYWORD[keyword])
     if cursor.accept(SET_ID):
         element.set("id", cursor.group(1))
     elif cursor.accept(ID_SPEC):
         if not ID.fullmatch(cursor.group(2)):
-            cursor.refuse(f"{cursor.group(2)!r} cannot be an id", at=cursor.index - 1)
+            cursor.refuse_last(f"{cursor.group(2)!r} cannot be an id")
         element.set(cursor.group(1).lower(), cursor.group(2))
 
     if element.get("id-ref") is None:
         ident = element.get("id") or grammar_tables.DEFAULT_IDS[keyword]
         if not ID.fullmatch(ident):
-            cursor.refuse(f"{ident!r} cannot be an id", at=cursor.index - 1)
+            cursor.refuse_last(f"{ident!r} cannot be an id")
         element.set("id", ident)
 
     while cursor.has_more:  # a set that was changed has pairs before its rule, too
@@ -67,8 +64,8 @@ def read_property_set(cursor: Cursor, keyword: str) -> etree._Element:
     return element
 
 
-def read_topology(cursor: Cursor) -> etree._Element:
-    """`fencing_topology ...`; levels without a target carry none: configuration.py repeats them for every node."""
+def _read_topology(cursor: Cursor) -> etree._Element:
+    """Levels without a target carry none: configuration_edit.py repeats them for every node."""
     element = etree.Element("fencing-topology")
     target: dict[str, str] = {}
     levels: dict[tuple[str, ...], int] = {}
@@ -83,17 +80,14 @@ def read_topology(cursor: Cursor) -> etree._Element:
             devices = cursor.expect(DEVICES, "fencing devices, joined by commas").group()
             key = tuple(target.values())
             levels[key] = levels.get(key, 0) + 1
-            level = etree.SubElement(element, "fencing-level", dict(target))
-            level.set("index", str(levels[key]))
-            level.set("devices", devices)
+            etree.SubElement(element, "fencing-level", dict(target, index=str(levels[key]), devices=devices))
 
     if target and tuple(target.values()) not in levels:
         cursor.refuse("the last target has no devices")
     return element
 
 
-def read_tag(cursor: Cursor) -> etree._Element:
-    """`tag ...` after the keyword."""
+def _read_tag(cursor: Cursor) -> etree._Element:
     element = new("tag", id=cursor.expect(TAG_ID, "the name of a tag").group(1))
     while cursor.has_more:
         element.append(new("obj_ref", id=cursor.expect_resource()))
@@ -102,13 +96,11 @@ def read_tag(cursor: Cursor) -> etree._Element:
     return element
 
 
-def read_acl(cursor: Cursor, keyword: str) -> etree._Element:
-    """`role`, `user`, `acl_target` or `acl_group` after the keyword."""
+def _read_acl(cursor: Cursor, keyword: str) -> etree._Element:
+    """`role`, `user`, `acl_target` or `acl_group`."""
     element = new(grammar_tables.TAG_OF_KEYWORD[keyword], id=cursor.expect(ACL_NAME, "a name").group())
     if keyword == "role":
-        text = cursor.description()
-        if text:
-            element.set("description", text)
+        read_description(cursor, element)
         while cursor.has_more:
             element.extend(_read_permissions(cursor))
     elif keyword == "user":
@@ -131,16 +123,13 @@ def _read_permissions(cursor: Cursor) -> list[etree._Element]:
     ident = cursor.group(1) if cursor.accept(SET_ID) else ""
     text = cursor.description()
     specs: dict[str, str] = {}
-    while (word := cursor.peek()) is not None and word.partition(":")[0] in (
-        *grammar_tables.ACL_SPECS,
-        *grammar_tables.ACL_SHORTCUTS,
-    ):
+    while (cursor.peek() or "").partition(":")[0] in (*grammar_tables.ACL_SPECS, *grammar_tables.ACL_SHORTCUTS):
         match = cursor.expect(PERMISSION, "TYPE:SPEC")
         name, value = match.group(1), match.group(2) or ""
         if name in grammar_tables.ACL_SHORTCUTS:
             specs["xpath"] = _expand(cursor, name, value)
         elif not value:
-            cursor.refuse(f"{name} needs a value", remedy=f"{name}:...", at=cursor.index - 1)
+            cursor.refuse_last(f"{name} needs a value", remedy=f"{name}:...")
         else:
             specs[grammar_tables.ACL_SPECS[name]] = value
 
@@ -164,10 +153,7 @@ def _read_old_rule(cursor: Cursor) -> etree._Element:
     if right is None:
         cursor.refuse(f"role:ROLE or {' / '.join(grammar_tables.ACL_RIGHTS)} expected")
     element = etree.Element(right)
-    while (word := cursor.peek()) is not None and word.partition(":")[0] in (
-        *grammar_tables.ACL_RULE_SPECS,
-        *grammar_tables.ACL_SHORTCUTS,
-    ):
+    while (cursor.peek() or "").partition(":")[0] in (*grammar_tables.ACL_RULE_SPECS, *grammar_tables.ACL_SHORTCUTS):
         name, _, value = cursor.take("a specification").partition(":")
         if name in grammar_tables.ACL_SHORTCUTS:
             name, value = "xpath", _expand(cursor, name, value)
@@ -186,21 +172,18 @@ def _expand(cursor: Cursor, name: str, value: str) -> str:
             if not values and number > 0:
                 break
             if not values:
-                cursor.refuse(f"{name} needs a name", remedy=f"{name}:NAME", at=cursor.index - 1)
+                cursor.refuse_last(f"{name} needs a name", remedy=f"{name}:NAME")
             part = part.replace("@@", values.pop(0))  # noqa: PLW2901 - one step of the build-up
         xpath += part
     if values:
-        cursor.refuse(f"{name} takes fewer names than {value!r} has", at=cursor.index - 1)
+        cursor.refuse_last(f"{name} takes fewer names than {value!r} has")
     return xpath
 
 
-def read_alert(cursor: Cursor) -> etree._Element:
-    """`alert ...` after the keyword."""
+def _read_alert(cursor: Cursor) -> etree._Element:
     element = new("alert", id=cursor.expect_id("an id"))
     element.set("path", cursor.take("the path of a program"))
-    text = cursor.description()
-    if text:
-        element.set("description", text)
+    read_description(cursor, element)
     count = 0
     while cursor.has_more:
         if cursor.peek_is(*ALERT_SETS):
@@ -236,16 +219,14 @@ def _read_recipient(cursor: Cursor, ident: str) -> etree._Element:
     is_braced = cursor.accept_word("{") is not None
     element = new("recipient", id=ident)
     element.set("value", cursor.take("a recipient"))
-    text = cursor.description()
-    if text:
-        element.set("description", text)
+    read_description(cursor, element)
     read_sets(cursor, element, ALERT_SETS, terminators=ALERT_WORDS)
     if is_braced and not cursor.accept_word("}"):
         cursor.refuse("} expected")
     return element
 
 
-def read_xml(cursor: Cursor) -> etree._Element:
+def _read_xml(cursor: Cursor) -> etree._Element:
     """`xml <...>`: the element as it stands, if it is one of the configuration's objects."""
     statement = cursor.statement
     text = statement.raw[len(statement.tokens[0].text) :].strip()
@@ -260,9 +241,6 @@ def read_xml(cursor: Cursor) -> etree._Element:
     if element.getroottree().docinfo.doctype:
         cursor.refuse("a document type has no place in the configuration", at=0)
     return element
-
-
-# ---- statement parser ------------------------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)
@@ -288,17 +266,12 @@ _READERS: dict[str, Callable[[Cursor], etree._Element]] = {
     "colocation": parse_objects.read_colocation,
     "order": parse_objects.read_order,
     "rsc_ticket": parse_objects.read_ticket,
-    "property": lambda cursor: read_property_set(cursor, "property"),
-    "rsc_defaults": lambda cursor: read_property_set(cursor, "rsc_defaults"),
-    "op_defaults": lambda cursor: read_property_set(cursor, "op_defaults"),
-    "fencing_topology": read_topology,
-    "tag": read_tag,
-    "role": lambda cursor: read_acl(cursor, "role"),
-    "user": lambda cursor: read_acl(cursor, "user"),
-    "acl_target": lambda cursor: read_acl(cursor, "acl_target"),
-    "acl_group": lambda cursor: read_acl(cursor, "acl_group"),
-    "alert": read_alert,
-    "xml": read_xml,
+    **{keyword: partial(_read_property_set, keyword=keyword) for keyword in grammar_tables.SET_KEYWORDS},
+    "fencing_topology": _read_topology,
+    "tag": _read_tag,
+    **{keyword: partial(_read_acl, keyword=keyword) for keyword in ("role", "user", "acl_target", "acl_group")},
+    "alert": _read_alert,
+    "xml": _read_xml,
 }
 
 KEYWORDS = frozenset((*_READERS, "primitive", "rsc_template", *grammar_tables.KEYWORD_ALIASES))

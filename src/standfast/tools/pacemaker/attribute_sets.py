@@ -125,7 +125,7 @@ def update(
     update_all(manager, place, matches, value)
 
 
-def refuse_cut_off(manager: Manager, place: Place) -> None:
+def _refuse_cut_off(manager: Manager, place: Place) -> None:
     """Raises Refused (102) for an attribute that another node has until it leaves the cluster, while that is out of reach: it
     says itself what holds when both sides meet, so the change would be lost. Agents write such notes of lost peers, and need
     none later."""
@@ -146,7 +146,7 @@ def written(place: Place, name: str, value: str, matches: list[Found]) -> dict[s
 
 def update_all(manager: Manager, place: Place, matches: list[Found], value: str) -> None:
     """Give several attributes the same value, one after the other."""
-    refuse_cut_off(manager, place)
+    _refuse_cut_off(manager, place)
     for match in matches:
         manager.apply(written(place, match.name, value, [match]))
 
@@ -154,7 +154,7 @@ def update_all(manager: Manager, place: Place, matches: list[Found], value: str)
 def remove(manager: Manager, place: Place, matches: list[Found]) -> None:
     """Delete attributes, one after the other."""
     if matches:
-        refuse_cut_off(manager, place)
+        _refuse_cut_off(manager, place)
     for match in matches:
         manager.apply(delete(f"{place.path}/nvpair[@id={xpath_text(match.id)}]"))
 

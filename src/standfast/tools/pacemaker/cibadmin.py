@@ -166,7 +166,7 @@ def _query(manager: Manager, options: Options, output: Output) -> int:
     if "path" in options:
         if "xpath" not in options:
             return 0  # as the original: no matches, so no places
-        for path in node_paths(manager.call("cib.query")["xml"], options.value("xpath")):
+        for path in _node_paths(manager.call("cib.query")["xml"], options.value("xpath")):
             output.item(path, "xpath-query-path", path=path)
     elif "alone" in options:
         # without children a section keeps its name only; the document keeps its attributes, which hold the version
@@ -308,7 +308,7 @@ def _not_empty(xml: str) -> str:
 # ---- cib paths -------------------------------------------------------------------------------------------------------
 
 
-def node_paths(xml: str, xpath: str) -> list[str]:
+def _node_paths(xml: str, xpath: str) -> list[str]:
     """`/cib/configuration/resources/primitive[@id='vip']` for each match. Raises Refused (105) when there is none."""
     from lxml import etree
 

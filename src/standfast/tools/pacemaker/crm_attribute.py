@@ -80,7 +80,7 @@ def main(options: Options, output: Output) -> int:
     if action != "query" and not (name or wanted.nvpair_id or wanted.pattern):
         raise _usage("an attribute name or pattern is needed", "-n NAME or -P REGEX")
     manager = Manager("crm_attribute")
-    section = section_of(options)
+    section = _section_of(options)
     if wanted.pattern and action != "query" and section not in {"nodes", "status"}:
         what = "Error: pattern can only be used with query, or with till-reboot update or delete"
         raise _usage(what, "add -t nodes or -t status, and -N NODE")
@@ -99,7 +99,7 @@ def main(options: Options, output: Output) -> int:
     return 0
 
 
-def section_of(options: Options) -> str:
+def _section_of(options: Options) -> str:
     """The section that the options mean."""
     section, lifetime = options.value("type"), options.value("lifetime")
     on_node = "node" in options or "promotion" in options or "utilization" in options or bool(lifetime)

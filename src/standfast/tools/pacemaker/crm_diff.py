@@ -136,9 +136,9 @@ def _applied(first: Element, patch: Element, *, is_cib: bool) -> Element:
     digest = ""
     if next(patch.iter(etree.Comment), None) is not None or any(map(_deletes_comment, patch)):  # our own patches name none
         digest = patch.attrib.pop("digest", "") if is_cib else ""
-        to_elements(first, "old")
-        to_elements(patch, "new")
-        name_deleted(first, patch)
+        _to_elements(first, "old")
+        _to_elements(patch, "new")
+        _name_deleted(first, patch)
     else:
         etree.strip_tags(first, etree.Comment)
     try:
@@ -153,7 +153,7 @@ def _applied(first: Element, patch: Element, *, is_cib: bool) -> Element:
     return first
 
 
-def to_elements(root: Element, name: str) -> None:
+def _to_elements(root: Element, name: str) -> None:
     """Put an element in the place of each comment; `name` keeps the ids of two documents apart."""
     for number, comment in enumerate(list(root.iter(etree.Comment))):
         _replace(comment, etree.Element(_STAND_IN, {"id": f"{name}-{number}", "text": comment.text or ""}))
@@ -165,7 +165,7 @@ def _replace(old: Element, new: Element) -> None:
         parent.replace(old, new)
 
 
-def name_deleted(root: Element, patch: Element) -> None:
+def _name_deleted(root: Element, patch: Element) -> None:
     """Have the patch name the comments that it deletes by the ids of their stand-ins: a position is that after the deletions
     before it. As in the original, what is not there needs no deletion."""
     trial = copy.deepcopy(root)

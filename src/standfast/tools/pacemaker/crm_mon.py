@@ -115,7 +115,7 @@ Examples:
 )  # fmt: skip
 
 
-def view_of(options: Options, *, is_xml: bool, is_live: bool) -> View:
+def _view_of(options: Options, *, is_xml: bool, is_live: bool) -> View:
     """The view that the options choose. Raises Refused (64) for a section that does not exist."""
     level = _fencing_level(options, 3 if is_xml else 1)
     shown, bans = _sections(options, level, is_xml=is_xml)
@@ -246,7 +246,7 @@ class Picture:
         self._request = request
         self.faults: tuple[Report, ...] = ()
         """Of this host's links, by the last text: for standard error, because scripts read the text."""
-        self._view: View = view_of(options, is_xml=form in _XML, is_live=not chosen_file())
+        self._view: View = _view_of(options, is_xml=form in _XML, is_live=not chosen_file())
 
     def draw(self, refresh_s: int = 0) -> tuple[str, int]:
         """(text, exit code). Raises Refused when the status cannot be had."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from standfast.base.exit_codes import EXIT_CONFIG, EXIT_ERROR, EXIT_NO_SUCH, EXIT_USAGE, refusal
 from standfast.tools.option_parser import Command, Options, option
-from standfast.tools.pacemaker.crm_resource_request import Asked
+from standfast.tools.pacemaker.crm_resource_request import Invocation
 from standfast.tools.tool_runner import Output, tool
 
 TYPE_CHECKING = False
@@ -148,10 +148,10 @@ _TAKES_WORDS = ("digests", "force-check", "force-start", "force-stop", "force-pr
 def main(options: Options, output: Output) -> int:
     command = options.last(tuple(_WORK)) or "list"
     _check(options, command)
-    asked = Asked(options, output, waits=command in {"wait", "restart"})
+    asked = Invocation(options, output, waits=command in {"wait", "restart"})
     module, _, name = _WORK[command].partition(".")
     # __import__, because importlib.import_module has to be imported first
-    functions: Mapping[str, Callable[[Asked], int]] = vars(
+    functions: Mapping[str, Callable[[Invocation], int]] = vars(
         __import__(f"standfast.tools.pacemaker.crm_resource_{module}", fromlist=[name])
     )
     if command not in _WITHOUT_NODES:

@@ -7,13 +7,13 @@ from collections.abc import Sequence
 from standfast.base.exit_codes import EXIT_NO_SUCH, refusal
 from standfast.base.report import Refused, error
 from standfast.client import installed_agents
-from standfast.tools.pacemaker.crm_resource_request import Asked
+from standfast.tools.pacemaker.crm_resource_request import Invocation
 
 _STANDARDS = ("ocf", "lsb", "service", "systemd", "stonith")
 """In the original's order."""
 
 
-def standards(asked: Asked) -> int:
+def standards(asked: Invocation) -> int:
     known = installed_agents.classes()
     found = [name for name in _STANDARDS if name in known]
     if asked.output.tree is not None:
@@ -22,11 +22,11 @@ def standards(asked: Asked) -> int:
     return 0
 
 
-def all_providers(asked: Asked) -> int:
+def all_providers(asked: Invocation) -> int:
     return _names(asked, installed_agents.providers(), "provider", standard="ocf")
 
 
-def alternatives(asked: Asked) -> int:
+def alternatives(asked: Invocation) -> int:
     """The providers of one OCF agent. Raises Refused (105) when there are none."""
     agent = asked.options.value("alternatives")
     found = installed_agents.providers(agent)
@@ -35,7 +35,7 @@ def alternatives(asked: Asked) -> int:
     return _names(asked, found, "provider", **{"for": agent})
 
 
-def of_standard(asked: Asked) -> int:
+def of_standard(asked: Invocation) -> int:
     """The agents of a standard, or of one provider. Raises Refused (1) when there are none."""
     standard, _, provider = asked.options.value("agents").partition(":")
     found: Sequence[str] = ()
@@ -47,7 +47,7 @@ def of_standard(asked: Asked) -> int:
     return _names(asked, found, "agent", standard=standard, provider=provider or None)
 
 
-def show_metadata(asked: Asked) -> int:
+def show_metadata(asked: Invocation) -> int:
     """An agent's meta-data as it prints it. Raises Refused (105) for an agent that is not here."""
     spec = asked.options.value("metadata")
     if ":" not in spec:
@@ -64,7 +64,7 @@ def show_metadata(asked: Asked) -> int:
     return 0
 
 
-def _names(asked: Asked, found: Sequence[str], element: str, **about: str | None) -> int:
+def _names(asked: Invocation, found: Sequence[str], element: str, **about: str | None) -> int:
     tree = asked.output.tree
     if tree is not None:
         with tree.open(f"{element}s", **about):

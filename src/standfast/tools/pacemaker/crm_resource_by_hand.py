@@ -10,14 +10,14 @@ from standfast.compat.exit_codes import exit_text, ocf_text
 from standfast.executor.exit_status import REASON_PREFIX
 from standfast.scheduler.actions.operation_settings import action_meta, find_config, rsc_params
 from standfast.scheduler.memory import Resource, Variant
-from standfast.tools.pacemaker.crm_resource_request import Asked, base_id
+from standfast.tools.pacemaker.crm_resource_request import Invocation, base_id
 from standfast.tools.time_text import seconds
 
 TIMEOUT_S = 20.0
 _ACTIONS = {"validate": "validate-all", "force-check": "monitor"}
 
 
-def run(asked: Asked) -> int:
+def run(asked: Invocation) -> int:
     """Run it and give the agent's exit code. Raises Refused for what can't be run so."""
     command = asked.options.last(("validate", "force-check", "force-start", "force-stop", "force-promote", "force-demote"))
     action = _ACTIONS.get(command, command.removeprefix("force-"))
@@ -44,7 +44,7 @@ def run(asked: Asked) -> int:
     return ended.code
 
 
-def _typed_agent(asked: Asked) -> str:
+def _typed_agent(asked: Invocation) -> str:
     """The agent of --class, --provider and --agent. Raises Refused (64) when they do not name one."""
     standard, provider, agent = (asked.options.value(key) for key in ("class", "provider", "agent"))
     wrong = ""
@@ -64,7 +64,7 @@ def _typed_agent(asked: Asked) -> str:
     return ":".join(part for part in (standard, provider, agent) if part)
 
 
-def _primitive(asked: Asked, command: str) -> Resource:
+def _primitive(asked: Invocation, command: str) -> Resource:
     """What the agent runs for: of a clone its first instance. Raises Refused: 3 for groups and bundles, 107 if unsafe."""
     resource = asked.entry()
     if resource.variant == Variant.CLONE:
@@ -81,7 +81,7 @@ def _primitive(asked: Asked, command: str) -> Resource:
     return resource
 
 
-def _show(asked: Asked, command: str, name: str, agent: str, overrides: dict[str, str], ended: Ended) -> None:
+def _show(asked: Invocation, command: str, name: str, agent: str, overrides: dict[str, str], ended: Ended) -> None:
     reasons = [line.removeprefix(REASON_PREFIX) for line in ended.stderr.splitlines() if line.startswith(REASON_PREFIX)]
     for key, value in overrides.items():
         whose = f" for '{name}'" if name else ""

@@ -18,7 +18,7 @@ from standfast.scheduler.memory import Cluster, Colocation, Node, Resource, Vari
 from standfast.scheduler.placement.score_changes import score_text
 from standfast.scheduler.plan import set_methods
 from standfast.scheduler.unpack.history_entries import HistoryEntry, newer
-from standfast.tools.pacemaker.crm_resource_request import Asked
+from standfast.tools.pacemaker.crm_resource_request import Invocation
 
 _BINDING_TASKS = ("monitor", "start", "promote", "migrate_from")
 
@@ -26,7 +26,7 @@ _BINDING_TASKS = ("monitor", "start", "promote", "migrate_from")
 # ---- locations and colocations ------------------------------------------------------------------------------------------
 
 
-def show(asked: Asked) -> int:
+def show(asked: Invocation) -> int:
     """The constraints of a resource or, without --force, of the group or clone that it belongs to."""
     resource = asked.entry()
     with_constraints(asked.cluster)
@@ -107,7 +107,7 @@ def _colocation(colocation: Colocation) -> dict[str, str | None]:
 # ---- why it does not run ------------------------------------------------------------------------------------------------
 
 
-def why(asked: Asked) -> int:
+def why(asked: Invocation) -> int:
     """What the configuration says against running: of one resource, of those on a node, or of all."""
     cluster, node = asked.cluster, asked.cluster.find_node(asked.node()) if asked.node() else None
     resource = asked.entry() if asked.name else None
@@ -177,7 +177,7 @@ def _is_unhealthy(cluster: Cluster, node: Node, strategy: str) -> bool:
 # ---- digests ------------------------------------------------------------------------------------------------------------
 
 
-def digests(asked: Asked) -> int:
+def digests(asked: Invocation) -> int:
     """The hashes of a resource's parameters on a node, with NAME=VALUE words in place of what is configured."""
     name = asked.node(is_needed=True)
     resource, node = asked.entry(), asked.cluster.find_node(name)

@@ -8,7 +8,7 @@ import os
 import select
 import sys
 
-from standfast.tools.pacemaker.crm_resource_request import Asked
+from standfast.tools.pacemaker.crm_resource_request import Invocation
 
 FOLDER = "/usr/sbin"
 DEADLINE_S = 10
@@ -16,7 +16,7 @@ KILL_S = 1
 ENVIRONMENT = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL": "C"}
 
 
-def show_metadata(asked: Asked) -> int:
+def show_metadata(asked: Invocation) -> int:
     """What the agent prints. All other agents, and whatever goes wrong, are crm_resource_agents.py's."""
     standard, _, name = asked.options.value("metadata").partition(":")
     is_own = os.path.exists(os.path.join(os.path.dirname(sys.executable), name))  # it goes before another of its name

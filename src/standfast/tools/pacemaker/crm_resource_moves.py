@@ -18,7 +18,7 @@ from standfast.compat.move_constraints import Placed, Placement, end_of_lifetime
 from standfast.compat.xml_text import xpath_text
 from standfast.scheduler.iso8601_dates import parse_date
 from standfast.tools.manager_client import Manager, delete, modify
-from standfast.tools.pacemaker.crm_resource_request import Asked, every, running_on
+from standfast.tools.pacemaker.crm_resource_request import Invocation, every, running_on
 
 if TYPE_CHECKING:
     from standfast.tools.manager_client import Operation
@@ -35,7 +35,7 @@ def placed(manager: Manager) -> list[Placed]:
 # ---- commands -----------------------------------------------------------------------------------------------------------
 
 
-def move(asked: Asked) -> int:
+def move(asked: Invocation) -> int:
     """To the node of -N, or away from where it is. Raises Refused (108) when it is there already."""
     node, resource = asked.node(), asked.resource(may_be_instance=False)
     if not node:
@@ -59,7 +59,7 @@ def move(asked: Asked) -> int:
     return _place(asked, constraints.moved(asked.name, node, left, is_forced=asked.is_forced, until=until, role=role))
 
 
-def ban(asked: Asked) -> int:
+def ban(asked: Invocation) -> int:
     """Keep it off the node of -N, or off the one where it is. Raises Refused (64) when that is none or several."""
     node, resource = asked.node(), asked.resource(may_be_instance=False)
     places = _places(resource)
@@ -72,7 +72,7 @@ def ban(asked: Asked) -> int:
     return _place(asked, Placement(asked.name, off=nodes[0], until=_until(asked), role=role))
 
 
-def clear(asked: Asked) -> int:
+def clear(asked: Invocation) -> int:
     """Remove what moves and bans left of a resource, of one node or of all; with --expired what has run out, of any resource."""
     is_expired = "expired" in asked.options
     if not is_expired or asked.name:
@@ -99,7 +99,7 @@ def _places(resource: ResourceStatus) -> dict[str, bool]:
     return places
 
 
-def _is_promotable(asked: Asked, resource: ResourceStatus) -> bool:
+def _is_promotable(asked: Invocation, resource: ResourceStatus) -> bool:
     from standfast.compat.status_text_resources import is_promotable
 
     top = next((top for top in asked.situation.resources if resource in every((top,))), resource)
@@ -111,7 +111,7 @@ def _has_run_out(item: Placed) -> bool:
     return end_s is not None and end_s < time.time()
 
 
-def _place(asked: Asked, placement: Placement) -> int:
+def _place(asked: Invocation, placement: Placement) -> int:
     """Write its constraints in place of earlier ones."""
     made = placement.constraints()
     for constraint in made:
@@ -126,7 +126,7 @@ def _place(asked: Asked, placement: Placement) -> int:
     return 0
 
 
-def _warn_of_ban(asked: Asked, placement: Placement) -> None:
+def _warn_of_ban(asked: Invocation, placement: Placement) -> None:
     name, node = placement.resource, placement.off
     what = "being promoted" if placement.role == "Promoted" else "running"
     asked.output.tell(
@@ -141,7 +141,7 @@ def _removal(name: str) -> Operation:
     return delete(f"{_CONSTRAINTS}[@id={xpath_text(name)}]")
 
 
-def _until(asked: Asked) -> str:
+def _until(asked: Invocation) -> str:
     """When --lifetime ends, "" without one. Raises Refused (64) for what is no duration."""
     lifetime = asked.options.value("lifetime")
     return end_of_lifetime(lifetime, int(time.time())) if lifetime else ""

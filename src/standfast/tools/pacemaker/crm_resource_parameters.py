@@ -16,7 +16,7 @@ from standfast.compat.resource_attributes import Attribute, Pair, Tell
 from standfast.compat.xml_text import xpath_text
 from standfast.scheduler.memory import Resource, walk
 from standfast.tools.manager_client import delete, modify, nested
-from standfast.tools.pacemaker.crm_resource_request import Asked, base_id
+from standfast.tools.pacemaker.crm_resource_request import Invocation, base_id
 
 if TYPE_CHECKING:
     from standfast.tools.manager_client import Operation
@@ -26,13 +26,13 @@ _PROPERTY = ("get-property", "set-property")
 _RESOURCES = "/cib/configuration/resources"
 
 
-def kind_of(asked: Asked) -> str:
+def _kind_of(asked: Invocation) -> str:
     """The element that holds such attributes; "" for those of the resource's own element."""
     chosen = asked.options.last(("meta", "utilization", "attribute", *_PROPERTY))
     return {"meta": "meta_attributes", "utilization": "utilization", "": "instance_attributes"}.get(chosen, "")
 
 
-def _name(asked: Asked, command: str) -> str:
+def _name(asked: Invocation, command: str) -> str:
     """The name that was given to `get` or `set`, or to its old form for the resource's own element."""
     return asked.options.value(asked.options.last((command, f"{command}-property")))
 
@@ -40,7 +40,7 @@ def _name(asked: Asked, command: str) -> str:
 # ---- reading ------------------------------------------------------------------------------------------------------------
 
 
-def list_all(asked: Asked) -> int:
+def list_all(asked: Invocation) -> int:
     """All that can be set, with defaults."""
     from standfast.tools.pacemaker.daemon_metadata import list_options
 
@@ -48,12 +48,12 @@ def list_all(asked: Asked) -> int:
     return list_options(asked.output, wanted, allowed, everything="all" in asked.options)
 
 
-def get(asked: Asked) -> int:
+def get(asked: Invocation) -> int:
     """The value in force."""
     from standfast.scheduler.actions.operation_settings import rsc_params
     from standfast.scheduler.rules import Subject, nvpairs
 
-    resource, kind, name = asked.entry(), kind_of(asked), _name(asked, "get")
+    resource, kind, name = asked.entry(), _kind_of(asked), _name(asked, "get")
     node = resource.active_nodes[0] if len(resource.active_nodes) == 1 else None
     if kind == "instance_attributes":
         values = rsc_params(asked.cluster, resource, node)
@@ -76,12 +76,12 @@ def get(asked: Asked) -> int:
 # ---- changing -----------------------------------------------------------------------------------------------------------
 
 
-def set_value(asked: Asked) -> int:
+def set_value(asked: Invocation) -> int:
     """Set it, in one change. Raises Refused: 64 without a value, 109 when several attributes could be meant."""
     name, value = _name(asked, "set"), asked.options.value("value")
     if not value:
         raise refusal("crm_resource.usage", "You need to supply a value with the -v option", exit_code=EXIT_USAGE)
-    resource, kind = asked.entry(), kind_of(asked)
+    resource, kind = asked.entry(), _kind_of(asked)
     if not kind:
         element = ((str(resource.xml.tag), {"id": resource.xml_id, name: value}),)
         asked.manager.apply(modify("resources", nested(*element)))
@@ -98,7 +98,7 @@ def set_value(asked: Asked) -> int:
     return 0
 
 
-def _set(asked: Asked, resource: Resource, wanted: Attribute, value: str, written: list[Pair], met: set[Resource]) -> None:
+def _set(asked: Invocation, resource: Resource, wanted: Attribute, value: str, written: list[Pair], met: set[Resource]) -> None:
     """Set it; with --recursive also for what has to run beside."""
     for pair in attributes.put(_element(asked, resource), wanted, value, _teller(asked)):
         written.append(pair)
@@ -117,7 +117,7 @@ def _writing(pair: Pair) -> Operation:
     return modify("resources", nested(*levels, ("nvpair", {str(key): str(text) for key, text in pair.element.attrib.items()})))
 
 
-def _say_written(asked: Asked, kind: str, written: list[Pair]) -> None:
+def _say_written(asked: Invocation, kind: str, written: list[Pair]) -> None:
     tree = asked.output.tree
     if tree is not None and written:
         with tree.open("resource-settings"):
@@ -128,9 +128,9 @@ def _say_written(asked: Asked, kind: str, written: list[Pair]) -> None:
         asked.output.tell(pair.line("Set") + "\n")
 
 
-def delete_value(asked: Asked) -> int:
+def delete_value(asked: Invocation) -> int:
     """Remove it. Raises Refused (109) when several attributes could be meant."""
-    name, kind = asked.options.value("delete-parameter"), kind_of(asked)
+    name, kind = asked.options.value("delete-parameter"), _kind_of(asked)
     resource = asked.entry()
     element = _element(asked, resource)
     if not kind:
@@ -148,16 +148,16 @@ def delete_value(asked: Asked) -> int:
     return 0
 
 
-def _wanted(asked: Asked, kind: str, name: str) -> Attribute:
+def _wanted(asked: Invocation, kind: str, name: str) -> Attribute:
     return Attribute(kind, name, asked.options.value("set-name"), asked.options.value("nvpair"), is_forced=asked.is_forced)
 
 
-def _element(asked: Asked, resource: Resource) -> Element:
+def _element(asked: Invocation, resource: Resource) -> Element:
     """Where the configuration has it: the scheduler's own may be put together from a template."""
     found = asked.cluster.root.find("configuration/resources")
     assert found is not None
     return next(element for element in found.iter() if element.get("id") == base_id(resource.id))
 
 
-def _teller(asked: Asked) -> Tell:
+def _teller(asked: Invocation) -> Tell:
     return lambda line: asked.output.tell(f"{line}\n")

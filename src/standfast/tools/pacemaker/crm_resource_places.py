@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from standfast.tools.pacemaker.crm_resource_request import Asked, base_id, every, running_on
+from standfast.tools.pacemaker.crm_resource_request import Invocation, base_id, every, running_on
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -23,7 +23,7 @@ class Placed:
         self.children = [Placed(child) for child in fields.get("children", ())]
 
 
-def show(asked: Asked) -> int:
+def show(asked: Invocation) -> int:
     asked.need_resource()
     resources = [Placed(fields) for fields in asked.manager.call("status")["situation"]["resources"]]
     units = _units(asked.name, asked.one_of(resources), resources)

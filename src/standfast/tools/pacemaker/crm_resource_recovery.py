@@ -19,7 +19,7 @@ from standfast.scheduler.cluster_options import interval_ms
 from standfast.tools.manager_client import Manager, delete, modify, nested
 from standfast.tools.pacemaker import attribute_sets as sets
 from standfast.tools.pacemaker.crm_resource_constraints import checks
-from standfast.tools.pacemaker.crm_resource_request import Asked, base_id, every, running_on
+from standfast.tools.pacemaker.crm_resource_request import Invocation, base_id, every, running_on
 
 if TYPE_CHECKING:
     from standfast.tools.manager_client import Operation
@@ -30,17 +30,17 @@ _FAILED = {"crm_feature_set": "3.16.1", "rc-code": "1", "op-status": "0", "inter
 # ---- clean-up -----------------------------------------------------------------------------------------------------------
 
 
-def cleanup(asked: Asked) -> int:
+def cleanup(asked: Invocation) -> int:
     """Forget failures: of all resources, or of one with what it belongs to."""
     return _clean(asked, refresh=False)
 
 
-def refresh(asked: Asked) -> int:
+def refresh(asked: Invocation) -> int:
     """Forget all history: the present state is found out anew."""
     return _clean(asked, refresh=True)
 
 
-def _clean(asked: Asked, *, refresh: bool) -> int:
+def _clean(asked: Invocation, *, refresh: bool) -> int:
     node = asked.node()
     if asked.name:
         asked.resource()  # refuses a name that nothing has
@@ -62,7 +62,7 @@ def _clean(asked: Asked, *, refresh: bool) -> int:
     return 0
 
 
-def _skip(asked: Asked, node: str) -> int:
+def _skip(asked: Invocation, node: str) -> int:
     """A file has no agents that could be asked."""
     names = parts(asked.cluster.root, asked.name, whole=not asked.is_forced) if asked.name else ()
     nodes = [node] if node else [item.name for item in asked.situation.nodes if item.online]
@@ -75,7 +75,7 @@ def _skip(asked: Asked, node: str) -> int:
     return 0
 
 
-def _tell_checks(asked: Asked) -> None:
+def _tell_checks(asked: Invocation) -> None:
     """What keeps the resource stopped all the same."""
     if not asked.name or asked.output.is_quiet:
         return
@@ -83,7 +83,7 @@ def _tell_checks(asked: Asked) -> None:
     asked.output.tell("".join(f"{text}\n" for text in checks(asked.cluster, asked.entry(), node).values()))
 
 
-def fail(asked: Asked) -> int:
+def fail(asked: Invocation) -> int:
     """Record a failure that nobody saw, as if a monitor had found it: the cluster recovers the resource."""
     node, resource = asked.node(is_needed=True), asked.resource()
     if resource.children or node not in running_on(resource):
@@ -135,7 +135,7 @@ class Stop(NamedTuple):
     end: tuple[Operation, ...]
 
 
-def restart(asked: Asked) -> int:
+def restart(asked: Invocation) -> int:
     """Stop a resource, with all that depends on it, and start it again. What was set for that is always taken back.
 
     Raises Refused: 105 when it does not run, 75 when it is unmanaged, 124 when it does not stop or start in time."""
@@ -177,7 +177,7 @@ def restart(asked: Asked) -> int:
     return 0
 
 
-def _resources(asked: Asked) -> tuple[ResourceStatus, ...]:
+def _resources(asked: Invocation) -> tuple[ResourceStatus, ...]:
     """As they are now."""
     asked.look_again()
     return asked.situation.resources
@@ -187,7 +187,7 @@ def _active(resources: Sequence[ResourceStatus]) -> set[tuple[str, str]]:
     return {(base_id(leaf.id), node) for leaf in every(resources) if not leaf.children and leaf.active for node in leaf.nodes}
 
 
-def _settle(asked: Asked, until: float) -> bool:
+def _settle(asked: Invocation, until: float) -> bool:
     left_s = until - time.monotonic()
     return left_s > 0 and bool(asked.manager.call("wait", timeout_s=left_s).get("stable"))
 
@@ -199,7 +199,7 @@ def _banned(resource: ResourceStatus, node: str) -> Stop:
     return Stop((modify("constraints", etree.tostring(ban, encoding="unicode")),), (delete(place),))
 
 
-def _stopped(asked: Asked, resource: ResourceStatus) -> Stop:
+def _stopped(asked: Invocation, resource: ResourceStatus) -> Stop:
     """Have it stopped, and everything in it that has a target role of its own."""
     element = next(item for item in asked.cluster.root.iterfind("configuration/resources//*") if item.get("id") == resource.id)
     pairs = [pair for pair in element.iter("nvpair") if pair.get("name") == "target-role"]
@@ -228,14 +228,14 @@ def _pair(pair: Element, value: str) -> Operation:
 # ---- waiting, deleting --------------------------------------------------------------------------------------------------
 
 
-def wait(asked: Asked) -> int:
+def wait(asked: Invocation) -> int:
     """Until nothing is under way. Raises Refused (124) when that takes too long."""
     if _settle(asked, time.monotonic() + asked.wait_s):
         return 0
     raise refusal("crm_resource.busy", "actions are still under way", "", "crm status", exit_code=EXIT_TIMEOUT)
 
 
-def delete_resource(asked: Asked) -> int:
+def delete_resource(asked: Invocation) -> int:
     """Take it out of the configuration. What is not there is no error, as in Pacemaker 3: a script may do it twice."""
     asked.need_resource()
     element = asked.options.value("element")

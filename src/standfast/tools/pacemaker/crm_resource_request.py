@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 WAIT_S = 3600.0
 
 
-class Asked:
+class Invocation:
     """One command. What it needs to know of the cluster is fetched when it is first asked for."""
 
     def __init__(self, options: Options, output: Output, *, waits: bool) -> None:

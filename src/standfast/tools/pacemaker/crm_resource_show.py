@@ -11,10 +11,10 @@ from standfast.compat.exit_codes import execution_text
 from standfast.compat.status_text_parts import View
 from standfast.compat.status_text_resources import resource_text, resources_section
 from standfast.compat.xml_text import xpath_text
-from standfast.tools.pacemaker.crm_resource_request import Asked, base_id, every
+from standfast.tools.pacemaker.crm_resource_request import Invocation, base_id, every
 
 
-def resources(asked: Asked) -> int:
+def resources(asked: Invocation) -> int:
     tree = asked.output.tree
     if tree is not None:
         from standfast.compat.status_xml import status_body
@@ -24,7 +24,7 @@ def resources(asked: Asked) -> int:
     return 0
 
 
-def ids(asked: Asked) -> int:
+def ids(asked: Invocation) -> int:
     """The ids of all primitives. Raises Refused (105) when there are none."""
     leaves = [resource for resource in every(asked.situation.resources) if not resource.children]
     if not leaves:
@@ -35,7 +35,7 @@ def ids(asked: Asked) -> int:
     return 0
 
 
-def definition(asked: Asked) -> int:
+def definition(asked: Invocation) -> int:
     """A resource's state and XML, its template filled in."""
     text = _written(asked)
     if " template=" in text.partition("\n")[0]:
@@ -45,17 +45,17 @@ def definition(asked: Asked) -> int:
     return _defined(asked, text)
 
 
-def written_definition(asked: Asked) -> int:
+def written_definition(asked: Invocation) -> int:
     """The same as it is written."""
     return _defined(asked, _written(asked))
 
 
-def _written(asked: Asked) -> str:
+def _written(asked: Invocation) -> str:
     place = f"/cib/configuration/resources//*[@id={xpath_text(base_id(asked.resource().id))}]"
     return str(asked.manager.call("cib.query", xpath=place)["xml"]).rstrip() + "\n"
 
 
-def _defined(asked: Asked, text: str) -> int:
+def _defined(asked: Invocation, text: str) -> int:
     resource, tree = asked.resource(), asked.output.tree
     if tree is not None:
         from standfast.compat.status_xml import resource_xml
@@ -73,17 +73,17 @@ def _defined(asked: Asked, text: str) -> int:
     return 0
 
 
-def active_operations(asked: Asked) -> int:
+def active_operations(asked: Invocation) -> int:
     """What was done with the resources that run, where they run."""
     return _operations(asked, only_active=True)
 
 
-def all_operations(asked: Asked) -> int:
+def all_operations(asked: Invocation) -> int:
     """What was done with all."""
     return _operations(asked, only_active=False)
 
 
-def _operations(asked: Asked, *, only_active: bool) -> int:
+def _operations(asked: Invocation, *, only_active: bool) -> int:
     from standfast.compat.status_text import call_order
 
     node = asked.node()
@@ -109,7 +109,7 @@ def _operations(asked: Asked, *, only_active: bool) -> int:
     return 0
 
 
-def _in_force(asked: Asked) -> set[tuple[str, str, int]]:
+def _in_force(asked: Invocation) -> set[tuple[str, str, int]]:
     """(node, resource, call) of the operations since each resource was last started where it runs."""
     found = set()
     for node, histories in asked.cluster.node_history.items():

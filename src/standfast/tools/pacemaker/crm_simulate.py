@@ -33,7 +33,8 @@ from standfast.tools.tool_runner import say, tool_with_help
 if TYPE_CHECKING:
     from lxml import etree
 
-    from standfast.compat.simulation_text import Asked, Simulation
+    from standfast.compat.simulation_text import Asked
+    from standfast.scheduler.simulate import Simulation
 
 REPEAT_MAX = 10_000
 LOUDNESS = {Severity.ERROR: 1, Severity.WARNING: 2, Severity.NOTICE: 3}

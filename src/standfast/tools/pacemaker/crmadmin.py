@@ -58,13 +58,13 @@ def main(options: Options, output: Output) -> int:
         show_daemon(status, output)
     else:
         name = options.value("state") or status["local_node"]
-        state = controller_state(status, name)
+        state = _controller_state(status, name)
         text = state if output.is_quiet else f"Controller on {name} in state {state}: ok"
         output.item(text, "crmd", node_name=name, state=state, result="ok")
     return 0
 
 
-def kind_of(node: dict[str, Any]) -> str:
+def _kind_of(node: dict[str, Any]) -> str:
     """cluster, guest or remote."""
     return "cluster" if node["kind"] == "member" else "guest" if node.get("launcher") else "remote"
 
@@ -76,10 +76,10 @@ def _nodes(situation: dict[str, Any], output: Output) -> None:
     nodes = [node for node in situation["nodes"] if node["name"] not in inside]
     wanted = output.options.value("nodes").split(",")
     is_any = not {"cluster", "guest", "remote"} & set(wanted)
-    shown = [node for kind in _KINDS for node in nodes if kind_of(node) == kind and (is_any or kind in wanted)]
+    shown = [node for kind in _KINDS for node in nodes if _kind_of(node) == kind and (is_any or kind in wanted)]
     with output.element("nodes"):
         for node in shown:
-            name, number, kind = node["name"], node["id"], kind_of(node)
+            name, number, kind = node["name"], node["id"], _kind_of(node)
             text = name if output.is_quiet else f"{kind} node: {name} ({number})"
             output.item(f"export {name}={number}" if "bash" in output.options else text, "node", type=kind, name=name, id=number)
 
@@ -98,7 +98,7 @@ def show_daemon(status: dict[str, Any], output: Output) -> None:
     output.item(text, "pacemakerd", sys_from="pacemakerd", state=state, last_updated=when)
 
 
-def controller_state(status: dict[str, Any], name: str) -> str:
+def _controller_state(status: dict[str, Any], name: str) -> str:
     """Pacemaker's word for what a node's controller does. Raises Refused (105) for a node that is not there."""
     node = next((node for node in status["situation"]["nodes"] if node["name"] == name), None)
     if node is None or not node["online"]:
