@@ -51,7 +51,7 @@ def add_colocation(found: list[Colocation], made: Colocation, as_primary: bool) 
     found.append(made)
 
 
-def _add_colocations(found: list[Colocation], more: list[Colocation], as_primary: bool) -> None:
+def add_colocations(found: list[Colocation], more: list[Colocation], as_primary: bool) -> None:
     if not found:
         found.extend(more)
         return
@@ -84,7 +84,7 @@ def _collect(rsc: Resource, orig: Resource, found: list[Colocation], as_primary:
                 if colocation.score == INFINITY:
                     add_colocation(found, colocation, as_primary)
     elif rsc.settled is None and (rsc.replicas is None or _shares(rsc, orig)):
-        _add_colocations(found, own, as_primary)
+        add_colocations(found, own, as_primary)
         if rsc.parent is not None:
             _collect(rsc.parent, orig, found, as_primary)
         for member in rsc.children if is_group and rsc.colocated else ():
