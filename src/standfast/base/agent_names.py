@@ -1,11 +1,4 @@
-"""Agents that Standfast knows by name: those that hold an IP address, and `external/sbd`.
-
-Which agents hold an IP address, and which of them Standfast runs itself in place of the shell agent of the same name.
-
-`stonith:external/sbd` of cluster-glue, which SUSE's and Azure's guides name: fence_sbd does the same under other names.
-
-Owns: which agent runs in its place, and what its parameters are called there. Does not own: the agent, the disks.
-"""
+"""Agents that Standfast knows by name: those that it runs itself, those that hold an IP address, and `external/sbd`."""
 
 from __future__ import annotations
 
@@ -30,7 +23,7 @@ SUSPENDED: Final = "is suspended on this node"
 """In the exit reason of a failover IP that counts as started and is not up for now (agents/ip/address_events.py)."""
 
 IN_USE: Final = " is in use by "
-"""In the exit reason of a failover IP that was not started because another host has it (agents/ip/address_place.py)."""
+"""In the exit reason of a failover IP that was not started because another host has it (agents/ip/keeper_requests.py)."""
 
 NO_CONNECTION: Final = ("no connection to ", "no answer from the remote host ")
 """How the exit reason of a connection to a remote node begins that failed."""
@@ -49,12 +42,10 @@ def is_connected_again(reason: str, rc: int) -> bool:
     return reason.startswith(NO_CONNECTION) and rc != _ANOTHER_KEY
 
 
-# ---- sbd plugin ------------------------------------------------------------------------------------------------------
-
-
 Pairs = tuple[tuple[str, str], ...]
 
 SBD_PLUGIN: Final = "external/sbd"
+"""cluster-glue's plugin, which SUSE's and Azure's guides name. fence_sbd runs in its place, with other parameter names."""
 SBD_AGENT: Final = "fence_sbd"
 FENCE_WATCHDOG: Final = "fence_watchdog"
 """The agent of fencing by watchdog alone, which does nothing itself: its resource only says for which nodes that is."""

@@ -35,12 +35,10 @@ class Bounded(Generic[T]):
         return self._items.popleft()
 
     def clear(self) -> None:
-        """Remove everything."""
         self._items.clear()
 
     @property
     def is_full(self) -> bool:
-        """Whether the next push would raise."""
         return len(self._items) >= self.limit
 
     def __len__(self) -> int:

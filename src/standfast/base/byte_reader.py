@@ -45,7 +45,6 @@ class Reader:
         return self._data[start : self._at]
 
     def rest(self) -> bytes:
-        """All that is left."""
         return self.take("rest", self.left)
 
     def u8(self, field: str, maximum: int = 0xFF) -> int:
@@ -61,7 +60,6 @@ class Reader:
         return self._checked(field, _U32.unpack(self.take(field, 4))[0], maximum)
 
     def u64(self, field: str) -> int:
-        """Eight bytes."""
         value: int = _U64.unpack(self.take(field, 8))[0]
         return value
 
@@ -97,38 +95,30 @@ class Writer:
         self._parts: list[bytes] = []
 
     def raw(self, data: bytes) -> Writer:
-        """The bytes as they are."""
         self._parts.append(data)
         return self
 
     def u8(self, value: int) -> Writer:
-        """One byte."""
         self._parts.append(value.to_bytes(1, "big"))
         return self
 
     def u16(self, value: int) -> Writer:
-        """Two bytes."""
         self._parts.append(_U16.pack(value))
         return self
 
     def u32(self, value: int) -> Writer:
-        """Four bytes."""
         self._parts.append(_U32.pack(value))
         return self
 
     def u64(self, value: int) -> Writer:
-        """Eight bytes."""
         self._parts.append(_U64.pack(value))
         return self
 
     def blob(self, data: bytes) -> Writer:
-        """A u32 length and the bytes."""
         return self.u32(len(data)).raw(data)
 
     def text(self, value: str) -> Writer:
-        """A blob of UTF-8."""
         return self.blob(value.encode())
 
     def done(self) -> bytes:
-        """What was written."""
         return b"".join(self._parts)

@@ -1,14 +1,4 @@
-"""Values as the CIB writes them: booleans, time spans, scores.
-
-Pacemaker's booleans (crm_str_to_boolean): one reading of "yes" for every package.
-
-Time spans as the CIB and Pacemaker's tools write them: `20`, `20s`, `500ms`, `2min`, `1h`.
-
-Read as Pacemaker 2.1.5 reads them (crm_get_msec, lib/common/strings.c): seconds when bare, decimal places are ignored, and of the
-unit only its beginning counts, in any case: `10seconds` is 10 s, `1hour` and `1h30m` are one hour.
-
-Scores of resources on nodes, and the one that outweighs every other (Pacemaker Explained, "Scores").
-"""
+"""Values as the CIB writes them, read as Pacemaker does: booleans (crm_str_to_boolean), time spans, scores."""
 
 from __future__ import annotations
 
@@ -28,9 +18,6 @@ def is_false(text: str) -> bool:
     return text.lower() in FALSE
 
 
-# ---- time span -------------------------------------------------------------------------------------------------------
-
-
 DIGITS_MAX = 20
 _SPAN = re.compile(r"\s*(\d+)[\d.]*\s*(.*)", re.DOTALL | re.ASCII)
 _UNITS = (("ms", 1, 1), ("us", 1, 1000), ("s", 1000, 1), ("m", 60_000, 1), ("h", 3_600_000, 1))
@@ -38,7 +25,11 @@ _UNITS = (("ms", 1, 1), ("us", 1, 1000), ("s", 1000, 1), ("m", 60_000, 1), ("h",
 
 
 def parse_ms(text: str | None) -> int | None:
-    """The span in milliseconds; None when it is none."""
+    """`20`, `20s`, `500ms`, `2min` or `1h` in milliseconds; None for anything else.
+
+    As in Pacemaker 2.1.5 (crm_get_msec): a bare number is seconds, decimal places are ignored, and only the beginning of the unit
+    counts, in any letter case. So `10seconds` is 10 s, and `1h30m` is one hour.
+    """
     match = _SPAN.match(text or "")
     if match is None:
         return None
@@ -46,9 +37,6 @@ def parse_ms(text: str | None) -> int | None:
     if not unit:
         return int(digits) * 1000
     return next((int(digits) * factor // divisor for start, factor, divisor in _UNITS if unit.startswith(start)), None)
-
-
-# ---- score -----------------------------------------------------------------------------------------------------------
 
 
 INFINITY = 1_000_000

@@ -1,11 +1,4 @@
-"""How long something took: as text, and as a histogram.
-
-How long something took, for people.
-
-How long something took, each time: a histogram in Prometheus' sense, of a fixed size.
-
-Invariant: `counts` has one place for each bound, and one for what took longer than the last.
-"""
+"""How long something took: as text, and as a histogram."""
 
 from __future__ import annotations
 
@@ -29,11 +22,8 @@ def duration(ms: float) -> str:
     return f"{seconds // 3600} h {seconds % 3600 // 60} min"
 
 
-# ---- duration counts -------------------------------------------------------------------------------------------------
-
-
 class DurationCounts:
-    """See the module."""
+    """A histogram in Prometheus' sense. Invariant: there is one count for each bound, and one for what took longer."""
 
     __slots__ = ("_bounds_s", "_counts", "_sum_s")
 

@@ -1,16 +1,6 @@
-"""Exit codes, the names of results, and refusals that cost nothing to import.
+"""Exit codes and the names of results, with Pacemaker's numbers (crm/common/results.h) and two of the shell's.
 
-What commands end with, and what a refusal carries: Pacemaker's numbers (crm/common/results.h), and two of the shell's.
-
-Plain numbers: to import them costs a tool next to nothing. Owns: those that several files need. Does not own: their texts; what
-only one command means by a number, and Corosync's tools have some of their own.
-
-What Pacemaker calls an operation's result (crm/common/results.h). Tools have more exit codes: compat/exit_codes.py.
-
-Refusals for what has to start fast: their classes, and what these are built on, are imported when something is refused.
-
-Python evaluates what stands after `except` only when something is raised, so `except refusal_type() as refused:` costs nothing
-while all goes well.
+Importing this costs a tool next to nothing. Codes that only one command uses stay there; tools have more in compat/exit_codes.py.
 """
 
 from __future__ import annotations
@@ -45,9 +35,6 @@ EXIT_MULTIPLE = 109
 EXIT_TIMEOUT = 124
 EXIT_INTERRUPTED = 130
 EXIT_PIPE = 141
-
-
-# ---- result text -----------------------------------------------------------------------------------------------------
 
 
 RESULT_TEXT = {
@@ -102,9 +89,6 @@ EXECUTION_TEXT = {
 """By the op-status of a history entry, as pcmk_exec_status_str has it."""
 
 
-# ---- refusals --------------------------------------------------------------------------------------------------------
-
-
 def refusal(code: str, what: str, why: str = "", remedy: str = "", *, exit_code: int = 1) -> Refused:
     """A refusal with one report, to be raised."""
     from standfast.base.report import Refused, error
@@ -113,7 +97,8 @@ def refusal(code: str, what: str, why: str = "", remedy: str = "", *, exit_code:
 
 
 def refusal_type() -> type[Refused]:
-    """Its class, for `except`."""
+    """The class of refusals, imported late. Python evaluates what follows `except` only when something is raised, so
+    `except refusal_type() as refused:` costs nothing while all goes well."""
     from standfast.base.report import Refused
 
     return Refused

@@ -1,9 +1,4 @@
-"""Fencing devices and levels as the CIB has them, and why a fence agent failed.
-
-The fencing devices and levels of a cluster: the scheduler reads them out of the CIB, fencing/ chooses among them.
-
-Why a fence agent failed, out of what it has printed. Owns: which line says it.
-"""
+"""Fencing devices and levels, which the scheduler reads from the CIB and fencing/ chooses among; why a fence agent failed."""
 
 from __future__ import annotations
 
@@ -51,9 +46,6 @@ class FencingConfiguration:
     levels: tuple[FenceLevel, ...] = ()
     attributes: tuple[tuple[str, Pairs], ...] = ()
     timeout_ms: int = 60_000
-
-
-# ---- fence agent error -----------------------------------------------------------------------------------------------
 
 
 USAGE_HINT = "Please use '-h' for usage"

@@ -1,9 +1,4 @@
-"""Types for ids and times, and what nodes are called in messages.
-
-Types for values that are numbers or texts in messages, so that one cannot be passed for another.
-
-What nodes are called in sentences for people.
-"""
+"""Types for ids and times, so that one number cannot be passed for another, and what nodes are called in messages."""
 
 from __future__ import annotations
 
@@ -21,9 +16,6 @@ NODES_MAX = 384
 
 US_PER_MS = 1_000
 US_PER_S = 1_000_000
-
-
-# ---- node names ------------------------------------------------------------------------------------------------------
 
 
 def name_of(node: NodeId, names: Mapping[NodeId, str]) -> str:

@@ -1,17 +1,7 @@
-"""Facts that stand in node attributes: the verdicts of health checks, and that a node has just come back.
+"""Facts that are kept in node attributes: the verdicts of health checks, and that a node has just come back.
 
-What checks (ocf:standfast:check) say about hosts, in words: as the exit reason of a monitor, and read from a CIB for an
-address that follows them.
-
-An address follows a check by a rule on the node attribute that holds the verdict, or it has to be where another resource is that
-does.
-
-A node that came back, and gets no service back until it has been calm: the fact, as it stands among the node's attributes.
-
-    #calm-from = SECOND/EPOCH     calm from that second on (since 1970), or as soon as the configuration has another epoch
-
-Whoever changes the configuration after the return (`crm resource move`) means the cluster as it is now. Older releases ignore the
-attribute.
+An address follows a check (ocf:standfast:check) by a rule on the attribute with the verdict, or by being colocated with a
+resource that does.
 """
 
 from __future__ import annotations
@@ -93,10 +83,9 @@ def _shortened(text: str) -> str:
     return text if len(text) <= CHARS_MAX else text[: CHARS_MAX - 3] + "..."
 
 
-# ---- calm nodes ------------------------------------------------------------------------------------------------------
-
-
 CALM_FROM = "#calm-from"
+"""SECOND/EPOCH: a node that came back gets no service back before that second (since 1970), unless the configuration has another
+epoch by then. A change after the return (`crm resource move`) means the cluster as it is now. Older releases ignore this."""
 _VALUE = re.compile(r"(\d{1,12})/(\d{1,12})\Z")
 
 

@@ -1,8 +1,6 @@
 """What a primitive of the configuration is, with what it takes from its template: its agent, parameters and meta attributes.
 
 For all who read a resource without planning for it. Whether a rule holds is only the scheduler's to judge.
-
-Names of values that no log, record or list shows.
 """
 
 from __future__ import annotations
@@ -93,10 +91,6 @@ def _parts(primitive: Element) -> tuple[Element, ...]:
     return (primitive,) if template is None else (template, primitive)
 
 
-# ---- secret names ----------------------------------------------------------------------------------------------------
-
-
-OBSCURED = "******"
-"""What stands in place of such a value."""
-
 SECRET = re.compile(r"passw|secret|token|credential", re.IGNORECASE)
+"""Names of values that no log, record or list shows: OBSCURED takes their place."""
+OBSCURED = "******"

@@ -1,7 +1,5 @@
 """Releases: which level of the protocol members may speak, and which release of Pacemaker Standfast answers as.
 
-Levels: what the members of a cluster may send each other while they run different releases.
-
 A release knows every level from LOWEST to NEWEST. A cluster speaks the highest level that all its members know, and never goes
 back to a lower one (docs/adr/0024 names the release that brought each level).
 
@@ -12,8 +10,6 @@ Something new in a protocol belongs to the first level that no release has spoke
 
 What is newer than the cluster's level is not sent. Whoever has to tell a person why asks first: `ClusterLevel.require`
 (engine/cluster_level.py), `PresentManagers.level`.
-
-The release of Pacemaker that Standfast answers as.
 """
 
 from __future__ import annotations
@@ -23,9 +19,6 @@ LOWEST = 2
 
 NEWEST = 3
 """The highest level that this release knows."""
-
-
-# ---- pacemaker release -----------------------------------------------------------------------------------------------
 
 
 PACEMAKER_VERSION = "2.1.5"

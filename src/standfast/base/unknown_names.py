@@ -1,10 +1,5 @@
-"""Refusals for names that do not exist, with the name that was probably meant.
-
-The refusals of a resource and of a node that are not there: the same words everywhere, and the one that was probably meant.
-
-Each place keeps a code of its own, by which programs know it.
-
-The word that was probably meant by one that is not known.
+"""Refusals for names that do not exist, with the name that was probably meant. The words are the same everywhere; each caller
+keeps its own code, by which programs know it.
 """
 
 from __future__ import annotations
@@ -26,9 +21,6 @@ def did_you_mean(word: str, known: Iterable[str], otherwise: str = "") -> str:
     """A remedy that names the nearest word, or `otherwise` when nothing is near."""
     near = nearest_word(word, known)
     return f"did you mean {near}?" if near else otherwise
-
-
-# ---- unknown names ---------------------------------------------------------------------------------------------------
 
 
 RESOURCE, NODE = "Resource '{}' not found", 'Node "{}" is not a cluster node'

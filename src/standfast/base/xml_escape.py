@@ -2,20 +2,12 @@
 
 from __future__ import annotations
 
+_ENTITIES = str.maketrans({"&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&quot;", "\n": "&#10;", "\t": "&#9;", "\r": "&#13;"})
+
 
 def escape(text: str) -> str:
     """Text for an attribute's value (in double quotes) or an element's content."""
-    for char, entity in (
-        ("&", "&amp;"),
-        ("<", "&lt;"),
-        (">", "&gt;"),
-        ('"', "&quot;"),
-        ("\n", "&#10;"),
-        ("\t", "&#9;"),
-        ("\r", "&#13;"),
-    ):
-        text = text.replace(char, entity)
-    return "".join(char for char in text if char >= " ")  # XML 1.0 has no other control characters
+    return "".join(char for char in text.translate(_ENTITIES) if char >= " ")  # XML 1.0 has no other control characters
 
 
 def attributes_text(attributes: dict[str, str]) -> str:

@@ -48,9 +48,8 @@ def prepare(action: Action, key: TransitionKey, now_s: int, *, handover: bool, r
         case "do_shutdown":
             return PreparedAction((status_records.leaving(node, action.node),), StopNode(node), at_once=True)
         case "delete" | "lrm_delete":
-            return PreparedAction(
-                (status_records.forget_history(node, action.resource),), Forget(((node, action.resource),)), at_once=True
-            )
+            forget = Forget(((node, action.resource),))
+            return PreparedAction((status_records.forget_history(node, action.resource),), forget, at_once=True)
         case "cancel":
             return PreparedAction(order=_cancel(action, node, key))
         case _ if action.resource:
@@ -83,7 +82,7 @@ def _prepare_remotely(action: Action, key: TransitionKey, now_s: int, router: No
 def request_of(action: Action, key: TransitionKey, *, handover: bool) -> Request:
     """The executor's request for an operation of a resource."""
     standard, provider, kind = action.agent
-    meta = {name.removeprefix(META): value for name, value in action.attributes if name.startswith(META)}
+    meta = _meta(action)
     agent = Agent(AgentClass(standard), provider, kind)
     return Request(
         resource=action.resource,
@@ -91,15 +90,17 @@ def request_of(action: Action, key: TransitionKey, *, handover: bool) -> Request
         action=action.operation,
         interval_ms=action.interval_ms,
         timeout_ms=_timeout_ms(action, meta),
-        parameters=tuple(
-            sorted((n, v) for n, v in action.attributes if not n.startswith(META) and n not in ("crm_feature_set",))
-        ),
+        parameters=tuple(sorted((n, v) for n, v in action.attributes if not n.startswith(META) and n != "crm_feature_set")),
         meta=tuple(sorted((name, value) for name, value in meta.items() if name != _NOT_FOR_AGENTS)),
         transition_key=str(key),
         start_delay_ms=_number(meta.get("start_delay"), 0),
         handover=handover,
         native=is_native(str(agent)) and not is_false(meta.get("native", "")),
     )
+
+
+def _meta(action: Action) -> dict[str, str]:
+    return {name.removeprefix(META): value for name, value in action.attributes if name.startswith(META)}
 
 
 def _timeout_ms(action: Action, meta: dict[str, str]) -> int:
@@ -117,19 +118,18 @@ def node_of(action: Action) -> NodeId:
 
 def _pending(request: Request, node: NodeKey, name: str, now_s: int) -> tuple[StatusChange, ...]:
     entries = lrm_rsc_op.pending(request, name, now_s)
-    agent = (request.agent.standard.value, request.agent.provider, request.agent.type)
-    return (status_records.HistoryRecord(node, name, request.resource, agent, entries),) if entries else ()
+    return (status_records.HistoryRecord(node, name, request.resource, request.agent.parts, entries),) if entries else ()
 
 
 def _cancel(action: Action, node: NodeId, key: TransitionKey) -> Cancel:
-    meta = {name.removeprefix(META): value for name, value in action.attributes if name.startswith(META)}
+    meta = _meta(action)
     task = meta.get("operation", "monitor")
     return Cancel(node, action.resource, task, _number(meta.get("interval"), action.interval_ms), str(key))
 
 
 def _clear_failures(action: Action, node: NodeKey) -> tuple[Operation, ...]:
     """With the failure in the history, which would go on banning the node after the parameter behind it was corrected."""
-    meta = {name.removeprefix(META): value for name, value in action.attributes if name.startswith(META)}
+    meta = _meta(action)
     counts = clear_failures(node, action.resource, meta.get("operation", ""), meta.get("interval", ""))
     return (*counts, status_records.forget_entry(node, action.resource, f"{action.resource}_last_failure_0"))
 

@@ -1,38 +1,4 @@
-"""Orders to this node, and what the other nodes are told about their results.
-
-An order that could do harm if it were old waits for a sign that the others still count this node in.
-
-A host that stood still finds old orders among its messages when it goes on. The others have gone on without it meanwhile: they
-run the service, they have the connection to the remote node, and the host that was to be fenced is back. Its clock may have stood
-still, too, so it can't tell how old an order is. So it says something itself, and obeys when that has come back: members of
-another view take nothing of this one.
-
-    order delivered -> an empty message is sent -> delivered again (and held by all, where this node orders the messages) -> done
-
-That is one round trip: for starts, for whatever is done to a remote node, and each time when a device is about to fence. An
-address is no exception, although its keeper probes first: on an overcommitted host, answers come later than it waits. When the
-view ends, what waits is void, as messages with orders are: the coordinator makes another plan. So it is when the others have
-taken this manager for lost.
-
-Owns: which orders wait. Does not own: what is known of this node's operations (own_status.py), their order (executor/).
-Invariant (`check`): what is ordered of one thing keeps its order, so what comes after an order that waits does so, too; nothing
-waits without a message that was sent, or is sent before this step ends.
-
-What every node is told when an operation of this node has ended: the record for the CIB, and the event for the coordinator.
-
-A probe that stays without an answer (executor/operation_turns.py) is recorded as a failure, as by Pacemaker: the resource
-may be active there, and is stopped before it starts anywhere. While it runs on another node, that would stop it there, too. So
-nothing is recorded then, and the next plan asks again.
-
-Owns: which record and which event belong to a result. Does not own: what is remembered of it (own_status.py), the record's
-form.
-
-Remote nodes between the managers: orders that go through this node's connections, and what every node is told of them.
-
-Owns: which record and which event follow from what happened to a connection or behind it. Does not own: connections and queues
-(remote/), the records' form (status_records.py).
-Invariant: orders are taken only after the record that a remote node is there was proposed, and in the same view.
-"""
+"""Orders to this node and to the remote nodes behind it, and what all nodes are told about their results."""
 
 from __future__ import annotations
 
@@ -49,7 +15,7 @@ from standfast.controller import cib_queries, status_records
 from standfast.controller.manager_messages import Cancel, Execute, Forget, OperationEnded, RemoteOperationEnded
 from standfast.controller.node_effects import Asked
 from standfast.controller.outgoing_messages import OutgoingMessages
-from standfast.controller.own_status import RemoteAttributes, agent_of
+from standfast.controller.own_status import RemoteAttributes
 from standfast.controller.present_managers import PresentManagers
 from standfast.controller.status_records import NodeKey, StatusChange
 from standfast.executor import lrm_rsc_op
@@ -82,7 +48,22 @@ class _Asked:
 
 
 class ConfirmedOrders:
-    """See the module."""
+    """An order that could do harm if it were old waits for a sign that the others still count this node in.
+
+    A host that was frozen finds old orders among its messages. Meanwhile the others have moved on: they run the service, they
+    have the connection to the remote node, and the host that was to be fenced is back. Its clock may have been frozen too, so it
+    can't tell an order's age. So it sends a message itself and obeys when that has come back, since another view takes nothing
+    from it:
+
+        order delivered -> an empty message is sent -> delivered (and held by all, if this node orders the messages) -> obeyed
+
+    That is one round trip for starts, for everything on a remote node, and each time a device is about to fence. An address is no
+    exception, although its keeper probes first: on an overcommitted host, answers come later than it waits. When the view ends,
+    or the others take this manager for lost, what waits is void and the coordinator makes another plan.
+
+    Invariant (`check`): orders for one thing keep their sequence, so what follows a waiting order waits too. Nothing waits
+    without a message that was sent, or is sent before this step ends.
+    """
 
     def __init__(self, managers: PresentManagers, out: OutgoingMessages) -> None:
         self._managers = managers
@@ -137,7 +118,6 @@ class ConfirmedOrders:
         return seq <= self._stable or self._managers.view.id.coordinator != self._managers.local
 
     def check(self) -> None:
-        """Assert the invariant."""
         assert not self._new
         first = {_thing(order): order for order in reversed(self._waiting())}
         assert all(_could_harm(order) for order in first.values())
@@ -153,15 +133,12 @@ def _could_harm(order: Order) -> bool:
 def _thing(order: Order) -> tuple[str, str]:
     """What keeps the order of what is done to it: a resource here, a remote node, a fencing."""
     match order:
-        case Request() as request:
-            return "resource", request.resource
+        case Request():
+            return "resource", order.resource
         case OrderRemotely(node):
             return "node", node
         case Go(job):
             return "fencing", job
-
-
-# ---- operation results -----------------------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)
@@ -174,12 +151,16 @@ class OperationReport:
 
 def is_ordinary(result: Result) -> bool:
     """Whether nobody is in a hurry to know: neither a failure, which is to be recovered, nor about a failover IP."""
-    return not lrm_rsc_op.has_failed(result) and agent_of(result.request) != FAILOVER_IP
+    return not lrm_rsc_op.has_failed(result) and result.request.agent.parts != FAILOVER_IP
 
 
 def as_known(root: Element, place: NodeKey, result: Result) -> Result:
-    """What is to be told of a result from the node `place`: an unanswered probe counts as cancelled while another node runs the
-    resource. Instances of a clone run on several."""
+    """What is to be told of a result from the node `place`.
+
+    A probe that stays unanswered (executor/operation_turns.py) is recorded as a failure, as in Pacemaker: the resource may be
+    active there, and is stopped before it starts anywhere. If it runs on another node, that would stop it there too, so the probe
+    counts as cancelled and the next plan asks again. This does not apply to instances of a clone, which run on several nodes.
+    """
     request = result.request
     is_unanswered = result.status in (OpStatus.TIMEOUT, OpStatus.ERROR) and result.rc == Rc.UNKNOWN_ERROR
     if (
@@ -211,15 +192,13 @@ def report_operation(
     request = result.request
     key, where, place = request.transition_key, (node, request.resource), remote or node
     if result.status is not OpStatus.CANCELLED:
-        record = status_records.HistoryRecord(place, name, request.resource, agent_of(request), entries)
+        record = status_records.HistoryRecord(place, name, request.resource, request.agent.parts, entries)
         rc, status = result.rc, int(result.status)
-        over = lrm_rsc_op.ended_failure_id(result)
+        changes: tuple[StatusChange, ...] = (record,) if entries else ()
+        if (over := lrm_rsc_op.ended_failure_id(result)) is not None:
+            changes += (status_records.forget_entry(place, request.resource, over),)
         return OperationReport(
-            (
-                *((record,) if entries else ()),
-                *((status_records.forget_entry(place, request.resource, over),) if over is not None else ()),
-            ),
-            OperationEnded(*where, request.action, request.interval_ms, key, rc, status, result.reason),
+            changes, OperationEnded(*where, request.action, request.interval_ms, key, rc, status, result.reason)
         )
     if not key:
         return None
@@ -229,9 +208,6 @@ def report_operation(
 
     # a single one that a stop made pointless
     return OperationReport((), OperationEnded(*where, request.action, 0, key, result.rc, int(OpStatus.CANCELLED), result.reason))
-
-
-# ---- remote reports --------------------------------------------------------------------------------------------------
 
 
 NOBODY = 65534
@@ -248,7 +224,8 @@ def remote_asked(question: AskManager, admin_gid: int | None) -> Asked:
 
 
 class RemoteReports:
-    """See the module."""
+    """The records and events that follow from what happens to this node's connections, and behind them. Invariant: orders are
+    taken only after the record that a remote node is up was proposed, and in the same view."""
 
     def __init__(self, managers: PresentManagers, replica: ReplicatedCib, out: OutgoingMessages) -> None:
         self._managers = managers

@@ -65,7 +65,7 @@ WAITING_MAX = 64
 RESOURCES_MAX = 8192
 """Resources with open operations."""
 
-_LEAVES_AS_IT_IS = frozenset({"monitor", "status", "notify"})
+LEAVES_AS_IT_IS = frozenset({"monitor", "status", "notify"})
 """Operations that change nothing about their resource, so that its repeated ones go on."""
 
 _STOPPED_SHORT = frozenset({"start", "promote", "monitor", "status", "reload", "reload-agent"})
@@ -185,7 +185,7 @@ class Executor:
             queue = self._queues[request.resource] = OperationQueue(request.resource)
         if request.interval_ms:
             self._drop_recurring(queue, request.action, request.interval_ms)
-        elif request.action not in _LEAVES_AS_IT_IS:
+        elif request.action not in LEAVES_AS_IT_IS:
             self._make_way(queue, _STOPPED_SHORT if request.action == "stop" else frozenset())
         if len(queue.waiting) >= WAITING_MAX:
             self._refuse(job, f"{WAITING_MAX} operations of {request.resource} wait already")

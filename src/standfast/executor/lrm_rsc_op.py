@@ -25,6 +25,7 @@ from standfast.base.dataclass import dataclass
 from standfast.base.operations import AgentClass, OpStatus, Rc, Request
 from standfast.base.parameter_digest import covered_by_digest, digest_of
 from standfast.base.releases import FEATURE_SET
+from standfast.base.xml_escape import escape
 from standfast.executor.agent_metadata import AgentMetadata
 from standfast.executor.executor_effects import Result
 from standfast.executor.exit_status import is_failure, is_full
@@ -209,9 +210,8 @@ def _words(names: tuple[str, ...]) -> str:
 
 
 _NOT_XML = re.compile("[^\t\n\r\u0020-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
-_XML_ESCAPES = str.maketrans({"&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&quot;", "\t": "&#9;", "\n": "&#10;", "\r": "&#13;"})
 
 
 def _xml_value(value: str) -> str:
     """`value` inside double quotes; what XML 1.0 cannot hold is shown as U+FFFD."""
-    return _NOT_XML.sub("�", value).translate(_XML_ESCAPES)
+    return escape(_NOT_XML.sub("�", value))

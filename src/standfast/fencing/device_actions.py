@@ -1,25 +1,21 @@
-"""One node's part: carry out a device's action, with its delay, its tries, and the check that it took effect.
+"""One node's part of a fencing: a device's action, with its delay, its retries, and the check that it took effect.
 
 A job goes through stages: ask the agent what it can do (once per agent), ask whether the target is the device's (dynamic-list,
-status), wait the delay, act, and, after an off, ask for the status where the agent can tell. Success is the agent's own success,
-never less; a target that its device still reports as on is a failure, whatever the agent said before.
+status), wait for the delay, act, and after an off ask for the status if the agent can tell. Success takes the agent's own
+success. A target that its device still reports as on is a failure, whatever the agent said before.
 
-With an agent that knows no reboot (most of those that cut a node off from its disks) the target is turned off, and stays so, as
-in Pacemaker: it may still be running. It gets its access back when it has joined again (unfencing).
+If an agent knows no reboot (like most that cut a node off from its disks), the target is turned off and stays so, as in
+Pacemaker. It may still be running, and gets its access back when it has joined again (unfencing).
 
-Invariants (`check`): a job has at most one process; a device has at most pcmk_action_limit of them; every Run is answered by
-Finished exactly once for each time it is ordered, at the latest at its deadline.
-
-The interface of fence agents: its meta-data, and the name=value lines on its standard input (FenceAgentAPI).
-
-What an agent prints is not trusted: sizes are bounded, entities are not expanded.
+Agents read name=value lines on standard input (FenceAgentAPI). What they print is not trusted: sizes are bounded, and entities
+are not expanded.
 """
 
 from __future__ import annotations
 
 import hashlib
 import re
-from dataclasses import field
+from collections import Counter
 from enum import Enum, auto
 
 from lxml import etree
@@ -40,6 +36,7 @@ _OURS = re.compile(
     r"pcmk_(host_(map|list|check|argument)|delay_(base|max)|action_limit"
     r"|(on|off|reboot|list|status|monitor|metadata)_(action|timeout|retries)|external_ip)|priority|provides|stonith-timeout"
 )
+"""Parameters that are for the cluster, and not for the agent."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,7 +81,7 @@ def lines(parameters: Pairs, action: str, extra: Pairs = ()) -> bytes:
     given = dict(parameters)
     out = {"action": given.get(f"pcmk_{action}_action", action), **dict(extra)}
     for name, value in parameters:
-        if name != "action" and not is_ours(name) and not name.startswith("CRM_meta_") and name != "crm_feature_set":
+        if name != "action" and not _OURS.fullmatch(name) and not name.startswith("CRM_meta_") and name != "crm_feature_set":
             out.setdefault(name, value)
     if any("\n" in text or "\r" in text or "\0" in text for pair in out.items() for text in pair):
         raise Refused(error("fencing.parameter", "a parameter of the device has several lines", "", "write it on one line"))
@@ -109,14 +106,6 @@ def port(job: Job) -> str:
     return job.target if name is None else name
 
 
-def is_ours(name: str) -> bool:
-    """Whether a parameter is for the cluster, and not for the agent."""
-    return _OURS.fullmatch(name) is not None
-
-
-# ---- device actions --------------------------------------------------------------------------------------------------
-
-
 JOBS_MAX = 256
 KEPT_MAX = 256
 TERM_PATIENCE_US = 1_000_000
@@ -129,7 +118,7 @@ REASON_CHARS_MAX = 300
 
 
 class Stage(Enum):
-    """See the module. CHECK is list or status, PROOF is status after an off. Up to DELAY nothing has been done to the target.
+    """CHECK is list or status, PROOF is status after an off. Up to DELAY nothing has been done to the target.
     ASK: whether the cluster still wants it, before each try.
     RESET: its own watchdog takes it down, and there is no process."""
 
@@ -166,26 +155,12 @@ class _Work:
     killed: bool = False
 
 
-@dataclass(slots=True)
-class _Ending:
-    """A process whose job is answered: TERM was sent, KILL follows."""
-
-    kill_us: int
-    limit: int = field(default=0)
-
-
 class Runner:
-    """See the module."""
+    """Invariants (`check`): a job has at most one process; a device has at most pcmk_action_limit of them; each Run is answered
+    by Finished exactly once, at its deadline at the latest."""
 
     def __init__(
-        self,
-        node: str,
-        environment: Pairs,
-        entropy: str,
-        sbin: str = SBIN,
-        own: Pairs = (),
-        *,
-        asks: bool = False,
+        self, node: str, environment: Pairs, entropy: str, sbin: str = SBIN, own: Pairs = (), *, asks: bool = False
     ) -> None:
         """`node` is this node's name. `entropy` is new at each start: it decides random delays. `own` are (name, file) of agents
         that come with Standfast. `asks`: before it acts (AboutToAct)."""
@@ -196,8 +171,8 @@ class Runner:
         self._sbin = sbin
         self._own = own
         self._works: dict[str, _Work] = {}
-        self._runs: dict[int, str] = {}
-        self._ending: dict[int, _Ending] = {}
+        self._kill_us: dict[int, int] = {}
+        """Processes whose job is answered and that got TERM: when KILL follows."""
         self._abilities: dict[str, Abilities] = {}
         self._done: dict[str, Ran] = {}
         self._next_run = -1
@@ -206,14 +181,16 @@ class Runner:
         self._out: list[RunnerEffect] = []
 
     def step(self, now_us: int, event: RunnerInput) -> tuple[RunnerEffect, ...]:
-        """Apply one input; returns the effects in order."""
         self._now_us = max(now_us, self._now_us)
         match event:
             case Run(job):
                 self._take(job)
             case Recall(name, reason):
                 for work in [w for w in self._works.values() if name in ("", w.job.id)]:
-                    self._recall(work, reason)
+                    # What has begun at the device keeps running: otherwise its effect would be unknown.
+                    if work.stage in HARMLESS or (work.stage is Stage.ASK and not work.tries):
+                        self._end_process(work)
+                        self._finish(work, ok=False, reason=reason, recalled=True)
             case Go(name) | GiveUp(name):
                 self._answered(self._works.get(name), event)
             case AgentExited():
@@ -245,21 +222,12 @@ class Runner:
         delay = self._delay_ms(job)
         self._works[job.id] = _Work(job, self._now_us + (job.timeout_ms + delay) * 1000, action=job.action)
 
-    def _recall(self, work: _Work, reason: str) -> None:
-        """What has begun at the device goes on: its effect could not be known."""
-        if work.stage in HARMLESS or (work.stage is Stage.ASK and not work.tries):
-            self._end_process(work)
-            self._finish(work, ok=False, reason=reason, recalled=True)
-
     def _start_queued(self) -> None:
-        busy: dict[str, int] = {}
-        for work in self._works.values():
-            if work.stage is not Stage.QUEUED:
-                busy[work.job.device] = busy.get(work.job.device, 0) + 1
+        busy = Counter(work.job.device for work in self._works.values() if work.stage is not Stage.QUEUED)
         for work in list(self._works.values()):
             device = work.job.device
-            if work.stage is Stage.QUEUED and busy.get(device, 0) < fencing_devices.action_limit(work.job.parameters):
-                busy[device] = busy.get(device, 0) + 1
+            if work.stage is Stage.QUEUED and busy[device] < fencing_devices.action_limit(work.job.parameters):
+                busy[device] += 1
                 self._ask_abilities(work)
 
     def _ask_abilities(self, work: _Work) -> None:
@@ -268,7 +236,7 @@ class Runner:
         elif work.job.agent in self._abilities:
             self._ask_fit(work)
         else:
-            self._launch(work, Stage.ABILITIES, lambda: b"action=metadata\n", "metadata")
+            self._launch(work, Stage.ABILITIES, "metadata")
 
     def _wait_for_watchdog(self, work: _Work) -> None:
         """The target is told by the fencing's begin, and resets itself."""
@@ -295,9 +263,9 @@ class Runner:
         if not check and not given.get("pcmk_host_list") and not given.get("pcmk_host_map"):
             check = next((c for c, a in (("dynamic-list", "list"), ("status", "status")) if a in able.actions), "none")
         if check == "dynamic-list":
-            self._launch(work, Stage.CHECK, lambda: lines(work.job.parameters, "list"), "list")
+            self._launch(work, Stage.CHECK, "list")
         elif check == "status":
-            self._launch(work, Stage.CHECK, lambda: target_lines(work.job, "status", able.argument), "status")
+            self._launch(work, Stage.CHECK, "status")
         else:
             self._wait(work)
 
@@ -326,51 +294,40 @@ class Runner:
             self._act(work)
 
     def _act(self, work: _Work) -> None:
-        able = self._able(work)
-        if work.job.action == "reboot" and "reboot" not in able.actions:
+        if work.job.action == "reboot" and "reboot" not in self._able(work).actions:
             work.action = "off"
         if not work.tries:
             work.stage_began_us = self._now_us
         work.tries += 1
-        self._launch(
-            work,
-            Stage.ACT,
-            lambda: target_lines(work.job, work.action, able.argument, work.listed),
-            work.action,
-        )
-
-    def _acted(self, work: _Work) -> None:
-        done = dict(work.job.parameters).get(f"pcmk_{work.action}_action", work.action)
-        if done == "off" and "status" in self._able(work).actions:
-            self._prove(work)
-        else:
-            self._finish(work, ok=True)
+        self._launch(work, Stage.ACT, work.action)
 
     def _prove(self, work: _Work) -> None:
         work.proofs += 1
-        argument = self._able(work).argument
-        self._launch(work, Stage.PROOF, lambda: target_lines(work.job, "status", argument, work.listed), "status")
+        self._launch(work, Stage.PROOF, "status")
 
     # ---- processes -----------------------------------------------------------------------------------------------
 
-    def _launch(self, work: _Work, stage: Stage, stdin: object, action: str) -> None:
-        assert callable(stdin)
+    def _launch(self, work: _Work, stage: Stage, action: str) -> None:
         try:
-            argv, data = (path(work.job.agent, self._sbin, self._own),), stdin()
+            argv = (path(work.job.agent, self._sbin, self._own),)
+            if stage is Stage.ABILITIES:
+                data = b"action=metadata\n"
+            elif action == "list":
+                data = lines(work.job.parameters, action)
+            else:
+                data = target_lines(work.job, action, self._able(work).argument, work.listed)
         except Refused as refusal:
             self._finish(work, ok=False, reason=refusal.reports[0].sentence())
             return
         work.stage, work.run, self._next_run = stage, self._next_run, self._next_run - 1
-        self._runs[work.run] = work.job.id
         limit_ms = work.job.timeout_ms if stage is Stage.ACT else fencing_devices.timeout_ms(work.job.parameters, action, 20_000)
         work.limit_us = min(self._now_us + limit_ms * 1000, work.deadline_us)
         self._out.append(RunAgent(work.run, argv, self._environment, data, secrets_of=work.job.device))
 
     def _ended(self, event: AgentExited) -> None:
-        self._ending.pop(event.run, None)
-        name = self._runs.pop(event.run, None)
-        work = self._works.get(name) if name is not None else None
-        if work is None or work.run != event.run:
+        self._kill_us.pop(event.run, None)
+        work = next((work for work in self._works.values() if work.run == event.run), None)
+        if work is None:
             return
         work.run = 0
         match work.stage:
@@ -385,12 +342,12 @@ class Runner:
 
     def _know(self, work: _Work, event: AgentExited) -> None:
         if event.rc is None:
-            self._finish(work, ok=False, reason=reason_of(event))
+            self._finish(work, ok=False, reason=_reason_of(event))
             return
         able = abilities(event.stdout) if event.rc == 0 else None
         if able is None:
             what = f"{work.job.agent} gives no meta-data that can be read"
-            self._out.append(Tell(warning("fencing.metadata", what, reason_of(event), "it is taken to know on, off and reboot")))
+            self._out.append(Tell(warning("fencing.metadata", what, _reason_of(event), "it is taken to know on, off and reboot")))
             able = Abilities()
         self._abilities[work.job.agent] = able
         self._ask_fit(work)
@@ -408,14 +365,18 @@ class Runner:
         if is_fit:
             self._wait(work)
         else:
-            why = reason_of(event) if event.rc != 0 else _unlisted(work.job, names)
+            why = _reason_of(event) if event.rc != 0 else _unlisted(work.job, names)
             self._finish(work, ok=False, reason=f"{work.job.device} does not fence {work.job.target} ({why})", unfit=True)
 
     def _act_ended(self, work: _Work, event: AgentExited) -> None:
         if event.rc == 0:
-            self._acted(work)
+            done = dict(work.job.parameters).get(f"pcmk_{work.action}_action", work.action)
+            if done == "off" and "status" in self._able(work).actions:
+                self._prove(work)
+            else:
+                self._finish(work, ok=True)
             return
-        reason = reason_of(event)
+        reason = _reason_of(event)
         spent = self._now_us - work.stage_began_us
         may_retry = event.rc is not None and spent < work.job.timeout_ms * 700
         if may_retry and work.tries < fencing_devices.tries(work.job.parameters, work.action):
@@ -435,16 +396,16 @@ class Runner:
             self._finish(work, ok=False, reason=reason)
         else:
             what = f"whether {work.job.target} is off cannot be asked; the agent said so"
-            self._out.append(Tell(warning("fencing.unproved", what, reason_of(event), where=work.job.device)))
+            self._out.append(Tell(warning("fencing.unproved", what, _reason_of(event), where=work.job.device)))
             self._finish(work, ok=True)
 
     # ---- time ----------------------------------------------------------------------------------------------------
 
     def _time_passes(self) -> None:
-        for run, ending in list(self._ending.items()):
-            if self._now_us >= ending.kill_us:
+        for run, kill_us in self._kill_us.items():
+            if self._now_us >= kill_us:
                 self._out.append(EndAgent(run, force=True))
-                ending.kill_us = self._now_us + 10 * TERM_PATIENCE_US
+                self._kill_us[run] = self._now_us + 10 * TERM_PATIENCE_US
         for work in list(self._works.values()):
             if self._now_us >= work.deadline_us or (work.run and self._now_us >= work.limit_us):
                 self._too_late(work)
@@ -462,17 +423,15 @@ class Runner:
         stage = work.stage
         self._end_process(work)
         within = (self._now_us - work.stage_began_us) // 1000
-        doing = {Stage.ABILITIES: "its meta-data", Stage.CHECK: "its host list", Stage.PROOF: "its status"}.get(
-            stage, work.action
-        )
+        questions = {Stage.ABILITIES: "its meta-data", Stage.CHECK: "its host list", Stage.PROOF: "its status"}
+        doing = questions.get(stage, work.action)
         reason = f"Fence agent did not complete within {within} ms" if stage is Stage.ACT else f"no answer in time to {doing}"
         self._finish(work, ok=False, reason=reason)
 
     def _end_process(self, work: _Work) -> None:
         if work.run:
             self._out.append(EndAgent(work.run, force=False))
-            self._ending[work.run] = _Ending(self._now_us + TERM_PATIENCE_US)
-            self._runs.pop(work.run, None)
+            self._kill_us[work.run] = self._now_us + TERM_PATIENCE_US
             work.run = 0
 
     def _finish(self, work: _Work, *, ok: bool, reason: str = "", unfit: bool = False, recalled: bool = False) -> None:
@@ -498,7 +457,7 @@ class Runner:
         return self._abilities.get(work.job.agent, Abilities())
 
     def _arm(self) -> None:
-        times = [e.kill_us for e in self._ending.values()]
+        times = list(self._kill_us.values())
         for work in self._works.values():
             times.append(work.deadline_us)
             if work.run:
@@ -511,10 +470,9 @@ class Runner:
             self._out.append(SetTimer(nearest, "fencing"))
 
     def check(self) -> None:
-        """Assert the invariants."""
         for name, work in self._works.items():
             assert name == work.job.id, name
-            assert not work.run or self._runs.get(work.run) == name, f"{name} does not know its process"
+            assert work.run not in self._kill_us, f"the process of {name} was given up"
         assert len(self._works) <= JOBS_MAX
         assert len(self._done) <= KEPT_MAX
 
@@ -526,7 +484,7 @@ def _unlisted(job: Job, names: tuple[str, ...]) -> str:
     return "its list is empty: it may not reach its disk, switch or server"
 
 
-def reason_of(event: AgentExited) -> str:
+def _reason_of(event: AgentExited) -> str:
     """Why an agent failed: what it says, else its exit code."""
     if event.rc is None:
         return event.failure or "the agent cannot be started"

@@ -1,16 +1,6 @@
-"""Fencing devices: their parameters, which one fences which node, and the watchdog as a device.
+"""Fencing devices: which one fences which node (host lists, levels, order), their pcmk_* parameters, and the watchdog.
 
-Which device fences which node: host lists, levels, and the order in which they are tried.
-
-The pcmk_* parameters of a device: text to values. What cannot be read takes its default, as in Pacemaker.
-
-Fencing without a device (`stonith-watchdog-timeout`): a lost node's own watchdog resets it, and the others wait until it has.
-
-A node whose watcher does that says in how many seconds it is down then (the attribute watchdog-reset-s). It is asked as well as
-it can be: every member is told that a fencing has begun, and its watcher hears that (sbd/watcher.py). Nothing else can be done.
-
-Owns: the built-in device: whom it fences, and how long the others wait. Does not own: the waiting (device_actions.py).
-Pacemaker: fenced_commands.c, STONITH_WATCHDOG_ID; fenced_remote.c, remote_op_watchdog_done.
+A parameter that cannot be read takes its default, as in Pacemaker.
 """
 
 from __future__ import annotations
@@ -21,6 +11,10 @@ from collections.abc import Iterable, Mapping
 from standfast.base.agent_names import FENCE_WATCHDOG
 from standfast.base.cib_values import parse_ms
 from standfast.base.fencing_configuration import FenceDevice, FenceLevel, FencingConfiguration, Pairs
+
+HOSTS_MAX = 4096
+DEFAULT_TRIES = 2
+
 
 ALTERNATIVES_MAX = 64
 PATTERN_CHARS_MAX = 512
@@ -100,19 +94,9 @@ def _is_for(level: FenceLevel, target: str, attributes: dict[str, str]) -> bool:
 
 def _order(found: tuple[FenceDevice, bool | None]) -> tuple[bool, int, bool]:
     device, known = found
-    return device.agent == AGENT, -_priority(device), known is None
-
-
-def _priority(device: FenceDevice) -> int:
     text = dict(device.parameters).get("priority", "0")
-    return int(text) if re.fullmatch(r"-?\d{1,9}", text, re.ASCII) else 0
-
-
-# ---- device parameters -----------------------------------------------------------------------------------------------
-
-
-HOSTS_MAX = 4096
-DEFAULT_TRIES = 2
+    priority = int(text) if re.fullmatch(r"-?\d{1,9}", text, re.ASCII) else 0
+    return device.agent == AGENT, -priority, known is None
 
 
 def duration_ms(text: str | None, default_ms: int) -> int:
@@ -177,9 +161,6 @@ def action_limit(parameters: Pairs) -> int:
     return 1_000 if number < 0 else max(1, number)
 
 
-# ---- watchdog fencing ------------------------------------------------------------------------------------------------
-
-
 ID = "watchdog"
 """What levels call the device, and the only id that a resource of FENCE_WATCHDOG may have."""
 AGENT = "#watchdog"
@@ -191,8 +172,13 @@ ANSWER_MS = 5_000
 
 
 def built_in(option: str, resets_in_s: Mapping[str, str], devices: Iterable[FenceDevice]) -> FenceDevice | None:
-    """The device, None where no node can be fenced so. `option` is stonith-watchdog-timeout, `resets_in_s` what each node says of
-    itself, "" for nothing. A resource of FENCE_WATCHDOG may limit whom it fences, by pcmk_host_list."""
+    """The watchdog as a device (`stonith-watchdog-timeout`, the `option`); None if no node can be fenced that way.
+
+    A lost node's own watchdog resets it, and the others wait until it has. `resets_in_s` is how long each node says that takes,
+    "" if it does not say. Every member is told that a fencing has begun, and the target's watcher hears that if it can
+    (sbd/watcher.py). A resource of FENCE_WATCHDOG may limit the targets by pcmk_host_list. (Pacemaker: STONITH_WATCHDOG_ID,
+    remote_op_watchdog_done.)
+    """
     asked_ms = parse_ms(option) or 0
     limits = [dict(device.parameters).get("pcmk_host_list", "") for device in devices if device.agent == FENCE_WATCHDOG]
     chosen = host_list(limits[0]) if limits else ()

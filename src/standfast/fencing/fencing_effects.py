@@ -1,9 +1,4 @@
-"""Events and effects of fencing, and its history.
-
-Inputs and outputs of the fencing package: devices, jobs, requests, records, events, effects.
-
-What was fenced: every node's list, newest first, bounded. Invariant (`check`): ids are unique, and it is never too long.
-"""
+"""Events and effects of fencing, and every node's history of it."""
 
 from __future__ import annotations
 
@@ -222,15 +217,12 @@ RequestEffect = Order | CallBack | Began | Ended | SetTimer | Tell
 RunnerEffect = AboutToAct | RunAgent | EndAgent | Finished | SetTimer | Tell
 
 
-# ---- fencing history -------------------------------------------------------------------------------------------------
-
-
 RECORDS_MAX = 500
 """As many as Pacemaker keeps (MAX_STONITH_HISTORY)."""
 
 
 class History:
-    """See the module."""
+    """What was fenced. Invariant (`check`): ids are unique, and there are at most RECORDS_MAX."""
 
     def __init__(self) -> None:
         self._records: dict[str, Record] = {}
@@ -275,7 +267,6 @@ class History:
         return tuple(record.start for record in last.values())
 
     def check(self) -> None:
-        """Assert the invariant."""
         assert len(self._records) <= RECORDS_MAX
         assert all(key == record.id for key, record in self._records.items())
 

@@ -1,27 +1,13 @@
-"""The coordinator's part: a request to fence a node, carried out by devices, levels and nodes in turn.
+"""The coordinator's part of a fencing: a request, carried out by devices, levels and nodes in turn.
 
-One alternative after the other; in one, every step must succeed; each step is tried on one node after the other. A turning on
-after all were turned off may fail: the node is fenced, and its absence shows the failure. Devices that take access are left out
-of that: the target may still be running, and gets its access back when it has joined again (unfencing).
+Alternatives are tried one after the other. Within one, every step must succeed, and each step is tried on one node after the
+other. Turning the target on again may fail: it is fenced, and its absence shows the failure. Devices that take access away don't
+turn it on: the target may still be running, and gets its access back when it has joined again (unfencing).
 
-Where an earlier coordinator has ordered a job against the target, that job is gone on with.
-
-A request of the plan is about a node that is gone. When that takes part again, or is about to, before anything was done to it,
-the job is recalled, and nobody else is asked: to fence it now would take down what has just come up. That is safe, for what waits
-for the fencing is told that there was none, and the plan is made again; if that still wants it (a stop that failed there), it is
-done then. What has begun at a device goes on, and requests of people are never recalled.
-
-Invariants (`check`): one request per target; it has exactly one job on its way; it ends at its deadline at the latest; what is
-recalled has done nothing to its target so far, and nobody but plans has asked for it.
-
-The jobs that nodes were ordered, by whichever coordinator: every node follows the orders and answers in the total order.
-
-A coordinator may be lost while a device works for it, and is often the target itself: a stop failed there. Who coordinates next
-goes on with that job. A second one would take down what has just come up.
-
-A job is against one start of its target's manager. Once the target has started again, it is fenced anew where it has to be.
-
-Invariant (`check`): one job for each fencing, the last; never too many.
+A plan's request is about a node that is gone. If that node returns before anything was done to it, the job is recalled and nobody
+else is asked, for fencing it now would take down what has just come up. This is safe: whatever waits for the fencing is told that
+there was none, and a new plan fences the node if it still must (a stop failed there). What has begun at a device keeps running,
+and an administrator's request is never recalled.
 """
 
 from __future__ import annotations
@@ -30,7 +16,7 @@ from collections.abc import Iterable
 from dataclasses import field
 
 from standfast.base.dataclass import dataclass
-from standfast.base.effects import SetTimer, TimerFired
+from standfast.base.effects import SetTimer
 from standfast.base.fencing_configuration import FenceDevice, FencingConfiguration
 from standfast.base.report import Report, Tell, notice, warning
 from standfast.fencing import fencing_devices
@@ -84,7 +70,11 @@ class _Request:
 
 
 class Requests:
-    """See the module. `configuration` is the present configuration, `ordered` what any coordinator has ordered."""
+    """`configuration` is the present configuration, `ordered` what any coordinator has ordered.
+
+    Invariants (`check`): there is one request per target, with exactly one job under way, and it ends by its deadline. A recalled
+    request has done nothing to its target, and only plans have asked for it.
+    """
 
     def __init__(self, entropy: str) -> None:
         """`entropy` distinguishes the requests of this start from all others."""
@@ -99,7 +89,6 @@ class Requests:
         self._out: list[RequestEffect] = []
 
     def step(self, now_us: int, event: RequestInput) -> tuple[RequestEffect, ...]:
-        """Apply one input; returns the effects in order."""
         self._now_us = max(now_us, self._now_us)
         match event:
             case Want():
@@ -113,8 +102,6 @@ class Requests:
                     self._call_back(request)
             case Confirmed(target):
                 self._confirmed(target)
-            case TimerFired():
-                pass
 
         self._time_passes()
         times = [min(r.deadline_us, r.answer_by_us) for r in self._requests.values()]
@@ -166,9 +153,8 @@ class Requests:
             return
 
         total_ms = sum(self._timeout_ms(step, want) for chain in alternatives for step in chain)
-        most_ms = max(
-            fencing_devices.delay_ms(d.parameters, want.target, 0) + self._delay_max_ms(d) for c in alternatives for d, _ in c
-        )
+        devices = (device for chain in alternatives for device, _ in chain)
+        most_ms = max(fencing_devices.delay_ms(d.parameters, want.target, 0) + self._delay_max_ms(d) for d in devices)
         deadline_us = self._now_us + (total_ms * 12 // 10 + want.delay_ms + most_ms + ANSWER_MARGIN_MS) * 1000
         request = _Request(name, want, [want.who], list(alternatives), deadline_us, may_lapse=want.may_lapse)
         request.was_away = want.target not in self._present
@@ -184,10 +170,9 @@ class Requests:
         if under_way.node not in self._present:
             return False
         for place, chain in enumerate(request.alternatives):
-            step = next(
-                (at for at, (device, action) in enumerate(chain) if (device.id, action) == (job.device, job.action)), None
-            )
-            if step is not None:
+            steps = [(device.id, action) for device, action in chain]
+            if (job.device, job.action) in steps:
+                step = steps.index((job.device, job.action))
                 del request.alternatives[:place]
                 request.id, request.step, request.is_done = under_way.fencing, step, step > 0
                 request.took_access.update(under_way.took_access)
@@ -318,7 +303,7 @@ class Requests:
     def _end(self, request: _Request, *, ok: bool, reason: str = "", lapsed: bool = False) -> None:
         del self._requests[request.want.target]
         if ok:
-            self._out.append(Tell(notice("fencing.done", f"{request.want.target} is fenced ({request.want.action})", "", "")))
+            self._out.append(Tell(notice("fencing.done", f"{request.want.target} is fenced ({request.want.action})")))
         who, delegate = tuple(request.who), request.node if ok else ""
         self._out.append(Ended(request.id, request.want, who, ok, delegate, reason, lapsed=lapsed))
 
@@ -334,7 +319,6 @@ class Requests:
         return max(*base, *mapped, 0)
 
     def check(self) -> None:
-        """Assert the invariants."""
         for target, request in self._requests.items():
             assert target == request.want.target, target
             assert request.job is not None, f"nothing is under way for {target}"
@@ -352,9 +336,6 @@ def no_device(target: str) -> Report:
         "no pcmk_host_list names it, and no fencing level is for it",
         "stonith_admin --list " + target + " shows what there is; when you know that it is down: crm node clearstate " + target,
     )
-
-
-# ---- ordered jobs ----------------------------------------------------------------------------------------------------
 
 
 JOBS_MAX = 256
@@ -382,7 +363,12 @@ def fencing_of(job: str) -> str:
 
 
 class OrderedJobs:
-    """See the module."""
+    """The jobs that any coordinator has ordered: every node follows the orders and answers in the total order.
+
+    A coordinator may be lost while a device works for it, and is often the target itself. Its successor continues that job,
+    because a second one would take down what has just come up. A job is against one start of its target's manager; a target that
+    has started again is fenced anew. Invariant (`check`): each fencing has one job, its last, and there are at most JOBS_MAX.
+    """
 
     def __init__(self) -> None:
         self._jobs: dict[str, Ordered] = {}
@@ -436,6 +422,5 @@ class OrderedJobs:
         return {name: ordered.node for name, ordered in self._jobs.items()}
 
     def check(self) -> None:
-        """Assert the invariant."""
         assert len(self._jobs) <= JOBS_MAX
         assert all(key == ordered.fencing for key, ordered in self._jobs.items())

@@ -1,21 +1,15 @@
-"""Requests to the daemon of a remote host, with its events and effects.
-
-What a cluster node asks the daemon of a remote host, and the answers, as XML (Pacemaker: include/crm/lrmd.h,
-daemons/execd/execd_commands.c).
+"""What a cluster node asks the daemon of a remote host, and the answers, as XML; the daemon's events and effects.
 
 A request bears a number and gets one reply with it. What becomes of an operation is told later, by a notice (`lrmd_notify`).
-
-Inputs and outputs of remote_daemon.py. Clients are cluster nodes, by the number of their connection; callers are commands of
-this host, by theirs.
+Clients are cluster nodes, callers are commands of this host; both go by the number of their connection.
+Pacemaker: include/crm/lrmd.h, daemons/execd/execd_commands.c.
 """
 
 from __future__ import annotations
 
 import re
 from copy import deepcopy
-from typing import Any
 
-from lxml import etree
 from lxml.etree import _Element as Element
 
 from standfast.base.dataclass import dataclass
@@ -23,13 +17,12 @@ from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.operations import Agent, AgentClass, AgentExited, EndAgent, Request, RunAgent
 from standfast.base.report import Tell
 from standfast.executor.executor_effects import LeftOperation, Result, RunUnit, WatchProcess
+from standfast.remote.remote_session import Json, element, number_of
 
-PROTOCOL = "1.1"
 NO_SUCH, INVALID, UNSUPPORTED, IN_PROGRESS = -19, -22, -95, -115  # ENODEV, EINVAL, EOPNOTSUPP, EINPROGRESS
 
 DROPS_REPEATED = 1
 """Option at the registration of a resource: its repeated operations end with the last connection."""
-ONLY_TO_WHO_ASKED = 2
 
 _META = "CRM_meta_"
 _UNFIT_FOR_XML = re.compile(r"[^\t\n\r\x20-\uD7FF\uE000-\uFFFD\U00010000-\U0010FFFF]")
@@ -145,23 +138,6 @@ def result_notice(order: Order, result: Result, output: str, *, is_deleted: bool
         found.append(deepcopy(order.attributes))
     return found
 
-
-def element(tag: str, **attributes: str) -> Element:
-    """An element with these attributes."""
-    made = etree.Element(tag)
-    made.attrib.update(attributes)
-    return made
-
-
-def number_of(text: str | None) -> int:
-    """A number that Pacemaker wrote; 0 for anything else, as its own readers do."""
-    return int(text) if text and text.isascii() and text.isdecimal() and len(text) <= 18 else 0
-
-
-# ---- daemon effects --------------------------------------------------------------------------------------------------
-
-
-Json = dict[str, Any]
 
 # ---- events ---------------------------------------------------------------------------------------------------------
 

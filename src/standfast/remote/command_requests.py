@@ -1,27 +1,10 @@
-"""Commands typed on a remote host, and their talks with the daemons of the cluster.
+"""Commands typed on a remote host: each request of the local API becomes a talk with the daemons of the cluster.
 
-What commands typed on a remote host ask the local API, as a talk with the daemons of the cluster that the host belongs to:
-Pacemaker's, or a Standfast that understands them (tool_sessions.py).
+That cluster is Pacemaker's, or a Standfast that understands its messages (tool_sessions.py). A talk is a generator: it says
+something to a daemon and gets the answer, or pauses, and at its end returns the command's answer.
 
-What only reads is answered from the whole CIB, by the same rules as on a member. Attributes that last until a node leaves belong
-to Pacemaker's `attrd`, which would overwrite them in the CIB.
-
-Owns: these translations. Does not own: the messages themselves, sessions and time.
-
-`crm_resource --cleanup` and `--refresh` on a remote host, as Pacemaker's own command has them done: `attrd` forgets failures,
-the manager of the node deletes the history, and the resource is probed anew.
-
-Talks of this host's commands with the cluster's daemons: their steps, and the questions that most of them begin with.
-
-A talk is a generator: it says something to a daemon and gets the answer, or pauses; at its end it returns the command's answer.
-
-What commands of this host say to the cluster's daemons, through the cluster node that connected last.
-
-A command makes one request of the local API. To answer it takes a talk with one or more of the cluster's
-daemons, each in a session of its own.
-
-Owns: the talks that are under way, and whom each waits for. Does not own: what is said.
-Invariant (`check`): a session belongs to one talk, which waits for one answer or for a moment; there are TALKS_MAX at most.
+What only reads is answered from the whole CIB, by the same rules as on a member. Attributes that last until a node leaves are set
+through Pacemaker's `attrd`, which would otherwise overwrite them in the CIB.
 """
 
 from __future__ import annotations
@@ -40,18 +23,11 @@ from standfast.base.report import Refused, error
 from standfast.cib import xpath
 from standfast.cib.apply_change import query
 from standfast.cib.cib_document import Cib, parse_xml
-from standfast.remote.client_requests import AnswerCaller, Json, element, number_of
-from standfast.remote.tool_sessions import ATTRIBUTES, CIB, NODES
+from standfast.remote.client_requests import AnswerCaller
+from standfast.remote.remote_session import CLIENT, Json, element, number_of
+from standfast.remote.tool_sessions import ATTRIBUTES, CIB, CREATES, MULTIPLE, NODES, SYNC, XPATH
 
-_XPATH, _MULTIPLE, _CREATES = 0x2, 0x4, 0x8  # enum cib_call_options
-_CHANGES = {
-    "create": "cib_create",
-    "modify": "cib_modify",
-    "replace": "cib_replace",
-    "delete": "cib_delete",
-    "erase": "cib_erase",
-    "bump": "cib_bump",
-}
+_CHANGES = {kind: f"cib_{kind}" for kind in ("create", "modify", "replace", "delete", "erase", "bump")}
 LOOKS_MAX = 40
 LOOK_MS = 25
 """How often, and when, it is looked whether the CIB has an attribute that was set: `attrd` writes it by itself."""
@@ -60,24 +36,44 @@ Value = tuple[str, str, str | None]
 """An attribute: its node, its name, its value (None: to be removed)."""
 
 
+@dataclass(frozen=True, slots=True)
+class Say:
+    """Send this to a daemon of the cluster, and wait for its answer; `is_event`: that comes beside the acknowledgement."""
+
+    server: str
+    message: Element
+    is_event: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Pause:
+    """Wait."""
+
+    ms: int
+
+
+Talk = Generator[Say | Pause, Element, Json]
+Part = Generator[Say | Pause, Element, None]
+
+
 def talk(request: Json, status_of: Callable[[Element], Json]) -> Talk:
     """Answer a request of the local API. Raises Refused. `status_of` tells the state of a cluster by its CIB."""
     match request["verb"]:
         case "node.local":
-            name, node_id = yield from own_node()
+            name, node_id = yield from _own_node()
             return {"name": name, "node": node_id}
         case "cib.query":
-            cib = yield from whole_cib()
+            cib = yield from _whole_cib()
             return {"xml": query(cib, str(request.get("scope", "")), str(request.get("xpath", ""))), "version": str(cib.version)}
         case "status":
-            name, _ = yield from own_node()
-            cib = yield from whole_cib()
+            name, _ = yield from _own_node()
+            cib = yield from _whole_cib()
             return {**status_of(cib.root), "local_node": name, "local_state": "remote"}
         case "cib.apply":
             yield from _change(request)
             return {"version": ""}
         case "resource.cleanup":
-            return (yield from clean_up(request))
+            return (yield from _clean_up(request))
     raise _only_on_members(f"a remote node has no answer to {request['verb']}")
 
 
@@ -86,7 +82,7 @@ def _change(request: Json) -> Part:
     operations = request.get("operations", ())
     if request.get("base_version"):
         raise _only_on_members("a remote node cannot make a change that depends on a version of the CIB")
-    cib = yield from whole_cib()
+    cib = yield from _whole_cib()
     values = [value for operation in operations for value in _values(operation, cib)]
     if values:
         yield from _set(values)
@@ -97,8 +93,8 @@ def _change(request: Json) -> Part:
             yield from _apply(operation, cib)
 
 
-def _only_on_members(what: str) -> Refused:
-    report = error("remote.members-only", what, "", "type it on a member of the cluster")
+def _only_on_members(what: str, otherwise: str = "") -> Refused:
+    report = error("remote.members-only", what, "", f"type it on a member of the cluster{otherwise}")
     return Refused(report, exit_code=EXIT_DISCONNECTED)
 
 
@@ -107,13 +103,13 @@ def _apply(operation: Json, cib: Cib) -> Part:
     kind = _CHANGES.get(str(operation.get("kind")))
     if kind is None:
         raise _only_on_members(f"a remote node cannot pass on a change of the kind {operation.get('kind')!r}")
-    options = SYNC | _CREATES * bool(operation.get("allow_create")) | _MULTIPLE * bool(operation.get("multiple"))
-    options |= _XPATH * bool(operation.get("xpath"))
+    options = SYNC | CREATES * bool(operation.get("allow_create")) | MULTIPLE * bool(operation.get("multiple"))
+    options |= XPATH * bool(operation.get("xpath"))
     section = str(operation.get("xpath") or operation.get("scope") or "")
     content = parse_xml(str(operation["xml"]).encode(), "input") if operation.get("xml") else None
     if content is not None:
         _complete_nodes(content, cib)
-    must((yield Say(CIB, cib_command(kind, options, section, content))), "the cluster does not make the change")
+    _must((yield Say(CIB, _cib_command(kind, options, section, content))), "the cluster does not make the change")
 
 
 def _complete_nodes(content: Element, cib: Cib) -> None:
@@ -144,9 +140,9 @@ def _set(values: list[Value]) -> Part:
         about = {"task": "update", "attr_name": name, "attr_host": node, "attr_is_private": "0"}
         if value is not None:
             about["attr_value"] = value
-        yield from tell_attrd(about, f"the cluster does not set the attribute {name}")
+        yield from _tell_attrd(about, f"the cluster does not set the attribute {name}")
     for _ in range(LOOKS_MAX):
-        cib = yield from whole_cib()
+        cib = yield from _whole_cib()
         if all(_value(cib, node, name) == value for node, name, value in values):
             return
         yield Pause(LOOK_MS)
@@ -160,30 +156,27 @@ def _value(cib: Cib, node: str, name: str) -> str | None:
     return None
 
 
-# ---- clean up request ------------------------------------------------------------------------------------------------
-
-
 _KEY = "0:0:0:xxxxxxxx-xrsc-opxx-xcrm-resourcexxxx"
 """In place of a transition: the manager of the node logs it."""
 
 
-def clean_up(request: Json) -> Talk:
-    """Raises Refused."""
-    own, _ = yield from own_node()
-    cib = yield from whole_cib()
+def _clean_up(request: Json) -> Talk:
+    """`crm_resource --cleanup` and `--refresh`, done as Pacemaker's command does: `attrd` forgets failures, the node's manager
+    deletes the history, and the resource is probed anew. Raises Refused."""
+    own, _ = yield from _own_node()
+    cib = yield from _whole_cib()
     members = {node.get("uname") for node in cib.configuration.iterfind("nodes/node") if node.get("type", "member") == "member"}
     cleaned = []
     for node, history in list(_histories(cib, request)):
         if node != own and node not in members:
             what = f"the history of {history.get('id')} on {node} cannot be deleted from here"
-            remedy = "type it on a member of the cluster, or name the node: -N"
-            raise Refused(error("remote.members-only", what, "", remedy), exit_code=EXIT_DISCONNECTED)
+            raise _only_on_members(what, ", or name the node: -N")
         resource = history.get("id", "")
         about = {"task": "clear-failure", "attr_resource": resource, "attr_host": node}
         if request.get("operation"):
             about |= {"attr_clear_operation": str(request["operation"])}
             about |= {"attr_clear_interval": f"{request.get('interval_ms') or 0}ms"}
-        yield from tell_attrd(about, f"the cluster does not forget the failures of {resource}")
+        yield from _tell_attrd(about, f"the cluster does not forget the failures of {resource}")
         yield Say(NODES, _deletion(node, history, None if node == own else node), is_event=True)
         cleaned.append([resource, node])
 
@@ -213,17 +206,11 @@ def _deletion(node: str, history: Element, manager: str | None) -> Element:
     about = {name: history.get(name, "") for name in ("id", "class", "provider", "type") if history.get(name)}
     deletion.append(element("primitive", **about))
     deletion.append(element("attributes", crm_feature_set=FEATURE_SET, CRM_meta_timeout="60000"))
-    request = to_controller("lrm_delete", **({"crm_host_to": manager} if manager else {}))
-    content = element("crm_xml")
-    content.append(deletion)
-    request.append(content)
+    request = _to_controller("lrm_delete", **({"crm_host_to": manager} if manager else {}))
+    etree.SubElement(request, "crm_xml").append(deletion)
     return request
 
 
-# ---- cluster talk ----------------------------------------------------------------------------------------------------
-
-
-SYNC = 0x1000  # enum cib_call_options
 _ERRORS = {
     6: ("there is no such thing", EXIT_NO_SUCH),  # ENXIO
     13: ("permission denied", EXIT_PRIVILEGES),  # EACCES
@@ -234,59 +221,39 @@ _UNDER_WAY = "112"
 """What `attrd` says of a change that it has taken (CRM_EX_INDETERMINATE)."""
 
 
-@dataclass(frozen=True, slots=True)
-class Say:
-    """Send this to a daemon of the cluster, and wait for its answer; `is_event`: that comes beside the acknowledgement."""
-
-    server: str
-    message: Element
-    is_event: bool = False
-
-
-@dataclass(frozen=True, slots=True)
-class Pause:
-    """Wait."""
-
-    ms: int
-
-
-Talk = Generator[Say | Pause, Element, Json]
-Part = Generator[Say | Pause, Element, None]
-
-
-def own_node() -> Generator[Say | Pause, Element, tuple[str, str]]:
+def _own_node() -> Generator[Say | Pause, Element, tuple[str, str]]:
     """This host does not know what the cluster calls it."""
-    node = (yield Say(NODES, to_controller("node-info"), is_event=True)).find("crm_xml/*")
+    node = (yield Say(NODES, _to_controller("node-info"), is_event=True)).find("crm_xml/*")
     name = node.get("uname") if node is not None else None
     if node is None or not name:
         raise Refused(error("remote.no-name", "the cluster does not know this node", "", "crm status on a member"))
     return name, node.get("id", name)
 
 
-def whole_cib() -> Generator[Say | Pause, Element, Cib]:
+def _whole_cib() -> Generator[Say | Pause, Element, Cib]:
     """The document as the cluster has it now."""
-    answer = yield Say(CIB, cib_command("cib_query", SYNC))
-    must(answer, "the CIB cannot be read")
+    answer = yield Say(CIB, _cib_command("cib_query", SYNC))
+    _must(answer, "the CIB cannot be read")
     found = answer.find("cib_calldata/cib")
     if found is None:
         raise Refused(error("remote.no-cib", "the cluster has sent no CIB"))
     return Cib.parse(etree.tostring(found))
 
 
-def tell_attrd(about: dict[str, str], what: str) -> Part:
+def _tell_attrd(about: dict[str, str], what: str) -> Part:
     """Have attributes changed; `what` says it where that is refused."""
     answer = yield Say(ATTRIBUTES, element("attrd", t="attrd", src="standfast", **about))
     if answer.tag == "nack" or answer.get("status", "0") not in ("0", _UNDER_WAY):
         raise Refused(error("remote.refused", what, f"its answer was {answer.get('status') or answer.get('rc')}"))
 
 
-def to_controller(task: str, **about: str) -> Element:
+def _to_controller(task: str, **about: str) -> Element:
     """A request to the manager of a cluster node, without its content."""
     usual = {"t": "crmd", "version": FEATURE_SET, "subt": "request", "reference": f"{task}-standfast"}
     return element("create_request_adv", crm_task=task, crm_sys_to="crmd", crm_sys_from="standfast", **usual, **about)
 
 
-def cib_command(operation: str, options: int, section: str = "", content: Element | None = None) -> Element:
+def _cib_command(operation: str, options: int, section: str = "", content: Element | None = None) -> Element:
     """A request to the daemon that has the CIB; `options` are enum cib_call_options."""
     about = {"cib_op": operation, "cib_callid": "1", "cib_callopt": str(options), "cib_clientname": "standfast"}
     command = element("cib_command", t="cib", **about)
@@ -297,7 +264,7 @@ def cib_command(operation: str, options: int, section: str = "", content: Elemen
     return command
 
 
-def must(answer: Element, what: str) -> None:
+def _must(answer: Element, what: str) -> None:
     """Raises Refused for an answer that says no."""
     text = answer.get("cib_rc", "-22" if answer.tag == "nack" else "0")
     if not text.startswith("-"):
@@ -307,12 +274,8 @@ def must(answer: Element, what: str) -> None:
     raise Refused(error("remote.refused", what, why), exit_code=exit_code)
 
 
-# ---- cluster sessions ------------------------------------------------------------------------------------------------
-
-
 TALKS_MAX = 256
 _PROXIED, _WANTS_RESPONSE = 0x100, 0x200  # enum crm_ipc_flags
-CLIENT = "standfast"
 
 
 @dataclass(frozen=True, slots=True)
@@ -321,6 +284,9 @@ class ToCluster:
 
     client: int
     message: Element
+
+
+_Effects = list[ToCluster | AnswerCaller]
 
 
 @dataclass(slots=True, eq=False)
@@ -340,7 +306,11 @@ class _Talk:
 
 
 class ClusterSessions:
-    """See the module. `token` makes sessions unique among all hosts: a cluster node has all of them in one table."""
+    """The talks that are under way, each with a session for every daemon that it asks. `token` makes sessions unique among all
+    hosts: a cluster node has all of them in one table.
+
+    Invariant (`check`): a session belongs to one talk, which waits for one answer or for a moment; there are at most TALKS_MAX.
+    """
 
     def __init__(self, token: str) -> None:
         self._token = token
@@ -348,9 +318,7 @@ class ClusterSessions:
         self._talks: dict[int, _Talk] = {}
         self._owners: dict[str, _Talk] = {}
 
-    def begin(
-        self, now_us: int, client: int | None, caller: int, request: Json, user: str, talk: Talk
-    ) -> list[ToCluster | AnswerCaller]:
+    def begin(self, now_us: int, client: int | None, caller: int, request: Json, user: str, talk: Talk) -> _Effects:
         """A command asks. `client` is the cluster node to be asked, None without one."""
         if client is None:
             what, why = "this remote node has no connection to its cluster", "no cluster node is connected to it"
@@ -361,7 +329,7 @@ class ClusterSessions:
         begun = self._talks[caller] = _Talk(caller, request, user, client, talk)
         return self._go_on(now_us, begun, None)
 
-    def heard(self, now_us: int, client: int, message: Element) -> list[ToCluster | AnswerCaller]:
+    def heard(self, now_us: int, client: int, message: Element) -> _Effects:
         """A cluster node says something about a session."""
         session, what = message.get("lrmd_ipc_session", ""), message.get("lrmd_ipc_op")
         talk = self._owners.get(session)
@@ -379,12 +347,12 @@ class ClusterSessions:
             return []
         return self._go_on(now_us, talk, content[0])
 
-    def left(self, caller: int) -> list[ToCluster | AnswerCaller]:
+    def left(self, caller: int) -> _Effects:
         """A command waits no longer."""
         talk = self._talks.get(caller)
         return [] if talk is None else list(self._end(talk))
 
-    def lost(self, client: int) -> list[ToCluster | AnswerCaller]:
+    def lost(self, client: int) -> _Effects:
         """A cluster node has gone."""
         talks = [talk for talk in self._talks.values() if talk.client == client]
         return [effect for talk in talks for effect in self._lost(talk, "the cluster node that was asked has disconnected")]
@@ -394,12 +362,12 @@ class ClusterSessions:
         """When a talk goes on by itself."""
         return min((talk.until_us for talk in self._talks.values() if talk.until_us is not None), default=None)
 
-    def timer_fired(self, now_us: int) -> list[ToCluster | AnswerCaller]:
+    def timer_fired(self, now_us: int) -> _Effects:
         """Go on with the talks that waited for this moment."""
         due = [talk for talk in self._talks.values() if talk.until_us is not None and talk.until_us <= now_us]
         return [effect for talk in due for effect in self._go_on(now_us, talk, None)]
 
-    def _go_on(self, now_us: int, talk: _Talk, heard: Element | None) -> list[ToCluster | AnswerCaller]:
+    def _go_on(self, now_us: int, talk: _Talk, heard: Element | None) -> _Effects:
         talk.waits_for = talk.until_us = None
         try:
             wanted = next(talk.talk) if heard is None else talk.talk.send(heard)
@@ -412,8 +380,8 @@ class ClusterSessions:
             return []
         return self._say(talk, wanted)
 
-    def _say(self, talk: _Talk, wanted: Say) -> list[ToCluster | AnswerCaller]:
-        out: list[ToCluster | AnswerCaller] = []
+    def _say(self, talk: _Talk, wanted: Say) -> _Effects:
+        out: _Effects = []
         session = talk.sessions.get(wanted.server)
         self._number += 1
         if session is None:
@@ -428,7 +396,7 @@ class ClusterSessions:
         talk.waits_for = (session, self._number, wanted.is_event)
         return [*out, ToCluster(talk.client, said)]
 
-    def _lost(self, talk: _Talk, why: str) -> list[ToCluster | AnswerCaller]:
+    def _lost(self, talk: _Talk, why: str) -> _Effects:
         what = "the cluster has not answered; whether the request took effect is unknown"
         report = error("remote.cut", what, why, "look with crm status before repeating it")
         return [*self._end(talk), _refuse(talk.caller, talk.request, Refused(report, exit_code=EXIT_DISCONNECTED))]
@@ -442,7 +410,6 @@ class ClusterSessions:
         return [ToCluster(talk.client, end) for end in ends]
 
     def check(self) -> None:
-        """Assert the invariant."""
         assert len(self._talks) <= TALKS_MAX, "too many talks"
         sessions = [session for talk in self._talks.values() for session in talk.sessions.values()]
         assert sorted(sessions) == sorted(self._owners), "a session without its talk"

@@ -1,30 +1,12 @@
-"""The daemon of a remote host, without IO: cluster nodes connect, order operations and hear how they ended.
+"""The daemon of a remote host (`standfast remote`), without IO: runs agents for a cluster, as pacemaker-remoted does.
 
-Any number of clients may be connected: a cluster node, the next one that takes the connection over, another cluster that does so.
-All are equal, and each hears of all results but those ordered for one alone; whoever registered last as such is the way to the
-cluster for the commands of this host.
+Any number of clients may be connected: a cluster node, the next one that takes the connection over, or another cluster. All are
+equal, and each hears of all results except those ordered for one alone. The client that registered last as a provider is the way
+to the cluster for the commands of this host. The cluster makes all decisions.
 
-What the clients have made known outlives them: services run on when a connection is lost, and the next client finds the resources
-that were introduced, and the monitors that repeat. Repeated operations end with the last connection where who introduced the
-resource wanted that, as Pacemaker does.
-
-Owns: the clients, the resources that are known. Does not own: the queue of operations, the talks of commands with the cluster.
-Invariant (`check`): the ways to the cluster are clients; nothing is sent before a client has registered; all limits are kept.
-
-The daemon of a remote host (`standfast remote`): runs agents for a cluster that connects to it, as pacemaker-remoted does.
-
-Owns: who is connected, what each has ordered, commands of this host that speak to the cluster. Does not own: sockets, TLS and
-processes (runtime/), the queue of operations (executor/), any decision: the cluster makes them all.
-
-    client_requests.py     inputs and outputs; XML <-> what a cluster node asks, and the answers
-    remote_daemon.py       RemoteDaemon(...).step(now_us, wall_s, event) -> effects; which operation was ordered by whom
-    command_requests.py    sessions of this host's commands with the cluster's daemons; the steps of a talk with those daemons
-                           what those commands ask, as a talk; the talk that deletes a resource's history
-
-The executor, with who ordered what: results go back with the words that came with the order.
-
-Owns: orders that are not done. Does not own: the queue's rules (executor/executor.py), who is connected.
-Invariant (`check`): an operation that repeats has one order; each order is found by its call's number, and there are ORDERS_MAX.
+What clients have introduced outlives them: services keep running when a connection is lost, and the next client finds the
+resources and their repeated monitors. Those end with the last connection if the resource was introduced that way, as Pacemaker
+does.
 """
 
 from __future__ import annotations
@@ -44,7 +26,7 @@ from standfast.base.operations import Agent, AgentExited, EndAgent, EndNative, O
 from standfast.base.report import Report, Tell, notice, warning
 from standfast.executor import executor_effects as ex
 from standfast.executor.agent_environment import Settings
-from standfast.executor.executor import Executor
+from standfast.executor.executor import LEAVES_AS_IT_IS, Executor
 from standfast.executor.executor_effects import LeftOperation
 from standfast.remote import client_requests as requests
 from standfast.remote import command_requests
@@ -61,14 +43,13 @@ from standfast.remote.client_requests import (
     DaemonInput,
     ForProcesses,
     HangUp,
-    Json,
     Order,
     Stop,
     Terminate,
     ToClient,
 )
 from standfast.remote.command_requests import ClusterSessions, ToCluster
-from standfast.remote.remote_session import MessageReader, records
+from standfast.remote.remote_session import ONLY_TO_WHO_ASKED, PROTOCOL, Json, MessageReader, element, records
 
 CLIENTS_MAX = 64
 RESOURCES_MAX = 8192
@@ -93,7 +74,7 @@ class _Known:
 
 
 class RemoteDaemon:
-    """See the module."""
+    """Invariant (`check`): the ways to the cluster are clients; nothing is sent before a client has registered; limits hold."""
 
     def __init__(self, settings: Settings, token: str, status_of: Callable[[Element], Json], start_state: str = "") -> None:
         """`token` is unique in the world; `status_of` tells the state of a cluster by its CIB; `start_state` is how
@@ -134,7 +115,7 @@ class RemoteDaemon:
                 self._take(self._operations.step(now_us, wall_s, event))
             case TimerFired():
                 self._armed_us = None
-                self._take(self._operations.step(now_us, wall_s, TimerFired()))
+                self._take(self._operations.step(now_us, wall_s, event))
                 self._pass_on(self._sessions.timer_fired(now_us))
             case Terminate():
                 self._terminate()
@@ -205,7 +186,7 @@ class RemoteDaemon:
             self._ways = [*(way for way in self._ways if way != client), client]
         self._tell(notice("remote.connected", f"{known.name} on {known.where} has connected" + " for its cluster" * is_way))
         assert self._began_us is not None
-        more = {"lrmd_clientid": str(client), "lrmd_protocol_version": requests.PROTOCOL, "lrmd_op": "register"}
+        more = {"lrmd_clientid": str(client), "lrmd_protocol_version": PROTOCOL, "lrmd_op": "register"}
         more["uptime"] = str((self._now_us - self._began_us) // 1_000_000)
         if self._start_state:
             more["node_start_state"] = self._start_state
@@ -276,7 +257,7 @@ class RemoteDaemon:
             found = etree.SubElement(answer, "lrmd_rsc", lrmd_rsc_id=resource)
             for request in (order.request for order in repeated if order.request.resource == resource):
                 about = {"lrmd_rsc_interval": str(request.interval_ms), "lrmd_timeout": str(request.timeout_ms)}
-                found.append(requests.element("lrmd_rsc_op", lrmd_rsc_action=request.action, **about))
+                found.append(element("lrmd_rsc_op", lrmd_rsc_action=request.action, **about))
         return answer
 
     def _tell_done(self, asked: Asked, rc: int) -> None:
@@ -316,7 +297,7 @@ class RemoteDaemon:
         self._is_stopping = True
         self._out.append(AcceptNobody())
         if self._ways:
-            request = requests.element("lrmd_ipc_proxy", lrmd_ipc_op="shutdown_req", lrmd_ipc_session="0")
+            request = element("lrmd_ipc_proxy", lrmd_ipc_op="shutdown_req", lrmd_ipc_session="0")
             self._send(self._ways[-1], request, 0, "notify")
         self._end_if_free()
 
@@ -326,15 +307,15 @@ class RemoteDaemon:
 
     # ---- what is sent -------------------------------------------------------------------------------------------------
 
-    def _take(self, effects: list[ForProcesses | Tell | Done]) -> None:
+    def _take(self, effects: _Effects) -> None:
         for effect in effects:
-            if not isinstance(effect, Done):
+            if not isinstance(effect, OrderEnded):
                 self._out.append(effect)
                 continue
             order = effect.order
             is_deleted = order.request.resource not in self._known
             message = requests.result_notice(order, effect.result, effect.output, is_deleted=is_deleted)
-            if not order.options & requests.ONLY_TO_WHO_ASKED:
+            if not order.options & ONLY_TO_WHO_ASKED:
                 self._tell_all(message)
             elif order.client in self._clients:
                 self._send(order.client, message, 0, "notify")
@@ -366,7 +347,6 @@ class RemoteDaemon:
             self._out.append(SetTimer(self._armed_us))
 
     def check(self) -> None:
-        """Assert the invariant."""
         self._operations.check()
         self._sessions.check()
         assert all(way in self._clients for way in self._ways), "a way to the cluster that is not connected"
@@ -374,20 +354,16 @@ class RemoteDaemon:
         assert len(self._known) <= RESOURCES_MAX, "too many resources"
 
 
-# ---- ordered operations ----------------------------------------------------------------------------------------------
-
-
 PARALLEL_MAX = 64
 """The cluster decides how much runs at a time. This many at once are a fault of its own."""
 ORDERS_MAX = 10_000
-_LEAVES_REPEATED = frozenset({"monitor", "status", "notify"})
 
 Repeated = tuple[str, str, int]
 """Resource, action, interval."""
 
 
 @dataclass(frozen=True, slots=True)
-class Done:
+class OrderEnded:
     """How an order ended; that of a repeated operation goes on unless it was cancelled. `output` is what the agent printed."""
 
     order: Order
@@ -395,8 +371,15 @@ class Done:
     output: str
 
 
+_Effects = list[ForProcesses | Tell | OrderEnded]
+
+
 class OrderedOperations:
-    """See the module. `step` returns what is to be done, and what is over."""
+    """The executor, with who ordered what: results go back with the words that came with the order.
+
+    Invariant (`check`): a repeated operation has one order; each order is found by its call's number; there are at most
+    ORDERS_MAX.
+    """
 
     def __init__(self, settings: Settings) -> None:
         self.timer_us: int | None = None
@@ -406,34 +389,33 @@ class OrderedOperations:
         self._resources: dict[int, str] = {}
         """What each run of an agent is for."""
 
-    def order(self, now_us: int, wall_s: int, order: Order) -> list[ForProcesses | Tell | Done]:
+    def order(self, now_us: int, wall_s: int, order: Order) -> _Effects:
         """Run an operation. What its resource repeats until then ends, unless this changes nothing there."""
         request = order.request
-        out: list[ForProcesses | Tell | Done] = []
+        out: _Effects = []
         if request.interval_ms:
             key = (request.resource, request.action, request.interval_ms)
             if (former := self._repeated.get(key)) is not None:  # the order is another one, the operation goes on
                 del self._orders[former]
             self._repeated[key] = order.call_id
-        elif request.action not in _LEAVES_REPEATED:
+        elif request.action not in LEAVES_AS_IT_IS:
             out += self.cancel_all(now_us, wall_s, request.resource)
         self._orders[order.call_id] = order
         return out + self.step(now_us, wall_s, request)
 
-    def cancel(self, now_us: int, wall_s: int, key: Repeated) -> list[ForProcesses | Tell | Done] | None:
+    def cancel(self, now_us: int, wall_s: int, key: Repeated) -> _Effects | None:
         """Repeat an operation no longer; None when it was not repeated."""
         call_id = self._repeated.get(key)
         return None if call_id is None else self.step(now_us, wall_s, ex.CancelRecurring(*key, str(call_id)))
 
-    def cancel_all(self, now_us: int, wall_s: int, resource: str) -> list[ForProcesses | Tell | Done]:
+    def cancel_all(self, now_us: int, wall_s: int, resource: str) -> _Effects:
         """Repeat nothing of a resource any longer."""
-        out: list[ForProcesses | Tell | Done] = []
+        out: _Effects = []
         for key in [key for key in self._repeated if key[0] == resource]:
             out += self.cancel(now_us, wall_s, key) or ()
         return out
 
     def repeated(self) -> tuple[Order, ...]:
-        """What is repeated now."""
         return tuple(self._orders[call_id] for call_id in self._repeated.values())
 
     def is_busy(self, resource: str) -> bool:
@@ -442,11 +424,9 @@ class OrderedOperations:
 
     @property
     def is_full(self) -> bool:
-        """Whether nothing more can be ordered now."""
         return len(self._orders) >= ORDERS_MAX
 
-    def step(self, now_us: int, wall_s: int, event: ex.ExecutorInput) -> list[ForProcesses | Tell | Done]:
-        """Apply one input of the executor."""
+    def step(self, now_us: int, wall_s: int, event: ex.ExecutorInput) -> _Effects:
         ended, printed = "", ""
         if isinstance(event, AgentExited):
             ended = self._resources.pop(event.run, "")
@@ -454,22 +434,19 @@ class OrderedOperations:
         elif isinstance(event, TimerFired):
             self.timer_us = None
 
-        out: list[ForProcesses | Tell | Done] = []
+        out: _Effects = []
         for effect in self._executor.step(now_us, wall_s, event):
             match effect:
                 case ex.Result() as result:
                     if (order := self._ended(result)) is not None:
                         is_its_own = result.request.resource == ended and result.status is not OpStatus.CANCELLED
-                        out.append(Done(order, result, printed if is_its_own else ""))
+                        out.append(OrderEnded(order, result, printed if is_its_own else ""))
                 case SetTimer(at_us):
                     self.timer_us = at_us
-                case Tell():
+                case RunAgent():
+                    self._resources[effect.run] = effect.resource
                     out.append(effect)
-                case RunAgent() | ex.RunUnit():
-                    if isinstance(effect, RunAgent):
-                        self._resources[effect.run] = effect.resource
-                    out.append(effect)
-                case ex.WatchProcess() | EndAgent():
+                case Tell() | ex.RunUnit() | ex.WatchProcess() | EndAgent():
                     out.append(effect)
                 case RunNative() | EndNative():
                     raise AssertionError("no agent is a part of this daemon")
@@ -488,7 +465,6 @@ class OrderedOperations:
         return order
 
     def check(self) -> None:
-        """Assert the invariant."""
         self._executor.check()
         repeated = {call_id for call_id, order in self._orders.items() if order.request.interval_ms}
         assert set(self._repeated.values()) == repeated, "a repeated operation without its order"

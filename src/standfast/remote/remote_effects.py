@@ -13,7 +13,8 @@ from standfast.base.operations import (
 )
 from standfast.base.report import Tell
 from standfast.executor.executor_effects import CancelRecurring, Result
-from standfast.remote.tool_sessions import AskManager, Json
+from standfast.remote.remote_session import Json
+from standfast.remote.tool_sessions import AskManager
 
 # ---- events ---------------------------------------------------------------------------------------------------------
 

@@ -6,19 +6,6 @@ disconnects. While it is up, this node runs a queue of operations for the remote
     start: OPENING a line -> registering (remote_session.py) -> up -> (the controller says Serve) orders are taken
       ^                |                                       |
       +-- 1 s pause ---+-- out of time: the start has failed    +-- the line breaks: told as a failed monitor, a stop follows
-
-Owns: when a connection is tried again or given up. Does not own: who connects (scheduler/), bytes and time.
-Invariant (`check`): a line belongs to one connection; a connection without a line takes no orders.
-
-What is done on one remote node while this node has the connection to it: the executor's queue, run by the host's daemon.
-
-Owns: which operations were ordered and not answered. Does not own: the queue's rules (executor/executor.py), the connection.
-Invariant: every operation of a plan is answered once, by its result or, when the connection is lost, as cancelled.
-
-Hosts whose connection could not start on this node: they are looked for, so that a host that was away comes back by itself.
-
-A failed start bans a connection from the node for good, and a host that reboots is away for longer than any start takes. Here
-it is tried every few seconds whether its daemon answers again; if so, the failure is forgotten.
 """
 
 from __future__ import annotations
@@ -30,7 +17,7 @@ from standfast.base.agent_names import NO_CONNECTION
 from standfast.base.dataclass import dataclass
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S
-from standfast.base.operations import Agent, AgentClass, EndNative, NativeChanged, NativeDone, OpStatus, Rc, Request, RunNative
+from standfast.base.operations import EndNative, NativeChanged, NativeDone, OpStatus, Rc, Request, RunNative
 from standfast.base.report import Tell, warning
 from standfast.executor import executor_effects as ex
 from standfast.executor.agent_environment import Settings
@@ -53,12 +40,17 @@ all the time."""
 STOOD_STILL_US = US_PER_S
 """A timer that fires so late: this host was frozen, and another one may have the connection that it was still trying to make. It
 goes on after TAKEN_US, in which the cluster can stop it."""
+LOOK_AGAIN_US = 5 * US_PER_S
+TRY_US = 10 * US_PER_S
+"""How long one attempt to connect may take."""
+
+
 NO_KEY = "0:0:0:00000000-0000-0000-0000-000000000000"
 """The transition key of what no plan has ordered."""
 
 
 @dataclass(slots=True, eq=False)
-class Connection:
+class _Connection:
     """One connection, from its start to its stop. `line` is 0 while there is none; `start` is the operation that waits for it."""
 
     request: Request
@@ -95,14 +87,29 @@ class Connection:
         return self.session is not None and self.session.is_ready
 
 
+@dataclass(slots=True, eq=False)
+class _AwaitedHost:
+    """A host whose connection could not start on this node.
+
+    A failed start bans a connection from the node for good, and a reboot takes longer than any start. So the host's daemon is
+    tried every few seconds, and the failure is forgotten when it answers. `line` is that of the attempt under way, 0 between
+    attempts; `next_us` is when the next one begins, or this one ends.
+    """
+
+    server: str
+    port: int
+    next_us: int
+    line: int = 0
+
+
 class RemoteNodes:
-    """See the module. `step` takes one input and gives the effects, in order."""
+    """Invariant (`check`): a line belongs to one connection, and a connection without a line takes no orders."""
 
     def __init__(self, was_fenced: Callable[[str], bool]) -> None:
         """`was_fenced`: whether the host of a connection was fenced, and nobody has heard of it since."""
         self._was_fenced = was_fenced
-        self._connections: dict[str, Connection] = {}
-        self._awaited = AwaitedHosts()
+        self._connections: dict[str, _Connection] = {}
+        self._awaited: dict[str, _AwaitedHost] = {}
         self._questions: dict[int, str] = {}
         """Requests for commands on remote hosts, by number, and the connection of each."""
         self._last_question = 0
@@ -115,7 +122,6 @@ class RemoteNodes:
         self._out: list[fx.RemoteEffect] = []
 
     def step(self, now_us: int, wall_s: int, event: fx.RemoteInput) -> tuple[fx.RemoteEffect, ...]:
-        """Apply one input."""
         self._now_us, self._wall_s = max(now_us, self._now_us), wall_s
         match event:
             case RunNative(run, request):
@@ -142,7 +148,7 @@ class RemoteNodes:
                 if connection is not None:
                     self._reply(connection, connection.tools.answered(number, reply))
             case fx.GiveUp(name):
-                self._close_line(self._awaited.remove(name))
+                self._stop_looking(name)
 
         for connection in self._connections.values():
             self._write(connection)
@@ -157,10 +163,9 @@ class RemoteNodes:
     @property
     def awaited(self) -> tuple[str, ...]:
         """Connections that could not start here, and whose hosts are looked for."""
-        return self._awaited.names
+        return tuple(self._awaited)
 
     def check(self) -> None:
-        """Assert the invariant."""
         lines = [connection.line for connection in self._connections.values() if connection.line]
         assert len(set(lines)) == len(lines), "two connections share a line"
         for connection in self._connections.values():
@@ -199,20 +204,20 @@ class RemoteNodes:
             return
         if former is not None:
             self._disconnect(former)
-        self._close_line(self._awaited.remove(request.resource))
+        self._stop_looking(request.resource)
         given = dict(request.parameters)
         server = given.get("server") or given.get("addr") or request.resource
         port = given.get("port", "")
         last_try_us = min(LAST_TRY_US, request.timeout_ms * US_PER_MS // 4)
         patience_us = request.timeout_ms * US_PER_MS - last_try_us
         give_up_us = self._now_us + (min(patience_us, FENCED_US) if self._was_fenced(request.resource) else patience_us)
-        connection = Connection(request, server, int(port) if port.isdecimal() else PORT, run, give_up_us)
+        connection = _Connection(request, server, int(port) if port.isdecimal() else PORT, run, give_up_us)
         self._connections[request.resource] = connection
         connection.next_us = self._taken_until_us.pop(request.resource, 0)
         if connection.next_us <= self._now_us:
             self._open(connection)
 
-    def _monitor(self, run: int, request: Request, connection: Connection | None) -> None:
+    def _monitor(self, run: int, request: Request, connection: _Connection | None) -> None:
         if connection is None or (connection.start is not None and not connection.trouble):
             self._done(run, Rc.NOT_RUNNING)
         elif connection.session is None or not connection.is_up:
@@ -222,7 +227,7 @@ class RemoteNodes:
             connection.polls.append(run)
             connection.session.poke()
 
-    def _stop(self, connection: Connection | None) -> None:
+    def _stop(self, connection: _Connection | None) -> None:
         """After an orderly end anything may be done to the host: what the cluster knows of it does not hold at the next start.
         Not so where another node has taken over."""
         if connection is None:
@@ -250,7 +255,7 @@ class RemoteNodes:
         self._out.append(fx.OpenLine(self._last_line, server, port, only_looks))
         return self._last_line
 
-    def _open(self, connection: Connection) -> None:
+    def _open(self, connection: _Connection) -> None:
         connection.line = self._new_line(connection.server, connection.port)
         connection.next_us = min(self._now_us + TRY_US, connection.give_up_us)
 
@@ -258,12 +263,12 @@ class RemoteNodes:
         if line:
             self._out.append(fx.CloseLine(line))
 
-    def _write(self, connection: Connection) -> None:
+    def _write(self, connection: _Connection) -> None:
         records = connection.session.outgoing() if connection.session is not None else ()
         if records:
             self._out.append(fx.WriteLine(connection.line, records))
 
-    def _cut(self, connection: Connection, why: str) -> None:
+    def _cut(self, connection: _Connection, why: str) -> None:
         """There is no connection any more, and nobody knows what becomes of the operations behind it."""
         self._write(connection)
         self._close_line(connection.line)
@@ -272,7 +277,7 @@ class RemoteNodes:
         connection.line, connection.session, connection.queue = 0, None, None
         connection.tools = ToolSessions(connection.name)
 
-    def _disconnect(self, connection: Connection) -> None:
+    def _disconnect(self, connection: _Connection) -> None:
         self._cut(connection, "the connection was ended")
         del self._connections[connection.name]
 
@@ -291,7 +296,7 @@ class RemoteNodes:
             case fx.LineClosed(_, reason, is_final):
                 self._lost(connection, reason, is_final=is_final)
 
-    def _session_said(self, connection: Connection, said: remote_session.Event) -> None:
+    def _session_said(self, connection: _Connection, said: remote_session.Event) -> None:
         match said:
             case remote_session.Ready(is_new):
                 run, connection.start = connection.start, None
@@ -316,7 +321,7 @@ class RemoteNodes:
                 self._last_question += 1
                 self._reply(connection, connection.tools.heard(self._last_question, said))
 
-    def _reply(self, connection: Connection, said: Iterable[AskManager | Reply | Unknown]) -> None:
+    def _reply(self, connection: _Connection, said: Iterable[AskManager | Reply | Unknown]) -> None:
         """To commands on the host, or for them to the manager."""
         for one in said:
             if isinstance(one, AskManager):
@@ -327,7 +332,7 @@ class RemoteNodes:
             elif connection.session is not None:
                 connection.session.tell_tool(one.session, one.message, one.reply_to)
 
-    def _lost(self, connection: Connection, reason: str, *, is_final: bool = False) -> None:
+    def _lost(self, connection: _Connection, reason: str, *, is_final: bool = False) -> None:
         """One that was up has failed; one that does not come about is tried again as long as there is time. What is final is said
         twice before it is believed, for a daemon that ends hangs up as on another key; only a person can mend it."""
         was_up, former = connection.is_up, connection.trouble
@@ -341,11 +346,11 @@ class RemoteNodes:
             assert run is not None, connection
             self._done(run, Rc.INVALID_PARAM if is_final else Rc.UNKNOWN_ERROR, connection.trouble)
             if not is_final:
-                self._awaited.add(self._now_us, connection.name, connection.server, connection.port)
+                self._awaited[connection.name] = _AwaitedHost(connection.server, connection.port, self._now_us + LOOK_AGAIN_US)
         else:
             connection.next_us = self._now_us + AGAIN_US
 
-    def _tell_lost(self, connection: Connection) -> None:
+    def _tell_lost(self, connection: _Connection) -> None:
         """By the monitor that runs or repeats; where none is configured, by one of our own."""
         what = f"the connection to the remote node {connection.name} is lost"
         self._out.append(Tell(warning("remote.lost", what, connection.trouble)))
@@ -359,32 +364,37 @@ class RemoteNodes:
             self._out.append(Request(own.resource, own.agent, "monitor", 0, own.timeout_ms, (), (), NO_KEY, native=True))
 
     def _awaited_said(self, event: fx.FromLine) -> None:
-        host = self._awaited.of_line(event.line)
-        if host is None:
-            return  # it was closed here meanwhile
-        self._awaited.ended(self._now_us, host)  # again and again, for this node may have no view now that could hear of it
-        if isinstance(event, fx.LineOpened):
-            self._out.append(fx.HostIsBack(host.name, f"{host.server} answers again"))
+        for name, host in self._awaited.items():
+            if host.line == event.line:
+                # The host is tried again even if it answers: this node may have no view now that could hear of it.
+                host.line, host.next_us = 0, self._now_us + LOOK_AGAIN_US
+                if isinstance(event, fx.LineOpened):
+                    self._out.append(fx.HostIsBack(name, f"{host.server} answers again"))
+
+    def _stop_looking(self, name: str) -> None:
+        if (host := self._awaited.pop(name, None)) is not None:
+            self._close_line(host.line)
 
     # ---- behind the connection -------------------------------------------------------------------------------------
 
-    def _serve(self, connection: Connection | None, first_call_id: int) -> None:
+    def _serve(self, connection: _Connection | None, first_call_id: int) -> None:
         if connection is None or connection.session is None or not connection.is_up:
             return
         connection.is_new = False
         if connection.queue is None:  # else it was told again, and what is under way goes on
             connection.queue = RemoteQueue(connection.name, connection.session, first_call_id)
 
-    def _order(self, connection: Connection | None, node: str, order: fx.Order) -> None:
+    def _order(self, connection: _Connection | None, node: str, order: fx.Order) -> None:
         queue = connection.queue if connection is not None else None
         if isinstance(order, fx.ForgetHistory):
             self._out += queue.forget(self._now_us, self._wall_s, order.resource) if queue is not None else ()
         elif queue is not None:
             self._out += queue.step(self._now_us, self._wall_s, order)
         else:
-            self._out.append(fx.Ended(node, unknown(_request(order), self._wall_s, f"this node has no connection to {node}")))
+            request = order if isinstance(order, Request) else order.as_request()
+            self._out.append(fx.Ended(node, _unknown(request, self._wall_s, f"this node has no connection to {node}")))
 
-    def _feed(self, connection: Connection, event: ex.ExecutorInput) -> None:
+    def _feed(self, connection: _Connection, event: ex.ExecutorInput) -> None:
         if connection.queue is not None:
             self._out += connection.queue.step(self._now_us, self._wall_s, event)
 
@@ -404,33 +414,22 @@ class RemoteNodes:
             timer_us = connection.queue.timer_us if connection.queue is not None else None
             if timer_us is not None and timer_us <= self._now_us:
                 self._feed(connection, TimerFired())
-        for host in self._awaited.due(self._now_us):
+        for host in (host for host in self._awaited.values() if host.next_us <= self._now_us):
             if host.line:
                 self._close_line(host.line)
-                self._awaited.ended(self._now_us, host)
+                host.line, host.next_us = 0, self._now_us + LOOK_AGAIN_US
             else:
-                self._awaited.begun(self._now_us, host, self._new_line(host.server, host.port, only_looks=True))
+                host.line, host.next_us = self._new_line(host.server, host.port, only_looks=True), self._now_us + TRY_US
 
     def _arm(self) -> None:
         """Keep the one timer at the next moment at which something has to be done without another input."""
         times = [connection.next_us for connection in self._connections.values() if connection.start is not None]
         times += [each.queue.timer_us for each in self._connections.values() if each.queue and each.queue.timer_us is not None]
-        awaited_us = self._awaited.next_us()
-        nearest_us = min([*times, *([awaited_us] if awaited_us is not None else [])], default=None)
+        times += [host.next_us for host in self._awaited.values()]
+        nearest_us = min(times, default=None)
         if nearest_us is not None and nearest_us != self._armed_us:
             self._armed_us = nearest_us
             self._out.append(SetTimer(nearest_us, "remote"))
-
-
-def _request(order: Request | ex.CancelRecurring) -> Request:
-    """What an order is about, for the answer that nothing was done."""
-    if isinstance(order, Request):
-        return order
-    nobody = Agent(AgentClass.OCF, "", "")
-    return Request(order.resource, nobody, order.action, order.interval_ms, 0, (), (), order.transition_key)
-
-
-# ---- remote queue ----------------------------------------------------------------------------------------------------
 
 
 PARALLEL_MAX = 16
@@ -440,7 +439,8 @@ Less than `cluster-delay`, after which the coordinator waits no longer."""
 
 
 class RemoteQueue:
-    """See the module. `step` orders what is due through the session, and returns what is over."""
+    """The executor's queue for one remote node, run by the host's daemon. `step` orders what is due and returns what is over.
+    Invariant: every operation of a plan is answered once, by its result or, if the connection is lost, as cancelled."""
 
     def __init__(self, node: str, session: RemoteSession, first_call_id: int) -> None:
         """`first_call_id` is above every one in the node's history."""
@@ -452,7 +452,6 @@ class RemoteQueue:
         self._repeated: dict[tuple[str, str, int], None] = {}
 
     def step(self, now_us: int, wall_s: int, event: ex.ExecutorInput) -> tuple[Ended | Tell, ...]:
-        """Apply one input of the queue."""
         if isinstance(event, Request):
             event = replace(event, native=True)  # whoever is asked to run it, it is no process of this host
             self._open[event.transition_key] = event
@@ -466,7 +465,7 @@ class RemoteQueue:
             match effect:
                 case RunNative(run, request):
                     self._session.execute(run, request)
-                case ex.Result() as result:
+                case Result() as result:
                     self._open.pop(result.request.transition_key, None)
                     out.append(Ended(self._node, result))
                 case SetTimer(at_us):
@@ -489,69 +488,9 @@ class RemoteQueue:
 
     def abandon(self, wall_s: int, why: str) -> tuple[Ended, ...]:
         """The connection is gone, and nobody knows what has become of what was under way."""
-        return tuple(Ended(self._node, unknown(request, wall_s, why)) for request in self._open.values())
+        return tuple(Ended(self._node, _unknown(request, wall_s, why)) for request in self._open.values())
 
 
-def unknown(request: Request, wall_s: int, why: str) -> Result:
+def _unknown(request: Request, wall_s: int, why: str) -> Result:
     """The result of an operation that was not carried out, or whose end nobody saw: it counts as no failure."""
     return Result(request, 0, OpStatus.CANCELLED, Rc.UNKNOWN_ERROR, why, wall_s, wall_s, 0, 0)
-
-
-# ---- awaited hosts ---------------------------------------------------------------------------------------------------
-
-
-LOOK_AGAIN_US = 5 * US_PER_S
-TRY_US = 10 * US_PER_S
-"""How long one attempt to connect may take."""
-
-
-@dataclass(slots=True, eq=False)
-class AwaitedHost:
-    """One host. `line` is that of the attempt under way, 0 between attempts; `next_us` is when the next begins, or this ends."""
-
-    name: str
-    server: str
-    port: int
-    next_us: int
-    line: int = 0
-
-
-class AwaitedHosts:
-    """See the module. Invariant: a line belongs to one host."""
-
-    def __init__(self) -> None:
-        self._hosts: dict[str, AwaitedHost] = {}
-
-    @property
-    def names(self) -> tuple[str, ...]:
-        """Their connection resources."""
-        return tuple(self._hosts)
-
-    def add(self, now_us: int, name: str, server: str, port: int) -> None:
-        """The connection could not start."""
-        self._hosts[name] = AwaitedHost(name, server, port, now_us + LOOK_AGAIN_US)
-
-    def remove(self, name: str) -> int:
-        """It is not to be looked for any longer; returns the line that is to be closed, 0 for none."""
-        host = self._hosts.pop(name, None)
-        return 0 if host is None else host.line
-
-    def of_line(self, line: int) -> AwaitedHost | None:
-        """Whose attempt that is."""
-        return next((host for host in self._hosts.values() if host.line == line), None) if line else None
-
-    def ended(self, now_us: int, host: AwaitedHost) -> None:
-        """This attempt is over."""
-        host.line, host.next_us = 0, now_us + LOOK_AGAIN_US
-
-    def due(self, now_us: int) -> tuple[AwaitedHost, ...]:
-        """Those whose next attempt begins now, or whose present one has taken too long."""
-        return tuple(host for host in self._hosts.values() if host.next_us <= now_us)
-
-    def begun(self, now_us: int, host: AwaitedHost, line: int) -> None:
-        """An attempt is under way."""
-        host.line, host.next_us = line, now_us + TRY_US
-
-    def next_us(self) -> int | None:
-        """When `due` has something."""
-        return min((host.next_us for host in self._hosts.values()), default=None)

@@ -1,32 +1,17 @@
-"""One connection to a host's pacemaker-remoted, and its messages.
+"""One connection to a host's pacemaker-remoted, without IO: its messages, its states and its wire format.
 
-One connection to a host's pacemaker-remoted, from the registration to its end, without IO.
+The messages are the calls of Pacemaker's executor (include/crm/lrmd.h). An operation is ordered once for each run, even a
+repeated monitor: queue and repetition are ours (executor/), so nothing is left at the host when the connection is lost.
 
-    opened -> REGISTERING -> LOOKING (is it the daemon that the cluster knows?) -> READY
-
-The daemon keeps what it was told of resources until it ends. So a mark that each connection leaves there tells the next one that
-neither the daemon nor its host was started again since, and that what the cluster knows of the host still holds. An orderly end
-takes the mark away: whoever stops a connection may do anything to the host.
-
-Owns: the numbers of messages, what is waited for. Does not own: bytes on their way, time, what follows.
-Invariant (`check`): every run that was ordered and has not ended is in `_runs`; nothing is ordered before READY.
-
-What is said to pacemaker-remoted and what it answers, as values: the calls of Pacemaker's executor (include/crm/lrmd.h), which
-the same daemon offers on every cluster node of Pacemaker.
-
-An operation is ordered once for each run, also of a repeated monitor: the queue and the repeating are ours (executor/), and
-nothing is left at the host when the connection is lost.
-
-How messages travel to and from pacemaker-remoted: a header of 40 bytes, then XML with a closing zero byte (Pacemaker:
-lib/common/remote.c, struct remote_header_v0).
-
-Numbers are in the sender's byte order; its first word tells which.
+On the wire a message is a header of 40 bytes, then XML with a closing zero byte (lib/common/remote.c, struct remote_header_v0).
+Numbers are in the sender's byte order, which the first word tells.
 """
 
 from __future__ import annotations
 
 import struct
 from enum import Enum, auto
+from typing import Any
 
 from lxml import etree
 from lxml.etree import _Element as Element
@@ -40,7 +25,9 @@ PROTOCOL = "1.1"
 """From 1.2 on the host asks its cluster for schema files."""
 CLIENT = "standfast"
 
-_ONLY_TO_WHO_ASKED = 2
+Json = dict[str, Any]
+
+ONLY_TO_WHO_ASKED = 2
 _STATUSES = {int(status): status for status in OpStatus}
 
 
@@ -82,26 +69,11 @@ def register(number: int) -> Element:
     return _request("lrmd_command", number, {"t": "lrmd", **attributes, "lrmd_is_ipc_provider": "true"})
 
 
-def poke(number: int) -> Element:
-    """Nothing but a question that is answered at once."""
-    return _call("lrmd_rsc_poke", number)
-
-
-def ask_about(number: int, resource: str) -> Element:
-    """Whether the daemon knows a resource: it does until it ends, or until `forget`."""
-    return _call("lrmd_rsc_info", number, {"lrmd_rsc_id": resource})
-
-
 def introduce(number: int, resource: str, agent: tuple[str, str, str]) -> Element:
     """Make a resource known, with its agent's class, provider and type. Again is harmless."""
     kind, provider, name = agent
     about = {"lrmd_rsc_id": resource, "lrmd_class": kind, "lrmd_type": name}
     return _call("lrmd_rsc_register", number, {**about, "lrmd_provider": provider} if provider else about)
-
-
-def forget(number: int, resource: str) -> Element:
-    """The opposite of `introduce`."""
-    return _call("lrmd_rsc_unregister", number, {"lrmd_rsc_id": resource})
 
 
 def execute(number: int, run: int, request: Request) -> Element:
@@ -114,30 +86,11 @@ def execute(number: int, run: int, request: Request) -> Element:
         "lrmd_timeout": str(request.timeout_ms),
         "lrmd_rsc_start_delay": "0",
     }
-    message = _call("lrmd_rsc_exec", number, about, options=_ONLY_TO_WHO_ASKED)
+    message = _call("lrmd_rsc_exec", number, about, options=ONLY_TO_WHO_ASKED)
     meta = {f"CRM_meta_{name}": value for name, value in request.meta}
     values = {"crm_feature_set": FEATURE_SET, **dict(request.parameters), **meta}
-    message[0][0].append(_element("attributes", values))
+    message[0][0].append(element("attributes", **values))
     return message
-
-
-def tell_tool(number: int, session: str, message: Element, *, reply_to: int | None = None) -> Element:
-    """An answer for a command on the host: to its request `reply_to`, or (None) without having been asked."""
-    kind = {"lrmd_ipc_op": "event"} if reply_to is None else {"lrmd_ipc_op": "response", "lrmd_ipc_msg_id": str(reply_to)}
-    proxy = _request("lrmd_ipc_proxy", number, {"lrmd_op": "ipc_fwd", **kind, "lrmd_ipc_session": session})
-    etree.SubElement(proxy, "lrmd_ipc_msg").append(message)
-    return proxy
-
-
-def end_tool(number: int, session: str) -> Element:
-    """Hang up on a command."""
-    return _request("lrmd_ipc_proxy", number, {"lrmd_op": "ipc_fwd", "lrmd_ipc_op": "destroy", "lrmd_ipc_session": session})
-
-
-def answer_shutdown(number: int, *, accepted: bool) -> Element:
-    """To a host that is being stopped: it waits until the cluster disconnects, or ends at once."""
-    word = "shutdown_ack" if accepted else "shutdown_nack"
-    return _request("lrmd_ipc_proxy", number, {"lrmd_op": "ipc_fwd", "lrmd_ipc_op": word, "lrmd_ipc_session": "0"})
 
 
 def meaning(message: Element) -> Message | None:
@@ -172,21 +125,26 @@ def _of_tool(message: Element) -> ToolSaid:
     )
 
 
-def _request(tag: str, number: int, attributes: dict[str, str]) -> Element:
-    return _element(tag, {**attributes, "lrmd_remote_msg_id": str(number), "lrmd_remote_msg_type": "request"})
-
-
-def _element(tag: str, attributes: dict[str, str]) -> Element:
+def element(tag: str, /, **attributes: str) -> Element:
     made = etree.Element(tag)
     made.attrib.update(attributes)
     return made
+
+
+def number_of(text: str | None) -> int:
+    """A number that Pacemaker wrote; 0 for anything else, as its own readers do."""
+    return int(text) if text and text.isascii() and text.isdecimal() and len(text) <= 18 else 0
+
+
+def _request(tag: str, number: int, attributes: dict[str, str]) -> Element:
+    return element(tag, **attributes, lrmd_remote_msg_id=str(number), lrmd_remote_msg_type="request")
 
 
 def _call(operation: str, number: int, resource: dict[str, str] | None = None, *, options: int = 0) -> Element:
     attributes = {"t": "lrmd", "lrmd_op": operation, "lrmd_timeout": "0", "lrmd_callopt": str(options)}
     message = _request("lrmd_command", number, attributes)
     about = {"lrmd_origin": CLIENT, **(resource or {})}
-    etree.SubElement(message, "lrmd_calldata").append(_element("lrmd_rsc", about))
+    etree.SubElement(message, "lrmd_calldata").append(element("lrmd_rsc", **about))
     return message
 
 
@@ -197,17 +155,14 @@ def _number(message: Element, name: str, default: int = 0) -> int:
     return int(text) if digits.isascii() and digits.isdecimal() and len(digits) <= 18 else default
 
 
-# ---- remote session --------------------------------------------------------------------------------------------------
-
-
 MARK = "standfast-known-host"
 """The resource that stands for the history of a host: it is never run."""
 _MARK_AGENT = ("ocf", "pacemaker", "Dummy")
 WAITING_MAX = 10_000
 
 
-class State(Enum):
-    """See the module."""
+class _Handshake(Enum):
+    """LOOKING: is it the daemon that the cluster knows?"""
 
     REGISTERING = auto()
     LOOKING = auto()
@@ -237,11 +192,17 @@ Event = Ready | Poked | NativeDone | ClientCame | ToolSaid | Unusable
 
 
 class RemoteSession:
-    """See the module. What is to be sent is taken by `outgoing`: each part is a TLS record."""
+    """From the registration to the end. What is to be sent is taken by `outgoing`: each part is a TLS record.
+
+    The daemon remembers resources until it ends. So each connection leaves MARK there, which tells the next one that neither
+    daemon nor host was restarted, and that what the cluster knows still holds. An orderly end removes the mark, because anything
+    may be done to the host after that. Invariant (`check`): `_runs` has every run that is under way; nothing is ordered before
+    READY.
+    """
 
     def __init__(self) -> None:
         self._reader = MessageReader()
-        self._state = State.REGISTERING
+        self._state = _Handshake.REGISTERING
         self._number = 0
         self._outgoing: list[bytes] = []
         self._pokes: set[int] = set()
@@ -253,7 +214,7 @@ class RemoteSession:
     @property
     def is_ready(self) -> bool:
         """Whether orders are taken."""
-        return self._state is State.READY
+        return self._state is _Handshake.READY
 
     def outgoing(self) -> tuple[bytes, ...]:
         """What is to be sent since the last call."""
@@ -264,12 +225,12 @@ class RemoteSession:
         """Ask whether the daemon answers: the answer is Poked."""
         number = self._next()
         self._pokes.add(number)
-        self._send(poke(number))
+        self._send(_call("lrmd_rsc_poke", number))
 
     def execute(self, run: int, request: Request) -> None:
         """Order an operation; it ends with NativeDone."""
         assert self.is_ready, "an order before the registration"
-        agent = (request.agent.standard.value, request.agent.provider, request.agent.type)
+        agent = request.agent.parts
         if self._known.get(request.resource) != agent:
             self._known[request.resource] = agent
             self._send(introduce(self._next(), request.resource, agent))
@@ -280,23 +241,28 @@ class RemoteSession:
     def forget(self, resource: str) -> None:
         """The cluster knows nothing of this resource any more."""
         if self._known.pop(resource, None) is not None:
-            self._send(forget(self._next(), resource))
+            self._unregister(resource)
 
     def take_leave(self) -> None:
         """This connection ends in order."""
         if self.is_ready:
-            self._send(forget(self._next(), MARK))
+            self._unregister(MARK)
 
     def tell_tool(self, session: str, message: Element | None, reply_to: int | None) -> None:
-        """Answer a command on the host, or (without a message) hang up on it."""
+        """Answer the request `reply_to` of a command on the host (None: it has not asked); without a message, hang up on it."""
         if message is None:
-            self._send(end_tool(self._next(), session))
+            self._send(self._proxied(session, "destroy"))
+            return
+        if reply_to is None:
+            proxy = self._proxied(session, "event")
         else:
-            self._send(tell_tool(self._next(), session, message, reply_to=reply_to))
+            proxy = self._proxied(session, "response", lrmd_ipc_msg_id=str(reply_to))
+        etree.SubElement(proxy, "lrmd_ipc_msg").append(message)
+        self._send(proxy)
 
     def answer_shutdown(self, *, accepted: bool) -> None:
-        """The host is being stopped."""
-        self._send(answer_shutdown(self._next(), accepted=accepted))
+        """To a host that is being stopped: it waits until the cluster disconnects, or ends at once."""
+        self._send(self._proxied("0", "shutdown_ack" if accepted else "shutdown_nack"))
 
     def received(self, data: bytes) -> list[Event]:
         """Bytes from the host, and what they mean."""
@@ -317,18 +283,18 @@ class RemoteSession:
 
     def _replied(self, reply: Reply) -> list[Event]:
         match self._state:
-            case State.REGISTERING:
+            case _Handshake.REGISTERING:
                 if reply.rc < 0:
                     return [Unusable(f"it refuses the registration (error {-reply.rc})")]
-                self._state = State.LOOKING
-                self._send(ask_about(self._next(), MARK))
+                self._state = _Handshake.LOOKING
+                self._send(_call("lrmd_rsc_info", self._next(), {"lrmd_rsc_id": MARK}))
                 return []
-            case State.LOOKING:
-                self._state = State.READY
+            case _Handshake.LOOKING:
+                self._state = _Handshake.READY
                 if reply.rc < 0:
                     self._send(introduce(self._next(), MARK, _MARK_AGENT))
                 return [Ready(is_new=reply.rc < 0)]
-            case State.READY:
+            case _Handshake.READY:
                 return self._answered(reply)
 
     def _answered(self, reply: Reply) -> list[Event]:
@@ -341,6 +307,13 @@ class RemoteSession:
         why = f"the host refuses it (error {-reply.rc})"
         return [NativeDone(run, Rc.UNKNOWN_ERROR, why, OpStatus.ERROR) for run in refused]
 
+    def _unregister(self, resource: str) -> None:
+        self._send(_call("lrmd_rsc_unregister", self._next(), {"lrmd_rsc_id": resource}))
+
+    def _proxied(self, session: str, what: str, **more: str) -> Element:
+        about = {"lrmd_op": "ipc_fwd", "lrmd_ipc_op": what, **more, "lrmd_ipc_session": session}
+        return _request("lrmd_ipc_proxy", self._next(), about)
+
     def _next(self) -> int:
         self._number += 1
         return self._number
@@ -349,12 +322,8 @@ class RemoteSession:
         self._outgoing += records(self._number, message)
 
     def check(self) -> None:
-        """Assert the invariant."""
         assert self.is_ready or not self._runs, "an order before the registration"
         assert len(self._runs) <= WAITING_MAX, "too many orders"
-
-
-# ---- wire format -----------------------------------------------------------------------------------------------------
 
 
 PORT = 3121

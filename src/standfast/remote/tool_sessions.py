@@ -1,23 +1,13 @@
-"""Pacemaker's commands on remote hosts: who asks, what, and what they are answered.
-
-Commands that run on remote hosts and speak to the cluster: who they are, and which request each waits for.
-
-Owns: their sessions. Does not own: what they say, what is done about it (the manager's API).
-Invariant (`check`): every request of the API that is under way belongs to a session that is open; there are SESSIONS_MAX at most.
-
-What Pacemaker's commands ask on a remote host, as requests of the manager's API, and the answers as those commands read them.
+"""Pacemaker's commands on remote hosts: what they ask becomes a request of the manager's API, and the reply their answer.
 
 pacemaker-remoted takes the place of the cluster's daemons there, and passes on what is said to each: `attrd` (attributes),
-`cib_ro` and `cib_rw` (the CIB), `crmd` (nodes, clean-ups). Their messages are Pacemaker's own (lib/common/ipc_attrd.c,
-ipc_controld.c, lib/cib/cib_native.c) and grow with its releases: what is not known here is refused, and the command says so.
-
-Owns: these translations, which are pure. Does not own: who waits for an answer, what a request does.
+`cib_ro` and `cib_rw` (the CIB), `crmd` (nodes, clean-ups). The messages are Pacemaker's own (lib/common/ipc_attrd.c,
+ipc_controld.c, lib/cib/cib_native.c) and grow with its releases. What is not known here is refused, and the command says so.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any
 
 from lxml import etree
 from lxml.etree import _Element as Element
@@ -26,7 +16,7 @@ from standfast.base.dataclass import dataclass
 from standfast.base.exit_codes import EXIT_NO_SUCH, EXIT_PRIVILEGES
 from standfast.base.releases import FEATURE_SET
 from standfast.base.report import Report, notice
-from standfast.remote.remote_session import ToolSaid
+from standfast.remote.remote_session import Json, ToolSaid, element
 
 SESSIONS_MAX = 1000
 
@@ -63,7 +53,8 @@ class _Waiting:
 
 
 class ToolSessions:
-    """Of one remote node."""
+    """The commands of one remote node. Invariant (`check`): every request of the API that is under way belongs to an open
+    session, and there are at most SESSIONS_MAX."""
 
     def __init__(self, node: str) -> None:
         self._node = node
@@ -98,7 +89,10 @@ class ToolSessions:
             return ()
         if message.get("cib_clientname"):
             self._clients[said.session] = message.get("cib_clientname", "")
-        meaning = understood(server, self._node, said.session, message)
+        if server == ATTRIBUTES:
+            meaning = _of_attributes(self._node, message)
+        else:
+            meaning = _of_nodes(self._node, message) if server == NODES else _of_cib(said.session, message)
         if isinstance(meaning, Question):
             meaning.request.setdefault("client", self._clients.get(said.session, "a command"))
             self._waiting[number] = _Waiting(said, meaning)
@@ -116,33 +110,20 @@ class ToolSessions:
             return (Reply(said.session, answer.message),)
         if not answer.is_event:
             return (Reply(said.session, answer.message, said.number),)
-        return Reply(said.session, acknowledgement(), said.number), Reply(said.session, answer.message)
+        return Reply(said.session, _acknowledgement(), said.number), Reply(said.session, answer.message)
 
     def check(self) -> None:
-        """Assert the invariant."""
         assert len(self._servers) <= SESSIONS_MAX, "too many commands at once"
         assert all(one.said.session in self._servers for one in self._waiting.values()), "a request without its session"
 
 
-# ---- tool protocol ---------------------------------------------------------------------------------------------------
-
-
-Json = dict[str, Any]
-
 CIB, CIB_READS, ATTRIBUTES, NODES = "cib_rw", "cib_ro", "attrd", "crmd"
 SERVERS = (CIB, CIB_READS, ATTRIBUTES, NODES)
 
-_XPATH, _MULTIPLE, _CREATES, _NO_CHILDREN, _SYNC = 0x2, 0x4, 0x8, 0x20, 0x1000  # enum cib_call_options
+XPATH, MULTIPLE, CREATES, _NO_CHILDREN, SYNC = 0x2, 0x4, 0x8, 0x20, 0x1000  # enum cib_call_options
 _NO_SUCH, _DENIED, _INVALID = -6, -13, -22  # ENXIO, EACCES, EINVAL
-_KINDS = {
-    "cib_create": "create",
-    "cib_modify": "modify",
-    "cib_replace": "replace",
-    "cib_delete": "delete",
-    "cib_delete_alt": "delete",
-    "cib_erase": "erase",
-    "cib_bump": "bump",
-}
+_KINDS = {f"cib_{kind}": kind for kind in ("create", "modify", "replace", "delete", "erase", "bump")}
+_KINDS["cib_delete_alt"] = "delete"
 
 
 @dataclass(frozen=True, slots=True)
@@ -161,18 +142,9 @@ class Question:
     answer: Callable[[Json], Said]
 
 
-def acknowledgement(status: int = 0) -> Element:
+def _acknowledgement(status: int = 0) -> Element:
     """That a request has arrived, or (another status) was refused."""
-    return _element("ack", function="standfast", line="0", status=str(status))
-
-
-def understood(server: str, node: str, session: str, message: Element) -> Question | Said | None:
-    """What a request to one of the `SERVERS` means; `node` is the remote node where it was made. None: it is not known."""
-    if server == ATTRIBUTES:
-        return _of_attributes(node, message)
-    if server == NODES:
-        return _of_nodes(node, message)
-    return _of_cib(session, message)
+    return element("ack", function="standfast", line="0", status=str(status))
 
 
 # ---- attributes -----------------------------------------------------------------------------------------------------
@@ -193,16 +165,16 @@ def _of_attributes(node: str, message: Element) -> Question | Said | None:
         operation = message.get("attr_clear_operation", "")
         interval = message.get("attr_clear_interval", "") or "0"
         return Question({"verb": "resource.cleanup", **about, "operation": operation, "interval_ms": interval}, _acknowledged)
-    return Said(acknowledgement()) if task in ("refresh", "update-delay") else None
+    return Said(_acknowledgement()) if task in ("refresh", "update-delay") else None
 
 
 def _acknowledged(reply: Json) -> Said:
-    return Said(acknowledgement(0 if reply.get("ok") else int(reply.get("exit_code", 1))))
+    return Said(_acknowledgement(0 if reply.get("ok") else int(reply.get("exit_code", 1))))
 
 
 def _values(reply: Json, name: str, host: str) -> Said:
     """The values of an attribute, on `host` or everywhere."""
-    answer = _element("build_query_reply", t="attrd", subt="query", attr_version="4")
+    answer = element("build_query_reply", t="attrd", subt="query", attr_version="4")
     found = []
     for state in _parsed(reply).iter("node_state"):
         pairs = state.iterfind("transient_attributes/*/nvpair")
@@ -211,7 +183,7 @@ def _values(reply: Json, name: str, host: str) -> Said:
         answer.set("attr_name", name)
     for where, value in found:
         if host in ("", where):
-            answer.append(_element("node", attr_host=where, attr_value=value))
+            answer.append(element("node", attr_host=where, attr_value=value))
     return Said(answer)
 
 
@@ -221,12 +193,12 @@ def _values(reply: Json, name: str, host: str) -> Said:
 def _of_cib(session: str, message: Element) -> Question | Said | None:
     operation = message.get("cib_op", "")
     if operation == "register":
-        return Said(_element("cib_common_callback_worker", cib_op=operation, cib_clientid=session))
+        return Said(element("cib_common_callback_worker", cib_op=operation, cib_clientid=session))
     if operation == "cib_notify":
-        return Said(acknowledgement())  # of changes it hears nothing: a command that watches asks again by itself
+        return Said(_acknowledgement())  # of changes it hears nothing: a command that watches asks again by itself
     options = _number(message, "cib_callopt")
     section = message.get("cib_section", "")
-    place = {"xpath": section} if options & _XPATH else {"scope": "" if section in ("", "cib") else section}
+    place = {"xpath": section} if options & XPATH else {"scope": "" if section in ("", "cib") else section}
 
     def answer(reply: Json) -> Said:
         return _cib_reply(session, message, reply)
@@ -239,7 +211,7 @@ def _of_cib(session: str, message: Element) -> Question | Said | None:
     if kind is None:
         return None
     data = message.find("cib_calldata")
-    step: Json = {"kind": kind, **place, "allow_create": bool(options & _CREATES), "multiple": bool(options & _MULTIPLE)}
+    step: Json = {"kind": kind, **place, "allow_create": bool(options & CREATES), "multiple": bool(options & MULTIPLE)}
     if data is not None and len(data):
         step["xml"] = etree.tostring(data[0], encoding="unicode")
     return Question({"verb": "cib.apply", "operations": [step]}, answer)
@@ -248,14 +220,14 @@ def _of_cib(session: str, message: Element) -> Question | Said | None:
 def _cib_reply(session: str, message: Element, reply: Json) -> Said:
     """To a command that waits (a sync call) the answer is the response itself."""
     copied = {name: message.get(name, "") for name in ("cib_op", "cib_callid", "cib_callopt")}
-    answer = _element("cib-reply", t="cib", **copied, cib_clientid=session, cib_rc=str(_errno(reply)))
+    answer = element("cib-reply", t="cib", **copied, cib_clientid=session, cib_rc=str(_errno(reply)))
     options = _number(message, "cib_callopt")
     if reply.get("ok") and reply.get("xml"):
         found = _parsed(reply)
         if options & _NO_CHILDREN:
             del found[:]
         etree.SubElement(answer, "cib_calldata").append(found)
-    return Said(answer, is_event=not options & _SYNC)
+    return Said(answer, is_event=not options & SYNC)
 
 
 def _errno(reply: Json) -> int:
@@ -279,21 +251,21 @@ def _of_nodes(node: str, message: Element) -> Question | Said | None:
     if task == "list-nodes":
         return Question({"verb": "cib.query", "scope": "status"}, lambda reply: said(_node_list(reply)))
     if task == "ping":
-        return said(_element("ping", crm_subsystem="crmd", crmd_state="S_IDLE", result="ok"))
+        return said(element("ping", crm_subsystem="crmd", crmd_state="S_IDLE", result="ok"))
     about = message.find("crm_xml/*")
     if task == "lrm_delete" and about is not None:
         resource = about.find("primitive")
         wanted = resource.get("id", "") if resource is not None else ""
         request = {"verb": "resource.cleanup", "resource": wanted, "node": about.get("on_node") or node, "refresh": True}
-        return Question(request, lambda _: said(_element("node_state", uname=node), "lrm_invoke"))
+        return Question(request, lambda _: said(element("node_state", uname=node), "lrm_invoke"))
     if task == "probe_again":
         request = {"verb": "resource.cleanup", "refresh": True}
-        return Question(request, lambda _: said(_element("data_for_probe_again")))
+        return Question(request, lambda _: said(element("data_for_probe_again")))
     return None
 
 
 def _node_info(reply: Json, wanted: str) -> Element:
-    found = _element("node", **{"crm_subsystem": "crmd", "have-quorum": "true"})
+    found = element("node", **{"crm_subsystem": "crmd", "have-quorum": "true"})
     for node in _parsed(reply).iter("node"):
         if wanted in (node.get("id"), node.get("uname")):
             is_remote = node.get("type") == "remote"
@@ -307,31 +279,22 @@ def _node_list(reply: Json) -> Element:
     for state in _parsed(reply).iter("node_state"):
         if state.get("id", "").isdigit():
             word = "member" if state.get("in_ccm") == "true" else "lost"
-            nodes.append(_element("node", id=state.get("id", ""), uname=state.get("uname", ""), in_ccm=word))
+            nodes.append(element("node", id=state.get("id", ""), uname=state.get("uname", ""), in_ccm=word))
     return nodes
 
 
 def _node_reply(message: Element, content: Element, task: str) -> Element:
     about = {"crm_task": task, "crm_sys_to": message.get("crm_sys_from", ""), "crm_sys_from": "crmd", "src": "standfast"}
     kind = {"t": "crmd", "version": FEATURE_SET, "subt": "response", "reference": message.get("reference", "")}
-    answer = _element("create_reply_adv", **kind, **about)
+    answer = element("create_reply_adv", **kind, **about)
     etree.SubElement(answer, "crm_xml").append(content)
     return answer
-
-
-# ---- XML ------------------------------------------------------------------------------------------------------------
 
 
 def _parsed(reply: Json) -> Element:
     """The XML in a reply of the manager; an empty element where it refused."""
     parser = etree.XMLParser(remove_blank_text=True, resolve_entities=False, no_network=True, huge_tree=True)
     return etree.fromstring(str(reply["xml"]).encode(), parser) if reply.get("ok") and reply.get("xml") else etree.Element("none")
-
-
-def _element(tag: str, **attributes: str) -> Element:
-    made = etree.Element(tag)
-    made.attrib.update(attributes)
-    return made
 
 
 def _number(message: Element, name: str) -> int:

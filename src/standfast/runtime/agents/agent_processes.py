@@ -1,25 +1,17 @@
 """Agents as child processes: performs RunAgent and EndAgent, and reports AgentExited.
 
-Owns: starting in a session of its own with exactly the given environment, catching output without ever blocking or growing,
-seeing the end, and ending a whole group. Does not own time limits: the executor says when to end what.
+An agent runs in a session of its own with exactly the given environment. Its output is caught without ever blocking or growing.
+The executor keeps the time.
 
 The end of a run is reported at once when its main process has ended by itself, even if something in the background still holds
 its pipes. After EndAgent it is reported when no process of its session is left but zombies; until then the main process stays a
 zombie of ours, so that its number, which names the group, cannot be given to another process.
-
-Agents get the secrets that `lrm://` in the CIB stands for (client/secret_files.py); fence agents on standard input.
-
-A stop goes on without a secret that is missing, as in Pacemaker: few agents need one to stop, and a stop that fails has the node
-fenced.
-
-fence_sbd gets the disks of /etc/default/sbd where its device names none, as with Pacemaker and agents from 4.17 on.
-
-Read at each start of the agent: a disk that was added counts from then on.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import errno
 import os
 import signal
@@ -29,6 +21,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from standfast.base.agent_names import DISKS, SBD_AGENT
+from standfast.base.dataclass import dataclass
 from standfast.base.operations import AgentExited, EndAgent, Fault, RunAgent
 from standfast.base.report import Refused
 from standfast.client.sbd_host import read_settings
@@ -80,21 +73,18 @@ class Captured:
         return bytes(self._head) + between + bytes(self._tail)
 
 
+@dataclass(slots=True, eq=False)
 class _Child:
     """One run: the process, its two pipes, and the state of its end."""
 
-    __slots__ = ("captured", "effect", "is_ending", "is_over", "pidfd", "pipes", "poll_s", "process", "run")
-
-    def __init__(self, effect: RunAgent, process: subprocess.Popen[bytes], pidfd: int, pipes: tuple[int, int]) -> None:
-        self.effect = effect
-        self.run = effect.run
-        self.process = process
-        self.pidfd = pidfd
-        self.pipes: list[int | None] = list(pipes)
-        self.captured = (Captured(), Captured())
-        self.is_ending = False
-        self.is_over = False
-        self.poll_s = _POLL_S_MIN
+    effect: RunAgent
+    process: subprocess.Popen[bytes]
+    pidfd: int
+    pipes: list[int | None]
+    captured: tuple[Captured, Captured]
+    is_ending: bool = False
+    is_over: bool = False
+    poll_s: float = _POLL_S_MIN
 
 
 class AgentProcesses:
@@ -176,19 +166,16 @@ class AgentProcesses:
             _close_all([out_read, err_read])
             raise
 
-        child = _Child(effect, process, pidfd, (out_read, err_read))
+        child = _Child(effect, process, pidfd, [out_read, err_read], (Captured(), Captured()))
         self._loop.add_reader(child.pidfd, self._ended, child)
         for which in (0, 1):
-            self._loop.add_reader((out_read, err_read)[which], self._readable, child, which)
+            self._loop.add_reader((out_read, err_read)[which], self._read, child, which)
         return child
 
     def _fail(self, run: int, text: str, fault: Fault) -> None:
         self._loop.call_soon(self._exited, AgentExited(run, None, b"", b"", text, fault))
 
     # ---- output -----------------------------------------------------------------------------------------------------
-
-    def _readable(self, child: _Child, which: int) -> None:
-        self._read(child, which)
 
     def _read(self, child: _Child, which: int) -> bool:
         """One read; True when there may be more."""
@@ -224,23 +211,22 @@ class AgentProcesses:
             for _ in range(_LAST_READS_MAX):
                 if not self._read(child, which):
                     break
-        for which in (0, 1):
             self._close_pipe(child, which)
         self._settle(child)
 
     def _settle(self, child: _Child) -> None:
         """Report the end; after EndAgent only when nothing of the session is left, and look again until then."""
-        if self._children.get(child.run) is not child:
+        if self._children.get(child.effect.run) is not child:
             return  # close() was faster
         if child.is_ending and is_session_alive(child.process.pid):
             self._loop.call_later(child.poll_s, self._settle, child)
             child.poll_s = min(child.poll_s * 2, _POLL_S_MAX)
             return
-        del self._children[child.run]
+        del self._children[child.effect.run]
         code = child.process.wait()
         self._release(child)
         out, err = child.captured
-        self._exited(AgentExited(child.run, code, out.value(), err.value(), load=os.getloadavg()[0]))
+        self._exited(AgentExited(child.effect.run, code, out.value(), err.value(), load=os.getloadavg()[0]))
 
     def _release(self, child: _Child) -> None:
         for which in (0, 1):
@@ -253,9 +239,6 @@ class AgentProcesses:
                 child.process.wait(timeout=1)
             except subprocess.TimeoutExpired:
                 child.process.returncode = -signal.SIGKILL
-
-
-# ---- sessions -------------------------------------------------------------------------------------------------------
 
 
 def _members(session: int) -> list[int]:
@@ -281,47 +264,25 @@ def is_session_alive(session: int) -> bool:
 
 def signal_session(session: int, number: signal.Signals) -> None:
     """The signal to the group and to members of the session that made groups of their own; stopped ones are continued for it."""
-    try:
+    with contextlib.suppress(ProcessLookupError, PermissionError):  # only zombies are left, or processes that changed their user
         os.killpg(session, number)
         os.killpg(session, signal.SIGCONT)
-    except (ProcessLookupError, PermissionError):
-        pass  # only zombies are left, or (PermissionError) only processes that changed their user
     for pid in _members(session):
-        try:
+        with contextlib.suppress(ProcessLookupError, PermissionError):
             if os.getpgid(pid) != session:
                 os.kill(pid, number)
                 os.kill(pid, signal.SIGCONT)
-        except (ProcessLookupError, PermissionError):
-            continue
-
-
-# ---- priority -------------------------------------------------------------------------------------------------------
 
 
 def become_ordinary() -> None:
     """Give up the priority, scheduling policy and OOM protection that this process has from the manager, and that agents, which
     inherit them, must not have. Best effort: an agent with an odd priority is better than no agent."""
-    for reset in (_reset_policy, _reset_priority, _reset_oom_score):
-        try:
-            reset()
-        except OSError:
-            continue
-
-
-def _reset_policy() -> None:
-    os.sched_setscheduler(0, os.SCHED_OTHER, os.sched_param(0))
-
-
-def _reset_priority() -> None:
-    os.setpriority(os.PRIO_PROCESS, 0, 0)
-
-
-def _reset_oom_score() -> None:
-    descriptor = os.open("/proc/self/oom_score_adj", os.O_WRONLY | os.O_CLOEXEC)
-    try:
-        os.write(descriptor, b"0")
-    finally:
-        os.close(descriptor)
+    with contextlib.suppress(OSError):
+        os.sched_setscheduler(0, os.SCHED_OTHER, os.sched_param(0))
+    with contextlib.suppress(OSError):
+        os.setpriority(os.PRIO_PROCESS, 0, 0)
+    with contextlib.suppress(OSError):
+        Path("/proc/self/oom_score_adj").write_bytes(b"0")
 
 
 def _pipe(opened: list[int]) -> tuple[int, int]:
@@ -372,14 +333,16 @@ def _explained(path: str, failed: OSError) -> tuple[str, Fault]:
     return text, fault
 
 
-# ---- agent secrets ---------------------------------------------------------------------------------------------------
-
-
 _PARAMETER = "OCF_RESKEY_"
 
 
 def with_secrets(effect: RunAgent, folder: Path = FOLDER) -> RunAgent:
-    """The same agent with its secrets in place. Raises SecretMissing, but not for a stop."""
+    """The same agent with the secrets that `lrm://` stands for (client/secret_files.py); a fence agent gets them on standard
+    input.
+
+    Raises SecretMissing, except for a stop, as in Pacemaker: few agents need a secret to stop, and a failed stop has the node
+    fenced.
+    """
     environment = effect.environment
     if any(value == MARK for _, value in environment):
         environment = tuple(
@@ -391,11 +354,8 @@ def with_secrets(effect: RunAgent, folder: Path = FOLDER) -> RunAgent:
         pairs = [line.partition("=") for line in stdin.decode().splitlines()]
         lines = [f"{name}={_secret(effect, folder, name) if value == MARK else value}\n" for name, _, value in pairs]
         stdin = "".join(lines).encode()
-    return (
-        effect
-        if stdin is effect.stdin and environment is effect.environment
-        else replace(effect, environment=environment, stdin=stdin)
-    )
+    is_same = stdin is effect.stdin and environment is effect.environment
+    return effect if is_same else replace(effect, environment=environment, stdin=stdin)
 
 
 def _secret(effect: RunAgent, folder: Path, name: str) -> str:
@@ -407,11 +367,11 @@ def _secret(effect: RunAgent, folder: Path, name: str) -> str:
         raise
 
 
-# ---- sbd agent disks -------------------------------------------------------------------------------------------------
-
-
 def with_disks(effect: RunAgent) -> RunAgent:
-    """The same start of an agent, with the disks on its standard input. What the file has wrong is told by `crm verify`."""
+    """fence_sbd gets the disks of /etc/default/sbd if its device names none, as with Pacemaker and agents from 4.17 on.
+
+    The file is read at each start, so an added disk counts at once. `crm verify` tells what is wrong with it.
+    """
     if Path(effect.argv[0]).name != SBD_AGENT or not effect.stdin or b"\n%s=" % DISKS.encode() in b"\n" + effect.stdin:
         return effect
     try:

@@ -1,17 +1,11 @@
 """The process that starts agents: a start costs the manager one message, however much memory it has, and agents outlive it.
 
-Forked from the manager before its event loop starts, while it is small. It performs RunAgent and EndAgent (agent_processes.py)
-and answers with AgentExited. Frames are `u32 length` and msgpack, over a socket pair; the first byte tells an EndAgent from a
-RunAgent.
+It is forked before the manager's event loop starts, while the manager is small. It performs RunAgent and EndAgent
+(agent_processes.py) and answers with AgentExited, over a socket pair.
 
-When the manager is gone, what runs goes on: an agent whose output has no reader would die at its next line, in the middle
-of starting a service. The operations that are left are written to a folder for the next manager, and the
-process ends with the last of them.
-
-Operations that were under way when a manager ended: the next one waits for their end before it probes their resources.
-
-Owns: a folder in /run with one file for each, written by the process that runs them, and watching their
-processes. Volatile on purpose: after a reboot none of them is left.
+When the manager is gone, agents keep running: one whose output has no reader would die in the middle of starting a service. Each
+gets a file in a folder in /run, and the next manager waits for its end before it probes the resource. The process ends with the
+last of them. The folder is volatile on purpose: no operation survives a reboot.
 """
 
 from __future__ import annotations
@@ -31,6 +25,10 @@ from standfast.client.process_priority import raise_priority
 from standfast.executor.executor_effects import LeftOperation
 from standfast.runtime.agents.agent_processes import AgentProcesses, become_ordinary, is_session_alive, signal_session
 from standfast.runtime.supervisor import call_process
+
+FOLDER = "left-operations"
+FILE_BYTES_MAX = 4096
+
 
 FRAME_BYTES_MAX = 4 * 1024 * 1024
 _RUN, _END = b"R", b"E"
@@ -94,7 +92,11 @@ def fork_agent_runner(left_folder: Path) -> AgentRunner:
         code = 1
         try:
             ours.close()
-            _begin()
+            call_process("agents")
+            become_ordinary()
+            raise_priority()  # a queued operation must not wait for this process too; agents begin with ordinary priority
+            for number in (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT, signal.SIGHUP):
+                signal.signal(number, _wait_for_the_manager)  # a handler, for an ignored signal stays ignored in the agents
             if theirs.recv(1, socket.MSG_PEEK):  # without work, as on a node without services, it copies next to no shared memory
                 asyncio.run(_serve(theirs, left_folder))
             code = 0
@@ -102,14 +104,6 @@ def fork_agent_runner(left_folder: Path) -> AgentRunner:
             os._exit(code)
     theirs.close()
     return AgentRunner(ours)
-
-
-def _begin() -> None:
-    call_process("agents")
-    become_ordinary()
-    raise_priority()  # what waits for a free place is not to wait for this process too; every agent begins with ordinary priority
-    for number in (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT, signal.SIGHUP):
-        signal.signal(number, _wait_for_the_manager)  # a handler, for an ignored signal stays ignored in the agents
 
 
 async def _serve(connection: socket.socket, left_folder: Path) -> None:
@@ -149,13 +143,6 @@ def _frame(body: bytes) -> bytes:
 
 async def _read_frame(reader: asyncio.StreamReader) -> bytes:
     return await reader.readexactly(int.from_bytes(await reader.readexactly(4), "big"))
-
-
-# ---- left operations -------------------------------------------------------------------------------------------------
-
-
-FOLDER = "left-operations"
-FILE_BYTES_MAX = 4096
 
 
 class LeftOperations:

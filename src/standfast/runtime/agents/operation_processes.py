@@ -1,14 +1,11 @@
-"""The executor's effects outside this process: agents, those of an earlier manager, and units over D-Bus.
+"""The executor's effects outside this process: agents, those of an earlier manager, and systemd units over D-Bus.
 
-Systemd units as resources: performs RunUnit over D-Bus and reports AgentExited.
+For units there is one connection to the system bus. The executor keeps the time: the job that a timed-out start leaves is
+replaced by the stop that follows.
 
-Owns: one connection to the system bus, waiting for a job's end (JobRemoved), reading a unit's state, and the run-time drop-in
-that a unit has while the cluster runs it. Does not own time limits: the executor ends what takes too long, and the job that a
-timed-out start leaves is replaced by the stop that follows.
-
-No answer is no state. While systemd starts itself anew (`systemctl daemon-reexec`, in the packages of systemd and libc6) or the
-bus is restarted, calls and jobs' results are lost, and the units go on. So whatever got no answer is asked, or ordered, again: a
-job that is still under way takes the order in, and one that is done has nothing more to do.
+No answer is no state. While systemd restarts itself (`systemctl daemon-reexec`, in the packages of systemd and libc6) or the bus
+is restarted, calls and jobs' results are lost, and the units keep running. So whatever got no answer is asked or ordered again: a
+job that is still under way absorbs the order, and one that is done has nothing more to do.
 """
 
 from __future__ import annotations
@@ -26,7 +23,7 @@ from jeepney.auth import BEGIN, AuthenticationError, Authenticator
 from jeepney.bus_messages import message_bus
 from jeepney.low_level import HeaderFields
 
-from standfast.base.operations import AgentExited, EndAgent, Fault, RunAgent
+from standfast.base.operations import AgentExited, EndAgent, Fault, Rc, RunAgent
 from standfast.executor.executor_effects import RunUnit, WatchProcess
 from standfast.runtime.agents.agent_processes import AgentProcesses
 from standfast.runtime.agents.agent_runner import AgentRunner, LeftProcesses
@@ -53,8 +50,6 @@ _NO_ANSWER = (
 )
 """What a bus says while systemd is not connected to it; "": the bus itself is gone."""
 _DENIED = ("org.freedesktop.DBus.Error.AccessDenied", "org.freedesktop.DBus.Error.InteractiveAuthorizationRequired")
-
-RC_OK, RC_NOT_RUNNING = 0, 7
 
 
 class BusError(Exception):
@@ -270,7 +265,7 @@ class Units:
             del self._between[effect.run]
             poll_s = min(poll_s * 2, POLL_S_MAX)
         is_up = state in _UP
-        return AgentExited(effect.run, RC_OK if is_up else RC_NOT_RUNNING, b"", b"", "" if is_up else str(state))
+        return AgentExited(effect.run, Rc.OK if is_up else Rc.NOT_RUNNING, b"", b"", "" if is_up else str(state))
 
     async def _job(self, bus: Bus, effect: RunUnit) -> AgentExited:
         """Start, stop or restart, and wait for the job's end."""
@@ -280,7 +275,7 @@ class Units:
 
         result = self._jobs.pop(str(job), "lost")
         if result == "done":
-            return AgentExited(effect.run, RC_OK, b"", b"")
+            return AgentExited(effect.run, Rc.OK, b"", b"")
         if result == "lost":
             raise BusError("", f"nobody has said how the {effect.verb} of {effect.unit} ended")
         if result == "timeout":
@@ -406,11 +401,8 @@ def _replied(effect: RunUnit, failed: BusError) -> AgentExited:
 def _without_unit(effect: RunUnit, why: str) -> AgentExited:
     """A unit that does not exist can be considered stopped. A stop that failed instead would keep all that depends on it down."""
     if effect.verb == "stop":
-        return AgentExited(effect.run, RC_OK, b"", b"")
+        return AgentExited(effect.run, Rc.OK, b"", b"")
     return _failed(effect, why, Fault.MISSING)
-
-
-# ---- operation processes ---------------------------------------------------------------------------------------------
 
 
 AGENTS_DIR = "/run/resource-agents"

@@ -1,10 +1,5 @@
-"""The interface of all cluster layers to the manager, and to tools.
-
-The manager's connection to its cluster layer: one interface for all providers (engine/engine_contract.py has its events).
-
-Owns: the interface. Does not own: any provider.
-
-The nodes as corosync.conf lists them, with a foreign provider's state of each, for tools such as corosync-quorumtool.
+"""The manager's interface to every cluster layer (engine/engine_contract.py has the events), and a foreign layer's status for
+tools such as corosync-quorumtool.
 """
 
 from __future__ import annotations
@@ -36,9 +31,6 @@ class ClusterLayerConnection(Protocol):
         """The last request (a Leave) gets through, or a short deadline passes; then everything ends."""
 
 
-# ---- provider nodes --------------------------------------------------------------------------------------------------
-
-
 @dataclass(frozen=True, slots=True)
 class NodeNames:
     """The nodes as configured: names, votes and addresses by node."""
@@ -63,14 +55,15 @@ class NodeNames:
         """The provider's state as the tools print it. `reachable`: its daemon counts the node in, whether its manager is or
         not; `signs`: how many ms ago a node that is lost was last heard, and lost."""
         members = () if view is None else view.members
+        up = {node: node in members or reachable.get(node, False) for node in self.names}
         peers = tuple(
             PeerStatus(
                 node=node,
                 name=name,
                 votes=votes.get(node, self.votes[node]),
-                member=node in members or reachable.get(node, False),
-                reachable=node in members or reachable.get(node, False),
-                links=tuple((address, node in members or reachable.get(node, False)) for address in self.addresses.get(node, ())),
+                member=up[node],
+                reachable=up[node],
+                links=tuple((address, up[node]) for address in self.addresses.get(node, ())),
                 silent_ms=signs.get(node, (0, 0))[0],
                 lost_ms=signs.get(node, (0, 0))[1],
                 bound_ms=0,

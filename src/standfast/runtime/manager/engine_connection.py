@@ -1,8 +1,5 @@
-"""Connections to the embedded engine: of the manager, and of those that act by confirmed membership alone.
-
-The connection to the embedded engine: a Unix stream to its process.
-
-What the engine confirms, for the processes that act by it alone: the address keeper and the watcher of SBD.
+"""Connections to the embedded engine: the manager's, and those of the address keeper and SBD's watcher, which act on confirmed
+membership alone.
 """
 
 from __future__ import annotations
@@ -45,7 +42,7 @@ def keep_place(run_dir: Path) -> socket.socket | None:
 
 
 class EngineConnection:
-    """See ClusterLayerConnection. The engine keeps its view while this connection is down."""
+    """A ClusterLayerConnection. The engine keeps its view while this connection is down."""
 
     def __init__(self, run_dir: Path, tell: Callable[[Report], None]) -> None:
         self._path = run_dir / SOCKET
@@ -67,8 +64,11 @@ class EngineConnection:
             self._writer = writer
             writer.write(engine_protocols.encode_request(Attach(wants_reports=True, wants_lost=True)))
             reason = "the engine closed it"
+            buffer = engine_protocols.FrameBuffer()
             try:
-                await self._read(reader, said)
+                while data := await reader.read(1 << 18):
+                    for body in buffer.feed(data):
+                        said(engine_protocols.decode_event(body))
             except (ConnectionError, Malformed) as fault:
                 reason = str(fault)
             self._writer = None
@@ -82,18 +82,7 @@ class EngineConnection:
     async def close(self) -> None:
         """The engine is a process of its own: what was written reaches it."""
 
-    @staticmethod
-    async def _read(reader: asyncio.StreamReader, said: Said) -> None:
-        buffer = engine_protocols.FrameBuffer()
-        while data := await reader.read(1 << 18):
-            for body in buffer.feed(data):
-                said(engine_protocols.decode_event(body))
 
-
-# ---- membership listener ---------------------------------------------------------------------------------------------
-
-
-RETRY_S = 0.05
 UNREAD_MAX = 4
 """So many records in a row find the one before unread. They are a third of a second apart, and an address lives for 2 s."""
 
@@ -113,7 +102,7 @@ async def follow_engine(
                         heard(MEMBERSHIP_FRAMES.decode(body))
             finally:
                 writer.close()
-        await asyncio.sleep(RETRY_S)
+        await asyncio.sleep(ENGINE_RETRY_S)
 
 
 class MembershipLine:

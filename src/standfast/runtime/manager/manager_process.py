@@ -1,17 +1,8 @@
-"""The manager's process: performs the effects of a Node and wraps what happens as events. Decides nothing.
+"""The manager's process: performs the effects of a Node and feeds it what happens. Decides nothing.
 
-Durable before visible: after a `Store`, what the node sends (to the engine, to a client) waits until the journal is on the
-disk; only a status does not wait. The fsync runs in a thread, so a slow disk never delays a monitor. The failover IPs are held by
-another process, the address keeper; where the cluster layer is Corosync or etcd, this one passes on what that confirms.
-
-Durable before visible: a node's messages wait until all that it stored before is on the disk.
-
-The disk is waited for in a thread, so that it delays nothing else. What is stored meanwhile goes to the disk together, with one
-fsync: a slow disk costs each change two of these at the most, however many changes there are.
-Invariant: `_waiting` is empty while the disk is idle, and begins with what the write under way concerns.
-
-A disk that takes nothing holds nothing up: the node hears of it, with what waited, and says from then on that its journal holds
-nothing. What it stores is dropped until the disk takes a file again.
+Durable before visible: after a `Store`, what the node sends (to the engine, to a client) waits until the journal is on the disk.
+Only a status does not wait. The failover IPs are held by another process, the address keeper. If the cluster layer is Corosync or
+etcd, this process passes on what that confirms.
 """
 
 from __future__ import annotations
@@ -21,7 +12,7 @@ import contextlib
 import signal
 import time
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
@@ -37,32 +28,8 @@ from standfast.base.report import Report, Tell, error, warning
 from standfast.cib.journal import JOURNAL_BYTES_MAX, recover
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.client.sbd_host import look_for_watcher
+from standfast.controller import node_effects as fx
 from standfast.controller import node_orders
-from standfast.controller.node_effects import (
-    Answer,
-    Asked,
-    AskPlan,
-    DiskFailed,
-    DiskWorks,
-    Document,
-    EngineLost,
-    EngineSaid,
-    Follow,
-    HungUp,
-    Keep,
-    KeeperConnected,
-    NodeEffect,
-    NodeInput,
-    Now,
-    PreparePlans,
-    Question,
-    Stop,
-    Store,
-    Terminate,
-    ToEngine,
-    ToKeeper,
-    WatcherSeen,
-)
 from standfast.engine.engine_contract import ClientEvent, Reported
 from standfast.engine.engine_protocols import ConfirmedMembership, MembershipSummary
 from standfast.executor.executor_effects import RunUnit, WatchProcess
@@ -119,7 +86,6 @@ class ManagerHost:
         """`cluster_layer` is the connection to it; `admin_gid` is the group that may use the local API beside root;
         `passes_on_membership`: the address keeper has no connection to the cluster layer."""
         self._node = node
-        self._run_dir = run_dir
         self._state_dir = state_dir
         self._planner = planner
         self._runner = runner
@@ -133,17 +99,13 @@ class ManagerHost:
         self._api = LineServer(run_dir / "manager.sock", 0o660, self._asked, self._hung_up, group=admin_gid, may_watch=may_watch)
         self._history = HistoryRecorder(node, (state_dir, run_dir), cluster_layer.say, tell)
         self._late_renewals = 0
-        self._stopped: asyncio.Future[Stop] | None = None
-        self._loop: asyncio.AbstractEventLoop | None = None
-        self._processes: Processes | None = None
-        self._cloud: CloudWorkerConnection | None = None
 
-    async def run(self) -> Stop:
+    async def run(self) -> fx.Stop:
         """Serve until the node stops; returns its final Stop effect."""
         self._loop = asyncio.get_running_loop()
-        self._stopped = self._loop.create_future()
+        self._stopped: asyncio.Future[fx.Stop] = self._loop.create_future()
         for signal_number in (signal.SIGTERM, signal.SIGINT):
-            self._loop.add_signal_handler(signal_number, self._step, Terminate())
+            self._loop.add_signal_handler(signal_number, self._step, fx.Terminate())
 
         self._processes = Processes(self._step, runner=self._runner)
         self._services = ServiceChecks(self._step)
@@ -151,10 +113,14 @@ class ManagerHost:
         self._remote = RemoteLines(self._loop, self._step)
 
         tasks = [
-            asyncio.create_task(self._planner_line(), name="planner"),
-            asyncio.create_task(self._runner_connection(), name="agents"),
+            asyncio.create_task(
+                self._needed(self._planner.serve, "manager.no-planner", "the scheduler's process"), name="planner"
+            ),
+            asyncio.create_task(
+                self._needed(self._runner.serve, "manager.no-runner", "the process that starts agents"), name="agents"
+            ),
             asyncio.create_task(self._keeper.serve(self._keeper_connected, self._keeper_answered), name="keeper"),
-            asyncio.create_task(self._engine_connection(), name="engine"),
+            asyncio.create_task(self._cluster_layer.serve(self._engine_said, self._engine_lost), name="engine"),
             asyncio.create_task(self._look_for_watcher(), name="watcher"),
         ]
 
@@ -177,78 +143,66 @@ class ManagerHost:
             await self._history.stop()
             self._journal.close()
 
-    @staticmethod
-    def _now() -> Now:
-        return Now(time.monotonic_ns() // 1000, int(time.time()))
-
-    def _step(self, event: NodeInput) -> None:
+    def _step(self, event: fx.NodeInput) -> None:
         try:
-            effects = self._node.step(self._now(), event)
+            effects = self._node.step(fx.Now(time.monotonic_ns() // 1000, int(time.time())), event)
             self._perform(effects)
         except Exception as bug:
-            self._tell(
-                error("manager.bug", "the manager has an internal error and starts again", repr(bug), "report it, with the log")
-            )
+            what = "the manager has an internal error and starts again"
+            self._tell(error("manager.bug", what, repr(bug), "report it, with the log"))
             raise SystemExit(1) from bug
         self._history.saw(event, effects)
 
-    def _perform(self, effects: tuple[NodeEffect, ...]) -> None:
-        assert self._processes is not None
+    def _perform(self, effects: tuple[fx.NodeEffect, ...]) -> None:
         for effect in effects:
             match effect:
-                case ToEngine(request):
+                case fx.ToEngine(request):
                     self._journal.when_stored(effect, partial(self._cluster_layer.say, request))
-                case Answer():
+                case fx.Answer():
                     self._answer(effect)
-                case ToKeeper(request):
+                case fx.ToKeeper(request):
                     self._keeper.ask(request)
                 case RunAgent() | RunUnit() | WatchProcess() | EndAgent():
                     self._processes.perform(effect)
-                case SetTimer(at_us, room):
-                    self._arm(room, at_us)
-                case Store():
+                case SetTimer():
+                    self._arm(effect)
+                case fx.Store():
                     self._journal.store(effect)
-                case AskPlan() | Document() | Follow() | PreparePlans():
+                case fx.AskPlan() | fx.Document() | fx.Follow() | fx.PreparePlans():
                     self._planner.tell(effect)
                 case Call() | Identify() | AskService() | OpenLine() | WriteLine() | CloseLine() | AskManager():
                     self._ask(effect)
                 case Tell(report):
                     self._tell(report)
-                case Keep(name, data):
+                case fx.Keep(name, data):
                     self._keep(name, data)
-                case Stop():
-                    if self._stopped is not None and not self._stopped.done():
+                case fx.Stop():
+                    if not self._stopped.done():
                         self._stopped.set_result(effect)
 
-    def _ask(self, question: Question) -> None:
+    def _ask(self, question: fx.Question) -> None:
         if isinstance(question, AskService):
             self._services.ask(question)
         elif isinstance(question, ForLine):
             self._remote.perform(question)
         elif isinstance(question, AskManager):
-            assert self._loop is not None
             self._loop.call_soon(self._step, node_orders.remote_asked(question, self._admin_gid))
-        elif self._cloud is not None:
+        else:
             self._cloud.perform(question)
 
-    def _answer(self, answer: Answer) -> None:
-        send = partial(self._api.send, answer.connection, answer.message)
-        if answer.connection < 0:
-            send = partial(self._answer_remotely, answer)
+    def _answer(self, answer: fx.Answer) -> None:
+        send: Callable[[], object] = partial(self._api.send, answer.connection, answer.message)
+        if answer.connection < 0:  # a command on a remote host
+            send = partial(self._loop.call_soon, self._step, ToolAnswered(-answer.connection, answer.message))
         if answer.at_once:
             send()
         else:
             self._journal.when_stored(answer, send)
 
-    def _answer_remotely(self, answer: Answer) -> None:
-        assert self._loop is not None
-        self._loop.call_soon(self._step, ToolAnswered(-answer.connection, answer.message))
-
-    def _arm(self, room: str, at_us: int) -> None:
-        assert self._loop is not None
-        if old := self._timers.get(room):
+    def _arm(self, timer: SetTimer) -> None:
+        if old := self._timers.get(timer.name):
             old.cancel()
-        self._timers[room] = self._loop.call_at(at_us / 1e6, self._step, TimerFired(room))
+        self._timers[timer.name] = self._loop.call_at(timer.at_us / 1e6, self._step, TimerFired(timer.name))
 
     # ---- disk ----------------------------------------------------------------------------------------------------
 
@@ -264,14 +218,11 @@ class ManagerHost:
 
     # ---- connections ---------------------------------------------------------------------------------------------
 
-    async def _engine_connection(self) -> None:
-        await self._cluster_layer.serve(self._engine_said, self._engine_lost)
-
     async def _look_for_watcher(self) -> None:
         while True:
             seen = look_for_watcher()
             # A Corosync or an etcd in the engine's place confirms nothing to the watcher.
-            self._step(WatcherSeen(seen.is_there, seen.resets_in_s if self._membership is None else 0))
+            self._step(fx.WatcherSeen(seen.is_there, seen.resets_in_s if self._membership is None else 0))
             await asyncio.sleep(WATCHER_LOOK_S if self._node.controller.is_synced else WATCHER_SOON_S)
 
     def _engine_said(self, event: ClientEvent) -> None:
@@ -280,16 +231,16 @@ class ManagerHost:
             return
         if self._membership is not None and self._membership.told(event):
             self._keeper.ask(self._membership.current)  # before any work that the event causes here
-        self._step(EngineSaid(event))
+        self._step(fx.EngineSaid(event))
 
     def _engine_lost(self, reason: str) -> None:
         if self._membership is not None:
             self._membership = MembershipSummary()
             self._keeper.ask(ConfirmedMembership())
-        self._step(EngineLost(reason))
+        self._step(fx.EngineLost(reason))
 
     def _keeper_connected(self) -> None:
-        self._step(KeeperConnected())
+        self._step(fx.KeeperConnected())
         if self._membership is not None:
             self._keeper.ask(self._membership.current)
 
@@ -301,19 +252,15 @@ class ManagerHost:
         else:
             self._step(answer)
 
-    async def _planner_line(self) -> None:
+    async def _needed(self, serve: Callable[[Callable[[fx.NodeInput], None]], Awaitable[None]], code: str, helper: str) -> None:
+        """Serve a helper process. The manager cannot do without it."""
         with contextlib.suppress(asyncio.CancelledError):
-            await self._planner.serve(self._step)
-            self._tell(error("manager.no-planner", "the scheduler's process died", "", "the manager starts again with a new one"))
+            await serve(self._step)
+            self._tell(error(code, f"{helper} died", "", "the manager starts again with a new one"))
             raise SystemExit(1)
 
-    async def _runner_connection(self) -> None:
-        with contextlib.suppress(asyncio.CancelledError):
-            await self._runner.serve(self._step)
-            self._tell(
-                error("manager.no-runner", "the process that starts agents died", "", "the manager starts again with a new one")
-            )
-            raise SystemExit(1)
+    def _hung_up(self, caller: Caller) -> None:
+        self._step(fx.HungUp(caller.connection))
 
     def _asked(self, caller: Caller, request: Json) -> None:
         if request["verb"] == "history":
@@ -321,7 +268,7 @@ class ManagerHost:
         elif request["verb"] == "node.figures":
             self._api.send(caller.connection, success(request, **self._figures()))
         else:
-            self._step(Asked(caller.connection, caller.uid, caller.gid, request, caller.user, caller.groups))
+            self._step(fx.Asked(caller.connection, caller.uid, caller.gid, request, caller.user, caller.groups))
 
     def _figures(self) -> Json:
         return {
@@ -330,27 +277,25 @@ class ManagerHost:
             "journal_writes": self._journal.durations.as_json(),
         }
 
-    def _hung_up(self, caller: Caller) -> None:
-        self._step(HungUp(caller.connection))
-
-
-# ---- journal writer --------------------------------------------------------------------------------------------------
-
 
 RETRY_S = 5.0
 """So often a disk that took nothing is tried."""
 BOUNDS_S = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0)
 
 
-Spoken = ToEngine | Answer
+Spoken = fx.ToEngine | fx.Answer
 
 
 class JournalWriter:
-    """See the module. `changed` hears when the disk takes no more, with what waited for it, and when it does again; `tell` of a
-    disk that is full."""
+    """Writes the journal in a thread, so that a slow disk never delays a monitor.
+
+    What is stored meanwhile goes to the disk together, so a change waits for two fsyncs at most. A disk that fails holds nothing
+    up: `changed` hears of it, with what waited, and what is stored is dropped until the disk takes a file again. `tell` hears of
+    a full disk. Invariant: `_waiting` is empty while the disk is idle, and begins with what the write under way concerns.
+    """
 
     def __init__(
-        self, journal: JournalFile, changed: Callable[[DiskFailed | DiskWorks], None], tell: Callable[[Report], None]
+        self, journal: JournalFile, changed: Callable[[fx.DiskFailed | fx.DiskWorks], None], tell: Callable[[Report], None]
     ) -> None:
         self._journal = journal
         self._changed = changed
@@ -359,7 +304,7 @@ class JournalWriter:
         self._tell = tell
         self._was_cramped = False
         self._disk = ThreadPoolExecutor(1, "journal", initializer=share_priority)
-        self._waiting: deque[Store | tuple[Spoken, Callable[[], None]]] = deque()
+        self._waiting: deque[fx.Store | tuple[Spoken, Callable[[], object]]] = deque()
         self._is_busy = False
         self.durations = DurationCounts(BOUNDS_S)
         """Of each write, its fsync included."""
@@ -369,7 +314,7 @@ class JournalWriter:
         if self._journal.fault:
             self._lose(self._journal.fault)
 
-    def store(self, effect: Store) -> None:
+    def store(self, effect: fx.Store) -> None:
         """Write it as soon as the disk is free."""
         if self._is_lost:
             return
@@ -377,7 +322,7 @@ class JournalWriter:
         if not self._is_busy:
             self._write()
 
-    def when_stored(self, effect: Spoken, say: Callable[[], None]) -> None:
+    def when_stored(self, effect: Spoken, say: Callable[[], object]) -> None:
         """Call `say`, which performs `effect`, when all that was stored so far is on the disk: now, if it is."""
         if self._is_busy:
             self._waiting.append((effect, say))
@@ -393,7 +338,7 @@ class JournalWriter:
 
     def _write(self) -> None:
         self._is_busy = True
-        stores = [entry for entry in self._waiting if isinstance(entry, Store)]
+        stores = [entry for entry in self._waiting if isinstance(entry, fx.Store)]
         done = asyncio.get_running_loop().run_in_executor(self._disk, _write_together, self._journal, stores)
         count = len(self._waiting)
         done.add_done_callback(lambda written: self._written(written, count))
@@ -411,21 +356,21 @@ class JournalWriter:
         self._was_cramped = self._journal.is_cramped
         while self._waiting:
             entry = self._waiting[0]
-            if isinstance(entry, Store) and count <= 0:
+            if isinstance(entry, fx.Store) and count <= 0:
                 self._write()
                 return
             self._waiting.popleft()
             count -= 1
-            if not isinstance(entry, Store):
+            if not isinstance(entry, fx.Store):
                 entry[1]()
         self._is_busy = False
 
     def _lose(self, reason: str) -> None:
-        held = tuple(entry[0] for entry in self._waiting if not isinstance(entry, Store))
+        held = tuple(entry[0] for entry in self._waiting if not isinstance(entry, fx.Store))
         self._waiting.clear()
         self._is_busy, self._is_lost = False, True
         self._retry = asyncio.get_running_loop().call_later(RETRY_S, self._try_again)
-        self._changed(DiskFailed(reason, held))
+        self._changed(fx.DiskFailed(reason, held))
 
     def _try_again(self) -> None:
         asyncio.get_running_loop().run_in_executor(self._disk, self._journal.reopen).add_done_callback(self._tried)
@@ -437,7 +382,7 @@ class JournalWriter:
             self._retry = asyncio.get_running_loop().call_later(RETRY_S, self._try_again)
             return
         self._is_lost = False
-        self._changed(DiskWorks())
+        self._changed(fx.DiskWorks())
 
 
 def _cramped(path: Path) -> Report:
@@ -446,7 +391,7 @@ def _cramped(path: Path) -> Report:
     return warning("manager.disk-full", what, why, f"free space: df {path.parent}")
 
 
-def _write_together(journal: JournalFile, stores: Sequence[Store]) -> float:
+def _write_together(journal: JournalFile, stores: Sequence[fx.Store]) -> float:
     """One fsync for all of them: a rewrite makes what stands before it superfluous, and takes along what comes after it. Returns
     the seconds that it took."""
     begun_s = time.monotonic()

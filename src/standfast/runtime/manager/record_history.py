@@ -1,13 +1,7 @@
-"""Keeps the record of this node (history/): follows the manager's work, writes in a thread, shares with the other members.
+"""Keeps this node's record of events (history/ decides what goes in), shares it with the other members, and calls alert agents.
 
-It gets every step after the step's effects were performed, and writes when a moment has passed: no address waits for it.
-What fails here costs entries, never the manager. Its events come by the stream that tools follow, under the connection number 0,
-which no tool has.
-Owns: the thread, the timers, the answers to `history`. Does not own: what is worth an entry, who sends what (history/).
-
-Calls alert agents (compat/alert_calls.py), in threads, as the user hacluster, or nobody where there is none.
-
-A slow agent delays others only when all threads are taken, and nothing else ever; the queue is bounded, drops are reported.
+The recorder sees each step after its effects were performed, and writes in a thread a moment later, so no address waits for it.
+A failure here costs entries, never the manager. Events come by the stream that tools follow.
 """
 
 from __future__ import annotations
@@ -70,13 +64,13 @@ ORDERS = {
 
 
 class HistoryRecorder:
-    """See the module. All but `_work` runs on the manager's loop."""
+    """Everything runs on the manager's loop, except the methods marked as in the thread."""
 
     def __init__(
         self, node: Node, folders: tuple[Path, Path], broadcast: Callable[[Broadcast], None], tell: Callable[[Report], None]
     ) -> None:
         """`folders` are for state and sockets; `broadcast` sends to all members, `tell` writes to the log."""
-        self._node = node
+        self._controller = node.controller
         self._state_dir, self._run_dir = folders
         self._broadcast = broadcast
         self._tell = tell
@@ -99,8 +93,8 @@ class HistoryRecorder:
 
     def start(self) -> Asked:
         """Open the store, in the thread; returns the request that begins the stream of events."""
-        self._write("begun", {"release": __version__, "id": str(self._node.controller.identity.id)})
-        opened = asyncio.get_running_loop().run_in_executor(self._thread, self._opened)
+        self._write("begun", {"release": __version__, "id": str(self._controller.identity.id)})
+        opened = self._in_thread(self._opened)
         opened.add_done_callback(self._began)
         return Asked(FOLLOWER, 0, 0, {"id": FOLLOWER, "verb": "events"})
 
@@ -109,12 +103,11 @@ class HistoryRecorder:
         try:
             self._look(event, effects)
         except Exception as bug:
-            self._tell(
-                warning("history.bug", "something that happened is not in the record", repr(bug), "report it, with the log")
-            )
+            what = "something that happened is not in the record"
+            self._tell(warning("history.bug", what, repr(bug), "report it, with the log"))
 
     def _look(self, event: NodeInput, effects: Iterable[NodeEffect]) -> None:
-        now_us = time.monotonic_ns() // 1000
+        now_us = _now_us()
         match event:
             case EngineSaid(Delivered(payload=payload)):
                 if payload.startswith(entry_exchange.MARK):
@@ -155,8 +148,8 @@ class HistoryRecorder:
 
     def reported(self, report: Report) -> None:
         """A line of the log: of the manager's, the engine's or the address keeper's."""
-        named = self._node.controller.managers.named(report)
-        for draft in self._observer.reported(time.monotonic_ns() // 1000, named):
+        named = self._controller.managers.named(report)
+        for draft in self._observer.reported(_now_us(), named):
             self._keep(draft)
 
     async def stop(self) -> None:
@@ -165,7 +158,7 @@ class HistoryRecorder:
             timer.cancel()
         self._flush()
         if self._store is not None:
-            await asyncio.get_running_loop().run_in_executor(self._thread, self._store.close)
+            await self._in_thread(self._store.close)
         self._thread.shutdown()
         self._alerts.close()
 
@@ -183,9 +176,9 @@ class HistoryRecorder:
             return
         event = message.get("event", {})
         asks = self._observer.asks_about(event)
-        service = service_of(self._node.controller.cib.root, event["resource"]) if asks else ResourceFacts()
+        service = service_of(self._controller.cib.root, event["resource"]) if asks else ResourceFacts()
         names = self._names() if event.get("kind") == "view" else {}
-        self._alerts.published(_named(event, names), self._node.controller.cib.root, is_first=self._observer.is_first)
+        self._alerts.published(_named(event, names), self._controller.cib.root, is_first=self._observer.is_first)
         for draft in self._observer.published(now_us, event, service):
             self._keep(draft)
 
@@ -195,8 +188,8 @@ class HistoryRecorder:
         who = (uid == 0 and request.get("user")) or _user(uid)
         facts: Json = {"user": shortened(str(who)), "client": shortened(str(request.get("client") or ""))}
         if verb == "cib.apply" and isinstance(request.get("operations"), list):
-            changes = [shortened(text) for text in summary(request["operations"], self._node.controller.cib.root)]
-            epoch = str(self._node.controller.cib.version).rpartition(".")[0]
+            changes = [shortened(text) for text in summary(request["operations"], self._controller.cib.root)]
+            epoch = str(self._controller.cib.version).rpartition(".")[0]
             asked = ("configuration", {**facts, "changes": changes}, epoch)
         elif verb in ORDERS:
             target = shortened(str(request.get("node") or request.get("resource") or ""))
@@ -208,7 +201,7 @@ class HistoryRecorder:
 
     def _names(self) -> dict[str, str]:
         """Nodes by id. The first events after a start have only the others' ids: their names are not known yet."""
-        managers, root = self._node.controller.managers, self._node.controller.cib.root
+        managers, root = self._controller.managers, self._controller.cib.root
         known = {node.get("id", ""): node.get("uname", "") for node in root.iterfind("configuration/nodes/node")}
         return {**{str(node): managers.name(node) for node in (managers.view.members if managers.view else ())}, **known}
 
@@ -225,7 +218,7 @@ class HistoryRecorder:
         self._timers.pop("flush", None)
         waiting, self._waiting = self._waiting, []
         if waiting and self._store is not None:
-            done = asyncio.get_running_loop().run_in_executor(self._thread, self._work, waiting, self._names())
+            done = self._in_thread(self._work, waiting, self._names())
             done.add_done_callback(self._stored)
 
     def _is_written(self, done: asyncio.Future[None]) -> bool:
@@ -249,6 +242,9 @@ class HistoryRecorder:
 
     # ---- in the thread -------------------------------------------------------------------------------------------
 
+    def _in_thread(self, work: Callable[..., Any], *arguments: object) -> asyncio.Future[Any]:
+        return asyncio.get_running_loop().run_in_executor(self._thread, work, *arguments)
+
     def _opened(self) -> tuple[Any, dict[str, int]]:
         from standfast.runtime.manager.history_store import HistoryStore
 
@@ -260,14 +256,13 @@ class HistoryRecorder:
         rows = []
         for at_us, draft in waiting:
             self._last_number = max(self._last_number + 1, at_us)
-            rows.append(
-                row_of(Entry(self._observer.local, self._last_number, at_us, draft.kind, _named(draft.facts(signs), names)))
-            )
+            facts = _named(draft.facts(signs), names)
+            rows.append(row_of(Entry(self._observer.local, self._last_number, at_us, draft.kind, facts)))
         self._store.add(rows, time.time_ns() // 1000)
 
     def _signs(self, names: Mapping[str, str]) -> dict[str, Signs]:
         """When each node was last seen, as the cluster layer has it now; nothing where it does not answer in a second."""
-        now_us = time.monotonic_ns() // 1000
+        now_us = _now_us()
         try:
             with Connection("engine", run_dir=str(self._run_dir), timeout_s=1.0) as engine:
                 peers = engine.call("engine.status")["status"]["peers"]
@@ -282,39 +277,38 @@ class HistoryRecorder:
             return
         if (fault := done.exception()) is not None:
             what = f"no record of events is kept in {self._state_dir}"
-            self._tell(
-                warning("history.not-kept", what, str(fault), "free space, or look at the folder's rights, and start again")
-            )
+            remedy = "free space, or look at the folder's rights, and start again"
+            self._tell(warning("history.not-kept", what, str(fault), remedy))
             self._waiting.clear()
             return
         self._store, highest = done.result()
         self._last_number = highest.get(self._observer.local, 0)
-        self._exchange = entry_exchange.EntryExchange(self._node.controller.identity.id, highest)
-        managers = self._node.controller.managers
+        self._exchange = entry_exchange.EntryExchange(self._controller.identity.id, highest)
+        managers = self._controller.managers
         if managers.view is not None:
-            self._exchange.view_installed(time.monotonic_ns() // 1000, managers.view.members)
+            self._exchange.view_installed(_now_us(), managers.view.members)
             self._arm("exchange", EXCHANGE_S, self._share)
 
     def _share(self) -> None:
         self._timers.pop("exchange", None)
-        if self._exchange is None or self._node.controller.managers.view is None:
+        if self._exchange is None or self._controller.managers.view is None:
             return
-        said = self._exchange.step(time.monotonic_ns() // 1000)
+        said = self._exchange.step(_now_us())
         if isinstance(said, entry_exchange.Holdings):
             self._say(said)
         elif said is not None:
             node, after = said
-            reading = asyncio.get_running_loop().run_in_executor(self._thread, self._part, node, after)
+            reading = self._in_thread(self._part, node, after)
             reading.add_done_callback(lambda done: None if done.cancelled() or done.exception() else self._say(done.result()))
         if not self._exchange.is_settled:
             self._arm("exchange", EXCHANGE_S, self._share)
 
     def _part(self, node: str, after: int) -> entry_exchange.Part:
         rows = self._store.after(node, after, entry_exchange.PART_ROWS_MAX)
-        return entry_exchange.part_of(self._node.controller.identity.id, node, after, rows)
+        return entry_exchange.part_of(self._controller.identity.id, node, after, rows)
 
     def _say(self, message: entry_exchange.Message) -> None:
-        if self._node.controller.managers.view is not None:
+        if self._controller.managers.view is not None:
             self._broadcast(Broadcast(entry_exchange.encode(message, self._view)))
 
     def _heard(self, payload: bytes) -> None:
@@ -328,7 +322,7 @@ class HistoryRecorder:
         except Malformed:
             return
         if rows:
-            adding = asyncio.get_running_loop().run_in_executor(self._thread, self._store.add, rows, time.time_ns() // 1000)
+            adding = self._in_thread(self._store.add, rows, time.time_ns() // 1000)
             adding.add_done_callback(self._is_written)
         self._arm("exchange", EXCHANGE_S, self._share)
 
@@ -336,7 +330,7 @@ class HistoryRecorder:
 
     def answer(self, caller: Caller, request: Json, send: Callable[[int, Json], None]) -> None:
         refusal = permissions.refusal("history", caller.uid, caller.gid, None)
-        if is_restricted(self._node.controller.cib.root, access_rules.Caller(caller.user, caller.groups)):
+        if is_restricted(self._controller.cib.root, access_rules.Caller(caller.user, caller.groups)):
             why = "with enable-acl only root and hacluster may read the record"
             refusal = error("cib.denied", "Permission denied", why, "ask an administrator")
 
@@ -344,9 +338,7 @@ class HistoryRecorder:
             send(caller.connection, failure(request, refusal, exit_code=EXIT_PRIVILEGES))
             return
 
-        numbers = [
-            request.get(name, default) for name, default in (("since_us", 0), ("until_us", 2**62), ("limit", DEFAULT_LIMIT))
-        ]
+        numbers = request.get("since_us", 0), request.get("until_us", 2**62), request.get("limit", DEFAULT_LIMIT)
         if any(not isinstance(number, int) or not 0 <= number <= 2**62 for number in numbers):
             report = warning("api.usage", "since_us, until_us and limit are whole numbers")
             send(caller.connection, failure(request, report, exit_code=64))
@@ -358,17 +350,15 @@ class HistoryRecorder:
 
         self._flush()
         since_us, until_us, limit = numbers
-        reading = asyncio.get_running_loop().run_in_executor(
-            self._thread, self._store.between, since_us, until_us, min(limit, ENTRIES_MAX)
-        )
+        reading = self._in_thread(self._store.between, since_us, until_us, min(limit, ENTRIES_MAX))
         missing = self._missing()
         reading.add_done_callback(lambda done: send(caller.connection, _reply(request, done, missing)))
 
     def _missing(self) -> Json:
         """Whose entries may not be here."""
-        managers = self._node.controller.managers
+        managers = self._controller.managers
         members = managers.view.members if managers.view is not None else (managers.local,)
-        lacking = self._exchange.lacking(time.monotonic_ns() // 1000) if self._exchange is not None else ()
+        lacking = self._exchange.lacking(_now_us()) if self._exchange is not None else ()
         away = [node for node in managers.configured if node not in members]
         return {"on_their_way": [managers.name(node) for node in lacking], "out_of_reach": [managers.name(node) for node in away]}
 
@@ -395,14 +385,15 @@ def _named(facts: Json, names: Mapping[str, str]) -> Json:
     return {**facts, **lists}
 
 
+def _now_us() -> int:
+    return time.monotonic_ns() // 1000
+
+
 def _user(uid: int) -> str:
     try:
         return pwd.getpwuid(uid).pw_name
     except KeyError:
         return str(uid)
-
-
-# ---- alert agents ----------------------------------------------------------------------------------------------------
 
 
 USERS = ("hacluster", "nobody")
@@ -413,7 +404,11 @@ OUTPUT_CHARS_MAX = 300
 
 
 class AlertAgents:
-    """See the module. All but `_call` runs on the manager's loop."""
+    """Calls alert agents (compat/alert_calls.py) in threads; everything but `_call` runs on the manager's loop.
+
+    A slow agent delays other alerts only when all threads are taken, and nothing else. The queue is bounded, and drops are
+    reported.
+    """
 
     def __init__(self, local: str, environment: Mapping[str, str], tell: Callable[[Report], None]) -> None:
         """`environment` is what every agent has beside the event's: a PATH with our commands, and where the daemons are."""

@@ -1,26 +1,9 @@
-"""The scheduler's process: its plans, those that it prepares, and the inputs that it keeps.
+"""The scheduler's own process, so that a long decision never delays a lease, a monitor or an API call.
 
-The scheduler's own process: a long decision never delays a lease, a monitor or an API call.
-
-Forked from the manager before its event loop starts. It follows the document (scheduler/cib_follower.py) by what the controller
-tells it, answers questions in order, and prepares for what may come while nothing else is to be done. Frames
-are `u32 length`, one byte for the kind, and msgpack, over a socket pair. A scheduler that fails answers with a report; one that
-dies ends the manager, whose supervisor starts both again (addresses stay up meanwhile, see agents/ip).
-
-Preparing for likely changes, in the scheduler's process: the plan for each supposed change is made before it is asked for.
-
-Each supposition is planned by a child of lowest priority, which changes only its own copy of the document (fork). A
-question, or any other input, ends it at once, so none ever waits for it. Bounded: one child at a time, no more than half of the
-time, each supposition once, PLAN_S_MAX for one, PREPARED_MAX plans kept (cib_follower.py).
-Invariants: no child without a connection to it, but for one that is about to end; what is put aside was made for exactly the
-document that its key stands for.
-
-The documents that were decided on, one file each, as Pacemaker keeps them: pe-input-N.bz2, pe-warn-N.bz2, pe-error-N.bz2.
-
-Every tool of the field reads them (`crm_simulate -x`, `crm resource why --at`). The attribute `execution-date` says for when the
-document was planned, and the file's time says the same. Numbers wrap at the cluster options pe-input-series-max (4000),
-pe-warn-series-max (5000) and pe-error-series-max (-1: no limit; 0: keep none). A disk that cannot be written costs the
-archive, never a decision: the fault is reported once on stderr.
+It is forked before the manager's event loop starts. It follows the document (scheduler/cib_follower.py), answers questions in
+order, and prepares plans while it has nothing else to do. Frames are `u32 length`, one byte for the kind, and msgpack, over a
+socket pair. A scheduler that fails answers with a report. One that dies ends the manager, whose supervisor starts both again;
+addresses stay up meanwhile.
 """
 
 from __future__ import annotations
@@ -61,7 +44,13 @@ _PREPARED = msgspec.msgpack.Decoder(Prepared)
 
 
 class PreparedPlans:
-    """See the module. `lines` are the connections to be watched; call `go_on` when one is ready, or after `pause_s`."""
+    """Plans for likely changes, made before they are asked for. Call `go_on` when one of `lines` is ready, or after `pause_s`.
+
+    Each change is planned by a forked child of lowest priority, on its own copy of the document. Any input ends the child at
+    once, so nothing waits for it. Bounds: one child at a time, half of the time at most, each change once, PLAN_S_MAX for each.
+    Invariants: every child has a line, unless it is about to end; a plan is put aside only for the document that its key stands
+    for.
+    """
 
     def __init__(self, follower: Follower, utc_offset_s: Callable[[int], int]) -> None:
         self._follower = follower
@@ -183,15 +172,17 @@ class PreparedPlans:
         return self._change
 
 
-# ---- pe input files --------------------------------------------------------------------------------------------------
-
-
 _DEFAULTS = {"input": 4000, "warn": 5000, "error": -1}
 _DATED = re.compile(rb'(<cib\b[^>]*?) execution-date="[^"]*"')
 
 
 class Archive:
-    """The folder and the next number of each series. Invariant: a number is used again only after its series was full once."""
+    """The documents that were decided on, as Pacemaker keeps them: pe-input-N.bz2, pe-warn-N.bz2, pe-error-N.bz2.
+
+    The field's tools read them (`crm_simulate -x`, `crm resource why --at`). `execution-date` and the file's time say for when a
+    document was planned. Numbers wrap at the options pe-SERIES-series-max (-1: no limit; 0: keep none). An unwritable disk costs
+    the archive, never a decision, and is reported once. Invariant: a number is used again only after its series was full.
+    """
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
@@ -253,9 +244,6 @@ def _limit(xml: bytes, series: str) -> int:
         return _DEFAULTS[series]
 
 
-# ---- scheduler process -----------------------------------------------------------------------------------------------
-
-
 FRAME_BYTES_MAX = 256 * 1024 * 1024
 BEHIND_BYTES_MAX = 64 * 1024 * 1024
 """A worker that is so far behind is sent no more changes; it reports that it lost the document when it is asked again."""
@@ -306,8 +294,11 @@ def frame(news: ForScheduler) -> bytes:
 
 def read_answer(line: socket.socket) -> PlanMade:
     """The next answer, waited for: for callers without a loop. Raises ConnectionError when the worker is gone."""
-    length = int.from_bytes(_exactly(line, 4), "big")
-    return _PLAN_MADE.decode(_exactly(line, length))
+    return _PLAN_MADE.decode(_read_frame(line))
+
+
+def _read_frame(line: socket.socket) -> bytes:
+    return _exactly(line, int.from_bytes(_exactly(line, 4), "big"))
 
 
 def _exactly(line: socket.socket, length: int) -> bytes:
@@ -355,7 +346,7 @@ class _Worker:
         with contextlib.suppress(ConnectionError):
             while True:
                 self._wait()
-                body = _exactly(self._line, int.from_bytes(_exactly(self._line, 4), "big"))
+                body = _read_frame(self._line)
                 self._take(_DECODERS[body[0]](body[1:]))
         self._prepared_plans.stop()
         return 0
@@ -424,9 +415,8 @@ class _Worker:
             traceback.print_exc()
             self._follower.lose()
             remedy = "report it with the output of cibadmin -Q"
-            return PlanMade(
-                number, None, error("scheduler.bug", "the scheduler failed on this configuration", repr(fault), remedy)
-            )
+            report = error("scheduler.bug", "the scheduler failed on this configuration", repr(fault), remedy)
+            return PlanMade(number, None, report)
 
     def _situation(self, question: AskPlan, offset_s: int) -> PlanMade:
         if question.xml is None:
