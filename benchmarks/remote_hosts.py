@@ -138,7 +138,10 @@ def _start_stand_ins(lab: Lab, count: int) -> list[str]:
     farm.run(["ip", "-batch", "-"], stdin="".join(f"addr add {address}/32 dev eth0\n" for address in addresses))
     for host in lab.hosts.values():
         host.run(["ip", "route", "add", NETWORK.format(0) + "/24", "dev", "eth0"])
-    farm.start([sys.executable, str(Path(stand_in_remote_hosts.__file__)), *addresses], lab.folder / f"{FARM}.out")
+    farm.start(
+        ["env", f"PYTHONPATH={Path(__file__).parents[1]}", sys.executable, "-m", stand_in_remote_hosts.__name__, *addresses],
+        lab.folder / f"{FARM}.out",
+    )
     wait_until("they listen", lambda: farm.type("ss -Hltn").count(":3121") == count, START_S, 0.5)
     return addresses
 

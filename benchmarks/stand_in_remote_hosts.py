@@ -1,7 +1,7 @@
 """Many remote hosts in one process, for ./run bench remote: each has an address, and answers as pacemaker-remoted does. Nothing
 runs there but the protocol: what a member of the cluster spends is to be measured, not what agents take.
 
-    python stand_in_remote_hosts.py ADDRESS...
+    python -m benchmarks.stand_in_remote_hosts ADDRESS...
 """
 
 from __future__ import annotations
@@ -11,11 +11,12 @@ import sys
 from collections.abc import Callable
 from functools import partial
 
+from tests.sim.world.simulated_remote_host import SimulatedRemoteHost
+
 from standfast.remote.remote_effects import FromLine, LineClosed, LineHeard, LineOpened
 from standfast.remote.remote_session import PORT
 from standfast.runtime.remote_daemon_process import RemoteListener, listen
 from standfast.runtime.remote_tls import Certificates, read_proof
-from standfast.sim.simulated_remote_host import SimulatedRemoteHost
 
 
 def main(argv: list[str]) -> None:

@@ -9,15 +9,14 @@ from tests.repeats import repeats
 from tests.sim.runs.choose_faults import choose_plan
 from tests.sim.runs.play_run import ClusterRun
 from tests.sim.runs.run_plan import read
+from tests.sim.world.checked_cluster import CheckedCluster, ClusterSettings
+from tests.sim.world.engine_invariants import InvariantViolated
+from tests.sim.world.faulty_neutron import ApiFault, FaultyNeutron
 
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.openstack.neutron_api import PORTS, list_ports
 from standfast.openstack.openstack_effects import Call, Fault, Replied, Request, Service
-from standfast.sim.cluster.cluster_world import ClusterWorld
-from standfast.sim.cluster.faulty_neutron import ApiFault, FaultyNeutron
 from standfast.sim.cluster.simulated_kernel import ADDRESS
-from standfast.sim.cluster.whole_cluster import ClusterSettings
-from standfast.sim.engine_invariants import InvariantViolated
 
 ONE = NodeId(1)
 
@@ -26,7 +25,7 @@ class Asker:
     """One node's manager, as far as the cloud sees it."""
 
     def __init__(self, mode: str = "pairs") -> None:
-        self.world = ClusterWorld(7, ClusterSettings(nodes=2, cloud=mode))
+        self.world = CheckedCluster(7, ClusterSettings(nodes=2, cloud=mode))
         assert self.world.neutron is not None
         self.neutron: FaultyNeutron = self.world.neutron
         self.machine = self.world.machines[ONE]

@@ -19,16 +19,15 @@ from tests.sim.runs.reached_situations import REQUIRED, missing
 from tests.sim.runs.run_plan import Fault, read
 from tests.sim.runs.shrink_failure import shrink
 from tests.sim.runs.timeline_drawing import TimelineDrawing
+from tests.sim.world.checked_cluster import CheckedCluster, ClusterSettings
+from tests.sim.world.engine_invariants import InvariantViolated
+from tests.sim.world.faulty_agents import SwitchBehaviour
 
 from standfast.base.effects import SetTimer
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.base.report import Refused
 from standfast.cib import merge_conflicts
 from standfast.cib.cib_document import Cib
-from standfast.sim.cluster.cluster_world import ClusterWorld
-from standfast.sim.cluster.simulated_processes import SwitchBehaviour
-from standfast.sim.cluster.whole_cluster import ClusterSettings
-from standfast.sim.engine_invariants import InvariantViolated
 
 pytestmark = pytest.mark.timeout(600)  # a world takes up to 20 s of processor time; a busy machine stretches that
 
@@ -39,8 +38,8 @@ configuration, which spared a node still. 1365: an address whose lease had ended
 that had been paused, and whose peer answered and left."""
 
 
-def served(nodes: int = 3, **settings: object) -> ClusterWorld:
-    world = ClusterWorld(1, ClusterSettings(nodes=nodes, **settings))  # type: ignore[arg-type]
+def served(nodes: int = 3, **settings: object) -> CheckedCluster:
+    world = CheckedCluster(1, ClusterSettings(nodes=nodes, **settings))  # type: ignore[arg-type]
     for node in world.hosts:
         world.boot(node)
     world.at(US_PER_S, world.people.configure)
@@ -156,7 +155,7 @@ def test_the_plan_for_a_lost_node_was_ready() -> None:
     world.power_off(NodeId(1))
     world.run(5 * US_PER_S)
     assert world.invariants.counts.holders == [2]
-    assert world.foreseen == 1
+    assert world.plans.foreseen == 1
 
 
 def test_a_node_that_is_cut_off_is_fenced_and_comes_back() -> None:

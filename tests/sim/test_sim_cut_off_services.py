@@ -5,14 +5,13 @@ from __future__ import annotations
 import pytest
 from tests.repeats import repeats
 from tests.sim.runs.fault_commands import FaultCommands
+from tests.sim.world.checked_cluster import CheckedCluster, ClusterSettings
+from tests.sim.world.engine_invariants import InvariantViolated
+from tests.sim.world.simulated_people import SERVICE
 
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.controller.held_starts import StopWait
 from standfast.engine.engine_effects import PingAnswered
-from standfast.sim.cluster.cluster_world import ClusterWorld
-from standfast.sim.cluster.simulated_people import SERVICE
-from standfast.sim.cluster.whole_cluster import ClusterSettings
-from standfast.sim.engine_invariants import InvariantViolated
 from standfast.sim.simulated_engine import EngineHost, NetworkConditions
 
 QUIET, LOSSY = NetworkConditions(), NetworkConditions(delay_us=500, jitter_us=50_000, loss=50)
@@ -23,7 +22,7 @@ class Cluster:
     """Three nodes that run an address and a service."""
 
     def __init__(self, seed: int, conditions: NetworkConditions, policy: str = "stop") -> None:
-        self.world = world = ClusterWorld(seed, ClusterSettings(nodes=3, resources="vip+svc", policy=policy), conditions)
+        self.world = world = CheckedCluster(seed, ClusterSettings(nodes=3, resources="vip+svc", policy=policy), conditions)
         self.do = FaultCommands(world).do
         for node in world.hosts:
             world.boot(node)

@@ -9,6 +9,7 @@ from dataclasses import replace
 
 import pytest
 from tests.repeats import repeats
+from tests.sim.world.checked_engines import CheckedEngines
 
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.report import Refused
@@ -31,7 +32,7 @@ from standfast.engine.engine_effects import (
 )
 from standfast.engine.engine_settings import EngineConfig
 from standfast.engine.quorum_settings import QuorumSettings
-from standfast.sim.engine_world import PORT, EngineWorld
+from standfast.sim.engine_world import PORT
 from standfast.sim.seeded_random import SeededRandom
 from standfast.sim.simulated_engine import NetworkConditions
 
@@ -47,7 +48,7 @@ def listed_in(text: str) -> tuple[NodeId, ...]:
     return tuple(NodeId(int(each)) for each in text.partition("#")[0].split(","))
 
 
-class Listing(EngineWorld):
+class Listing(CheckedEngines):
     """Five hosts, of which the first ones are in the nodelist. Each has its file; a change of all files is asked for at one."""
 
     def __init__(self, seed: int, *listed: int, conditions: NetworkConditions | None = None) -> None:

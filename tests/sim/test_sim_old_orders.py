@@ -5,19 +5,18 @@ from __future__ import annotations
 import pytest
 from tests.repeats import repeats
 from tests.sim.runs.fault_commands import FaultCommands
+from tests.sim.world.checked_cluster import CheckedCluster, ClusterSettings
+from tests.sim.world.engine_invariants import InvariantViolated
+from tests.sim.world.simulated_people import SERVICE
 
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.controller import node_orders
 from standfast.fencing.device_actions import Runner
-from standfast.sim.cluster.cluster_world import ClusterWorld
-from standfast.sim.cluster.simulated_people import SERVICE
-from standfast.sim.cluster.whole_cluster import ClusterSettings
-from standfast.sim.engine_invariants import InvariantViolated
 
 
 def freeze_where_it_moves(seed: int, after_ms: int, thaw: str) -> int:
     """For how many milliseconds the service runs on two hosts, once the frozen one has gone on."""
-    world = ClusterWorld(seed, ClusterSettings(nodes=3, resources="svc", policy="stop"))
+    world = CheckedCluster(seed, ClusterSettings(nodes=3, resources="svc", policy="stop"))
     do = FaultCommands(world).do
 
     def running() -> list[NodeId]:
@@ -64,9 +63,9 @@ def test_the_simulator_finds_a_start_by_an_old_order(monkeypatch: pytest.MonkeyP
         freeze_where_it_moves(1, 3, "")
 
 
-def lost_host(seed: int) -> ClusterWorld:
+def lost_host(seed: int) -> CheckedCluster:
     """n4 has lost its power, and is about to be fenced."""
-    world = ClusterWorld(seed, ClusterSettings(nodes=4, resources="svc", policy="stop", fencing=True))
+    world = CheckedCluster(seed, ClusterSettings(nodes=4, resources="svc", policy="stop", fencing=True))
     for node in world.hosts:
         world.boot(node)
     world.at(US_PER_S, world.people.configure)
@@ -76,7 +75,7 @@ def lost_host(seed: int) -> ClusterWorld:
     return world
 
 
-def fencing_host(world: ClusterWorld) -> NodeId | None:
+def fencing_host(world: CheckedCluster) -> NodeId | None:
     """Who has been told to fence."""
     found = (node for node, machine in world.machines.items() if machine.node is not None and machine.node.fencing.is_busy)
     return next(found, None)

@@ -5,11 +5,11 @@ from __future__ import annotations
 import pytest
 from tests.repeats import repeats
 from tests.sim.runs.partial_cut_run import Kind, PartialCutRun
+from tests.sim.world.checked_engines import CheckedEngines
 
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.engine.engine_contract import ViewInstalled
 from standfast.engine.engine_effects import EngineEffect, ToClient
-from standfast.sim.engine_world import EngineWorld
 
 STABLE_US = 2 * US_PER_S
 CHANGES_A_MINUTE = 3
@@ -84,7 +84,7 @@ def test_two_nodes_on_a_wire_that_breaks_for_ever_are_together_again_within_ten_
 
 @pytest.mark.parametrize("links", [2, 8])
 def test_all_links_but_one_are_lost_and_back_and_nobody_notices(links: int) -> None:
-    world = EngineWorld(3, 3, links)
+    world = CheckedEngines(3, 3, links)
     for node in world.hosts:
         world.start(node)
     world.run(US_PER_S)

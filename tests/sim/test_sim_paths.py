@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import pytest
+from tests.sim.world.checked_engines import CheckedEngines
 
 from standfast.base.ids import US_PER_S, NodeId
-from standfast.sim.engine_world import EngineWorld
 from standfast.sim.simulated_engine import NetworkConditions
 
 A, B, C = NodeId(1), NodeId(2), NodeId(3)
@@ -15,8 +15,8 @@ TUNNEL_BYTES = 1372
 LARGE = bytes(5000)
 
 
-def running(nodes: int = 3, links: int = 1, **conditions: int) -> EngineWorld:
-    world = EngineWorld(7, nodes, links, conditions=NetworkConditions(**conditions) if conditions else None)
+def running(nodes: int = 3, links: int = 1, **conditions: int) -> CheckedEngines:
+    world = CheckedEngines(7, nodes, links, conditions=NetworkConditions(**conditions) if conditions else None)
     for node in world.hosts:
         world.start(node)
     world.run(3 * US_PER_S)
@@ -24,7 +24,7 @@ def running(nodes: int = 3, links: int = 1, **conditions: int) -> EngineWorld:
     return world
 
 
-def say(world: EngineWorld, node: NodeId) -> None:
+def say(world: CheckedEngines, node: NodeId) -> None:
     host = world.hosts[node]
     host.counter += 1
     world.broadcast(node, b"%d/%d/%d/" % (node, host.life, host.counter) + LARGE)

@@ -6,13 +6,13 @@ import itertools
 
 import pytest
 from tests.repeats import repeats
+from tests.sim.world.checked_engines import CheckedEngines
 
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.report import Refused
 from standfast.engine.engine_contract import ViewInstalled
 from standfast.engine.engine_effects import EngineEffect, FileRead, ReadFile, ReloadAsked, ReloadedSettings, ReloadEnded, ToClient
 from standfast.engine.engine_settings import Times
-from standfast.sim.engine_world import EngineWorld
 from standfast.sim.simulated_engine import NetworkConditions
 
 NODES = (NodeId(1), NodeId(2), NodeId(3))
@@ -21,7 +21,7 @@ NEW = ReloadedSettings(2500, 500, 0, (("quorum.two_node", 0), ("totem.token", 2)
 SHORT = ReloadedSettings(60, 50, 0, (("totem.token", 3),))
 
 
-class Reloading(EngineWorld):
+class Reloading(CheckedEngines):
     """A world whose nodes have a corosync.conf: a draft, a sentence about what is wrong with it, or None: it is never read."""
 
     def __init__(

@@ -7,10 +7,9 @@ from itertools import pairwise
 import pytest
 from tests.repeats import repeats
 from tests.sim.runs.fault_commands import FaultCommands
+from tests.sim.world.checked_cluster import CheckedCluster, ClusterSettings
 
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
-from standfast.sim.cluster.cluster_world import ClusterWorld
-from standfast.sim.cluster.whole_cluster import ClusterSettings
 
 BEGIN = {"cut": "isolate 1", "freeze": "pause 1", "carrier": "carrier 1 off"}
 END = {"cut": "rejoin 1", "freeze": "resume 1", "carrier": "carrier 1 on"}
@@ -21,7 +20,7 @@ class Play:
 
     def __init__(self, nodes: int, *, fencing: bool, delay: str = "", is_old: bool = False) -> None:
         settings = ClusterSettings(nodes=nodes, two_node=nodes == 2, fencing=fencing, delay=delay, resources="vip+svc")
-        self.world = world = ClusterWorld(1, settings)
+        self.world = world = CheckedCluster(1, settings)
         self.do = FaultCommands(world).do
         if is_old:
             world.upgrades = {NodeId(3): 9}  # with its ninth start

@@ -6,12 +6,12 @@ import itertools
 
 import pytest
 from tests.repeats import repeats
+from tests.sim.world.checked_engines import CheckedEngines
 
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.engine.engine_contract import ViewInstalled
 from standfast.engine.engine_effects import EngineEffect, KeysReloaded, ToClient
 from standfast.engine.links.encryption import AuthKey, KeyRing
-from standfast.sim.engine_world import EngineWorld
 from standfast.sim.simulated_engine import NetworkConditions
 
 NODES = (NodeId(1), NodeId(2), NodeId(3))
@@ -19,7 +19,7 @@ OLD, NEW = AuthKey(b"o" * 127 + b"1"), AuthKey(b"n" * 127 + b"1")
 MOVING = KeyRing(OLD, NEW, is_moving=True)
 
 
-class Rotating(EngineWorld):
+class Rotating(CheckedEngines):
     """A world whose nodes have key files: what a node starts with is what was given last."""
 
     def __init__(self, seed: int, conditions: NetworkConditions | None = None) -> None:

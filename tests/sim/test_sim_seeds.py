@@ -10,10 +10,10 @@ import pytest
 from tests.repeats import repeats
 from tests.sim.runs.engine_run import choose_plan, run
 from tests.sim.runs.run_report import engine_sentence
+from tests.sim.world.checked_engines import CheckedEngines
+from tests.sim.world.engine_invariants import InvariantViolated
 
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
-from standfast.sim.engine_invariants import InvariantViolated
-from standfast.sim.engine_world import EngineWorld
 from standfast.sim.simulated_engine import NetworkConditions
 
 FOUND_BEFORE = (34, 42, 116, 129, 3039, 3170)
@@ -56,7 +56,7 @@ def test_the_draws_are_bounded() -> None:
 def test_no_false_loss_with_five_percent_loss_and_jitter() -> None:
     """Ten minutes for each of 2 and 3 nodes; the figure of the docs comes from longer runs of the same."""
     for nodes in (2, 3):
-        world = EngineWorld(99, nodes, conditions=NetworkConditions(delay_us=500, jitter_us=50_000, loss=50))
+        world = CheckedEngines(99, nodes, conditions=NetworkConditions(delay_us=500, jitter_us=50_000, loss=50))
         for node in world.hosts:
             world.start(node)
         world.run(5 * US_PER_S)
@@ -68,7 +68,7 @@ def test_no_false_loss_with_five_percent_loss_and_jitter() -> None:
 @pytest.mark.parametrize("k", range(0, 60, 3))
 def test_power_fails_between_any_two_effects(k: int) -> None:
     """A coordinator whose power fails after its k-th effect, in the middle of a merge and of messages."""
-    world = EngineWorld(k, 3)
+    world = CheckedEngines(k, 3)
     for node in world.hosts:
         world.start(node)
     world.run(US_PER_S)
@@ -89,7 +89,7 @@ def test_power_fails_between_any_two_effects(k: int) -> None:
 
 def test_the_checks_can_fail() -> None:
     """A judge who never says no proves nothing: show him a message out of order."""
-    world = EngineWorld(1, 2)
+    world = CheckedEngines(1, 2)
     for node in world.hosts:
         world.start(node)
     world.run(US_PER_S)

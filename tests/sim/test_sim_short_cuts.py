@@ -5,11 +5,10 @@ from __future__ import annotations
 import pytest
 from tests.repeats import repeats
 from tests.sim.runs.fault_commands import FaultCommands
+from tests.sim.world.checked_cluster import CheckedCluster, ClusterSettings
+from tests.sim.world.simulated_people import SERVICE
 
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
-from standfast.sim.cluster.cluster_world import ClusterWorld
-from standfast.sim.cluster.simulated_people import SERVICE
-from standfast.sim.cluster.whole_cluster import ClusterSettings
 
 STEP_US = 5 * US_PER_MS
 
@@ -18,7 +17,7 @@ class Pair:
     """Two hosts with an address and a service on the first or the second, which has the higher MAC."""
 
     def __init__(self, holder: int) -> None:
-        self.world = world = ClusterWorld(1, ClusterSettings(nodes=2, two_node=True, resources="vip+svc", lan="shared"))
+        self.world = world = CheckedCluster(1, ClusterSettings(nodes=2, two_node=True, resources="vip+svc", lan="shared"))
         self.do = FaultCommands(world).do
         for node in world.hosts:
             world.boot(node)

@@ -6,18 +6,17 @@ import pytest
 from tests.repeats import repeats
 from tests.sim.runs.fault_commands import FaultCommands
 from tests.sim.runs.undisturbed_holder import AWAY, STOOD_MS, STOOD_STILL, UPGRADED_MS, UndisturbedHolder
+from tests.sim.world.checked_cluster import CheckedCluster, ClusterSettings
+from tests.sim.world.faulty_agents import DATABASE, AgentBehaviour
 
 from standfast.base.ids import US_PER_S, NodeId
-from standfast.sim.cluster.cluster_world import ClusterWorld
 from standfast.sim.cluster.network_segment import SWITCHES
-from standfast.sim.cluster.simulated_processes import DATABASE, AgentBehaviour
-from standfast.sim.cluster.whole_cluster import ClusterSettings
 
 
 def settled(nodes: int, seed: int = 1, clients: int = 1) -> UndisturbedHolder:
     """An address and a service behind it, on the first node."""
     settings = ClusterSettings(nodes=nodes, two_node=nodes == 2, resources="vip+svc", clients=clients)
-    world = ClusterWorld(seed, settings)
+    world = CheckedCluster(seed, settings)
     for node in world.hosts:
         world.boot(node)
     world.at(US_PER_S, world.people.configure)
@@ -48,7 +47,7 @@ def test_a_holder_that_stood_still_gives_way(away: tuple[str, str], nodes: int, 
 @pytest.mark.parametrize("end", ["thaw {}", "thaw {} stood"])
 def test_of_two_primaries_one_is_left_whatever_their_agents_write(end: str) -> None:
     """Each agent writes another score whenever it is called, and takes half a second."""
-    world = ClusterWorld(1, ClusterSettings(nodes=2, two_node=True, resources=DATABASE))
+    world = CheckedCluster(1, ClusterSettings(nodes=2, two_node=True, resources=DATABASE))
     for node in world.hosts:
         world.boot(node)
     world.at(US_PER_S, world.people.configure)

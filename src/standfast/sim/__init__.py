@@ -1,4 +1,4 @@
-"""The simulator, in one thread: virtual clock, network, disk and faults, seeded. It drives the production code, unchanged.
+"""The simulator: a virtual clock, network, disk and kernel around the unchanged production code, seeded, in one thread.
 
-Owns: time, randomness and every link. Does not own: any behaviour of a node. It and runtime/ never import each other.
+It holds what `standfast rehearse` needs; tests/sim/world adds the invariants. It and runtime/ never import each other.
 """

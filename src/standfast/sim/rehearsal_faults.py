@@ -1,16 +1,10 @@
-"""The faults of a rehearsal: each that can happen to the nodes, the links and the services of a cluster, and how it is done.
-
-Owns: the list, its order (what matters most comes first), its texts. Does not own: the outcome.
-
-Bring the cluster up, cause faults one after the other, and return the result of each.
-
-Owns: when a cluster is stable, the outcome. Does not own: the order of runs, and how many (tools/rehearse.py).
-"""
+"""The faults of a rehearsal: which ones a cluster can have, how each is caused, and what it does to the services."""
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import replace
-from itertools import combinations
+from itertools import combinations, product
 
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
@@ -105,7 +99,7 @@ def pairs_of(faults: tuple[Fault, ...]) -> list[tuple[Fault, Fault]]:
     return sorted(useful, key=weight)  # stable: what weighs the same stays in its order
 
 
-def cause(world: RehearsalWorld, fault: Fault) -> bool:
+def _cause(world: RehearsalWorld, fault: Fault) -> bool:
     """Cause it; False where its target is gone."""
     nodes = {name: node for node, name in world.cluster.names.items()}
     match fault.kind:
@@ -121,16 +115,6 @@ def cause(world: RehearsalWorld, fault: Fault) -> bool:
             _node(world, fault.kind, nodes[fault.what[0]])
     world.look()
     return True
-
-
-def mend(world: RehearsalWorld) -> None:
-    """Mend all links."""
-    if world.device is not None:
-        world.device.cuts.clear()
-    world.network.cuts.clear()
-    world.segment.cuts.clear()
-    world.segment.changed()
-    world.look()
 
 
 def _node(world: RehearsalWorld, kind: str, node: NodeId) -> None:
@@ -157,55 +141,51 @@ def _node(world: RehearsalWorld, kind: str, node: NodeId) -> None:
 def _isolate(world: RehearsalWorld, node: NodeId) -> None:
     if world.device is not None:
         world.device.cuts[node] = True
-    for other in world.hosts:
-        if other != node:
-            for link in range(world.links):
-                world.cut_wire(node, other, link)
-                world.cut_wire(other, node, link)
-            world.segment.cut(node, other)
-            world.segment.cut(other, node)
-    for client in world.segment.clients:
-        world.segment.cut(node, client)
-        world.segment.cut(client, node)
+    _cut_links(world, node, world.hosts, range(world.links))
+    _cut_segment(world, node, (*world.hosts, *world.segment.clients))
 
 
 def _cut(world: RehearsalWorld, fault: Fault, nodes: dict[str, NodeId]) -> None:
     if fault.kind == "pair":
-        one, other = (nodes[name] for name in fault.what)
-        for link in range(world.links):
-            world.cut_wire(one, other, link)
-            world.cut_wire(other, one, link)
+        _cut_links(world, nodes[fault.what[0]], [nodes[fault.what[1]]], range(world.links))
         return
     link = int(fault.what[-1])
-    alone = [nodes[fault.what[0]]] if fault.kind == "cable" else list(world.hosts)
-    for node in alone:
-        for other in world.hosts:
-            if other != node:
-                world.cut_wire(node, other, link)
-                world.cut_wire(other, node, link)
+    for node in [nodes[fault.what[0]]] if fault.kind == "cable" else world.hosts:
+        _cut_links(world, node, world.hosts, [link])
         if link == 0 and world.cluster.shared:
-            for client in world.segment.clients:
-                world.segment.cut(node, client)
-                world.segment.cut(client, node)
+            _cut_segment(world, node, world.segment.clients)
+
+
+def _cut_links(world: RehearsalWorld, node: NodeId, others: Iterable[NodeId], links: Iterable[int]) -> None:
+    for other, link in product(others, links):
+        if other != node:
+            world.cut_wire(node, other, link)
+            world.cut_wire(other, node, link)
+
+
+def _cut_segment(world: RehearsalWorld, node: NodeId, ports: Iterable[int]) -> None:
+    for port in ports:
+        if port != node:
+            world.segment.cut(node, port)
+            world.segment.cut(port, node)
 
 
 def _break(world: RehearsalWorld, fault: Fault, nodes: dict[str, NodeId]) -> bool:
     service = world.cluster.of(fault.what[0])
-    assert world.watch is not None
-    places = world.watch.records[service.id].places
+    places = world.records[service.id].places
     if not places:
         return False
 
     node = nodes[places[0]]
-    machine = world.machine(node)
+    machine = world.machines[node]
     if fault.kind == "stop":
-        machine.agents.failing[service.id, "stop"] = True
+        machine.agents.failing.add((service.id, "stop"))
         world.standby(node)
         return True
 
     if fault.kind == "start":
-        machine.agents.failing[service.id, "start"] = True
-        machine.kernel.denied[service.address] = bool(service.address)
+        machine.agents.failing.add((service.id, "start"))
+        machine.kernel.refused.add(service.address)
 
     if service.address:
         machine.kernel.drop(service.address)
@@ -214,9 +194,6 @@ def _break(world: RehearsalWorld, fault: Fault, nodes: dict[str, NodeId]) -> boo
     for name in [name for name in machine.agents.running if name.partition(":")[0] == service.id]:
         machine.agents.crash(name)
     return True
-
-
-# ---- play faults -----------------------------------------------------------------------------------------------------
 
 
 STEP_US = 500 * US_PER_MS
@@ -258,78 +235,67 @@ class ServiceOutcome:
 
 
 @dataclass(frozen=True, slots=True)
-class Outcome:
+class FaultOutcome:
     """The outcome of faults: `results` of all services since the last of them; `rests` whether the cluster became stable."""
 
-    faults: tuple[str, ...]
     results: tuple[ServiceOutcome, ...]
     rests: bool
-    problem: str = ""
 
     def of(self, service: str) -> ServiceOutcome:
-        """One service's."""
         return next(result for result in self.results if result.service == service)
 
 
 class FaultRun:
     """One run. Deterministic: the same cluster and faults give the same outcome."""
 
-    def __init__(self, cluster: RehearsedCluster, agent_ms: int = 1000) -> None:
-        self.cluster = cluster
+    def __init__(self, cluster: RehearsedCluster, agent_ms: int) -> None:
+        """Bring the cluster up; `before` is what runs where then."""
         self._world = RehearsalWorld(cluster, agent_ms)
-        self._caused: tuple[str, ...] = ()
+        self._world.begin()
+        self.before = self._outcome({service.id: ((), ()) for service in cluster.services}, rests=self._rest(0))
 
-    def begin(self) -> Outcome:
-        """Bring the cluster up; returns what runs where before any fault."""
-        is_taken = self._world.begin()
-        rests = is_taken and self._rest(0)
-        problem = "" if is_taken else "the configuration is not accepted: " + " ".join(self._world.told_lines)
-        return self._outcome({service.id: ((), ()) for service in self.cluster.services}, rests=rests, problem=problem)
-
-    def cause(self, fault: Fault) -> Outcome | None:
+    def cause(self, fault: Fault) -> FaultOutcome | None:
         """One more fault, after the last. None where its target is gone."""
-        watch = self._world.watch
-        assert watch is not None
-        before = {name: (record.places, record.promoted) for name, record in watch.records.items()}
-        watch.begin(self._world.now_us)
-        if not cause(self._world, fault):
+        world = self._world
+        before = {name: (record.places, record.promoted) for name, record in world.records.items()}
+        world.count_from_now()
+        if not _cause(world, fault):
             return None
-        self._caused += (fault.key,)
-        rests = self._rest(fault.lasting_us)
-        return self._outcome(before, rests=rests)
+        return self._outcome(before, rests=self._rest(fault.lasting_us))
 
-    def mend(self, fault: Fault, outcome: Outcome) -> Outcome:
+    def mend(self, fault: Fault, outcome: FaultOutcome) -> FaultOutcome:
         """The outcome with the effect of mended links: nodes that went on apart meet again. No fault can follow."""
-        watch = self._world.watch
-        assert watch is not None
+        world = self._world
         if fault.kind not in WIRES:
             return outcome
-        watch.begin(self._world.now_us)
-        mend(self._world)
+        world.count_from_now()
+        if world.device is not None:
+            world.device.cuts.clear()
+        world.network.cuts.clear()
+        world.segment.cuts.clear()
+        world.look()
         self._rest(0)
         results = []
         for result in outcome.results:
-            record = watch.records[result.service]
+            record = world.records[result.service]
             mended_us = None if record.doubled_since_us is not None else record.doubled_us
             is_back = result.away_us is None and record.away_since_us is None
             results.append(replace(result, mended_us=mended_us, twice=result.twice or record.twice, is_back=is_back))
         return replace(outcome, results=tuple(results))
 
     def _rest(self, at_least_us: int) -> bool:
-        world, watch = self._world, self._world.watch
-        assert watch is not None
+        world = self._world
         begun_us = world.now_us
         while world.now_us < begun_us + LONG_US:
             world.run(STEP_US)
             world.look()
-            if world.now_us - max(watch.changed_us, begun_us + at_least_us) >= QUIET_US:
+            if world.now_us - max(world.changed_us, begun_us + at_least_us) >= QUIET_US:
                 return True
         return False
 
-    def _outcome(self, before: dict[str, Places], *, rests: bool, problem: str = "") -> Outcome:
-        watch = self._world.watch
-        assert watch is not None
-        lost = [name for name, record in watch.records.items() if not record.places]
+    def _outcome(self, before: dict[str, Places], *, rests: bool) -> FaultOutcome:
+        world = self._world
+        lost = [name for name, record in world.records.items() if not record.places]
         why, blocked = self._why(lost)
         results = tuple(
             ServiceOutcome(
@@ -344,9 +310,9 @@ class FaultRun:
                 is_blocked=name in blocked and bool(record.places),
                 was_promoted=before[name][1],
             )
-            for name, record in watch.records.items()
+            for name, record in world.records.items()
         )
-        return Outcome(self._caused, results, rests, problem)
+        return FaultOutcome(results, rests)
 
     def _why(self, lost: list[str]) -> tuple[dict[str, str], list[str]]:
         """Why services run nowhere, in the words of `crm resource why`, and what is blocked: by the remaining nodes' document."""

@@ -1,6 +1,5 @@
 """The cluster that is rehearsed: nodes, links, votes and times of a corosync.conf, and the services of a CIB.
 
-Owns: mapping the user's files onto the simulator. Does not own: reading them.
 The world numbers its nodes from 1 and has networks of its own; names, votes, quorum rules and times are the user's.
 """
 
@@ -9,7 +8,8 @@ from __future__ import annotations
 from copy import deepcopy
 from dataclasses import replace
 from ipaddress import ip_address, ip_interface, ip_network
-from typing import TYPE_CHECKING
+
+from lxml import etree
 
 from standfast.base.agent_names import FAILOVER_IP
 from standfast.base.cib_values import is_true
@@ -17,14 +17,9 @@ from standfast.base.dataclass import dataclass
 from standfast.base.ids import NodeId
 from standfast.base.report import Refused, error
 from standfast.compat.crm.configuration_check import fence_race
+from standfast.config.cluster_config import ClusterConfig
 from standfast.engine.engine_settings import Times
 from standfast.engine.quorum_settings import QuorumSettings, votes_of_device
-
-if TYPE_CHECKING:
-    from lxml import etree
-
-    from standfast.config.cluster_config import ClusterConfig
-
 
 NODES_MAX = 16
 SERVICES_MAX = 500
@@ -68,7 +63,6 @@ class RehearsedCluster:
         return votes_of_device(self.quorum, len(self.names)) > 0
 
     def of(self, service: str) -> Service:
-        """By its id."""
         return next(one for one in self.services if one.id == service)
 
 
@@ -96,7 +90,6 @@ def rehearsed_cluster(
         raise Refused(error("rehearse.cib", "the CIB has no configuration", "", "cibadmin -Q > FILE"))
 
     services = _services(configuration)
-    _refuse_number(services)
     _number_nodes(configuration, named, notes)
     _score_promotable(configuration, services, notes)
     _note_fencing(configuration, quorum, notes)
@@ -112,16 +105,19 @@ def rehearsed_cluster(
         policy=_option(configuration, "no-quorum-policy", "stop"),
         shared=any(_is_near(service, rings) for service in services if service.address) or links == 1,
         services=services,
-        configuration=_text(configuration),
+        configuration=etree.tostring(configuration, encoding="unicode"),
         notes=tuple(notes),
     )
 
 
-def _refuse_number(services: tuple[Service, ...]) -> None:
+def _services(configuration: etree._Element) -> tuple[Service, ...]:
+    primitives = ((element, _source(configuration, element)) for element in configuration.iterfind("resources//primitive"))
+    services = tuple(_service(element, source) for element, source in primitives if source.get("class") != "stonith")
     if not services:
         raise Refused(error("rehearse.resources", "the configuration has no resources: there is nothing to rehearse"))
     if len(services) > SERVICES_MAX:
         raise Refused(error("rehearse.resources", f"{len(services)} resources", "", f"up to {SERVICES_MAX} can be simulated"))
+    return services
 
 
 def _note_fencing(configuration: etree._Element, quorum: QuorumSettings, notes: list[str]) -> None:
@@ -201,14 +197,6 @@ def _score_promotable(configuration: etree._Element, services: tuple[Service, ..
             held.append(held.makeelement("nvpair", attributes))
 
 
-def _services(configuration: etree._Element) -> tuple[Service, ...]:
-    return tuple(
-        _service(element, _source(configuration, element))
-        for element in configuration.iterfind("resources//primitive")
-        if _source(configuration, element).get("class") != "stonith"
-    )
-
-
 def _source(configuration: etree._Element, element: etree._Element) -> etree._Element:
     """The primitive itself, or the template that defines it."""
     name = element.get("template")
@@ -265,9 +253,3 @@ def _meta(element: etree._Element, name: str) -> str:
 def _option(configuration: etree._Element, name: str, default: str) -> str:
     found = configuration.find(f"crm_config//nvpair[@name='{name}']")
     return default if found is None else found.get("value", default)
-
-
-def _text(element: etree._Element) -> str:
-    from lxml import etree
-
-    return etree.tostring(element, encoding="unicode")

@@ -1,13 +1,7 @@
-"""The third vote in a simulated world: each host's client of corosync-qnetd (the production one), one server, and the lines
-between them.
+"""The third vote in a simulated world: each host's production client, one corosync-qnetd, and the connections between them.
 
-Owns: connections that deliver everything in its order, later or never; the server's faults. Does not own: what client and
-server say.
-
-A corosync-qnetd without IO, for the simulator: bytes in, bytes out, as the real one (3.0.3) answers them.
-
-Owns: the server's side of the protocol and the algorithm ffsplit (qdevices/qnetd-algo-ffsplit.c). Does not own: connections,
-time. tests/unit/engine/test_qnetd_messages.py compares it with what the real one said.
+A connection delivers everything in order, later or never. The server has no IO and answers as the real one (3.0.3) does, with the
+algorithm ffsplit (qdevices/qnetd-algo-ffsplit.c). tests/unit/engine/test_qnetd_messages.py compares it with the real answers.
 """
 
 from __future__ import annotations
@@ -15,6 +9,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable
 from dataclasses import field
+from functools import partial
 
 from standfast.base.byte_reader import Reader, Writer
 from standfast.base.dataclass import dataclass
@@ -61,7 +56,7 @@ class Line:
 
 
 class SimulatedDevice:
-    """See the module. Invariant: a client that is paused gets what has come in when it runs again, in its order."""
+    """Invariant: a client that is paused gets what has come in when it runs again, in its order."""
 
     def __init__(self, world: Surroundings, is_serving: Callable[[NodeId], bool] = lambda _node: False) -> None:
         """`is_serving`: whether a node holds a failover IP."""
@@ -73,14 +68,10 @@ class SimulatedDevice:
         self._clients: dict[NodeId, QnetdClient] = {}
         self._lines: dict[NodeId, Line] = {}
         self._open: dict[int, Line] = {}
-        self._inbox: dict[NodeId, deque[tuple[int, qnetd.ClientInput]]] = {}
+        self._inbox: dict[NodeId, deque[qnetd.ClientInput]] = {}
         self._timers: dict[NodeId, int] = {}
         self._number = 0
-        self.world_at(SILENCE_EVERY_US, self._look_for_silence)
-
-    def world_at(self, delay_us: int, what: Callable[[], None]) -> None:
-        """Later."""
-        self._world.at(delay_us, what)
+        self._world.at(SILENCE_EVERY_US, self._look_for_silence)
 
     # ---- hosts -------------------------------------------------------------------------------------------------------
 
@@ -96,7 +87,6 @@ class SimulatedDevice:
         self._hang_up(host.id, is_powered=host.is_powered)
 
     def wants(self, host: EngineHost, effect: AskThirdVote | ReleaseThirdVote) -> None:
-        """What the engine asks for."""
         view = effect.view
         ring = Ring(view.coordinator, view.seq)
         if isinstance(effect, AskThirdVote):
@@ -108,22 +98,21 @@ class SimulatedDevice:
     def _give(self, node: NodeId, life: int, event: qnetd.ClientInput) -> None:
         inbox = self._inbox.get(node)
         if inbox is not None and self._world.hosts[node].life == life:
-            inbox.append((life, event))
-            self.world_at(0, lambda: self._work(node))
+            inbox.append(event)
+            self._world.at(0, lambda: self._work(node))
 
     def _work(self, node: NodeId) -> None:
         host, inbox = self._world.hosts[node], self._inbox.get(node)
         if not inbox:
             return
         if host.is_paused:
-            self.world_at(10 * US_PER_MS, lambda: self._work(node))
+            self._world.at(10 * US_PER_MS, lambda: self._work(node))
             return
-        life, event = inbox.popleft()
         client = self._clients[node]
-        effects = client.step(host.local_us(self._world.now_us), event)
+        effects = client.step(host.local_us(self._world.now_us), inbox.popleft())
         client.check()
         for effect in effects:
-            self._perform(host, life, effect)
+            self._perform(host, host.life, effect)
 
     def _perform(self, host: EngineHost, life: int, effect: qnetd.ClientEffect) -> None:
         match effect:
@@ -132,7 +121,7 @@ class SimulatedDevice:
             case SetTimer(at_us):
                 number = self._timers[host.id] = self._timers.get(host.id, 0) + 1
                 delay_us = max(0, host.world_us(at_us) - self._world.now_us)
-                self.world_at(delay_us, lambda: self._fired(host.id, life, number))
+                self._world.at(delay_us, lambda: self._fired(host.id, life, number))
             case qnetd.Connect():
                 self._connect(host, life)
             case qnetd.Send(data):
@@ -154,7 +143,7 @@ class SimulatedDevice:
 
     def _send(self, queue: deque[bytes | None], data: bytes | None, arrive: Callable[[], None]) -> None:
         queue.append(data)
-        self.world_at(self.delay_us, arrive)
+        self._world.at(self.delay_us, arrive)
 
     def _hang_up(self, node: NodeId, *, is_powered: bool = True) -> None:
         line = self._lines.pop(node, None)
@@ -172,23 +161,22 @@ class SimulatedDevice:
             if line.is_given_up:
                 return
             if self.cuts.get(host.id) and self._world.now_us < until_us:
-                self.world_at(AGAIN_US, arrive)
-            elif self.cuts.get(host.id):
+                self._world.at(AGAIN_US, arrive)
+            elif self.cuts.get(host.id) or self.server is None:
                 self._lines.pop(host.id, None)
-                self._give(host.id, life, qnetd.Broken("it cannot be reached"))
-            elif self.server is None:
-                self._lines.pop(host.id, None)
-                self._give(host.id, life, qnetd.Broken("connection refused"))
+                self._give(
+                    host.id, life, qnetd.Broken("it cannot be reached" if self.cuts.get(host.id) else "connection refused")
+                )
             else:
                 self._open[line.number] = line
                 self.server.opened(self._world.now_us, line.number)
                 self._give(host.id, life, qnetd.Connected())
 
-        self.world_at(2 * self.delay_us, arrive)
+        self._world.at(2 * self.delay_us, arrive)
 
     def _to_server(self, line: Line) -> None:
         if self.cuts.get(line.node):
-            self.world_at(AGAIN_US, lambda: self._to_server(line))
+            self._world.at(AGAIN_US, lambda: self._to_server(line))
             return
         data = line.up.popleft()
         if self.server is None or line.number not in self._open:
@@ -202,13 +190,13 @@ class SimulatedDevice:
     def _say(self, said: list[tuple[int, bytes]]) -> None:
         for number, data in said:
             line = self._open[number]
-            self._send(line.down, data, lambda line=line: self._to_client(line))  # type: ignore[misc]
+            self._send(line.down, data, partial(self._to_client, line))
 
     def _to_client(self, line: Line) -> None:
         if line.is_given_up:
             return
         if self.cuts.get(line.node):
-            self.world_at(AGAIN_US, lambda: self._to_client(line))
+            self._world.at(AGAIN_US, lambda: self._to_client(line))
             return
         data = line.down.popleft()
         if data is None:
@@ -222,24 +210,21 @@ class SimulatedDevice:
         if self.server is not None:
             for number in self.server.silent(self._world.now_us):
                 line = self._open.pop(number)
-                self._send(line.down, None, lambda line=line: self._to_client(line))  # type: ignore[misc]
+                self._send(line.down, None, partial(self._to_client, line))
                 self._say(self.server.closed(number))
-        self.world_at(SILENCE_EVERY_US, self._look_for_silence)
+        self._world.at(SILENCE_EVERY_US, self._look_for_silence)
 
     def stop(self) -> None:
         """The server's process ends: all its connections, too."""
         self.server = None
         for line in self._open.values():
-            self._send(line.down, None, lambda line=line: self._to_client(line))  # type: ignore[misc]
+            self._send(line.down, None, partial(self._to_client, line))
         self._open.clear()
 
     def start(self, *, is_old: bool = False) -> None:
         """A new one, which knows nothing; `is_old`: of version 3.0.0."""
         if self.server is None:
             self.server = SimulatedQnetd(is_old=is_old)
-
-
-# ---- simulated qnetd -------------------------------------------------------------------------------------------------
 
 
 ALL_MESSAGES = b"".join(n.to_bytes(2, "big") for n in Kind)
@@ -283,7 +268,6 @@ class SimulatedQnetd:
     # ---- connections -------------------------------------------------------------------------------------------------
 
     def opened(self, now_us: int, number: int) -> None:
-        """A new connection."""
         self.clients[number] = Client(number, heard_us=now_us)
 
     def closed(self, number: int) -> list[tuple[int, bytes]]:

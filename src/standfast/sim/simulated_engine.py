@@ -1,10 +1,6 @@
-"""A simulated host: its engine's process, its disk, its clock, and a manager that receives.
+"""A host as its engine knows it (process, disk, clock), and the links between hosts.
 
-Owns: what survives a crash (the disk) and what does not. Does not own: time, links, faults.
-
-Links between hosts: delay, loss, duplication, reordering, cuts by pair, direction and link, and how large a datagram may be.
-
-Owns: what happens to a datagram between two hosts. Does not own: when, and to whom it is given (engine_world.py).
+A link can delay, lose, duplicate and reorder datagrams, limit their size, and be cut in either direction.
 """
 
 from __future__ import annotations
@@ -27,9 +23,7 @@ MILLION = 1_000_000
 @dataclass(slots=True)
 class EngineHost:
     """One host. `life` counts its engine's starts; `clock_us` is what its monotonic clock was ahead of the world's when
-    that began, and `ppm` how much faster it runs.
-
-    `stepped_us`: what it showed when the engine last had an event.
+    that began, and `ppm` how much faster it runs. `stepped_us` is what it showed at the engine's last event.
 
     Invariant: `engine` is None exactly while its process does not run; what comes while it is paused waits in `queue`.
     """
@@ -59,7 +53,6 @@ class EngineHost:
         return self.engine is not None
 
     def local_us(self, world_us: int) -> int:
-        """The time of its monotonic clock."""
         return world_us + self.clock_us + (world_us * self.ppm // MILLION if self.ppm else 0)
 
     def world_us(self, local_us: int) -> int:
@@ -79,17 +72,9 @@ class Surroundings(Protocol):
     times: Times
     hosts: dict[NodeId, EngineHost]
 
-    def at(self, delay_us: int, what: Callable[[], None]) -> None:
-        """Do something later."""
-
-    def give(self, node: NodeId, event: EngineInput) -> None:
-        """Hand an event to an engine now."""
-
-    def engine_told(self, host: EngineHost, report: Report) -> None:
-        """A line of the engine's log."""
-
-
-# ---- simulated network -----------------------------------------------------------------------------------------------
+    def at(self, delay_us: int, what: Callable[[], None]) -> None: ...
+    def give(self, node: NodeId, event: EngineInput) -> None: ...
+    def engine_told(self, host: EngineHost, report: Report) -> None: ...
 
 
 Wire = tuple[int, int, int]
@@ -118,8 +103,6 @@ class SimulatedNetwork:
         self.lossy: dict[Wire, int] = {}
         self.carries_bytes: dict[Wire, int] = {}
         """The largest datagram that passes, where not every one does. It stays when all else heals."""
-        self.sent = 0
-        self.lost = 0
 
     def cut(self, source: int, target: int, link: int) -> None:
         """Cut this direction."""
@@ -140,12 +123,10 @@ class SimulatedNetwork:
         """The delays after which the datagram arrives: none when it is lost, two when it is doubled. Probes have random numbers
         of their own: how often a size is asked for changes nothing for all else."""
         wire, good = (source, target, link), self.conditions
-        self.sent += 1
         loss = self.lossy.get(wire, good.loss) if self.lossy else good.loss
         is_too_large = bool(self.carries_bytes) and size_bytes > self.carries_bytes.get(wire, size_bytes)
         chance = self._probes if is_probe else self._chance
         if wire in self.cuts or is_too_large or (loss and chance.happens(loss)):
-            self.lost += 1
             return []
         copies = 2 if good.duplication and chance.happens(good.duplication) else 1
         return [good.delay_us + chance.below(good.jitter_us + 1) for _ in range(copies)]

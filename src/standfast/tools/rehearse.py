@@ -79,8 +79,8 @@ def _work(argv: Sequence[str]) -> int:
     from standfast.client.host_interfaces import resolve
     from standfast.config.parse_corosync_conf import parse_config
     from standfast.daemon import quorum_settings
+    from standfast.sim.rehearsal import page, plain, rehearse, text
     from standfast.sim.rehearsal_faults import KINDS
-    from standfast.sim.rehearsal_order import page, plain, rehearse, text
     from standfast.sim.rehearsed_cluster import rehearsed_cluster
 
     kinds = tuple(kind for kind in options.value("faults").split(",") if kind)

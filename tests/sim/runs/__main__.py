@@ -75,7 +75,7 @@ def run_cluster(seed: int, *, every_change: bool, is_traced: bool = False) -> Re
     begun_s = time.process_time()
     gc.collect()  # the world before
     run = ClusterRun(choose_plan(seed))
-    run.world.plans_every_change, run.world.is_traced = every_change, is_traced
+    run.world.plans.after_every_change, run.world.is_traced = every_change, is_traced
     outcome = run.play()
     cpu_s = time.process_time() - begun_s
     return Result(
@@ -157,7 +157,7 @@ def _speed(parts: Iterable[tuple[int, float]]) -> str:
 def one(options: argparse.Namespace, plan: RunPlan) -> int:
     """A single plan: with its log, as a drawing, or shrunk."""
     run = ClusterRun(plan)
-    run.world.plans_every_change = options.every_change
+    run.world.plans.after_every_change = options.every_change
     timeline = TimelineDrawing(tuple(run.world.hosts))
     run.world.heard.append(timeline.heard)
     if options.log:

@@ -13,11 +13,11 @@ from dataclasses import replace
 
 from tests.sim.runs.engine_run import is_mixed
 from tests.sim.runs.run_plan import Fault, RunPlan
+from tests.sim.world.checked_cluster import ClusterSettings
+from tests.sim.world.faulty_agents import next_stall
+from tests.sim.world.faulty_neutron import EXTRAS, RESERVABLE, ApiFault
 
 from standfast.base.ids import NodeId
-from standfast.sim.cluster.faulty_neutron import EXTRAS, RESERVABLE, ApiFault
-from standfast.sim.cluster.simulated_processes import next_stall
-from standfast.sim.cluster.whole_cluster import ClusterSettings
 from standfast.sim.seeded_random import SeededRandom
 from standfast.sim.simulated_engine import NetworkConditions
 

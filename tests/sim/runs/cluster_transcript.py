@@ -14,9 +14,9 @@ from __future__ import annotations
 from tests.sim.runs.fault_commands import FaultCommands
 from tests.sim.runs.play_run import ClusterRun
 from tests.sim.runs.run_plan import read
+from tests.sim.world.checked_cluster import CheckedCluster
 
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
-from standfast.sim.cluster.cluster_world import ClusterWorld
 from standfast.sim.cluster.simulated_kernel import ADDRESS
 
 ROUND_MS = 10
@@ -27,7 +27,7 @@ class ClusterTranscript:
     """Runs one scenario; `play` returns the same text with the output of this run."""
 
     def __init__(self) -> None:
-        self._world = ClusterWorld(1)
+        self._world = CheckedCluster(1)
         self._commands = FaultCommands(self._world)
         self._out: list[str] = []
         self._log: list[str] = []
@@ -69,7 +69,7 @@ class ClusterTranscript:
 
     def _begin(self, line: str) -> None:
         plan = read(line)
-        self._world = ClusterWorld(plan.seed, plan.settings, plan.conditions)
+        self._world = CheckedCluster(plan.seed, plan.settings, plan.conditions)
         self._commands = FaultCommands(self._world)
         self._log = []
         self._world.heard.append(self._heard)

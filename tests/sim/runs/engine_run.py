@@ -11,13 +11,14 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from tests.sim.world.checked_engines import CheckedEngines
+from tests.sim.world.engine_invariants import InvariantViolated
+
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.engine.engine_effects import OperatorCommand
 from standfast.engine.links.fragments import SMALLEST_BYTES
 from standfast.engine.quorum_settings import QuorumSettings
-from standfast.sim.engine_invariants import InvariantViolated
-from standfast.sim.engine_world import EngineWorld
 from standfast.sim.seeded_random import SeededRandom
 from standfast.sim.simulated_engine import NetworkConditions
 
@@ -123,7 +124,7 @@ class EngineRun:
     def __init__(self, plan: EnginePlan) -> None:
         self.plan = plan
         quorum = QuorumSettings(two_node=plan.two_node, wait_for_all=plan.wait_for_all)
-        self.world = EngineWorld(plan.seed, plan.nodes, plan.links, conditions=plan.conditions, quorum=quorum, is_traced=True)
+        self.world = CheckedEngines(plan.seed, plan.nodes, plan.links, conditions=plan.conditions, quorum=quorum, is_traced=True)
         if plan.is_mixed:
             self.world.mix_releases()
         self._faults = SeededRandom(plan.seed, "faults")

@@ -19,11 +19,12 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from tests.sim.world.checked_engines import CheckedEngines
+
 from standfast.base.ids import US_PER_MS, NodeId
 from standfast.engine.engine_contract import ClientAbsent, ClientEvent, Delivered, QuorumChanged, ViewInstalled
 from standfast.engine.engine_effects import EngineEffect, Halt, OperatorCommand, ToClient
 from standfast.engine.quorum_settings import QuorumSettings
-from standfast.sim.engine_world import EngineWorld
 from standfast.sim.simulated_engine import NetworkConditions
 
 UNITS = {"us": 1, "ms": 1_000, "s": 1_000_000}
@@ -35,7 +36,7 @@ class EngineTranscript:
 
     def __init__(self, seed: int = 1) -> None:
         self._seed = seed
-        self._world = EngineWorld(seed, 0)
+        self._world = CheckedEngines(seed, 0)
         self._out: list[str] = []
         self._since_us = 0
         self._commands: dict[str, Callable[[list[str]], None]] = {
@@ -88,7 +89,7 @@ class EngineTranscript:
             auto_tie_breaker=given.pop("auto_tie_breaker", "no") == "yes",
         )
         nodes, links = int(given.pop("nodes", "2")), int(given.pop("links", "1"))
-        self._world = EngineWorld(self._seed, nodes, links, conditions=_conditions(given), quorum=quorum)
+        self._world = CheckedEngines(self._seed, nodes, links, conditions=_conditions(given), quorum=quorum)
         self._world.listeners.append(self._heard)
 
     def _hang(self, node: NodeId) -> None:

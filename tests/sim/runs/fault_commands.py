@@ -37,15 +37,16 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from tests.sim.world.checked_cluster import CheckedCluster
+from tests.sim.world.faulty_agents import AgentBehaviour, SwitchBehaviour
+from tests.sim.world.faulty_neutron import ApiFault, CloudUsers
+from tests.sim.world.simulated_people import SERVICE
+
 from standfast.agents.ip.ip_effects import AddressSeen
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.engine.engine_effects import OperatorCommand
-from standfast.sim.cluster.cluster_world import ClusterWorld
-from standfast.sim.cluster.faulty_neutron import ApiFault, CloudUsers
 from standfast.sim.cluster.network_segment import FIRST_CLIENT
 from standfast.sim.cluster.simulated_kernel import ADDRESS, NIC, DiskFault, HeldAddress
-from standfast.sim.cluster.simulated_people import SERVICE
-from standfast.sim.cluster.simulated_processes import AgentBehaviour, SwitchBehaviour
 from standfast.sim.seeded_random import SeededRandom
 from standfast.sim.simulated_engine import NetworkConditions
 
@@ -70,7 +71,7 @@ CONDITION_KEYS = ("delay_us", "jitter_us", "loss", "duplication", "corruption")
 class FaultCommands:
     """Carries out commands on one world. One without effect (starting what runs) does nothing."""
 
-    def __init__(self, world: ClusterWorld) -> None:
+    def __init__(self, world: CheckedCluster) -> None:
         self.world = world
         self._chance = SeededRandom(world.seed, "deeds")
         self.count = 0

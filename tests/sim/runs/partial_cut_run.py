@@ -11,11 +11,12 @@ from __future__ import annotations
 from enum import StrEnum
 from itertools import combinations
 
+from tests.sim.world.checked_engines import CheckedEngines
+
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.engine.engine_contract import ViewInstalled
 from standfast.engine.engine_effects import EngineEffect, ToClient
-from standfast.sim.engine_world import EngineWorld
 from standfast.sim.seeded_random import SeededRandom
 
 MINUTE_US = 60 * US_PER_S
@@ -44,7 +45,7 @@ class PartialCutRun:
     """One seed: a settled cluster, one fault, some minutes."""
 
     def __init__(self, seed: int, nodes: int, kind: Kind, *, is_checked: bool = True) -> None:
-        self.world = EngineWorld(seed, nodes, is_checked=is_checked)
+        self.world = CheckedEngines(seed, nodes, is_checked=is_checked)
         self._chance = SeededRandom(seed, f"partial/{kind}")
         self._kind = kind
         self._since_us = 0

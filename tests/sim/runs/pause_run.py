@@ -8,11 +8,12 @@ from __future__ import annotations
 import json
 from dataclasses import asdict
 
+from tests.sim.world.checked_engines import CheckedEngines
+
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.engine.engine_contract import ViewInstalled
 from standfast.engine.engine_effects import EngineEffect, ToClient
-from standfast.sim.engine_world import EngineWorld
 from standfast.sim.seeded_random import SeededRandom
 from standfast.sim.simulated_engine import NetworkConditions
 
@@ -86,7 +87,7 @@ class PauseRun:
 
     def __init__(self, seed: int, nodes: int, every_s: int, *, is_checked: bool = False) -> None:
         conditions = NetworkConditions(delay_us=500, jitter_us=50 * US_PER_MS, loss=50)
-        self.world = EngineWorld(seed, nodes, conditions=conditions, is_checked=is_checked)
+        self.world = CheckedEngines(seed, nodes, conditions=conditions, is_checked=is_checked)
         self._chance = SeededRandom(seed, "pauses")
         self._every_us = every_s * US_PER_S
         self._pauses = self._losses = 0

@@ -12,16 +12,17 @@ from tests.sim.runs.fault_commands import FaultCommands
 from tests.sim.runs.reached_situations import ReachedSituations
 from tests.sim.runs.run_plan import RunPlan
 from tests.sim.runs.undisturbed_holder import UndisturbedHolder
+from tests.sim.world.checked_cluster import CheckedCluster
+from tests.sim.world.engine_invariants import InvariantViolated
+from tests.sim.world.faulty_agents import SwitchBehaviour
+from tests.sim.world.faulty_neutron import ApiFault, FaultyNeutron
 
 from standfast.base.assumptions import PORT_SETTLING_US
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.report import Refused
-from standfast.sim.cluster.cluster_world import ClusterWorld
-from standfast.sim.cluster.faulty_neutron import ApiFault, FaultyNeutron
 from standfast.sim.cluster.simulated_kernel import ADDRESS, DiskFault
-from standfast.sim.cluster.simulated_processes import WHOLE, SwitchBehaviour
-from standfast.sim.engine_invariants import InvariantViolated
+from standfast.sim.cluster.simulated_processes import WHOLE
 from standfast.sim.seeded_random import SeededRandom
 
 CALM_US = 2 * US_PER_S
@@ -79,7 +80,7 @@ class ClusterRun:
 
     def __init__(self, plan: RunPlan) -> None:
         self.plan = plan
-        self.world = ClusterWorld(plan.seed, plan.settings, plan.conditions)
+        self.world = CheckedCluster(plan.seed, plan.settings, plan.conditions)
         self.commands = FaultCommands(self.world)
         self.situations = ReachedSituations()
         self.world.heard.append(self.situations.heard)

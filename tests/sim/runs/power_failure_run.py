@@ -5,11 +5,12 @@ Owns: the runs and what is counted. Does not own: the world, what the engine doe
 
 from __future__ import annotations
 
+from tests.sim.world.checked_engines import CheckedEngines
+
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.engine.engine_contract import ViewInstalled
 from standfast.engine.engine_effects import EngineEffect, SendDatagram, ToClient
-from standfast.sim.engine_world import EngineWorld
 
 SETTLE_US, WATCH_US = US_PER_S, 2 * US_PER_S
 AHEAD_US = 125 * US_PER_MS
@@ -28,7 +29,7 @@ class PowerFailure:
 
 def power_failure(seed: int, nodes: int) -> PowerFailure:
     """Run one. Raises AssertionError when the survivors do not agree."""
-    world = EngineWorld(seed, nodes, is_checked=False)
+    world = CheckedEngines(seed, nodes, is_checked=False)
     for node in world.hosts:
         world.start(node)
     world.run(SETTLE_US + seed * 17 * US_PER_MS % AHEAD_US)  # at any point of the heartbeat's interval

@@ -10,9 +10,9 @@ import re
 from collections.abc import Mapping
 
 from tests.sim.runs.run_plan import RunPlan
+from tests.sim.world.checked_cluster import CheckedCluster
 
 from standfast.base.ids import NodeId
-from standfast.sim.cluster.cluster_world import ClusterWorld
 
 LOG_PATTERNS = {
     "an address moves to another node": r"^address: n\d$",
@@ -85,7 +85,7 @@ class ReachedSituations:
             if pattern.search(text):
                 self._count(name)
 
-    def ended(self, plan: RunPlan, world: ClusterWorld, done: Mapping[str, int]) -> None:
+    def ended(self, plan: RunPlan, world: CheckedCluster, done: Mapping[str, int]) -> None:
         """The run is over: add what can be counted. `done` says how often each command was carried out."""
         for verb, times in done.items():
             if verb in COMMANDS:

@@ -14,13 +14,13 @@ from __future__ import annotations
 from functools import partial
 
 from tests.sim.runs.fault_commands import FaultCommands
+from tests.sim.world.checked_cluster import CheckedCluster
+from tests.sim.world.engine_invariants import InvariantViolated
+from tests.sim.world.faulty_agents import STALL_MS, next_stall
+from tests.sim.world.simulated_people import SERVICE, VIP
 
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
-from standfast.sim.cluster.cluster_world import ClusterWorld
 from standfast.sim.cluster.simulated_kernel import ADDRESS
-from standfast.sim.cluster.simulated_people import SERVICE, VIP
-from standfast.sim.cluster.simulated_processes import STALL_MS, next_stall
-from standfast.sim.engine_invariants import InvariantViolated
 from standfast.sim.seeded_random import SeededRandom
 
 AWAY = (("isolate {}", "rejoin {}"), ("carrier {} off", "carrier {} on"), ("pause {}", "resume {}"), ("freeze {}", "thaw {}"))
@@ -56,7 +56,7 @@ UPGRADED_MS = ((12_000, 0), (1_000, 8_000), (12_000, 20_000))
 class UndisturbedHolder:
     """See the module. `core` are healthy nodes."""
 
-    def __init__(self, world: ClusterWorld, commands: FaultCommands, core: tuple[NodeId, ...]) -> None:
+    def __init__(self, world: CheckedCluster, commands: FaultCommands, core: tuple[NodeId, ...]) -> None:
         self._world, self._commands, self._core = world, commands, core
         self._chance = SeededRandom(world.seed, "undisturbed holder")
         self._held: list[tuple[NodeId, ...]] = []

@@ -6,6 +6,7 @@ from dataclasses import replace
 from typing import Any
 
 from node_rig import SECOND, Host, Rig, options
+from tests.sim.world.simulated_remote_host import SimulatedRemoteHost
 
 from standfast.base.ids import NodeId
 from standfast.base.releases import NEWEST
@@ -16,7 +17,6 @@ from standfast.controller.node_orders import remote_asked
 from standfast.node import Node
 from standfast.remote.remote_effects import CloseLine, LineClosed, LineHeard, LineOpened, OpenLine, ToolAnswered, WriteLine
 from standfast.remote.tool_sessions import AskManager
-from standfast.sim.simulated_remote_host import SimulatedRemoteHost
 
 FAR = (
     '<primitive id="far" class="ocf" provider="pacemaker" type="remote"><instance_attributes id="far-i">'

@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import Any
 
 from node_rig import VIP, Host, Rig, options
+from tests.sim.world.simulated_neutron import FakeCloud
 
 from standfast.controller import node_effects as fx
 from standfast.openstack.openstack_effects import Call, Fault, Identity, Nic, Replied, Reply
 from standfast.openstack.openstack_node import Identified, Identify
-from standfast.sim.simulated_neutron import FakeCloud
 
 IP = "172.16.0.100"
 PLAIN = {"stonith_enabled": "false", "no_quorum_policy": "ignore"}

@@ -6,6 +6,7 @@ import itertools
 
 import pytest
 from tests.repeats import repeats
+from tests.sim.world.checked_engines import CheckedEngines
 
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
@@ -34,7 +35,6 @@ from standfast.engine.engine_effects import (
     ToClient,
 )
 from standfast.engine.view_numbers import SEQ_FILE
-from standfast.sim.engine_world import EngineWorld
 from standfast.sim.simulated_engine import NetworkConditions
 
 A, B, C = NodeId(1), NodeId(2), NodeId(3)
@@ -43,7 +43,7 @@ A, B, C = NodeId(1), NodeId(2), NodeId(3)
 class Ears:
     """Everything that managers and disks were told, with the world's time."""
 
-    def __init__(self, world: EngineWorld) -> None:
+    def __init__(self, world: CheckedEngines) -> None:
         self.heard: list[tuple[int, NodeId, EngineEffect]] = []
         world.listeners.append(lambda now_us, node, effect: self.heard.append((now_us, node, effect)))
 
@@ -51,8 +51,8 @@ class Ears:
         return [(at, n, e.event) for at, n, e in self.heard if isinstance(e, ToClient) and isinstance(e.event, kind)]
 
 
-def settled(nodes: int = 2, **kind: object) -> tuple[EngineWorld, Ears]:
-    world = EngineWorld(5, nodes, **kind)  # type: ignore[arg-type]
+def settled(nodes: int = 2, **kind: object) -> tuple[CheckedEngines, Ears]:
+    world = CheckedEngines(5, nodes, **kind)  # type: ignore[arg-type]
     for node in world.hosts:
         world.start(node)
     world.run(US_PER_S)
@@ -125,7 +125,7 @@ def test_a_pause_of_a_second_is_no_death_and_nobody_loses_its_confirmation(nodes
 
 def test_a_longer_pause_is_a_death_and_the_sleeper_has_no_confirmation_when_the_others_go_on() -> None:
     for seed in range(1, 9):
-        world = EngineWorld(seed, 2)
+        world = CheckedEngines(seed, 2)
         ears = Ears(world)
         for node in world.hosts:
             world.start(node)
@@ -151,7 +151,7 @@ def test_a_longer_pause_is_a_death_and_the_sleeper_has_no_confirmation_when_the_
 
 
 def test_a_lone_node_has_its_view_after_375_ms_and_two_share_one_at_once() -> None:
-    world = EngineWorld(5, 2)
+    world = CheckedEngines(5, 2)
     ears = Ears(world)
     world.start(A)
     world.run(800 * US_PER_MS)
@@ -250,7 +250,7 @@ def test_confirmations_come_with_every_third_heartbeat_and_end_with_the_peer() -
 
 
 def test_a_view_number_is_durable_before_it_is_seen() -> None:
-    world = EngineWorld(5, 1)
+    world = CheckedEngines(5, 1)
     engine = Engine(world.config(A), bytes, {})
     effects = engine.start(0)
     assert isinstance(effects[0], Persist)
@@ -261,7 +261,7 @@ def test_a_view_number_is_durable_before_it_is_seen() -> None:
 
 @pytest.mark.parametrize("data", [b"", b"65\n", b"65 00000000\n", b"-1 9e7647a9\n", b"\xff" * 40, b"9" * 5000])
 def test_a_damaged_view_number_is_refused_with_the_remedy(data: bytes) -> None:
-    world = EngineWorld(5, 1)
+    world = CheckedEngines(5, 1)
     with pytest.raises(Refused, match="view-seq") as refusal:
         Engine(world.config(A), bytes, {SEQ_FILE: data})
     assert refusal.value.reports[0].remedy
@@ -269,7 +269,7 @@ def test_a_damaged_view_number_is_refused_with_the_remedy(data: bytes) -> None:
 
 def test_a_damaged_quorum_file_is_refused() -> None:
     with pytest.raises(Refused, match="quorum"):
-        Engine(EngineWorld(5, 1).config(A), bytes, {"quorum": b"?"})
+        Engine(CheckedEngines(5, 1).config(A), bytes, {"quorum": b"?"})
 
 
 def test_random_datagrams_change_nothing_and_are_not_answered() -> None:
@@ -299,7 +299,7 @@ def test_orders_that_cannot_be_followed_are_refused() -> None:
 
 
 def test_a_late_timer_is_a_stall_and_is_said() -> None:
-    world = EngineWorld(5, 1)
+    world = CheckedEngines(5, 1)
     engine = Engine(world.config(A), bytes, {})
     effects = engine.start(0)
     for _ in range(8):
@@ -362,7 +362,7 @@ def test_an_idle_pair_does_little() -> None:
 def test_a_starved_survivor_goes_on_confirming_itself() -> None:
     """Alone in its view, paused for 200 ms again and again: nobody else could have been asked, so the confirmation must not
     lapse."""
-    world = EngineWorld(5, 1)
+    world = CheckedEngines(5, 1)
     engine = Engine(world.config(A), bytes, {})
     timer_us, confirmations = 0, []
     effects = (*engine.start(0), *engine.step(0, Requested(Attach())))

@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterable
 from itertools import pairwise
 
 import pytest
+from tests.sim.world.checked_engines import CheckedEngines
 
 from standfast.base.ids import NODES_MAX, US_PER_MS, US_PER_S, NodeId
 from standfast.base.report import Tell
@@ -46,7 +47,6 @@ from standfast.engine.packet_format import (
 )
 from standfast.engine.quorum_settings import PeerVotes
 from standfast.engine.total_order import AHEAD_MAX
-from standfast.sim.engine_world import EngineWorld
 
 A, B, C = NodeId(1), NodeId(2), NodeId(3)
 
@@ -55,7 +55,7 @@ class Scene:
     """Three nodes that stand in one view; everything the honest ones say and are told is kept."""
 
     def __init__(self, liar: NodeId = C) -> None:
-        self.world = EngineWorld(11, 3)
+        self.world = CheckedEngines(11, 3)
         for node in self.world.hosts:
             self.world.start(node)
         self.world.run(2 * US_PER_S)

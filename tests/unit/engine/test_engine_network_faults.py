@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
+from tests.sim.world.checked_engines import CheckedEngines
+
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.base.report import Report, Tell
 from standfast.engine.engine_effects import AddressClaimed, EngineEffect
 from standfast.engine.links.encryption import AuthKey, KeyRing
 from standfast.engine.quorum_settings import QuorumSettings
-from standfast.sim.engine_world import EngineWorld
 
 A, B, C = NodeId(1), NodeId(2), NodeId(3)
 
 
-class World(EngineWorld):
+class World(CheckedEngines):
     """Its engines' reports are kept."""
 
     def __init__(self, nodes: int, links: int = 1, *, two_node: bool = False) -> None:

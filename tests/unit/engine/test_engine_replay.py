@@ -13,6 +13,7 @@ from dataclasses import dataclass
 
 import pytest
 from tests.repeats import repeats
+from tests.sim.world.checked_engines import CheckedEngines
 
 from standfast.base.effects import SetTimer
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
@@ -21,7 +22,6 @@ from standfast.engine.embedded_engine import Engine
 from standfast.engine.engine_effects import DatagramReceived, EngineEffect, SendDatagram
 from standfast.engine.links.encryption import AuthKey, KeyRing, Kind
 from standfast.engine.links.rejected_datagrams import RejectReason
-from standfast.sim.engine_world import EngineWorld
 from standfast.sim.simulated_engine import EngineHost
 
 A, B = NodeId(1), NodeId(2)
@@ -39,7 +39,7 @@ class Recorded:
     data: bytes
 
 
-class Tapped(EngineWorld):
+class Tapped(CheckedEngines):
     """A world with somebody on the wire."""
 
     def __init__(self) -> None:
@@ -87,7 +87,7 @@ class Tapped(EngineWorld):
         return tuple(effect for effect in effects if not isinstance(effect, SetTimer))
 
 
-def state(world: EngineWorld) -> dict[NodeId, object]:
+def state(world: CheckedEngines) -> dict[NodeId, object]:
     """What must not change: views, quorum, who is heard and since when, sessions, what is ordered."""
     found: dict[NodeId, object] = {}
     for node, host in world.hosts.items():
@@ -108,7 +108,7 @@ def state(world: EngineWorld) -> dict[NodeId, object]:
     return found
 
 
-def counted(world: EngineWorld) -> Counter[str]:
+def counted(world: CheckedEngines) -> Counter[str]:
     total: Counter[str] = Counter()
     for host in world.hosts.values():
         assert host.engine is not None

@@ -5,6 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 
 import pytest
+from tests.sim.world.checked_engines import CheckedEngines
+from tests.sim.world.engine_invariants import EngineInvariants
+from tests.sim.world.simulated_neutron import FakeCloud
 
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
@@ -13,9 +16,6 @@ from standfast.engine.engine_effects import AskThirdVote, EngineEffect, ReleaseT
 from standfast.engine.quorum_settings import QuorumSettings
 from standfast.openstack.openstack_effects import Call, Fault, Replied, Reply
 from standfast.openstack.third_vote_lock import OWNER, Arbiter, ArbiterInput, Asked, Lock, Together
-from standfast.sim.engine_invariants import EngineInvariants
-from standfast.sim.engine_world import EngineWorld
-from standfast.sim.simulated_neutron import FakeCloud
 
 A, B = NodeId(1), NodeId(2)
 NAMES = {A: "a", B: "b"}
@@ -28,7 +28,7 @@ class LockVouches(EngineInvariants):
         return None
 
 
-class WithDevice(EngineWorld):
+class WithDevice(CheckedEngines):
     """A world whose engines have a quorum device."""
 
     def make_checks(self) -> EngineInvariants:

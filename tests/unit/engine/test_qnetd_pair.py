@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import pytest
+from tests.sim.world.checked_engines import CheckedEngines
 
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.engine.engine_contract import MembershipConfirmed, QuorumChanged, ViewInstalled
 from standfast.engine.engine_effects import EngineEffect, ToClient
 from standfast.engine.quorum_settings import QuorumSettings
 from standfast.engine.votequorum import VoteQuorum
-from standfast.sim.engine_world import EngineWorld
 from standfast.sim.simulated_device import SimulatedDevice, SimulatedQnetd
 
 A, B = NodeId(1), NodeId(2)
@@ -20,7 +20,7 @@ class Pair:
     """The world, with what a manager on each node knows. `serving` holds the failover IP, as far as the server is told."""
 
     def __init__(self, seed: int = 7, serving: NodeId | None = None, *, is_old: bool = False) -> None:
-        self.world = EngineWorld(seed, 2, quorum=QuorumSettings(device_votes=1))
+        self.world = CheckedEngines(seed, 2, quorum=QuorumSettings(device_votes=1))
         self.device = self.world.device = SimulatedDevice(self.world, lambda node: node == serving)
         self.device.server = SimulatedQnetd(is_old=is_old)
         self.quorate = dict.fromkeys((A, B), False)

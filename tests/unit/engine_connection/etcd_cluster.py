@@ -10,6 +10,7 @@ from random import Random
 from typing import Any, TypeVar
 
 import msgspec
+from tests.sim.world.simulated_etcd import QUOTA_BYTES, EtcdRefusal, SimulatedEtcd
 
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import NodeId
@@ -26,7 +27,6 @@ from standfast.runtime.other_engines.etcd_client import EtcdError, Json
 from standfast.runtime.other_engines.etcd_connection import EtcdConnection
 from standfast.runtime.other_engines.provider_connection import InterruptibleConnection, ProviderTools
 from standfast.scheduler.cib_follower import Follower
-from standfast.sim.simulated_etcd import QUOTA_BYTES, EtcdRefusal, SimulatedEtcd
 
 T = TypeVar("T")
 TTL_S = 5

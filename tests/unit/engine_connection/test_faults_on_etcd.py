@@ -8,8 +8,7 @@ from random import Random
 
 import pytest
 from etcd_cluster import EtcdCluster, Manager, play
-
-from standfast.sim.simulated_etcd import USED_BYTES
+from tests.sim.world.simulated_etcd import USED_BYTES
 
 STEPS = 12
 

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 from etcd_cluster import TTL_S, EtcdCluster, play
+from tests.sim.world.simulated_etcd import QUOTA_BYTES, USED_BYTES
 
 from standfast.engine.engine_contract import EngineStatus
 from standfast.runtime.other_engines.etcd_client import b64
-from standfast.sim.simulated_etcd import QUOTA_BYTES, USED_BYTES
 
 
 def test_a_host_that_loses_etcd_stops_its_services_before_another_starts_them(tmp_path: Path) -> None:

@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterable
 from dataclasses import replace
 
 import pytest
+from tests.sim.world.checked_engines import CheckedEngines
 
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.base.releases import LOWEST, NEWEST
@@ -16,13 +17,12 @@ from standfast.engine.engine_contract import NetworkFault
 from standfast.engine.engine_effects import EngineEffect
 from standfast.engine.links.sessions import FIRST_RELEASE
 from standfast.engine.view_numbers import SEQ_FILE
-from standfast.sim.engine_world import EngineWorld
 
 A, B, C = NodeId(1), NodeId(2), NodeId(3)
 SETTLED_US = 3 * US_PER_S
 
 
-class Cluster(EngineWorld):
+class Cluster(CheckedEngines):
     """Three hosts, all of the oldest release that can take part at the beginning."""
 
     def __init__(self, seed: int = 1, newest: int = LOWEST) -> None:
@@ -111,7 +111,7 @@ def test_the_oldest_release_decides_also_where_it_leads(*, is_released: bool, mo
 
 def test_a_node_by_itself_speaks_the_newest_level() -> None:
     """As after `crm cluster init`: there is no peer to ask."""
-    world = EngineWorld(1, 1)
+    world = CheckedEngines(1, 1)
     world.start(A)
     world.run(SETTLED_US)
     engine = world.hosts[A].engine
@@ -162,7 +162,7 @@ def test_release_0_1_0_is_refused_whatever_the_cluster_speaks() -> None:
 
 def test_nobody_begins_alone_beside_release_0_1_0() -> None:
     """That one runs the services already, where a pair is upgraded one after the other."""
-    cluster = EngineWorld(1, 2)
+    cluster = CheckedEngines(1, 2)
     for node in (A, B):
         cluster.start(node)
     old, new = cluster.hosts[B].engine, cluster.hosts[A].engine
@@ -215,7 +215,7 @@ def test_a_node_that_knows_levels_says_itself_that_it_is_too_old() -> None:
 
 def test_a_release_that_is_too_old_for_its_own_disk_does_not_start() -> None:
     with pytest.raises(Refused, match=f"levels up to {NEWEST}, and this node's cluster speaks {NEWEST + 1}"):
-        Engine(EngineWorld(1, 1).config(A), bytes, {"level": b"%d\n" % (NEWEST + 1)})
+        Engine(CheckedEngines(1, 1).config(A), bytes, {"level": b"%d\n" % (NEWEST + 1)})
 
 
 def test_a_level_that_cannot_be_read_is_learned_again() -> None:

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 from tests.repeats import repeats
+from tests.sim.world.simulated_neutron import FakeCloud
 
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S
@@ -15,7 +16,6 @@ from standfast.base.report import Report, Tell
 from standfast.engine.engine_effects import ThirdVoteAnswer
 from standfast.openstack.openstack_effects import Call, Fault, Replied, Reply, Request
 from standfast.openstack.third_vote_lock import OWNER, Arbiter, ArbiterInput, Asked, Lock, LockState, Together
-from standfast.sim.simulated_neutron import FakeCloud
 
 NET, ADDRESS = "net-1", "172.16.0.200"
 LOCK = Lock("lab", NET, ADDRESS, hold_ms=5_000)

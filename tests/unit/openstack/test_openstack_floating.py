@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 from cloud_rig import VIP, Rig
+from tests.sim.world.simulated_neutron import FakeCloud
 
 from standfast.openstack.cloud_survey import cloud_status
 from standfast.openstack.openstack_doctor import examine
@@ -13,7 +14,6 @@ from standfast.openstack.openstack_effects import Fault, Reply, Request
 from standfast.openstack.port_reconciler import DesiredStateChanged, Reconciler
 from standfast.openstack.wanted_addresses import DesiredAddress, Mode
 from standfast.shell.hosts.openstack_commands import survey
-from standfast.sim.simulated_neutron import FakeCloud
 
 
 class Worker:

@@ -7,13 +7,13 @@ from cloud_rig import NET, Rig
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from tests.repeats import examples
+from tests.sim.world.engine_invariants import InvariantViolated
+from tests.sim.world.simulated_neutron import WatchedCloud
 
 from standfast.openstack.neutron_api import is_single
 from standfast.openstack.openstack_effects import Json, Reply, Request, Service
 from standfast.openstack.wanted_addresses import DesiredAddress, Mode
 from standfast.shell.hosts.openstack_commands import carry_out
-from standfast.sim.engine_invariants import InvariantViolated
-from standfast.sim.simulated_neutron import WatchedCloud
 
 RUNNING = ("172.16.0.100", "2001:db8::100")
 OTHERS = ("172.16.0.101", "172.16.0.102", "2001:db8::1", "10.8.0.0/24")
@@ -33,7 +33,7 @@ class Commands:
 
 
 class History:
-    """Two nodes on a cloud that judges each write (sim/simulated_neutron.py). The resources of RUNNING are on node a
+    """Two nodes on a cloud that judges each write (tests/sim/world/simulated_neutron.py). The resources of RUNNING are on node a
     throughout."""
 
     def __init__(self, mode: Mode, *, is_made_by_hand: bool) -> None:

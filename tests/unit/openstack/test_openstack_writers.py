@@ -13,13 +13,13 @@ from functools import partial
 
 import pytest
 from cloud_rig import NET
+from tests.sim.world.simulated_neutron import FakeCloud
 
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.openstack.openstack_effects import Call, Nic, Replied, Reply, Request
 from standfast.openstack.port_reconciler import OWNER, DesiredStateChanged, Event, Reconciler
 from standfast.openstack.wanted_addresses import DesiredAddress, DesiredNode, DesiredState
-from standfast.sim.simulated_neutron import FakeCloud
 
 ADDRESSES = {"one": "172.16.0.100", "two": "172.16.0.101"}
 Step = Callable[[], None]

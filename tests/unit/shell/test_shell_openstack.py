@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 from lxml import etree
+from tests.sim.world.simulated_neutron import FakeCloud
 
 from standfast.base.report import Refused, error
 from standfast.openstack.openstack_effects import Fault, Reply, Request
 from standfast.shell.hosts.openstack_commands import property_change
 from standfast.shell.levels.openstack import OpenStackLevel
-from standfast.sim.simulated_neutron import FakeCloud
 
 if TYPE_CHECKING:
     from tests.unit.shell.shell_rig import SESSION, FakeManager, Shell

@@ -1,8 +1,7 @@
-"""The L2 segment: hosts, clients and perhaps a host outside the cluster on one switch; ARP, and who answers for an address.
+"""The L2 segment: hosts, clients and perhaps a host outside the cluster on one switch; ARP, cuts and loss.
 
-Owns: frames, cuts and loss on the segment, the clients' ARP caches. Does not own: who should hold an address.
-Clients ask when they know nothing, accept announcements, and ask again only after their peer was silent for ten seconds: without
-an announcement a move is an outage of that long.
+Clients ask when they know nothing, accept announcements, and ask again only after their peer was silent for ten seconds. Without
+an announcement, a move is an outage of that length.
 """
 
 from __future__ import annotations
@@ -15,8 +14,8 @@ from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.sim.cluster.simulated_kernel import NIC, SimulatedKernel, address_of, mac_of
 from standfast.sim.seeded_random import SeededRandom
+from standfast.sim.simulated_engine import Surroundings
 
-CLIENT_ADDRESS = "172.16.0.200"
 PING_US = 250 * US_PER_MS
 STALE_US = 10 * US_PER_S
 FIRST_CLIENT = 100
@@ -29,21 +28,15 @@ SWITCHES = ("plain", "suppress", "stale", "proxy")
 
 
 @dataclass(slots=True)
-class Client:
+class AddressClient:
     """A client of the address. `cached` is the host whose MAC it knows, `silent_us` since when that has not answered."""
 
     id: int
     cached: int | None = None
     silent_us: int | None = None
-    is_on: bool = True
-    outage_us: int = 0
-    answered_us: int = 0
-    pings: int = 0
-    lost: int = 0
 
     @property
     def ip(self) -> str:
-        """Its own address."""
         return f"172.16.0.{200 + self.id - FIRST_CLIENT}"
 
 
@@ -51,29 +44,24 @@ class Client:
 class RunningSurvey:
     """A host's survey under way."""
 
-    number: int
     effect: ip.Survey
     asked_us: dict[str, int] = field(default_factory=dict)
     answered: list[str] = field(default_factory=list)
     was_silent: bool = False
 
 
-Tell = Callable[[NodeId, ip.IpInput], None]
-
-
 class NetworkSegment:
-    """See the module. Ports are node ids; clients count from 100; 99 is the host outside the cluster."""
+    """Ports are node ids; clients count from 100; 99 is the host outside the cluster. `tell` gets what a host hears."""
 
     def __init__(
         self,
+        world: Surroundings,
         chance: SeededRandom,
         kernels: dict[NodeId, SimulatedKernel],
-        clock: Callable[[], int],
-        at: Callable[[int, Callable[[], None]], None],
-        tell: Tell,
+        tell: Callable[[NodeId, ip.IpInput], None],
     ) -> None:
-        self._chance, self._kernels, self._clock, self._at, self._tell = chance, kernels, clock, at, tell
-        self.clients: dict[int, Client] = {}
+        self._world, self._at, self._chance, self._kernels, self._tell = world, world.at, chance, kernels, tell
+        self.clients: dict[int, AddressClient] = {}
         self.cuts: dict[tuple[int, int], bool] = {}
         self.loss = 0
         self.stranger = ""
@@ -83,7 +71,6 @@ class NetworkSegment:
         self.announced: dict[tuple[str, int], int] = {}
         self.has_ring = False
         self._surveys: dict[NodeId, RunningSurvey] = {}
-        self._number = 0
 
     # ---- links ------------------------------------------------------------------------------------------------------
 
@@ -93,7 +80,6 @@ class NetworkSegment:
         self.changed()
 
     def mend(self, source: int, target: int) -> None:
-        """End the cut."""
         if self.cuts.pop((source, target), None):
             self.changed()
 
@@ -101,15 +87,11 @@ class NetworkSegment:
         """End all cuts, and remove the host outside the cluster."""
         self.cuts.clear()
         self.loss, self.stranger, self.switch = 0, "", SWITCHES[0]
-        for client in self.clients.values():
-            client.is_on = True
         self.changed()
 
     def _is_on(self, port: int) -> bool:
         kernel = self._kernels.get(NodeId(port))
-        if kernel is not None:
-            return kernel.runs
-        return port == STRANGER or self.clients[port].is_on
+        return kernel is None or kernel.runs
 
     def passes(self, source: int, target: int) -> bool:
         """Whether frames can go that way now."""
@@ -179,7 +161,7 @@ class NetworkSegment:
     def announce(self, node: NodeId, address: str) -> None:
         """Gratuitous ARP."""
         self._seen[address] = node
-        self.announced[address, node] = self._clock()
+        self.announced[address, node] = self._world.now_us
         for other, kernel in self._kernels.items():
             if other != node and address in kernel.watched and self.passes(node, other) and not self._lost():
                 self._later(other, ip.NeighbourHeard(NIC, address, mac_of(node), "announcement"))
@@ -189,17 +171,14 @@ class NetworkSegment:
 
     def survey(self, node: NodeId, effect: ip.Survey) -> None:
         """Probes to the known neighbours, several times within the window."""
-        self._number += 1
-        one = RunningSurvey(self._number, effect)
-        self._surveys[node] = one
+        one = self._surveys[node] = RunningSurvey(effect)
         window_us = effect.window_ms * US_PER_MS
         for n in range(effect.rounds):
-            self._at(window_us * n // effect.rounds + self._delay_us(), lambda: self._round(node, one.number))
-        self._at(window_us, lambda: self._end(node, one.number))
+            self._at(window_us * n // effect.rounds + self._delay_us(), lambda: self._round(node, one))
+        self._at(window_us, lambda: self._end(node, one))
 
-    def _round(self, node: NodeId, number: int) -> None:
-        one = self._surveys.get(node)
-        if one is None or one.number != number:
+    def _round(self, node: NodeId, one: RunningSurvey) -> None:
+        if self._surveys.get(node) is not one:
             return
         first = not one.answered
         known = [n.ip for n in self.known(node)]
@@ -207,22 +186,21 @@ class NetworkSegment:
             port = self._port(address)
             if port is None or port == node or address in one.answered:
                 continue
-            asked_us = one.asked_us.setdefault(address, self._clock())
+            asked_us = one.asked_us.setdefault(address, self._world.now_us)
             if self.passes(node, port) and self.passes(port, node) and not self._lost():
-                one.was_silent |= self._clock() - asked_us >= ip.PROMPT_MS * US_PER_MS
+                one.was_silent |= self._world.now_us - asked_us >= ip.PROMPT_MS * US_PER_MS
                 one.answered.append(address)
         if first and one.answered:
-            self._at(20 * US_PER_MS, lambda: self._end(node, number))
+            self._at(20 * US_PER_MS, lambda: self._end(node, one))
 
-    def _end(self, node: NodeId, number: int) -> None:
-        one = self._surveys.get(node)
-        if one is not None and one.number == number:
+    def _end(self, node: NodeId, one: RunningSurvey) -> None:
+        if self._surveys.get(node) is one:
             del self._surveys[node]
             self._tell(node, ip.Surveyed(NIC, self.known(node), tuple(one.answered), one.was_silent))
 
     def known(self, node: NodeId) -> tuple[ip.Neighbour, ...]:
         """The kernel's table of neighbours."""
-        now_us = self._clock()
+        now_us = self._world.now_us
         contacts = self._kernels[node].contacts
         clients = (
             ip.Neighbour(address, mac_of(self._port(address) or 0), (now_us - at_us) // US_PER_S)
@@ -248,36 +226,19 @@ class NetworkSegment:
     def open(self, count: int, address: str) -> None:
         """So many clients begin to use the address."""
         for n in range(count):
-            client = Client(FIRST_CLIENT + n)
+            client = AddressClient(FIRST_CLIENT + n)
             self.clients[client.id] = client
             self._at(self._chance.below(PING_US), lambda client=client: self._ping(client, address))  # type: ignore[misc]
 
-    def _ping(self, client: Client, address: str) -> None:
-        now_us = self._clock()
+    def _ping(self, client: AddressClient, address: str) -> None:
+        now_us = self._world.now_us
         self._at(PING_US, lambda: self._ping(client, address))
-        if not client.is_on:
-            return
-
-        client.pings += 1
         if client.cached is None or (client.silent_us is not None and now_us - client.silent_us >= STALE_US):
             there = self.answering_nodes(client.id, address)
             client.cached, client.silent_us = (self._chance.choice(there) if there else None), None
 
-        node = None if client.cached is None else NodeId(client.cached)
-        kernel = None if node is None else self._kernels.get(node)
-        if (
-            node is not None
-            and kernel is not None
-            and address in kernel.held
-            and self.passes(client.id, node)
-            and self.passes(node, client.id)
-            and not self._lost()
-        ):
-            client.silent_us, client.answered_us = None, now_us
-            kernel.contacts[client.ip] = now_us
-            return
-
-        client.lost += 1
-        client.outage_us += PING_US
-        if client.silent_us is None:
+        if client.cached in self.answering_nodes(client.id, address) and not self._lost():
+            client.silent_us = None
+            self._kernels[NodeId(client.cached)].contacts[client.ip] = now_us
+        elif client.silent_us is None:
             client.silent_us = now_us

@@ -1,248 +1,353 @@
-"""A simulated host: stands for runtime/manager/manager_process.py and the supervisor, around the production `Node`.
+"""A simulated host: the processes of its manager and its address keeper, around the production `Node` and `AddressKeeper`.
 
-Owns: the manager's process (its start and end, its queue while it does not run, its timers), performing a Node's effects, /run.
-Does not own: the engine's process (sim/engine_world.py), any decision.
-
-Durable before visible, as in the runtime: after a `Store`, what the node sends waits until the journal is on the disk.
+They stand for runtime/manager/manager_process.py and runtime/keeper/address_keeper_process.py, and perform the same effects.
 """
 
 from __future__ import annotations
 
+from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Callable
-from typing import Any, Protocol
+from functools import partial
+from typing import Any, Generic, Protocol, TypeVar
 
-from standfast.address_keeper import ManagerLost
+from standfast.address_keeper import AddressKeeper, KeeperEffect, KeeperInput, ManagerLost
 from standfast.agents.check.health_checks import Answered, AskService
 from standfast.agents.ip import ip_effects as ip
 from standfast.base.dataclass import dataclass
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.exit_codes import EXIT_CONFIG
 from standfast.base.ids import US_PER_MS, US_PER_S, Entropy, NodeId
-from standfast.base.operations import AgentExited, EndAgent, RunAgent
+from standfast.base.operations import AgentExited, EndAgent, NativeChanged, NativeDone, RunAgent
 from standfast.base.report import Refused, Report, Tell, error
 from standfast.cib.journal import Recovered, recover
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import node_effects as fx
 from standfast.engine.engine_contract import ClientEvent, ClientRequest, Leave
 from standfast.engine.engine_effects import Requested
+from standfast.engine.engine_protocols import ConfirmedMembership
 from standfast.executor import executor_effects as ex
 from standfast.node import Node, NodeSettings
-from standfast.openstack.openstack_effects import Call
-from standfast.openstack.openstack_node import Identify
-from standfast.sim.cluster.simulated_keeper import LINE_US, NETWORK_CHANGE, KeepersWorld, SimulatedKeeper
-from standfast.sim.cluster.simulated_kernel import ADDRESS, DiskFault, SimulatedDisk, SimulatedKernel
-from standfast.sim.cluster.simulated_processes import ProcessorShare, SimulatedAgents, SimulatedScheduler, cost_us
+from standfast.sim.cluster.network_segment import NetworkSegment
+from standfast.sim.cluster.simulated_kernel import DiskFault, PendingWrite, SimulatedDisk, SimulatedKernel
+from standfast.sim.cluster.simulated_processes import AgentProcess, ProcessorShare, SimulatedAgents, SimulatedScheduler, cost_us
 from standfast.sim.seeded_random import SeededRandom
-from standfast.sim.simulated_engine import EngineHost
+from standfast.sim.simulated_engine import EngineHost, Surroundings
+
+LINE_US = 40
+"""From one process of a host to another."""
 
 RETRY_US = 50 * US_PER_MS
 DISK_RETRY_US = 5 * US_PER_S
-START_US = US_PER_S
-"""A host told to start while it stops, starts so long after its end."""
-
 QUEUE_MAX = 100_000
-CHECK_EVERY = 4
 PARALLEL_MAX = 4
-NO_RESTART = (0, EXIT_CONFIG)
+LONG_AGO_US = -(10**12)
 
 Json = dict[str, Any]
+Event = TypeVar("Event")
+Effect = TypeVar("Effect")
 
 
-@dataclass(slots=True)
-class Timer:
-    """A timer of one part, by the host's clock."""
+class HostsWorld(Surroundings, Protocol):
+    """The world, as a host sees it (cluster_world.py)."""
 
-    number: int
-    at_us: int
-
-
-class Cloud(Protocol):
-    """What a host asks of a cloud."""
-
-    def perform(self, machine: SimulatedHost, effect: Call | Identify) -> None:
-        """A node's request."""
-
-    def put(self, machine: SimulatedHost) -> None:
-        """It puts the failover IP up."""
-
-
-class Witness(Protocol):
-    """Who checks what a host does."""
-
-    def began(self, machine: SimulatedHost) -> None:
-        """Its manager starts."""
-
-    def ended(self, machine: SimulatedHost) -> None:
-        """Its manager has ended."""
-
-    def refused(self, machine: SimulatedHost) -> None:
-        """Its manager does not start with what is on the disk."""
-
-    def heard(self, machine: SimulatedHost, event: ClientEvent) -> None:
-        """Its manager reads what the engine says."""
-
-    def stepped(self, machine: SimulatedHost) -> None:
-        """Its manager has done a step."""
-
-    def stopped(self, machine: SimulatedHost, exit_code: int) -> None:
-        """Its manager is about to end by itself."""
-
-    def armed(self, machine: SimulatedHost, timer: SetTimer, now_us: int) -> None:
-        """Its manager wants to be woken."""
-
-    def promises(self, machine: SimulatedHost, answer: Json) -> bool:
-        """Whether this answer will last."""
-
-    def put(self, machine: SimulatedHost, address: str) -> None:
-        """It puts an address up, or renews it."""
-
-    def let_go(self, machine: SimulatedHost, address: str, why: str) -> None:
-        """It has lost an address."""
-
-
-class HostsWorld(KeepersWorld, Protocol):
-    """The world, as a host sees it."""
-
+    seed: int
     wall_us: int
     entropy: Entropy
+    segment: NetworkSegment
 
-    @property
-    def neutron(self) -> Cloud | None:
-        """The cloud that it is a server of."""
-
-    @property
-    def invariants(self) -> Witness:
-        """Who checks it."""
-
-    def name_of(self, node: NodeId) -> str:
-        """A node's name."""
-
-    def newest_level(self, node: NodeId) -> int:
-        """What the release of a node knows."""
-
-    def attach(self, node: NodeId) -> None:
-        """A manager connects to its engine."""
-
-    def detach(self, node: NodeId, *, is_restart: bool = False) -> None:
-        """The manager's process ends, or is restarted as planned."""
-
-    def boot(self, node: NodeId) -> None:
-        """The host starts."""
-
-    def supervise(self, machine: SimulatedHost, exit_code: int) -> None:
-        """The manager's process has ended."""
-
-    def told(self, machine: SimulatedHost, report: Report) -> None:
-        """A line of the log."""
-
-    def schedule(self, scheduler: SimulatedScheduler, news: fx.ForScheduler, answer: Callable[[fx.PlanMade], None]) -> None:
-        """A request to a node's scheduler."""
+    def name_of(self, node: NodeId) -> str: ...
+    def newest_level(self, node: NodeId, /) -> int: ...
+    def peers_of(self, node: NodeId) -> tuple[str, ...]: ...
+    def attach(self, node: NodeId) -> None: ...
+    def manager_ended(self, node: NodeId, *, is_restart: bool) -> None: ...
+    def supervise(self, node: NodeId, exit_code: int) -> None: ...
+    def planning_us(self) -> int: ...
 
 
-class SimulatedHost:
-    """See the module. Invariant: `node` is None exactly while no manager's process runs."""
+class SimulatedProcess(ABC, Generic[Event, Effect]):
+    """A process with an event loop. Events wait while it is stopped or busy. It can be stopped between any two effects.
+    `life` counts its starts: what was on its way to an earlier life is dropped."""
 
-    def __init__(self, world: HostsWorld, host: EngineHost, seed: int) -> None:
-        self.world, self.host, self.id = world, host, host.id
-        self.name = world.name_of(host.id)
-        self.kernel = SimulatedKernel(host, SeededRandom(seed, f"kernel {host.id}"), lambda: world.now_us, world.at)
-        self.kernel.changed = self._kernel_changed
-        self.kernel.expired = lambda address: world.invariants.let_go(self, address, "nobody has renewed it")
-        self.disk = SimulatedDisk(SeededRandom(seed, f"journal {host.id}"))
-        self.agents = SimulatedAgents(SeededRandom(seed, f"agents {host.id}"), world.at)
-        self.agents.exited = self._agent_exited
-
-        self.node: Node | None = None
+    def __init__(self, world: HostsWorld, host: EngineHost, kernel: SimulatedKernel) -> None:
+        self.world, self.host, self.id, self.kernel = world, host, host.id, kernel
         self.life = 0
-        self.scheduler = SimulatedScheduler()
-        self.is_paused = self.is_wanted = False
-        self.is_stopping = self.starts_again = False
-        self.wall_us = 0
-
-        self.keeper = SimulatedKeeper(self)
-        self.reports: list[str] = []
-        self.refusal = ""
-        self.interruption: tuple[int, Callable[[], None]] | None = None
-
-        self.thawed_us = -(10**12)
-        self.frozen_us = 0
-        self.slept_us = -(10**12)
-        self.unread = 0
-        self.began_us = 0
+        self.is_running = self.is_paused = self._is_waiting = False
+        self.began_us, self.slept_us = 0, LONG_AGO_US
         self.processor = ProcessorShare()
-        self.agents.processor = self.processor
-
-        self._queue: deque[fx.NodeInput] = deque()
-        self._is_waiting = False
-        self._rest: deque[fx.NodeEffect] = deque()
-        self._timers: dict[str, Timer] = {}
-        self._number = 0
-        self._storing = 0
-
-        self._held: deque[tuple[fx.ToEngine | fx.Answer, bool]] = deque()
-        self.is_promise = False  # whether the present answer will last: see ClusterInvariants.promises
-        self._askers: dict[int, Callable[[Json], None]] = {}
-        self._steps = 0
-
-    @property
-    def now(self) -> fx.Now:
-        """The time of its clocks."""
-        world_us = self.world.now_us
-        return fx.Now(self.host.local_us(world_us), (self.world.wall_us + world_us + self.wall_us) // US_PER_S)
-
-    @property
-    def is_behind(self) -> bool:
-        """Whether there are messages of its engine that it has not read yet."""
-        return self.unread > 0
-
-    @property
-    def is_storing(self) -> bool:
-        """Whether its journal lacks something that the manager has: nobody is told of it yet."""
-        return self._storing > 0
-
-    @property
-    def unanswered(self) -> int:
-        """How many commands typed here have not ended yet."""
-        return len(self._askers)
+        self.timers: dict[str, SetTimer] = {}
+        self._queue: deque[Event | TimerFired] = deque()
+        self._effects: deque[Effect] = deque()
 
     @property
     def is_frozen(self) -> bool:
         """Whether the whole machine is paused."""
         return self.kernel.is_frozen
 
-    # ---- the process ------------------------------------------------------------------------------------------------
+    def pause(self) -> None:
+        """SIGSTOP."""
+        self.is_paused = self.is_running
+
+    def resume(self) -> None:
+        """SIGCONT: first the interrupted work, then what has waited."""
+        if self.is_paused and not self.is_frozen:
+            self.is_paused = False
+            self.slept_us = self.world.now_us
+            self._resumed()
+
+    def rearm(self) -> None:
+        """The machine was paused, perhaps with its clock: no timer fired meanwhile."""
+        self._queue = deque(event for event in self._queue if not isinstance(event, TimerFired))
+        for timer in list(self.timers.values()):
+            self._arm(timer)
+
+    def feed(self, event: Event | TimerFired) -> None:
+        if self.is_running:
+            if len(self._queue) < QUEUE_MAX:
+                self._queue.append(event)
+            self._go_on()
+
+    def soon(self, event: Event, after_us: int = LINE_US) -> None:
+        """An event on its way from another process."""
+        self._later(after_us, lambda: self.feed(event))
+
+    def perform(self, effects: tuple[Effect, ...]) -> None:
+        self._effects.extend(effects)
+        while self._effects and not self.is_paused:
+            self._perform_next()
+
+    def tell(self, report: Report) -> None:
+        """A line of the log."""
+
+    @abstractmethod
+    def _decide(self, event: Event | TimerFired) -> tuple[Effect, ...]: ...
+
+    @abstractmethod
+    def _perform_one(self, effect: Effect) -> None: ...
+
+    def _began(self) -> None:
+        self.is_running, self.is_paused = True, self.is_frozen
+        self.began_us = self.processor.free_us = self.world.now_us
+
+    def _ended(self) -> None:
+        self.is_running = self.is_paused = self._is_waiting = False
+        for forgotten in (self._queue, self._effects, self.timers):
+            forgotten.clear()
+
+    def _resumed(self) -> None:
+        self.perform(())
+        self._go_on()
+
+    def _later(self, after_us: int, what: Callable[[], None]) -> None:
+        life = self.life
+        self.world.at(after_us, lambda: what() if self.life == life else None)
+
+    def _step(self, event: Event | TimerFired) -> None:
+        self.perform(self._decide(event))
+
+    def _perform_next(self) -> None:
+        self._perform_one(self._effects.popleft())
+
+    def _go_on(self) -> None:
+        while self._queue and not self.is_paused:
+            if waiting_us := self.processor.waiting_us(self.world.now_us):
+                if not self._is_waiting:
+                    self._is_waiting = True
+                    self._later(waiting_us, self._got_processor)
+                return
+            self._step(self._queue.popleft())
+
+    def _got_processor(self) -> None:
+        self._is_waiting = False
+        self._go_on()
+
+    def _arm(self, wanted: SetTimer) -> None:
+        timer = self.timers[wanted.name] = SetTimer(wanted.at_us, wanted.name)  # a new object: only the latest one fires
+
+        def ring() -> None:
+            if self.timers.get(timer.name) is timer and not self.is_frozen:
+                del self.timers[timer.name]
+                self.feed(TimerFired(timer.name))
+
+        self.world.at(max(0, self.host.world_us(timer.at_us) - self.world.now_us), ring)
+
+
+@dataclass(frozen=True, slots=True)
+class NetworkChange:
+    """Netlink has a change: the keeper reads the state when it is free."""
+
+
+class SimulatedKeeper(SimulatedProcess[KeeperInput | NetworkChange, KeeperEffect]):
+    """The address keeper's process. `held` is what it keeps in /run. Invariant: `keeper` is set exactly while it runs."""
+
+    def __init__(self, manager: SimulatedProcess[fx.NodeInput, fx.NodeEffect]) -> None:
+        super().__init__(manager.world, manager.host, manager.kernel)
+        self._manager = manager
+        self.keeper: AddressKeeper | None = None
+        self.held: dict[str, tuple[tuple[str, str], ...]] = {}
+        self._membership = ConfirmedMembership()
 
     def start(self) -> None:
-        """The manager's process begins, with what its disk and /run hold."""
-        if self.node is not None or not self.host.is_powered:
+        if self.is_running or not self.host.is_powered:
             return
         self.life += 1
-        self.began_us = self.processor.free_us = self.world.now_us
+        self._began()
+        self.keeper = AddressKeeper(self.world.peers_of(self.id), tuple(self.held.items()))
+        self.perform(self.keeper.start(self.host.local_us(self.world.now_us)))
+        self.soon(NetworkChange())
+        if self.host.is_up:
+            self.soon(self._membership)
+        if self._manager.is_running:
+            self._manager.soon(fx.KeeperConnected())
+
+    def end(self) -> None:
+        """It ends at once; the kernel's addresses stay."""
+        self.keeper = None
+        self._ended()
+        self.kernel.watched.clear()
+
+    def membership_told(self, membership: ConfirmedMembership) -> None:
+        """The engine writes a record. The last one is kept for a keeper that starts later."""
+        self._membership = membership
+        self.soon(membership)
+
+    def engine_started(self) -> None:
+        """Tell a new engine what the one before it had confirmed."""
+        keeper = self.keeper
+        if keeper is not None and not self.is_paused:
+            self.world.at(LINE_US, lambda: self.world.give(self.id, keeper.membership))
+
+    def _decide(self, event: KeeperInput | NetworkChange) -> tuple[KeeperEffect, ...]:
+        assert self.keeper is not None
+        happened = ip.NetworkChanged(self.kernel.state()) if isinstance(event, NetworkChange) else event
+        return self.keeper.step(self.host.local_us(self.world.now_us), happened)
+
+    def _perform_one(self, effect: KeeperEffect) -> None:
+        match effect:
+            case NativeDone() | NativeChanged():
+                self._manager.soon(effect)
+            case SetTimer():
+                self._arm(effect)
+            case Tell(report):
+                self._manager.tell(report)
+            case ip.Remember(resource, None):
+                self.held.pop(resource, None)
+            case ip.Remember(resource, parameters) if parameters is not None:
+                self.held[resource] = parameters
+            case _:
+                self._touch_network(effect)
+
+    def _touch_network(self, effect: KeeperEffect) -> None:
+        kernel, segment = self.kernel, self.world.segment
+        match effect:
+            case ip.PutAddress():
+                if reason := kernel.put(effect):
+                    self.soon(ip.Denied(effect, reason))
+            case ip.DropAddress(_, address, _):
+                kernel.drop(address)
+                self.soon(NetworkChange())
+            case ip.Look():
+                self.soon(NetworkChange())
+            case ip.Ask(_, address, to):
+                segment.ask(self.id, address, to)
+            case ip.Survey():
+                segment.survey(self.id, effect)
+            case ip.Announce(_, address, _):
+                segment.announce(self.id, address)
+            case ip.Watch(_, address, True):
+                kernel.watched[address] = None
+            case ip.Watch(_, address, False):
+                kernel.watched.pop(address, None)
+
+
+class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
+    """The manager's process, and what else is on its host. `units` maps systemd units to the resources that they are.
+
+    Invariants: `node` is set exactly while the process runs. Durable before visible, as in the runtime: after a `Store`, what the
+    node sends waits until the journal is on the disk."""
+
+    def __init__(self, world: HostsWorld, host: EngineHost) -> None:
+        super().__init__(world, host, SimulatedKernel(world, host, SeededRandom(world.seed, f"kernel {host.id}")))
+        self.name = world.name_of(host.id)
+        self.kernel.changed = self._kernel_changed
+        self.disk = SimulatedDisk(SeededRandom(world.seed, f"journal {host.id}"))
+        self.agents = SimulatedAgents(world.at, self._agent_exited)
+        self.units: dict[str, str] = {}
+        self.keeper = SimulatedKeeper(self)
         self.scheduler = SimulatedScheduler()
+        self.node: Node | None = None
+        self.refusal = ""
+        self.is_wanted = self.is_stopping = self.starts_again = False
+        self.wall_us = self.frozen_us = 0
+        self.thawed_us = LONG_AGO_US
+        self._storing = self._connections = 0
+        self._held: deque[fx.ToEngine | fx.Answer] = deque()
+        self._askers: dict[int, Callable[[Json], None]] = {}
+
+    @property
+    def now(self) -> fx.Now:
+        world_us = self.world.now_us
+        return fx.Now(self.host.local_us(world_us), (self.world.wall_us + world_us + self.wall_us) // US_PER_S)
+
+    def start(self) -> None:
+        """The manager starts with what its disk holds, or refuses to."""
+        if self.is_running or not self.host.is_powered:
+            return
+        self.life += 1
         try:
             recovered = self._read_journal()
         except Refused as refusal:
             self.refusal = str(refusal)
-            self.world.invariants.refused(self)
-            self.world.supervise(self, EXIT_CONFIG)
+            self.world.supervise(self.id, EXIT_CONFIG)
             return
 
         self.refusal = ""
-        session = int.from_bytes(self.world.entropy(8), "big")
-        settings = NodeSettings(
-            self.id,
-            self.name,
-            f"{self.id}-{self.life}-{session:x}",
-            "sim",
-            PARALLEL_MAX,
-            newest_level=self.world.newest_level(self.id),
-        )
-        self.node = Node(settings, ReplicatedCib(self.id, session, recovered, settings.newest_level))
-        self.is_paused = self.is_frozen
-        self.world.invariants.began(self)
-        self.keeper_started()
-        self._connect(self.life)
+        self.scheduler = self._new_scheduler()
+        session, level = int.from_bytes(self.world.entropy(8), "big"), self.world.newest_level(self.id)
+        settings = NodeSettings(self.id, self.name, f"{self.id}-{self.life}-{session:x}", "sim", PARALLEL_MAX, newest_level=level)
+        self.node = self._new_node(settings, ReplicatedCib(self.id, session, recovered, level))
+        self._began()
+        if self.keeper.is_running:
+            self.soon(fx.KeeperConnected())
+        self._connect()
+
+    def end(self, *, is_restart: bool = False) -> None:
+        """The manager ends at once; its agents and the kernel's addresses stay. `is_restart`: as planned."""
+        if not self.is_running:
+            return
+        self.node = None
+        self._ended()
+        self._held.clear()
+        self._storing = 0
+        self.disk.end_of_process()
+        self.keeper.soon(ManagerLost())
+        askers, self._askers = self._askers, {}
+        self.world.manager_ended(self.id, is_restart=is_restart)
+        for asker in askers.values():
+            asker({"ok": False, "closed": True})
+
+    def engine_ended(self) -> None:
+        if self.is_running:
+            self.soon(fx.EngineLost("the engine closed it"))
+            self._later(RETRY_US, self._connect)
+
+    def engine_said(self, event: ClientEvent) -> None:
+        self.soon(fx.EngineSaid(event))
+
+    def ask(self, asker: Callable[[Json], None], verb: str, arguments: Json) -> None:
+        """A command is typed on this host."""
+        if not self.is_running:
+            asker({"ok": False, "closed": True})
+            return
+        self._connections += 1
+        self._askers[self._connections] = asker
+        self.soon(fx.Asked(self._connections, 0, 0, {"id": self._connections, "verb": verb, **arguments}))
+
+    def _new_scheduler(self) -> SimulatedScheduler:
+        return SimulatedScheduler()
+
+    def _new_node(self, settings: NodeSettings, cib: ReplicatedCib) -> Node:
+        return Node(settings, cib)
 
     def _read_journal(self) -> Recovered | None:
         if self.disk.disk_fault is DiskFault.EIO:
@@ -251,304 +356,109 @@ class SimulatedHost:
         assert recovered is not None or not self.disk.durable, "S12: a journal with bytes in it passed for none"
         return recovered
 
-    def end(self, *, is_restart: bool = False) -> None:
-        """The process ends at once; its agents and the kernel's addresses stay. `is_restart`: as planned."""
-        if self.node is None:
-            return
-        self.node = None
-        self.is_paused = self.is_stopping = False
-        if self.starts_again:
-            self.starts_again = False
-            self.world.at(START_US, lambda: self.world.boot(self.id))
-
-        for forgotten in (self._queue, self._rest, self._timers, self._held):
-            forgotten.clear()
-        self._storing = self.unread = 0
-        self._is_waiting = False
-        self.interruption = None
-        self.disk.end_of_process()
-        self.keeper.soon(ManagerLost())
-        askers, self._askers = self._askers, {}
-        self.world.invariants.ended(self)
-        self.world.detach(self.id, is_restart=is_restart)
-        for asker in askers.values():
-            asker({"ok": False, "closed": True})
-
-    def _connect(self, life: int) -> None:
-        if self.node is None or self.life != life or self.host.is_attached:
+    def _connect(self) -> None:
+        if not self.is_running or self.host.is_attached:
             return
         if self.host.is_up and not self.is_paused:
             self.world.attach(self.id)
         else:
-            self.world.at(RETRY_US, lambda: self._connect(life))
+            self._later(RETRY_US, self._connect)
 
-    def keeper_started(self) -> None:
-        """There is an address keeper to connect to, or a manager that connects."""
-        if self.node is not None and self.keeper.keeper is not None:
-            self.soon(fx.KeeperConnected())
-
-    def engine_ended(self) -> None:
-        """The connection to the engine broke."""
-        if self.node is not None:
-            life = self.life
-            self.soon(fx.EngineLost("the engine closed it"))
-            self.world.at(RETRY_US, lambda: self._connect(life))
-
-    def pause(self) -> None:
-        """SIGSTOP."""
-        self.is_paused = self.node is not None
-
-    def resume(self) -> None:
-        """SIGCONT: first the interrupted work, then what has waited."""
-        if not self.is_paused or self.is_frozen:
-            return
-        self.is_paused = False
-        self.slept_us = self.world.now_us
+    def _resumed(self) -> None:
         self._hand_on()
-        self._go_on()
-
-    def share_processor(self, per_mille: int) -> None:
-        """From now on its manager and agents get so much of a processor."""
-        self.processor.per_mille = per_mille
-
-    def has_run(self, for_us: int) -> bool:
-        """Whether the manager's process has run all that time, however slowly."""
-        since_us = max(self.began_us, self.slept_us, self.thawed_us)
-        return self.node is not None and not self.is_paused and self.world.now_us - since_us >= for_us
-
-    def rearm(self) -> None:
-        """The machine was paused with its clock: no timer fired meanwhile."""
-        self._queue = deque(event for event in self._queue if not isinstance(event, TimerFired))
-        for room, timer in list(self._timers.items()):
-            self._arm(room, timer.at_us)
-        self.keeper.rearm()
-
-    def _go_on(self) -> None:
-        self._perform_rest()
-        while self._queue and self.node is not None and not self.is_paused:
-            if waiting_us := self.processor.waiting_us(self.world.now_us):
-                self._go_on_later(waiting_us)
-                return
-            self._step(self._queue.popleft())
-
-    def _go_on_later(self, waiting_us: int) -> None:
-        if self._is_waiting:
-            return
-        self._is_waiting, life = True, self.life
-
-        def free() -> None:
-            if self.life == life:
-                self._is_waiting = False
-                self._go_on()
-
-        self.world.at(waiting_us, free)
-
-    # ---- events in --------------------------------------------------------------------------------------------------
-
-    def feed(self, event: fx.NodeInput) -> None:
-        """Something happens to the process; it waits while that does not run, or is busy."""
-        if self.node is None:
-            return
-        if self.is_paused or self._queue or self.processor.waiting_us(self.world.now_us):
-            if len(self._queue) < QUEUE_MAX:
-                self._queue.append(event)
-            if not self.is_paused:
-                self._go_on()
-            return
-        self._step(event)
-
-    def soon(self, event: fx.NodeInput) -> None:
-        """Something on its way from another process."""
-        life = self.life
-        self.world.at(LINE_US, lambda: self.feed(event) if self.life == life else None)
-
-    def _step(self, event: fx.NodeInput) -> None:
-        assert self.node is not None
-        if isinstance(event, fx.EngineSaid):
-            self.unread -= 1
-            self.world.invariants.heard(self, event.event)
-        node, now = self.node, self.now
-        effects = node.step(now, event)
-        for effect in effects:
-            if isinstance(effect, SetTimer):
-                self.world.invariants.armed(self, effect, now.us)
-        self.world.traced(self.id, event, effects)
-        self.processor.work(self.world.now_us, cost_us(event, effects))
-        self._perform(effects)
-        self._steps += 1
-        if self.node is node and self._steps % CHECK_EVERY == 0 and not self.is_paused:
-            node.check()
-        self.world.invariants.stepped(self)
-
-    def engine_said(self, event: ClientEvent) -> None:
-        """A frame from the engine."""
-        self.unread += 1
-        self.soon(fx.EngineSaid(event))
-
-    def ask(self, asker: Callable[[Json], None], verb: str, arguments: Json) -> None:
-        """A command is typed on this host."""
-        if self.node is None:
-            asker({"ok": False, "closed": True})
-            return
-        self._number += 1
-        connection = self._number
-        self._askers[connection] = asker
-        self.soon(fx.Asked(connection, 0, 0, {"id": connection, "verb": verb, **arguments}))
+        super()._resumed()
 
     def _kernel_changed(self) -> None:
-        self.keeper.soon(NETWORK_CHANGE)
+        self.keeper.soon(NetworkChange())
         self.world.segment.changed()
 
     def _agent_exited(self, life: int, event: AgentExited) -> None:
         if life == self.life:
             self.feed(event)
 
-    # ---- effects out ------------------------------------------------------------------------------------------------
-
-    def _perform(self, effects: tuple[fx.NodeEffect, ...]) -> None:
-        self._rest.extend(effects)
-        self._perform_rest()
-
-    def _perform_rest(self) -> None:
-        while self._rest and not self.is_paused:
-            if not self.is_interrupted():
-                self._perform_one(self._rest.popleft())
-
-    def tell(self, report: Report) -> None:
-        """A line of the log."""
-        self.world.told(self, report)
-
-    def put_address(self, effect: ip.PutAddress) -> str:
-        """Put it up, or renew it; why that was denied, or ""."""
-        if self.world.neutron is not None and effect.ip == ADDRESS and ADDRESS not in self.kernel.held:
-            self.world.neutron.put(self)
-        denied = self.kernel.put(effect)
-        self.world.invariants.put(self, effect.ip)
-        return denied
-
-    def is_interrupted(self) -> bool:
-        """Whether something happens to the host right before the next effect of its manager or its address keeper."""
-        if self.interruption is None:
-            return False
-        left, interrupt = self.interruption
-        self.interruption = (left - 1, interrupt) if left else None
-        if not left:
-            interrupt()
-        return not left
+    def _decide(self, event: fx.NodeInput) -> tuple[fx.NodeEffect, ...]:
+        assert self.node is not None
+        effects = self.node.step(self.now, event)
+        self.processor.work(self.world.now_us, cost_us(event, effects))
+        return effects
 
     def _perform_one(self, effect: fx.NodeEffect) -> None:
         match effect:
+            case fx.ToEngine() | fx.Answer(at_once=False) if self._storing:
+                self._held.append(effect)
             case fx.ToEngine() | fx.Answer():
-                is_promise = isinstance(effect, fx.Answer) and self.world.invariants.promises(self, effect.message)
-                if self._storing and not (isinstance(effect, fx.Answer) and effect.at_once):
-                    self._held.append((effect, is_promise))
-                else:
-                    self._speak(effect, is_promise=is_promise)
+                self._speak(effect)
             case fx.Store(data, rewrite):
                 self._store(data, rewrite=rewrite)
-            case SetTimer(at_us, room):
-                self._arm(room, at_us)
+            case SetTimer():
+                self._arm(effect)
             case fx.Document() | fx.Follow() | fx.PreparePlans() | fx.AskPlan():
-                life = self.life
-                self.world.schedule(self.scheduler, effect, lambda made: self.feed(made) if self.life == life else None)
+                if made := self.scheduler.hear(effect, (self.world.wall_us + self.world.now_us) // US_PER_S):
+                    self._planned(made)
             case Tell(report):
-                self.world.told(self, report)
-            case fx.Keep():
-                pass
+                self.tell(report)
             case fx.ToKeeper(request):
                 self.keeper.soon(request)
-            case AskService(run):  # whatever is asked is well here
+            case AskService(run):  # every service is healthy here
                 self.feed(Answered(run, is_good=True))
             case RunAgent():
-                self.agents.run(self.life, effect, self.world.now_us)
-            case Call() | Identify() | ex.RunUnit() | ex.WatchProcess():
-                assert not isinstance(effect, ex.RunUnit | ex.WatchProcess), f"no units, no agents of old here: {effect}"
-                self._cloud.perform(self, effect)
+                self.agents.run(self.life, effect)
+            case ex.RunUnit():
+                unit, action = effect.unit.removesuffix(".service"), "monitor" if effect.verb == "status" else effect.verb
+                self.agents.begin(AgentProcess(effect.run, self.life, self.units.get(unit, unit), action))
             case EndAgent():
                 self.agents.end(self.life, effect)
             case fx.Stop(exit_code, _):
-                self.world.invariants.stopped(self, exit_code)
                 self.end()
-                self.world.supervise(self, exit_code)
+                self.world.supervise(self.id, exit_code)
 
-    @property
-    def _cloud(self) -> Cloud:
-        assert self.world.neutron is not None, "no cloud is configured here"
-        return self.world.neutron
+    def _planned(self, made: fx.PlanMade) -> None:
+        self.soon(made, self.world.planning_us())
 
-    def _speak(self, effect: fx.ToEngine | fx.Answer, *, is_promise: bool) -> None:
-        if isinstance(effect, fx.Answer):
-            message = effect.message
-            asker = self._askers.get(effect.connection)
-            if asker is not None:
-                if message.get("end", True):
-                    del self._askers[effect.connection]
-                self.is_promise = is_promise
-                asker(message)
-            return
-        host, life, request = self.host, self.host.life, effect.request
-        if host.is_attached:
-            self.world.at(LINE_US, lambda: self._request(life, request))
+    def _speak(self, effect: fx.ToEngine | fx.Answer) -> None:
+        if isinstance(effect, fx.ToEngine):
+            if self.host.is_attached:
+                self.world.at(LINE_US, partial(self._request, self.host.life, effect.request))
+        elif (asker := self._askers.get(effect.connection)) is not None:
+            if effect.message.get("end", True):
+                del self._askers[effect.connection]
+            asker(effect.message)
 
     def _request(self, life: int, request: ClientRequest) -> None:
         host = self.host
         if host.is_up and host.life == life and (host.is_attached or isinstance(request, Leave)):
             self.world.give(self.id, Requested(request))
 
-    def _arm(self, room: str, at_us: int) -> None:
-        self._number += 1
-        timer = self._timers[room] = Timer(self._number, at_us)
-        self._ring(room, timer)
-
-    def _ring(self, room: str, timer: Timer) -> None:
-        self.world.at(max(0, self.host.world_us(timer.at_us) - self.world.now_us), lambda: self._rang(room, timer))
-
-    def _rang(self, room: str, timer: Timer) -> None:
-        if self._timers.get(room) is timer and not self.is_frozen:
-            del self._timers[room]
-            self.feed(TimerFired(room))
-
-    # ---- disk -------------------------------------------------------------------------------------------------------
-
     def _store(self, data: bytes, *, rewrite: bool) -> None:
-        if self.disk.has_failed:
-            return
-        self._storing += 1
-        life = self.life
-        waiting_us = self.disk.latency_us() + LINE_US * len(self.disk.pending_writes)
-        self.disk.begin(data, rewrite=rewrite)
-        self.world.at(waiting_us, lambda: self._stored(life))
+        if not self.disk.has_failed:
+            self._storing += 1
+            self._later(self.disk.latency_us() + LINE_US * len(self.disk.pending_writes), self._stored)
+            self.disk.pending_writes.append(PendingWrite(data, rewrite))
 
-    def _stored(self, life: int) -> None:
-        if self.life != life or self.node is None or not self.disk.pending_writes:
+    def _stored(self) -> None:
+        if not self.is_running or not self.disk.pending_writes:
             return
-        if self.is_frozen or (self.is_paused and self.disk.disk_fault not in (DiskFault.NONE, DiskFault.SLOW)):
-            self.world.at(RETRY_US, lambda: self._stored(life))
-            return
-        fault = self.disk.land()
-        if fault:
-            held = tuple(effect for effect, _ in self._held)
+        if self.is_frozen or (self.is_paused and not self.disk.works):
+            self._later(RETRY_US, self._stored)
+        elif fault := self.disk.land():
+            held = tuple(self._held)
             self._held.clear()
             self._storing = 0
             self.disk.pending_writes.clear()
             self._queue.appendleft(fx.DiskFailed(fault, held))  # before all that waits: nothing more is said as if it were stored
             self._go_on()
-            self.world.at(DISK_RETRY_US, lambda: self._try_disk(life))
-            return
-        self._storing = max(0, self._storing - 1)
-        if self.is_paused:
-            return  # the event loop delivers it when it runs again; see resume
-        self._hand_on()
+            self._later(DISK_RETRY_US, self._try_disk)
+        else:
+            self._storing = max(0, self._storing - 1)
+            if not self.is_paused:  # otherwise when it resumes
+                self._hand_on()
 
-    def _try_disk(self, life: int) -> None:
-        if self.life != life or self.node is None:
-            return
-        if self.is_frozen or not self.disk.reopen():
-            self.world.at(DISK_RETRY_US, lambda: self._try_disk(life))
+    def _try_disk(self) -> None:
+        if self.is_running and (self.is_frozen or not self.disk.reopen()):
+            self._later(DISK_RETRY_US, self._try_disk)
         else:
             self.feed(fx.DiskWorks())
 
     def _hand_on(self) -> None:
         while self._held and not self._storing:
-            effect, is_promise = self._held.popleft()
-            self._speak(effect, is_promise=is_promise)
+            self._speak(self._held.popleft())

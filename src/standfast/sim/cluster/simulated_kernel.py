@@ -1,12 +1,7 @@
-"""A host's kernel: its interface, its addresses and their lifetimes, and what netlink reports of them.
+"""A host's kernel (its interface, its addresses and their lifetimes) and the disk that holds the manager's journal.
 
-Owns: which addresses the host answers for. Does not own: frames (network_segment.py), the decision to put an address (agents/ip).
-A leased address ends between 20 ms before and about 1.25 s after its lifetime, as measured on Linux (agents/ip/address_lease.py).
-
-A host's disk, as far as the manager's journal is concerned: what is durable, what is in flight, and how writes fail.
-
-Owns: which bytes survive. Does not own: when a write ends (simulated_host.py), what the bytes mean (cib/journal.py).
-Invariant: once a write or fsync has failed, every later one fails too, until `reopen` (as in runtime/journal_file.py).
+A leased address ends between 20 ms before and about 1.25 s after its lifetime, as measured on Linux
+(agents/ip/address_lease.py).
 """
 
 from __future__ import annotations
@@ -14,17 +9,18 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import field
 from enum import StrEnum
+from ipaddress import ip_network
 
 from standfast.agents.ip import ip_effects as ip
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.sim.seeded_random import SeededRandom
-from standfast.sim.simulated_engine import EngineHost
+from standfast.sim.simulated_engine import EngineHost, Surroundings
 
 NIC = "eth0"
 NETWORK = "172.16.0.0/24"
 ADDRESS = "172.16.0.100"
-"""The failover IP."""
+"""The failover IP, unless the user's configuration has others."""
 EARLY_US, USUAL_US, LATE_US = 20 * US_PER_MS, 400 * US_PER_MS, 1_250 * US_PER_MS
 
 
@@ -40,12 +36,14 @@ class HeldAddress:
 
 class SimulatedKernel:
     """One host's. `changed` is called after each change that netlink would report, `expired` when an address is gone because it
-    was not renewed; `at` runs something later."""
+    was not renewed."""
 
-    def __init__(
-        self, host: EngineHost, chance: SeededRandom, clock: Callable[[], int], at: Callable[[int, Callable[[], None]], None]
-    ) -> None:
-        self.host, self._chance, self._clock, self._at = host, chance, clock, at
+    def __init__(self, world: Surroundings, host: EngineHost, chance: SeededRandom) -> None:
+        self._world, self.host, self._chance = world, host, chance
+        self.networks: tuple[str, ...] = ()
+        """Networks that the interface has an address in, beside NETWORK."""
+        self.refused: set[str] = set()
+        """Addresses that it refuses to add."""
         self.held: dict[str, HeldAddress] = {}
         self.carrier = True
         self.is_forwarded = True
@@ -56,11 +54,6 @@ class SimulatedKernel:
         self.changed: Callable[[], None] = lambda: None
         self.expired: Callable[[str], None] = lambda _address: None
         self._puts = self._plugs = 0
-
-    @property
-    def mac(self) -> bytes:
-        """The interface's."""
-        return mac_of(self.host.id)
 
     @property
     def is_awake(self) -> bool:
@@ -74,16 +67,18 @@ class SimulatedKernel:
 
     def put(self, effect: ip.PutAddress) -> str:
         """Add or renew; returns the error, "" when done."""
-        if self.host.local_us(self._clock()) >= effect.before_us:
+        if effect.ip in self.refused:
+            return "the kernel refuses it (rehearsed)"
+        if self.host.local_us(self._world.now_us) >= effect.before_us:
             return f"too late to put {effect.ip}: this node was paused between the decision and the deed"
         self._puts += 1
         ends_us = None
         if effect.valid_s is not None:
             late_us = self._chance.between(-EARLY_US, LATE_US if self._chance.happens(30) else USUAL_US)
-            ends_us = self.host.local_us(self._clock()) + effect.valid_s * US_PER_S + late_us
+            ends_us = self.host.local_us(self._world.now_us) + effect.valid_s * US_PER_S + late_us
         is_new = effect.ip not in self.held
         seen = ip.AddressSeen(effect.interface, effect.ip, effect.prefix, effect.label or "", effect.valid_s)
-        since_us = self._clock() if is_new else self.held[effect.ip].since_us
+        since_us = self._world.now_us if is_new else self.held[effect.ip].since_us
         self.held[effect.ip] = HeldAddress(seen, ends_us, self._puts, since_us)
         self._arm(effect.ip)
         if is_new:
@@ -91,7 +86,6 @@ class SimulatedKernel:
         return ""
 
     def drop(self, address: str) -> None:
-        """Delete."""
         if self.held.pop(address, None) is not None:
             self.changed()
 
@@ -99,13 +93,13 @@ class SimulatedKernel:
         held = self.held[address]
         if held.ends_us is not None:
             number = held.put
-            self._at(max(0, self.host.world_us(held.ends_us) - self._clock()), lambda: self._expire(address, number))
+            self._world.at(max(0, self.host.world_us(held.ends_us) - self._world.now_us), lambda: self._expire(address, number))
 
     def _expire(self, address: str, number: int) -> None:
         held = self.held.get(address)
         if held is not None and held.put == number and not self.is_frozen and self.host.is_powered:
             assert held.ends_us is not None
-            if self.host.local_us(self._clock()) >= held.ends_us:
+            if self.host.local_us(self._world.now_us) >= held.ends_us:
                 self.drop(address)
                 self.expired(address)
             else:
@@ -136,7 +130,7 @@ class SimulatedKernel:
                 self.is_forwarded = True
                 forwards()
 
-        self._at(port_ms * US_PER_MS, forward) if port_ms else forward()
+        self._world.at(port_ms * US_PER_MS, forward) if port_ms else forward()
 
     def boot(self) -> None:
         """Power is back: only the host's configured addresses are left."""
@@ -146,9 +140,12 @@ class SimulatedKernel:
 
     def state(self) -> ip.NetworkState:
         """What netlink reports."""
-        link = ip.Interface(NIC, 2, self.mac, is_up=True, carrier=self.carrier)
-        own = ip.AddressSeen(NIC, address_of(self.host.id), 24, NIC, None, frozenset({"permanent"}))
-        return ip.NetworkState((link,), (own, *(held.seen for held in self.held.values())), (ip.Route(NETWORK, NIC, 0),))
+        link = ip.Interface(NIC, 2, mac_of(self.host.id), is_up=True, carrier=self.carrier)
+        own = [(str(network[-1 - self.host.id]), network.prefixlen) for network in map(ip_network, self.networks)]
+        own.append((address_of(self.host.id), 24))
+        permanent = (ip.AddressSeen(NIC, address, prefix, NIC, None, frozenset({"permanent"})) for address, prefix in own)
+        routes = tuple(ip.Route(network, NIC, 0) for network in (NETWORK, *self.networks))
+        return ip.NetworkState((link,), (*permanent, *(held.seen for held in self.held.values())), routes)
 
 
 def address_of(node: NodeId) -> str:
@@ -157,11 +154,7 @@ def address_of(node: NodeId) -> str:
 
 
 def mac_of(node: int) -> bytes:
-    """Its MAC."""
     return bytes([2, 0, 0, 0, 0, node])
-
-
-# ---- simulated disk --------------------------------------------------------------------------------------------------
 
 
 SLOW_US_MAX = 2_000 * US_PER_MS
@@ -188,7 +181,8 @@ class PendingWrite:
 
 @dataclass(slots=True)
 class SimulatedDisk:
-    """One journal file."""
+    """One journal file. Invariant: once a write or fsync has failed, every later one fails too, until `reopen` (as in
+    runtime/journal_file.py)."""
 
     chance: SeededRandom
     durable: bytes = b""
@@ -197,22 +191,22 @@ class SimulatedDisk:
     pending_writes: list[PendingWrite] = field(default_factory=list)
     backup: bytes = b""
 
+    @property
+    def works(self) -> bool:
+        return self.disk_fault in (DiskFault.NONE, DiskFault.SLOW)
+
     def latency_us(self) -> int:
         """How long the next write takes, fsync included."""
         if self.disk_fault is DiskFault.SLOW:
             return self.chance.between(100 * US_PER_MS, SLOW_US_MAX)
         return self.chance.between(300, 8_000)
 
-    def begin(self, data: bytes, *, rewrite: bool) -> None:
-        """A write is on its way."""
-        self.pending_writes.append(PendingWrite(data, rewrite))
-
     def land(self) -> str:
         """The oldest write ends; returns the system call's error, "" for success."""
         write = self.pending_writes.pop(0)
         if self.has_failed:
             return "not trusted any more"
-        if self.disk_fault in (DiskFault.NONE, DiskFault.SLOW):
+        if self.works:
             self.durable = write.data if write.rewrite else self.durable + write.data
             return ""
         self.has_failed = True
@@ -227,7 +221,7 @@ class SimulatedDisk:
 
     def reopen(self) -> bool:
         """Whether the disk takes writes again: the next one replaces the file."""
-        self.has_failed = self.disk_fault not in (DiskFault.NONE, DiskFault.SLOW)
+        self.has_failed = not self.works
         return not self.has_failed
 
     def end_of_process(self) -> None:

@@ -6,42 +6,27 @@ watcher's decisions. A host boots with its watcher: the manager starts after it.
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import Any, Protocol
+from typing import TYPE_CHECKING, Any
+
+from tests.sim.world.checked_host import CheckedHost
 
 from standfast.base.effects import TimerFired
-from standfast.base.ids import US_PER_S, NodeId
+from standfast.base.ids import US_PER_S
 from standfast.controller.node_effects import WatcherSeen
 from standfast.engine.engine_protocols import ConfirmedMembership
 from standfast.sbd.watcher import ClusterRuns, Event, Feed, ManagerAnswered, OwnFencing, Reset, Rules, Watcher
-from standfast.sim.cluster.simulated_host import SimulatedHost
+
+if TYPE_CHECKING:
+    from tests.sim.world.checked_cluster import CheckedCluster
 
 RULES = Rules()
 BOOT_US = 20 * US_PER_S
 
 
-class PoweredHosts(Protocol):
-    """The world, as a watchdog sees it."""
-
-    now_us: int
-
-    def at(self, delay_us: int, what: Callable[[], None]) -> None:
-        """Do something later."""
-
-    def say(self, node: NodeId, text: str) -> None:
-        """A line for those that follow the run."""
-
-    def power_off(self, node: NodeId) -> None:
-        """The host loses its power."""
-
-    def boot(self, node: NodeId) -> None:
-        """The host starts."""
-
-
 class SimulatedWatchdog:
-    """See the module. `resets` counts how often it has taken its host down."""
+    """`resets` counts how often it has taken its host down."""
 
-    def __init__(self, world: PoweredHosts, machine: SimulatedHost) -> None:
+    def __init__(self, world: CheckedCluster, machine: CheckedHost) -> None:
         self._world, self._machine = world, machine
         self._watcher: Watcher | None = None
         self._fed_us = 0

@@ -16,9 +16,10 @@ import re
 from collections.abc import Callable, Iterable
 from ipaddress import ip_address, ip_network
 
+from tests.sim.world.engine_invariants import InvariantViolated
+
 from standfast.openstack.neutron_api import VIP_OWNER
 from standfast.openstack.openstack_effects import Json, Reply, Request
-from standfast.sim.engine_invariants import InvariantViolated
 
 PAIRS_MAX = 10
 

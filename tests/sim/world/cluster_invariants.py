@@ -13,7 +13,11 @@ from __future__ import annotations
 
 import hashlib
 from dataclasses import field
-from typing import Any
+from typing import TYPE_CHECKING, Any
+
+from tests.sim.world.checked_host import CheckedHost
+from tests.sim.world.engine_invariants import EngineInvariants, EngineLife, InvariantViolated
+from tests.sim.world.simulated_people import SCORE, SERVICE, VIP, Mark, SimulatedPeople
 
 from standfast.base.dataclass import dataclass
 from standfast.base.effects import SetTimer
@@ -23,13 +27,12 @@ from standfast.cib.cib_document import Cib, Version, compact_xml
 from standfast.controller import cib_queries, manager_messages
 from standfast.engine.engine_contract import ClientAbsent, ClientEvent, Delivered, ViewId, ViewInstalled
 from standfast.history.entry_exchange import MANAGER_MESSAGE
-from standfast.sim.cluster.simulated_host import SimulatedHost
 from standfast.sim.cluster.simulated_kernel import ADDRESS, DiskFault
-from standfast.sim.cluster.simulated_people import SCORE, SERVICE, VIP, Mark, SimulatedPeople
 from standfast.sim.cluster.simulated_processes import WHOLE, AgentProcess
-from standfast.sim.cluster.whole_cluster import WholeCluster
-from standfast.sim.engine_invariants import EngineInvariants, EngineLife, InvariantViolated
 from standfast.sim.simulated_engine import EngineHost
+
+if TYPE_CHECKING:
+    from tests.sim.world.checked_cluster import CheckedCluster
 
 Json = dict[str, Any]
 
@@ -96,9 +99,9 @@ class Counts:
 class ManagedEngineInvariants(EngineInvariants):
     """The engine's invariants, where payloads are the managers' own; with votes set by hand there may be two quorate views."""
 
-    _world: WholeCluster
+    _world: CheckedCluster
 
-    def __init__(self, world: WholeCluster) -> None:
+    def __init__(self, world: CheckedCluster) -> None:
         super().__init__(world)
 
     def has_clock_stood_still(self, host: EngineHost) -> bool:
@@ -114,9 +117,9 @@ class ManagedEngineInvariants(EngineInvariants):
 
 
 class ClusterInvariants:
-    """Asserts what must hold in a cluster. Raises PromiseError at the first event that violates an invariant."""
+    """Asserts what must hold in a cluster. Raises InvariantViolated at the first event that violates an invariant."""
 
-    def __init__(self, world: WholeCluster) -> None:
+    def __init__(self, world: CheckedCluster) -> None:
         self._world = world
         self.counts = Counts()
         self.overlaps: dict[tuple[int, NodeId, NodeId], Overlap] = {}
@@ -231,14 +234,14 @@ class ClusterInvariants:
     def _was_stopped(self, a: NodeId, b: NodeId) -> bool:
         return any(self._world.now_us - self._world.machines[node].keeper.slept_us < LEASE_US for node in (a, b))
 
-    def put(self, machine: SimulatedHost, address: str) -> None:
+    def put(self, machine: CheckedHost, address: str) -> None:
         """A Node puts an address up, or renews it: an address that a person had put there is the node's from now on."""
         if address == ADDRESS:
             self.by_hand.pop(machine.id, None)
 
     # ---- S13 --------------------------------------------------------------------------------------------------------
 
-    def let_go(self, machine: SimulatedHost, address: str, why: str) -> None:
+    def let_go(self, machine: CheckedHost, address: str, why: str) -> None:
         """S13: the address is removed because something came too late. Not allowed on a node that its engine has always confirmed
         as a member of a quorate view, and whose processes run, however slowly."""
         life, host, now_us = self._world.checks.lives.get(machine.id), machine.host, self._world.now_us
@@ -246,7 +249,7 @@ class ClusterInvariants:
             return
         is_member = life.pulse_until_us > now_us and now_us - max(life.confirmed_since_us, life.quorate_since_us) >= LEASE_US
         engine_answers = not host.is_paused and now_us - host.resumed_us >= LEASE_US
-        answers = engine_answers and machine.keeper.has_run(LEASE_US) and machine.has_run(LEASE_US)
+        answers = engine_answers and machine.has_run(LEASE_US, machine.keeper) and machine.has_run(LEASE_US)
         was_told = machine.is_stopping or machine.id in self.by_hand
         self._must(
             not is_member or not answers or was_told,
@@ -256,15 +259,15 @@ class ClusterInvariants:
 
     # ---- processes ------------------------------------------------------------------------------------------------------
 
-    def began(self, machine: SimulatedHost) -> None:
+    def began(self, machine: CheckedHost) -> None:
         """A manager's process begins."""
         self._known[machine.id] = AgreedDocument()
 
-    def ended(self, machine: SimulatedHost) -> None:
+    def ended(self, machine: CheckedHost) -> None:
         """It has ended."""
         self._known.pop(machine.id, None)
 
-    def refused(self, machine: SimulatedHost) -> None:
+    def refused(self, machine: CheckedHost) -> None:
         """S12: what cannot be read is refused with a reason, and nothing is joined or started."""
         self.counts.refusals += 1
         self._must(bool(machine.refusal), machine, "S12: refused without a reason")
@@ -274,7 +277,7 @@ class ClusterInvariants:
     def configured(self) -> None:
         """The first configuration was acknowledged."""
 
-    def promises(self, machine: SimulatedHost, answer: Json) -> bool:
+    def promises(self, machine: CheckedHost, answer: Json) -> bool:
         """Whether a change that this manager acknowledges now lasts. The disk may delay the answer until another view."""
         node = machine.node
         if node is None or node.controller.managers.quorum is None or not node.controller.managers.quorum.quorate:
@@ -285,7 +288,7 @@ class ClusterInvariants:
         self.counts.unconfirmed += "cib.unconfirmed" in warned
         return not warned
 
-    def _may_be_followed(self, machine: SimulatedHost) -> bool:
+    def _may_be_followed(self, machine: CheckedHost) -> bool:
         """With a third vote, one of two nodes may go on alone, and after it the other, which has none of its changes."""
         life = self._world.checks.lives.get(machine.id)
         return self._world.settings.qnetd and life is not None and life.view is not None and len(life.view.members) == 1
@@ -296,7 +299,7 @@ class ClusterInvariants:
         if version and self._world.machines[mark.node].is_promise:
             self._acknowledged[mark.name] = self._read_to[mark.node]
 
-    def heard(self, machine: SimulatedHost, event: ClientEvent) -> None:
+    def heard(self, machine: CheckedHost, event: ClientEvent) -> None:
         """A manager of an earlier release gets nothing that it cannot read."""
         match event:
             case ViewInstalled(view):
@@ -311,11 +314,11 @@ class ClusterInvariants:
         is_old = all(manager_messages.SINCE_LEVEL.get(part, LOWEST) <= level for part in parts)
         self._must(is_old, machine, f"S14: sent to a manager of level {level}: {message}")
 
-    def armed(self, machine: SimulatedHost, timer: SetTimer, now_us: int) -> None:
+    def armed(self, machine: CheckedHost, timer: SetTimer, now_us: int) -> None:
         """S18: nobody asks to be woken at a time that is over: he would ask again each time he is, and the host had no rest."""
         self._must(timer.at_us >= now_us, machine, f"S18: the timer {timer.name} is set {now_us - timer.at_us} us in the past")
 
-    def stepped(self, machine: SimulatedHost) -> None:
+    def stepped(self, machine: CheckedHost) -> None:
         """After each event of a Node."""
         node, known = machine.node, self._known.get(machine.id)
         if node is None or known is None:
@@ -345,7 +348,7 @@ class ClusterInvariants:
         if controller.coordinates:
             self._one_coordinator(machine)
 
-    def _agreed(self, machine: SimulatedHost) -> None:
+    def _agreed(self, machine: CheckedHost) -> None:
         """The document is agreed anew: everything that was acknowledged is in it."""
         assert machine.node is not None
         self.counts.agreements += 1
@@ -375,7 +378,7 @@ class ClusterInvariants:
             lost = [name for name, place in self._acknowledged.items() if name not in there and not _is_yet_to_come(place, here)]
             self._must(not lost, machine, f"S5: acknowledged, and not in {version}: {', '.join(lost)}")
 
-    def can_be_read(self, machine: SimulatedHost, cib: Cib) -> None:
+    def can_be_read(self, machine: CheckedHost, cib: Cib) -> None:
         """S5: on one host an epoch never comes to mean another configuration, whatever happens to its processes: people's drafts
         are compared by it. (Hosts that were apart may each have one of that number: docs/adr/0007.) Since two majorities have a
         host in common, it holds for the whole cluster once enough journals have it."""
@@ -385,7 +388,7 @@ class ClusterInvariants:
         is_free = self.is_forgiving_disks or self._world.settings.mixed
         self._must(first == text or is_free, machine, f"S5: epoch {version.epoch} was another configuration on this host")
 
-    def _one_coordinator(self, machine: SimulatedHost) -> None:
+    def _one_coordinator(self, machine: CheckedHost) -> None:
         """S7, for two nodes that were delivered the same messages of one view."""
         lives = self._world.checks.lives
         mine = lives.get(machine.id)
@@ -429,7 +432,7 @@ class ClusterInvariants:
 
     # ---- S6, S8 -----------------------------------------------------------------------------------------------------
 
-    def overlapped(self, machine: SimulatedHost, one: AgentProcess, other: AgentProcess) -> None:
+    def overlapped(self, machine: CheckedHost, one: AgentProcess, other: AgentProcess) -> None:
         """Two agents run for one service."""
         raise InvariantViolated(f"n{machine.id}: S8: {one.action} of {one.resource} while {other.action} runs")
 
@@ -444,7 +447,7 @@ class ClusterInvariants:
             others = " and ".join(f"n{other}" for other in writers if other != node)
             raise InvariantViolated(f"S16: n{node} has its disk back and still writes it, as does {others}")
 
-    def stopped(self, machine: SimulatedHost, exit_code: int) -> None:
+    def stopped(self, machine: CheckedHost, exit_code: int) -> None:
         """S19: a node that leaves in order has waited until its services have stopped, however often it was told to leave: the
         others take them for stopped."""
         assert machine.node is not None
@@ -453,7 +456,7 @@ class ClusterInvariants:
             stops = [p.resource for p in machine.agents.processes.values() if p.life == machine.life and p.action == "stop"]
             self._must(not stops, machine, f"S19: it leaves, and {', '.join(stops)} still stops")
 
-    def service_started(self, machine: SimulatedHost, resource: str) -> None:
+    def service_started(self, machine: CheckedHost, resource: str) -> None:
         """A service begins here: not while it runs on a node of the same view, which could have been told to stop it; with a
         power switch without false answers, not while it runs anywhere."""
         self.counts.starts += 1
@@ -482,14 +485,14 @@ class ClusterInvariants:
                 continue  # the start was under way when they met
             raise InvariantViolated(f"n{machine.id}: S6: {resource} is started, and runs on n{node} of the same view")
 
-    def fences(self, machine: SimulatedHost, target: str) -> None:
+    def fences(self, machine: CheckedHost, target: str) -> None:
         """S20: a host that has just gone on after a freeze fences no member: that one was lost when it was told to."""
         theirs = self._world.checks.lives.get(NodeId(int(target.removeprefix("n"))))
         is_back = theirs is not None and theirs.view is not None and theirs.quorum is not None and theirs.quorum.quorate
         went_on_us = self._world.now_us - machine.host.resumed_us
         self._must(not is_back or went_on_us > US_PER_S or self._world.goes_on_alone, machine, f"S20: it fences {target}")
 
-    def _had_time_to_stop(self, other: SimulatedHost) -> bool:
+    def _had_time_to_stop(self, other: CheckedHost) -> bool:
         """S17: whether a host that others went on without must have stopped its services by now: it loses quorum, its processes
         have run all the time, and what it runs stops quickly."""
         settings, now_us = self._world.settings, self._world.now_us
@@ -498,7 +501,7 @@ class ClusterInvariants:
         may_go_on = self._world.goes_on_alone or self._world.is_overridden or settings.qnetd or settings.fencing
         return engine_runs and other.has_run(LEASE_US) and is_quick and not may_go_on
 
-    def _must(self, holds: bool, machine: SimulatedHost, text: str) -> None:
+    def _must(self, holds: bool, machine: CheckedHost, text: str) -> None:
         if not holds:
             raise InvariantViolated(f"n{machine.id} at {self._world.now_us} us: {text}")
 

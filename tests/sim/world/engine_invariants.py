@@ -48,7 +48,6 @@ class EngineLife:
     """What one incarnation of a node's manager saw. `apart` counts, for each peer, how often it came back into view; `seq` is
     None while it is not known how much of the view's messages a manager that attached late has missed."""
 
-    number: int
     view: View | None = None
     quorum: Quorum | None = None
     seq: int | None = None
@@ -65,7 +64,7 @@ class EngineLife:
 
 
 class EngineInvariants:
-    """Checks a world. Raises PromiseError at the first event that violates an invariant."""
+    """Checks a world. Raises InvariantViolated at the first event that violates an invariant."""
 
     def __init__(self, world: Surroundings) -> None:
         self._world = world
@@ -86,7 +85,7 @@ class EngineInvariants:
 
     def started(self, host: EngineHost) -> None:
         """A new incarnation."""
-        self.lives[host.id] = EngineLife(host.life)
+        self.lives[host.id] = EngineLife()
 
     def ended(self, host: EngineHost) -> None:
         """An incarnation has ended."""

@@ -20,9 +20,12 @@ import copy
 from collections.abc import Callable, Generator, Iterable
 from dataclasses import replace
 from enum import StrEnum
-from typing import Any, Protocol
+from typing import TYPE_CHECKING, Any
 
 from lxml import etree
+from tests.sim.world.checked_host import CheckedHost
+from tests.sim.world.engine_invariants import InvariantViolated
+from tests.sim.world.simulated_neutron import WatchedCloud
 
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.openstack import wanted_addresses
@@ -31,12 +34,11 @@ from standfast.openstack.neutron_api import is_single
 from standfast.openstack.openstack_effects import CALL_TIMEOUT_MS, Call, Fault, Identity, Nic, Replied, Reply, Request
 from standfast.openstack.openstack_node import Identified, Identify
 from standfast.openstack.wanted_addresses import DesiredAddress
-from standfast.sim.cluster.simulated_host import SimulatedHost
 from standfast.sim.cluster.simulated_kernel import ADDRESS, NETWORK, NIC, address_of, mac_of
-from standfast.sim.cluster.whole_cluster import WholeCluster
-from standfast.sim.engine_invariants import InvariantViolated
 from standfast.sim.seeded_random import SeededRandom
-from standfast.sim.simulated_neutron import FakeCloud, WatchedCloud
+
+if TYPE_CHECKING:
+    from tests.sim.world.checked_cluster import CheckedCluster
 
 NET = "sim"
 NAME = "sim"
@@ -68,7 +70,7 @@ class ApiFault(StrEnum):
 class FaultyNeutron:
     """See the module. `ports` are the nodes' own."""
 
-    def __init__(self, world: WholeCluster, seed: int) -> None:
+    def __init__(self, world: CheckedCluster, seed: int) -> None:
         self._world = world
         self._chance = SeededRandom(seed, "neutron")
         self.cloud = WatchedCloud(lambda device: device.startswith((NAME, wanted_addresses.DEFAULT_CLUSTER)), (ADDRESS, *EXTRAS))
@@ -98,20 +100,20 @@ class FaultyNeutron:
 
     # ---- what the nodes ask ------------------------------------------------------------------------------------------
 
-    def perform(self, machine: SimulatedHost, effect: Call | Identify) -> None:
+    def perform(self, machine: CheckedHost, effect: Call | Identify) -> None:
         """A node's request: as runtime/cloud_worker_connection.py, always answered while its manager runs."""
         if isinstance(effect, Call):
             self._call(machine, effect)
         else:
             self._identify(machine)
 
-    def _identify(self, machine: SimulatedHost) -> None:
+    def _identify(self, machine: CheckedHost) -> None:
         """The metadata service; one time in five it does not know the port."""
         port = self.ports[machine.id] if self._chance.happens(800) else ""
         found = Identified(Identity(self._servers[machine.id], (Nic(NIC, _mac(machine.id), port),)))
         self._answer(machine, self._chance.between(5, 400) * US_PER_MS, found)
 
-    def _call(self, machine: SimulatedHost, call: Call) -> None:
+    def _call(self, machine: CheckedHost, call: Call) -> None:
         """It takes effect even if the manager ends meanwhile."""
         self._paced(machine, call.request)
         self.calls += 1
@@ -146,7 +148,7 @@ class FaultyNeutron:
             case _:
                 return None
 
-    def answer(self, machine: SimulatedHost, request: Request) -> Reply:
+    def answer(self, machine: CheckedHost, request: Request) -> Reply:
         """The result of a request that a command makes, which somebody typed on a host. It is about another address."""
         self._is_typed = True
         try:
@@ -154,7 +156,7 @@ class FaultyNeutron:
         finally:
             self._is_typed = False
 
-    def _carry_out(self, machine: SimulatedHost, request: Request, api_fault: ApiFault) -> Reply:
+    def _carry_out(self, machine: CheckedHost, request: Request, api_fault: ApiFault) -> Reply:
         if not request.is_write:
             return self._read(request, is_stale=api_fault is ApiFault.STALE)
         reply = self._write(machine, request)
@@ -163,7 +165,7 @@ class FaultyNeutron:
             return Reply(502) if self._chance.happens(500) else Reply(fault=Fault.TIMEOUT, detail="no answer")
         return reply
 
-    def _take_effect(self, machine: SimulatedHost, life: int, call: Call, rest_us: int, api_fault: ApiFault) -> None:
+    def _take_effect(self, machine: CheckedHost, life: int, call: Call, rest_us: int, api_fault: ApiFault) -> None:
         reply = self._carry_out(machine, call.request, api_fault)
         if machine.life == life:
             self._answer(machine, rest_us, Replied(call.owner, call.number, reply))
@@ -177,7 +179,7 @@ class FaultyNeutron:
         self.cloud.ports = now
         return reply
 
-    def _write(self, machine: SimulatedHost, request: Request) -> Reply:
+    def _write(self, machine: CheckedHost, request: Request) -> Reply:
         before = copy.deepcopy(self.cloud.ports)
         try:
             reply = self.cloud.carry_out(request)
@@ -212,11 +214,11 @@ class FaultyNeutron:
                 self._owned_us[self._owner] = self._world.now_us
             self._owner = owner
 
-    def _answer(self, machine: SimulatedHost, after_us: int, event: Replied | Identified) -> None:
+    def _answer(self, machine: CheckedHost, after_us: int, event: Replied | Identified) -> None:
         life = machine.life
         self._world.at(after_us, lambda: machine.feed(event) if machine.life == life else None)
 
-    def _paced(self, machine: SimulatedHost, request: Request) -> None:
+    def _paced(self, machine: CheckedHost, request: Request) -> None:
         now_us = machine.now.us
         key = (machine.id, machine.life, request.lane or machine.name)
         last_us = self._called_us.get(key)
@@ -238,7 +240,7 @@ class FaultyNeutron:
         self._foreign[node] = ips
         self.foreign_writes += 1
 
-    def put(self, machine: SimulatedHost) -> None:
+    def put(self, machine: CheckedHost) -> None:
         """A node takes the address that it did not have. (One that was paused in the middle decided before.)"""
         if self._world.now_us - machine.slept_us < SLEPT_US:
             return
@@ -247,13 +249,13 @@ class FaultyNeutron:
         elif self._world.settings.cloud == "fenced":
             self._put_fenced(machine)
 
-    def _put_exclusive(self, machine: SimulatedHost) -> None:
+    def _put_exclusive(self, machine: CheckedHost) -> None:
         shown_us = self._world.now_us if self._owner == machine.id else self._owned_us.get(machine.id)
         if shown_us is None or self._world.now_us - shown_us > SHOWN_US:
             when = "never" if shown_us is None else f"{(self._world.now_us - shown_us) // US_PER_S} s ago"
             raise InvariantViolated(f"n{machine.id} at {self._world.now_us} us: takes the address, which was its port's {when}")
 
-    def _put_fenced(self, machine: SimulatedHost) -> None:
+    def _put_fenced(self, machine: CheckedHost) -> None:
         lives = self._world.checks.lives
         mine = lives.get(machine.id)
         for node, other in self._world.machines.items():
@@ -303,23 +305,10 @@ RESERVABLE = tuple(address for address in EXTRAS if is_single(address))
 SetProperty = Callable[[NodeId, str, str, Callable[[dict[str, Any]], None]], None]
 
 
-class Api(Protocol):
-    """What is used of FaultyNeutron."""
-
-    ports: dict[NodeId, str]
-
-    @property
-    def cloud(self) -> FakeCloud:
-        """The services behind it."""
-
-    def answer(self, machine: SimulatedHost, request: Request) -> Reply:
-        """The result of a request that a command makes."""
-
-
 class CloudUsers:
     """See the module. `set_property` changes the configuration: (on which node, name, value, what hears the answer)."""
 
-    def __init__(self, world: WholeCluster, api: Api, network: str, seed: int, set_property: SetProperty) -> None:
+    def __init__(self, world: CheckedCluster, api: FaultyNeutron, network: str, seed: int, set_property: SetProperty) -> None:
         self._world, self._api, self._network, self._set_property = world, api, network, set_property
         self._chance = SeededRandom(seed, "cloud users")
         self.commands = 0
@@ -379,7 +368,7 @@ class CloudUsers:
 
     def _go_on(
         self,
-        machine: SimulatedHost,
+        machine: CheckedHost,
         life: int,
         steps: Generator[tuple[Request, ...], tuple[Reply, ...], Done],
         answers: tuple[Reply, ...],

@@ -7,9 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import field
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from lxml import etree
+from tests.sim.world.faulty_agents import AGENT, DATABASE
 
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, NodeId
@@ -17,8 +18,9 @@ from standfast.cib import merge_conflicts
 from standfast.cib.replicated_cib import MERGING_LEVEL
 from standfast.compat.xml_text import setting, status_place
 from standfast.sim.cluster.simulated_kernel import ADDRESS
-from standfast.sim.cluster.simulated_processes import AGENT, DATABASE
-from standfast.sim.cluster.whole_cluster import WholeCluster
+
+if TYPE_CHECKING:
+    from tests.sim.world.checked_cluster import CheckedCluster
 
 VIP, SERVICE = "vip", "svc"
 SCORE = "score"
@@ -46,7 +48,7 @@ class Mark:
 class SimulatedPeople:
     """See the module."""
 
-    world: WholeCluster
+    world: CheckedCluster
     policy: str
     resources: str
     configured: Callable[[], None]

@@ -1,11 +1,5 @@
-"""The order of a rehearsal: single faults, then as many double faults as there is time for; and all results, as text and as plain
-values.
-
-Owns: which faults are tried in which order, the report. Does not own: clocks (the caller ends it), files.
-
-A rehearsal as a picture: one self-contained page of HTML without scripts.
-
-Owns: the two grids (single faults x services, faults x faults) and their colours. Does not own: what happened.
+"""A rehearsal: single faults, then as many double faults as there is time for. Its report comes as text, as plain values for
+JSON, and as one self-contained page of HTML without scripts.
 """
 
 from __future__ import annotations
@@ -17,9 +11,8 @@ from typing import Any
 
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, US_PER_S
-from standfast.base.report import Refused, error
 from standfast.scheduler.explain.explanation import listed
-from standfast.sim.rehearsal_faults import Fault, FaultRun, Outcome, ServiceOutcome, faults_of, pairs_of
+from standfast.sim.rehearsal_faults import Fault, FaultOutcome, FaultRun, ServiceOutcome, faults_of, pairs_of
 from standfast.sim.rehearsed_cluster import RehearsedCluster
 
 Progress = Callable[[str, int, int], bool]
@@ -35,9 +28,9 @@ class RehearsalReport:
     """All of it. `singles` and `doubles` go with their faults; `left_out` double faults were not tried."""
 
     cluster: RehearsedCluster
-    before: Outcome
-    singles: list[tuple[Fault, Outcome]] = field(default_factory=list)
-    doubles: list[tuple[Fault, Fault, Outcome]] = field(default_factory=list)
+    before: FaultOutcome
+    singles: list[tuple[Fault, FaultOutcome]] = field(default_factory=list)
+    doubles: list[tuple[Fault, Fault, FaultOutcome]] = field(default_factory=list)
     left_out: int = 0
 
 
@@ -48,19 +41,11 @@ def rehearse(
     cluster: RehearsedCluster, agent_ms: int, doubles_max: int, go_on: Progress, kinds: tuple[str, ...] = ()
 ) -> RehearsalReport:
     """Try everything, or the faults of some kinds only. Raises Refused when the cluster does not take the configuration."""
-
-    def begun() -> tuple[FaultRun, Outcome]:
-        play = FaultRun(cluster, agent_ms)
-        return play, play.begin()
-
-    _, before = begun()
-    if before.problem:
-        raise Refused(error("rehearse.refused", "the cluster would not take this configuration", before.problem))
-    found = RehearsalReport(cluster, before)
+    found = RehearsalReport(cluster, FaultRun(cluster, agent_ms).before)
     faults = tuple(fault for fault in faults_of(cluster) if not kinds or fault.kind in kinds)
     for number, fault in enumerate(faults):
         go_on(fault.words, number + 1, len(faults))
-        play, _ = begun()
+        play = FaultRun(cluster, agent_ms)
         outcome = play.cause(fault)
         if outcome is not None:
             found.singles.append((fault, play.mend(fault, outcome)))
@@ -69,7 +54,7 @@ def rehearse(
         if number >= doubles_max or not go_on(f"{one.words}, then {other.words}", number + 1, min(len(pairs), doubles_max)):
             found.left_out = len(pairs) - number
             break
-        play, _ = begun()
+        play = FaultRun(cluster, agent_ms)
         play.cause(one)
         outcome = play.cause(other)
         if outcome is not None:
@@ -77,11 +62,7 @@ def rehearse(
     return found
 
 
-# ---- texts --------------------------------------------------------------------------------------------------------------
-
-
-def time_text(us: int | None) -> str:
-    """A duration for people."""
+def _time_text(us: int | None) -> str:
     if us is None:
         return "for good"
     if us < 10 * US_PER_MS:
@@ -89,25 +70,25 @@ def time_text(us: int | None) -> str:
     return f"{us / US_PER_S:.2f} s" if us < 10 * US_PER_S else f"{us / US_PER_S:.0f} s"
 
 
-def away_text(result: ServiceOutcome) -> str:
+def _away_text(result: ServiceOutcome) -> str:
     """How long clients were without it."""
-    return "until mended" if result.is_back else time_text(result.away_us)
+    return "until mended" if result.is_back else _time_text(result.away_us)
 
 
-def doubled_text(result: ServiceOutcome) -> str:
+def _doubled_text(result: ServiceOutcome) -> str:
     """For how long two had it."""
     if not result.twice:
         return "never"
     where = " and ".join(result.twice)
     if result.doubled_us is None:
         return f"as long as this lasts: {where}"
-    parts = [time_text(result.doubled_us)] if result.doubled_us else []
+    parts = [_time_text(result.doubled_us)] if result.doubled_us else []
     if result.mended_us != 0:
-        parts.append("for good once mended" if result.mended_us is None else f"{time_text(result.mended_us)} once mended")
+        parts.append("for good once mended" if result.mended_us is None else f"{_time_text(result.mended_us)} once mended")
     return f"{', '.join(parts)}: {where}"
 
 
-def way_text(result: ServiceOutcome) -> str:
+def _way_text(result: ServiceOutcome) -> str:
     """From where to where."""
     if result.is_blocked and result.before == result.after:
         return f"blocked on {', '.join(result.after)}"
@@ -130,7 +111,7 @@ def text(found: RehearsalReport) -> str:
     return "\n".join(lines) + "\n"
 
 
-def _table(cluster: RehearsedCluster, singles: list[tuple[Fault, Outcome]]) -> list[str]:
+def _table(cluster: RehearsedCluster, singles: list[tuple[Fault, FaultOutcome]]) -> list[str]:
     rows = [("FAULT", "SERVICE", "GOES", "AWAY", "TWO HOLDERS")]
     whys: list[str] = []
     quiet = []
@@ -144,7 +125,7 @@ def _table(cluster: RehearsedCluster, singles: list[tuple[Fault, Outcome]]) -> l
             quiet.append(fault.words)
         for number, result in enumerate(touched):
             words = fault.words if not number else ""
-            rows.append((words, result.service, way_text(result), away_text(result), doubled_text(result)))
+            rows.append((words, result.service, _way_text(result), _away_text(result), _doubled_text(result)))
             if result.why and result.why not in whys:
                 whys.append(result.why)
 
@@ -180,7 +161,7 @@ def _bad(found: RehearsalReport) -> dict[tuple[str, ...], list[str]]:
                 reason = result.why.partition(": ")[2] if NOWHERE in result.why else ""
                 reasons.setdefault(reason, []).append(result.service if reason else result.why)
             if result.twice and not first.twice and not second.twice:
-                twice.append(f"{result.service} has two holders: {doubled_text(result)}")
+                twice.append(f"{result.service} has two holders: {_doubled_text(result)}")
         lost = _joined(reasons)
         if lost or twice:
             bad.setdefault((*lost, *twice), []).append(f"{one.words}; then {other.words}")
@@ -222,7 +203,7 @@ def _short(found: RehearsalReport) -> list[str]:
         ends = [(result.away_us, fault.words) for fault, result in single if result.away_us is not None]
         worst_us, worst = max(ends, key=lambda end: end[0], default=(0, ""))
         twice = [fault for fault, result in single if result.twice]
-        parts = [f"away {time_text(worst_us)} at most ({worst})" if worst_us else "never away and back"]
+        parts = [f"away {_time_text(worst_us)} at most ({worst})" if worst_us else "never away and back"]
         parts.append(
             f"stops for good in {len(lost)} of {len(single)} single and {lost_twice} of {len(found.doubles)} double faults"
         )
@@ -250,11 +231,8 @@ def plain(found: RehearsalReport) -> dict[str, Any]:
     }
 
 
-def _plain(outcome: Outcome) -> dict[str, Any]:
+def _plain(outcome: FaultOutcome) -> dict[str, Any]:
     return {"rests": outcome.rests, "services": [asdict(result) for result in outcome.results if result.is_touched]}
-
-
-# ---- rehearsal page --------------------------------------------------------------------------------------------------
 
 
 _STYLE = (
@@ -273,7 +251,7 @@ LEGEND = (
 SHORT_US = 5 * US_PER_S
 
 
-def kind_of(results: tuple[ServiceOutcome, ...]) -> str:
+def _kind_of(results: tuple[ServiceOutcome, ...]) -> str:
     """The worst of it."""
     if any(result.before and result.away_us is None for result in results):
         return "lost"
@@ -284,7 +262,6 @@ def kind_of(results: tuple[ServiceOutcome, ...]) -> str:
 
 
 def page(found: RehearsalReport) -> str:
-    """The page."""
     title = f"Rehearsal: {', '.join(found.cluster.names.values())}"
     legend = "".join(f'<tr><td class="{kind}">&nbsp;&nbsp;</td><td>{words}</td></tr>' for kind, words in LEGEND)
     notes = "".join(f"<p>{escape(note)}</p>" for note in found.cluster.notes)
@@ -309,9 +286,9 @@ def _singles(found: RehearsalReport) -> str:
 def _cell(result: ServiceOutcome) -> str:
     if not result.is_touched:
         return '<td class="none"></td>'
-    twice = f"; two holders {doubled_text(result)}" if result.twice else ""
-    told = f"{way_text(result)}, away {away_text(result)}{twice}"
-    return f'<td class="{kind_of((result,))}" title="{escape(result.why)}">{escape(told)}</td>'
+    twice = f"; two holders {_doubled_text(result)}" if result.twice else ""
+    told = f"{_way_text(result)}, away {_away_text(result)}{twice}"
+    return f'<td class="{_kind_of((result,))}" title="{escape(result.why)}">{escape(told)}</td>'
 
 
 def _doubles_table(found: RehearsalReport) -> str:
@@ -325,9 +302,9 @@ def _doubles_table(found: RehearsalReport) -> str:
     return f'<table class="grid"><tr><th></th>{head}</tr>{"".join(rows)}</table>'
 
 
-def _field(one: str, other: str, outcome: Outcome | None) -> str:
+def _field(one: str, other: str, outcome: FaultOutcome | None) -> str:
     if outcome is None:
         return "<td></td>"
     lines = [f"{one}; then {other}"]
-    lines += [f"{f.service}: {way_text(f)}, away {away_text(f)} {f.why}" for f in outcome.results if f.is_touched]
-    return f'<td class="{kind_of(outcome.results)}" title="{escape(chr(10).join(lines))}"></td>'
+    lines += [f"{f.service}: {_way_text(f)}, away {_away_text(f)} {f.why}" for f in outcome.results if f.is_touched]
+    return f'<td class="{_kind_of(outcome.results)}" title="{escape(chr(10).join(lines))}"></td>'

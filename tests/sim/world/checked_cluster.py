@@ -1,0 +1,224 @@
+"""A cluster of whole hosts whose invariants are asserted, with administrators, fencing devices and perhaps a cloud."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from functools import partial
+
+from tests.sim.world.checked_engines import CheckedEngines
+from tests.sim.world.checked_host import CheckedHost, PlanCheck
+from tests.sim.world.cluster_invariants import ClusterInvariants, ManagedEngineInvariants
+from tests.sim.world.engine_invariants import EngineInvariants
+from tests.sim.world.faulty_agents import DATABASE, PowerSwitch
+from tests.sim.world.faulty_neutron import NET, CloudUsers, FaultyNeutron
+from tests.sim.world.simulated_people import SimulatedPeople
+from tests.sim.world.simulated_watchdog import SimulatedWatchdog
+
+from standfast.base.dataclass import dataclass
+from standfast.base.ids import US_PER_MS, NodeId
+from standfast.controller import node_effects as fx
+from standfast.engine.engine_protocols import ConfirmedMembership
+from standfast.engine.quorum_settings import QuorumSettings
+from standfast.sim.cluster.cluster_world import ClusterWorld
+from standfast.sim.cluster.simulated_kernel import ADDRESS
+from standfast.sim.seeded_random import SeededRandom
+from standfast.sim.simulated_device import SimulatedDevice
+from standfast.sim.simulated_engine import EngineHost, NetworkConditions
+
+SCRATCH_EVERY = 4
+RECORD_EVERY = 37
+RECORDED_MAX = 200
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterSettings:
+    """What kind of cluster this is. `policy` is no-quorum-policy; `lan` says whether the first link runs over the segment of the
+    address (`shared`) or has links of its own (`apart`); `ppm` is the largest difference of clock rates; `delay`: who waits
+    before fencing (`base`: the node that fences n1, by pcmk_delay_base; `max`: both, by pcmk_delay_max); `disks`: the device
+    takes the disks of a node, which goes on running, and not its power; `watchdog`: there is no device, and each host is reset by
+    its own watchdog; `cloud`: openstack-mode, "" for hosts that are no servers
+    of a cloud; `qnetd`: two nodes ask a corosync-qnetd for the third vote; `mixed`: nodes begin with different releases
+    (CheckedEngines.mix_releases); `boots_alone`: `wait_for_all: 0` beside `two_node`."""
+
+    nodes: int = 3
+    links: int = 1
+    two_node: bool = False
+    wait_for_all: bool = False
+    policy: str = "stop"
+    lan: str = "shared"
+    resources: str = "vip"
+    clients: int = 2
+    ppm: int = 0
+    fencing: bool = False
+    delay: str = ""
+    disks: bool = False
+    watchdog: bool = False
+    cloud: str = ""
+    qnetd: bool = False
+    mixed: bool = False
+    boots_alone: bool = False
+
+    @property
+    def goes_on_alone(self) -> bool:
+        """Whether the configuration gives up what quorum guarantees: two sides of a cut may both act."""
+        return self.two_node or self.policy in ("ignore", "freeze")
+
+
+class CheckedCluster(ClusterWorld[CheckedHost], CheckedEngines):
+    def __init__(self, seed: int, settings: ClusterSettings | None = None, conditions: NetworkConditions | None = None) -> None:
+        self.settings = settings = settings or ClusterSettings()
+        waits = False if settings.boots_alone else settings.wait_for_all or None
+        quorum = QuorumSettings(two_node=settings.two_node, wait_for_all=waits, device_votes=int(settings.qnetd))
+        self.invariants: ClusterInvariants = ClusterInvariants(self)
+        self.is_overridden = False
+        super().__init__(
+            seed,
+            settings.nodes,
+            settings.links,
+            CheckedHost,
+            is_lan_shared=settings.lan == "shared",
+            conditions=conditions,
+            quorum=quorum,
+        )
+        if settings.qnetd:
+            self.device = SimulatedDevice(self, lambda node: ADDRESS in self.machines[node].kernel.held)
+        if settings.mixed:
+            self.mix_releases()
+        drift = SeededRandom(seed, "drift")
+        for host in self.hosts.values():
+            host.ppm = drift.between(-settings.ppm, settings.ppm)
+        self.segment.changed = self.invariants.segment_changed
+        self.segment.open(settings.clients, ADDRESS)
+
+        self.switch: PowerSwitch = PowerSwitch(
+            SeededRandom(seed, "switch"), self.at, self.power_off, self.boot, lambda node: self.hosts[node].is_powered
+        )
+        self.switch.disks, self.switch.gave_access = settings.disks, self.invariants.access_given
+        self.people = SimulatedPeople(
+            self, settings.policy, settings.resources, self.invariants.configured, self.invariants.acknowledged
+        )
+        for node, machine in self.machines.items():
+            machine.agents.switch = self.switch
+            if DATABASE in settings.resources:
+                machine.agents.scored = partial(self.people.score, node)
+        self.people.fenced = tuple(machine.name for machine in self.machines.values()) if settings.fencing else ()
+        self.people.delay, self.people.disks = settings.delay, settings.disks
+        self.people.cloud, self.people.has_watchdogs = settings.cloud, settings.watchdog
+        self.watchdogs = {n: SimulatedWatchdog(self, m) for n, m in self.machines.items()} if settings.watchdog else {}
+        self.neutron: FaultyNeutron | None = FaultyNeutron(self, seed) if settings.cloud else None
+        self.cloud_users = None if self.neutron is None else CloudUsers(self, self.neutron, NET, seed, self.people.set_property)
+        self.plans = PlanCheck(SCRATCH_EVERY)
+        self.heard: list[Callable[[int, NodeId, str], None]] = []
+        self._backups: dict[NodeId, dict[str, bytes]] = {}
+        self._recorded: deque[tuple[NodeId, NodeId, int, tuple[str, int], bytes]] = deque(maxlen=RECORDED_MAX)
+        self._arrivals = 0
+
+    @property
+    def goes_on_alone(self) -> bool:
+        """Whether two sides of a cut may both act, by the configuration or by an operator's order since."""
+        return self.settings.goes_on_alone or self.is_overridden
+
+    def name_of(self, node: NodeId) -> str:
+        """A node's name."""
+        return f"n{node}"
+
+    def make_checks(self) -> EngineInvariants:
+        """Payloads are the managers' own here."""
+        return ManagedEngineInvariants(self)
+
+    def traced(self, node: NodeId, event: object, effects: tuple[object, ...]) -> None:
+        """Every event of a Node or an address keeper, and all its effects, go into the trace."""
+        if not self.is_traced:
+            return
+        self.trace.update(b"%d n%d " % (self.now_us, node))
+        if not isinstance(event, fx.PlanMade):  # what a plan leads to is traced
+            self.trace.update(repr(event).encode())
+        self.trace.update(repr(effects).encode())
+
+    def say(self, node: NodeId, text: str) -> None:
+        """A line for those that follow the run."""
+        for listener in self.heard:
+            listener(self.now_us, node, text)
+
+    def to_keeper(self, host: EngineHost, membership: ConfirmedMembership) -> None:
+        super().to_keeper(host, membership)
+        if host.id in self.watchdogs:
+            self.watchdogs[host.id].told(membership)
+
+    def boot(self, node: NodeId) -> None:
+        machine = self.machines[node]
+        if not machine.is_frozen:
+            if node in self.switch.cut_off and machine.node is None:
+                self.power_off(node)  # what runs there is older than the disk: docs/fencing.md
+            if node in self.watchdogs:
+                machine.is_wanted = True
+                self.watchdogs[node].boot()
+        super().boot(node)
+
+    def power_off(self, node: NodeId) -> None:
+        if node in self.watchdogs:
+            self.watchdogs[node].power_off()
+        super().power_off(node)
+
+    def persist(self, host: EngineHost, name: str, data: bytes) -> None:
+        """The engine's files are on the same disk as the journal."""
+        if self.machines[host.id].disk.works:
+            host.disk[name] = data
+            return
+        self.say(host.id, "engine: cannot write its state, leaves")
+        self.kill(host.id)
+        self._restart_engine(host)
+
+    def restart_manager(self, node: NodeId, after_us: int) -> None:
+        """`systemctl restart standfast`; the next manager is ready after that time."""
+        machine = self.machines[node]
+        machine.end(is_restart=True)
+        self.at(after_us, lambda: machine.start() if machine.is_wanted else None)
+
+    def restart_engine(self, node: NodeId, after_us: int) -> None:
+        """kill -9; it runs again after that time."""
+        self.kill(node)
+        self.at(after_us, lambda: self._engine_again(self.hosts[node]))
+
+    def kill_keeper(self, node: NodeId) -> None:
+        """kill -9; the supervisor starts it again."""
+        machine = self.machines[node]
+        machine.keeper.end()
+        again_us = self._pauses.between(150, 1_000) * US_PER_MS
+        self.at(again_us, lambda: machine.keeper.start() if machine.is_wanted else None)
+
+    def back_up(self, node: NodeId) -> None:
+        """What is on its disk now can be brought back."""
+        self._backups[node] = dict(self.hosts[node].disk)
+        self.machines[node].disk.backup = self.machines[node].disk.durable
+
+    def replace_disk(self, node: NodeId, *, from_backup: bool) -> None:
+        """The host is off, and gets an empty disk, or one with what was backed up."""
+        self.power_off(node)
+        self.hosts[node].disk.clear()
+        self.hosts[node].disk.update(self._backups.get(node, {}) if from_backup else {})
+        journal = self.machines[node].disk
+        journal.durable = journal.backup if from_backup else b""
+        self.checks.disk_replaced(node)
+        self.invariants.disk_replaced(node)
+
+    def arrive(self, source: EngineHost, target: EngineHost, link: int, source_address: tuple[str, int], data: bytes) -> None:
+        """A datagram reaches a host; every so many are kept, to be replayed later."""
+        self._arrivals += 1
+        if self._arrivals % RECORD_EVERY == 0:
+            self._recorded.append((source.id, target.id, link, source_address, data))
+        super().arrive(source, target, link, source_address, data)
+
+    def replay(self, node: NodeId) -> None:
+        """Every datagram that was recorded on its way to this node comes again."""
+        target = self.hosts[node]
+        for source, to, link, address, data in tuple(self._recorded):
+            if to == node and target.is_up:
+                super().arrive(self.hosts[source], target, link, address, data)
+
+    def mend_wire(self, source: NodeId, target: NodeId, link: int) -> None:
+        """End a cut."""
+        self.network.cuts.pop((source, target, link), None)
+        if link == 0 and self.settings.lan == "shared":
+            self.segment.mend(source, target)

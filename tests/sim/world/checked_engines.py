@@ -1,0 +1,205 @@
+"""A world of engines whose invariants are asserted, with stubs for managers and the faults that only tests cause.
+
+The trace hash takes in every event and every effect: two runs of one seed have the same hash under any PYTHONHASHSEED.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any
+
+from tests.sim.world.engine_invariants import EngineInvariants
+
+from standfast.base.effects import SetTimer, TimerFired
+from standfast.base.ids import US_PER_MS, NodeId
+from standfast.base.releases import LOWEST, NEWEST
+from standfast.base.report import Refused, Tell
+from standfast.engine.cluster_reload import VERSION_FILE, write_version
+from standfast.engine.embedded_engine import Engine
+from standfast.engine.engine_contract import Alive, Attach, Broadcast, ClientEvent, Congested, MembershipConfirmed
+from standfast.engine.engine_effects import (
+    ClientGone,
+    DatagramReceived,
+    EngineEffect,
+    EngineInput,
+    Halt,
+    OperatorCommand,
+    Requested,
+    SendDatagram,
+    ToClient,
+)
+from standfast.engine.packet_format import FileSent
+from standfast.sim.engine_world import EngineWorld
+from standfast.sim.seeded_random import SeededRandom
+from standfast.sim.simulated_engine import EngineHost
+
+
+class CheckedEngines(EngineWorld):
+    def __init__(
+        self, seed: int, nodes: int = 3, links: int = 1, *, is_checked: bool = True, is_traced: bool = False, **more: Any
+    ) -> None:
+        """`is_checked`: the engines' own invariants are asserted. `is_traced`: all events and effects are hashed."""
+        super().__init__(seed, nodes, links, **more)
+        self.trace = hashlib.sha256()
+        self.checks = self.make_checks()
+        self._is_checked = is_checked
+        self.is_traced = is_traced
+        self.listeners: list[Callable[[int, NodeId, EngineEffect], None]] = []
+        self.power_fails_after: dict[NodeId, int] = {}
+        self.upgrades: dict[NodeId, int] = {}
+        """With which start of its engine a node gets this release; before that it has the first one."""
+        self.twins: dict[NodeId, EngineHost] = {}
+        """Copies of hosts that run beside them: same disk, id, key and address."""
+        self._neighbours = SeededRandom(seed, "neighbours")
+
+    def make_checks(self) -> EngineInvariants:
+        """What must hold in this world."""
+        return EngineInvariants(self)
+
+    def newest_level(self, node: NodeId) -> int:
+        """What the release of a node knows."""
+        return LOWEST if self.hosts[node].life < self.upgrades.get(node, 0) else NEWEST
+
+    def mix_releases(self) -> None:
+        """Most nodes begin with the oldest release that can take part, and get this one with one of their next starts."""
+        chance = SeededRandom(self.seed, "upgrades")
+        self.upgrades = {node: chance.choice((0, 2, 2, 3, 4)) for node in self.hosts}
+
+    def start(self, node: NodeId) -> None:
+        self.checks.started(self.hosts[node])
+        super().start(node)
+
+    def kill(self, node: NodeId, *, power: bool = False) -> None:
+        self.checks.ended(self.hosts[node])
+        super().kill(node, power=power)
+
+    def give(self, node: NodeId, event: EngineInput) -> None:
+        match event:
+            case Requested(Attach()):
+                self.checks.attaching(self.hosts[node])
+            case ClientGone():
+                self.checks.detached(self.hosts[node])
+        super().give(node, event)
+
+    def engine_started(self, host: EngineHost) -> None:
+        """An engine's process has begun: its manager attaches soon after."""
+        life = host.life
+        self.at(10 * US_PER_MS, lambda: self.attach(host.id) if host.life == life else None)
+
+    def to_client(self, host: EngineHost, event: ClientEvent) -> None:
+        """A message to the manager: here a stub, which answers pulses only."""
+        if isinstance(event, MembershipConfirmed) and not host.is_hung:
+            life = host.life
+            self.at(100, lambda: self._give_now(host, life, Requested(Alive())))
+        elif isinstance(event, Congested):
+            host.congested = event.congested
+
+    def adjust(self, node: NodeId, order: OperatorCommand) -> None:
+        """An operator's order; the engine may refuse it."""
+        with suppress(Refused):
+            self.give(node, order)
+
+    def broadcast(self, node: NodeId, payload: bytes) -> None:
+        """The manager of `node` broadcasts."""
+        host = self.hosts[node]
+        if host.is_up and host.is_attached and not host.is_paused and not host.congested:
+            self.checks.sent(host, payload)
+            self.give(node, Requested(Broadcast(payload)))
+
+    def caught_up(self, host: EngineHost, newer: FileSent) -> None:
+        """The engine ends, and starts again with a corosync.conf that it had missed."""
+        self.kill(host.id)
+        self.store_file(host.id, newer.text)
+        host.disk[VERSION_FILE] = write_version(newer.version)
+        life = host.life
+        self.at(20 * US_PER_MS, lambda: None if host.is_up or host.life != life else self.start(host.id))
+
+    def store_file(self, node: NodeId, text: str) -> None:
+        """This is the node's corosync.conf from now on."""
+
+    def start_twin(self, node: NodeId) -> None:
+        """A virtual machine is copied, and the copy is started beside its original. No manager: nobody asks it anything."""
+        original = self.hosts[node]
+        twin = EngineHost(node, original.clock_us, original.ppm, life=original.life, disk=dict(original.disk))
+        self.twins[node] = twin
+        twin.engine = Engine(self.config(node), self.entropy, dict(twin.disk))
+        self._perform(twin, twin.engine.start(twin.local_us(self.now_us)), None)
+
+    def end_twin(self, node: NodeId) -> None:
+        """The copy is switched off."""
+        twin = self.twins.pop(node)
+        twin.engine, twin.timer = None, twin.timer + 1
+
+    def _machine(self, target: EngineHost) -> EngineHost:
+        """Which of the two machines with this address gets a datagram: whichever the sender has learnt of last."""
+        twin = self.twins.get(target.id)
+        return target if twin is None or self._neighbours.happens(500) else twin
+
+    def _send(self, host: EngineHost, target: EngineHost, sent: SendDatagram) -> None:
+        super()._send(host, self._machine(target) if self.twins else target, sent)
+
+    def arrive(self, source: EngineHost, target: EngineHost, link: int, source_address: tuple[str, int], data: bytes) -> None:
+        may_break = self.network.conditions.corruption and target.is_up and not target.is_paused
+        if may_break and (broken := self.network.corrupted(data)) is not data:
+            self._corrupt(target, link, source_address, broken)
+        else:
+            super().arrive(source, target, link, source_address, data)
+
+    def _perform(self, host: EngineHost, effects: tuple[EngineEffect, ...], event: EngineInput | None) -> None:
+        if self.is_traced:
+            self._hash(host, event, effects)
+        for effect in effects:
+            if self.power_fails_after and self._fails_now(host):
+                self.kill(host.id, power=True)
+                return
+            if type(effect) is ToClient and host.is_attached:
+                self.checks.told(host, effect.event)
+            if type(effect) is Halt and host is self.twins.get(host.id):
+                self.end_twin(host.id)
+            elif type(effect) is Halt and effect.newer_file is not None:
+                self.caught_up(host, effect.newer_file)
+            else:
+                self._perform_one(host, effect)
+            for listener in self.listeners:
+                listener(self.now_us, host.id, effect)
+            if host.engine is None:
+                return
+        if self._is_checked:
+            self.checks.stepped(host, effects)
+
+    def _fails_now(self, host: EngineHost) -> bool:
+        """`power_fails_after[node] = k`: power fails after k more effects, so that a crash can fall between any two of them."""
+        left = self.power_fails_after.get(host.id)
+        if left is None:
+            return False
+        self.power_fails_after[host.id] = left - 1
+        if left:
+            return False
+        del self.power_fails_after[host.id]
+        return True
+
+    def _corrupt(self, target: EngineHost, link: int, source_address: tuple[str, int], data: bytes) -> None:
+        """S10: what does not decrypt is not answered, and no process is told of it. (What was due anyway may go out with it.)"""
+        assert target.engine is not None
+        self.steps += 1
+        is_due = target.local_us(self.now_us) >= target.timer_us
+        effects = target.engine.step(target.local_us(self.now_us), DatagramReceived(link, source_address, data))
+        moved = [effect for effect in effects if not isinstance(effect, SetTimer | Tell)]
+        assert is_due or not moved, f"S10: a datagram that does not open made node {target.id} do {moved}"
+        self._perform(target, effects, DatagramReceived(link, source_address, data))
+
+    def _hash(self, host: EngineHost, event: EngineInput | None, effects: tuple[EngineEffect, ...]) -> None:
+        parts = [b"%d %d " % (self.now_us, host.id)]
+        for thing in (event, *effects):
+            kind = type(thing)
+            if kind is DatagramReceived or kind is SendDatagram:
+                parts.append(thing.data)  # type: ignore[union-attr]
+            elif kind is SetTimer:
+                parts.append(b"SetTimer %d" % thing.at_us)  # type: ignore[union-attr]
+            elif kind is TimerFired:
+                parts.append(b"TimerFired")
+            else:
+                parts.append(repr(thing).encode())
+        self.trace.update(b"".join(parts))

@@ -1,0 +1,243 @@
+"""A simulated host whose steps are traced and checked, and which a fault can interrupt between any two effects."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+from lxml import etree
+from tests.sim.world.engine_invariants import InvariantViolated
+from tests.sim.world.faulty_agents import FaultyAgents
+
+from standfast.address_keeper import KeeperEffect, KeeperInput
+from standfast.agents.ip import ip_effects as ip
+from standfast.base.effects import SetTimer
+from standfast.base.report import Report
+from standfast.controller import node_effects as fx
+from standfast.engine.engine_contract import ClientEvent
+from standfast.executor import executor_effects as ex
+from standfast.openstack.openstack_effects import Call
+from standfast.openstack.openstack_node import Identify
+from standfast.scheduler.decision import Plan
+from standfast.scheduler.plan import schedule, situation
+from standfast.sim.cluster.simulated_host import NetworkChange, SimulatedHost, SimulatedKeeper, SimulatedProcess
+from standfast.sim.cluster.simulated_kernel import ADDRESS
+from standfast.sim.cluster.simulated_processes import SimulatedScheduler
+from standfast.sim.seeded_random import SeededRandom
+from standfast.sim.simulated_engine import EngineHost
+
+if TYPE_CHECKING:
+    from tests.sim.world.checked_cluster import CheckedCluster
+
+UNTIMELY = re.compile(r"lease ran out|has not confirmed this node's membership|manager does not answer")
+"""Why an address is removed without a request: the confirmation came too late."""
+
+CHECK_EVERY = 4
+PLANS_MAX = 512
+
+
+class PlanCheck:
+    """Compares plans with those from scratch: each that was made ahead, and one in `every` of the others. Nodes with the same
+    document share that work."""
+
+    def __init__(self, every: int) -> None:
+        self.every = every
+        self.after_every_change = False
+        self.planned = self.foreseen = 0
+        self._plans: dict[tuple[bytes, int], Plan] = {}
+
+    def scratch(self, xml: bytes, wall_s: int) -> Plan:
+        key = (xml, wall_s)
+        plan = self._plans.get(key)
+        if plan is None:
+            if len(self._plans) >= PLANS_MAX:
+                self._plans.clear()
+            plan = self._plans[key] = schedule(etree.fromstring(xml), wall_s)
+        return plan
+
+
+class CheckedScheduler(SimulatedScheduler):
+    """The plan of a document that was updated by changes has to equal the plan of the same document read anew."""
+
+    def __init__(self, plans: PlanCheck) -> None:
+        super().__init__()
+        self._check = plans
+
+    def hear(self, news: fx.ForScheduler, wall_s: int) -> fx.PlanMade | None:
+        self._check.planned += isinstance(news, fx.AskPlan)
+        made = super().hear(news, wall_s)
+        if isinstance(news, fx.Follow) and self._check.after_every_change:
+            self._plan(fx.AskPlan(0, wall_s, keep=True))
+            self.follower.check()
+        return made
+
+    def _answer(self, question: fx.AskPlan) -> fx.PlanMade:
+        number, wall_s, xml = question.number, question.wall_s, question.xml
+        if question.only_situation:
+            found = self.follower.situation(wall_s) if xml is None else situation(etree.fromstring(xml), wall_s)
+            assert found is not None
+            return fx.PlanMade(number, None, only_situation=True, situation=msgspec.json.encode(found))
+        return super()._answer(question) if xml is None else fx.PlanMade(number, self._check.scratch(xml, wall_s))
+
+    def _plan(self, question: fx.AskPlan) -> Plan | None:
+        check, follower = self._check, self.follower
+        ready = follower.ready
+        plan = super()._plan(question)
+        was_foreseen = follower.ready > ready
+        check.foreseen += was_foreseen
+        if plan is not None and (was_foreseen or check.after_every_change or (check.planned - 1) % check.every == 0):
+            scratch = check.scratch(follower.xml(), question.wall_s)
+            if plan != (scratch.decision() if question.keep else scratch):
+                raise InvariantViolated(f"the plan for {follower.version} is not the plan from scratch")
+        return plan
+
+
+class CheckedKeeper(SimulatedKeeper):
+    def __init__(self, machine: CheckedHost) -> None:
+        super().__init__(machine)
+        self._machine, self._steps = machine, 0
+
+    def _decide(self, event: KeeperInput | NetworkChange) -> tuple[KeeperEffect, ...]:
+        effects = super()._decide(event)
+        self._machine.world.traced(self.id, event, effects)
+        return effects
+
+    def _step(self, event: KeeperInput | NetworkChange) -> None:
+        super()._step(event)
+        self._steps += 1
+        if self.keeper is not None and self._steps % CHECK_EVERY == 0 and not self.is_paused:
+            self.keeper.check(self.host.local_us(self.world.now_us))
+
+    def _perform_next(self) -> None:
+        if not self._machine.is_interrupted():
+            super()._perform_next()
+
+    def _perform_one(self, effect: KeeperEffect) -> None:
+        world = self._machine.world
+        is_put = isinstance(effect, ip.PutAddress) and effect.ip == ADDRESS
+        if is_put and world.neutron is not None and ADDRESS not in self.kernel.held:
+            world.neutron.put(self._machine)
+        super()._perform_one(effect)
+        if is_put:
+            world.invariants.put(self._machine, ADDRESS)
+
+
+class CheckedHost(SimulatedHost):
+    """`interruption`: after so many effects of manager or keeper, this happens. `is_promise`: the present answer will last."""
+
+    world: CheckedCluster
+    agents: FaultyAgents
+
+    def __init__(self, world: CheckedCluster, host: EngineHost) -> None:
+        super().__init__(world, host)
+        self.keeper = CheckedKeeper(self)
+        self.kernel.expired = lambda address: world.invariants.let_go(self, address, "nobody has renewed it")
+        self.agents = FaultyAgents(SeededRandom(world.seed, f"agents {host.id}"), world, self._agent_exited, self.processor)
+        self.agents.overlap = lambda one, other: world.invariants.overlapped(self, one, other)
+        self.agents.started = lambda resource: world.invariants.service_started(self, resource)
+        self.agents.fences = lambda target: world.invariants.fences(self, target)
+        self.interruption: tuple[int, Callable[[], None]] | None = None
+        self.is_promise = False
+        self._promises: dict[int, bool] = {}
+        self._unread = self._steps = 0
+
+    @property
+    def is_behind(self) -> bool:
+        """Whether there are messages of its engine that it has not read yet."""
+        return self._unread > 0
+
+    @property
+    def is_storing(self) -> bool:
+        """Whether its journal lacks something that the manager has: nobody is told of it yet."""
+        return self._storing > 0
+
+    @property
+    def unanswered(self) -> int:
+        """How many commands typed here have not ended yet."""
+        return len(self._askers)
+
+    def share_processor(self, per_mille: int) -> None:
+        """From now on its manager and agents get so much of a processor."""
+        self.processor.per_mille = per_mille
+
+    def is_interrupted(self) -> bool:
+        """Whether something happens to the host right before the next effect of its manager or its address keeper."""
+        if self.interruption is None:
+            return False
+        left, interrupt = self.interruption
+        self.interruption = (left - 1, interrupt) if left else None
+        if not left:
+            interrupt()
+        return not left
+
+    def has_run(self, for_us: int, process: SimulatedProcess[Any, Any] | None = None) -> bool:
+        """Whether the manager, or this process of the host, has run all that time, however slowly."""
+        process = process or self
+        since_us = max(process.began_us, process.slept_us, self.thawed_us)
+        return process.is_running and not process.is_paused and self.world.now_us - since_us >= for_us
+
+    def start(self) -> None:
+        life = self.life
+        super().start()
+        if self.life != life:
+            (self.world.invariants.began if self.is_running else self.world.invariants.refused)(self)
+
+    def engine_said(self, event: ClientEvent) -> None:
+        self._unread += 1
+        super().engine_said(event)
+
+    def tell(self, report: Report) -> None:
+        if report.code in ("ip.lost", "ip.suspended") and UNTIMELY.search(report.why):
+            self.world.invariants.let_go(self, ADDRESS, report.why)
+        self.world.say(self.id, f"{report.severity}: {report.sentence()}")
+
+    def _new_scheduler(self) -> SimulatedScheduler:
+        return CheckedScheduler(self.world.plans)
+
+    def _ended(self) -> None:
+        super()._ended()
+        self._unread, self.interruption = 0, None
+        self.world.invariants.ended(self)
+
+    def _decide(self, event: fx.NodeInput) -> tuple[fx.NodeEffect, ...]:
+        invariants = self.world.invariants
+        if isinstance(event, fx.EngineSaid):
+            self._unread -= 1
+            invariants.heard(self, event.event)
+        effects = super()._decide(event)
+        for effect in effects:
+            if isinstance(effect, SetTimer):
+                invariants.armed(self, effect, self.host.local_us(self.world.now_us))
+        self.world.traced(self.id, event, effects)
+        return effects
+
+    def _step(self, event: fx.NodeInput) -> None:
+        super()._step(event)
+        self._steps += 1
+        if self.node is not None and self._steps % CHECK_EVERY == 0 and not self.is_paused:
+            self.node.check()
+        self.world.invariants.stepped(self)
+
+    def _perform_next(self) -> None:
+        if not self.is_interrupted():
+            super()._perform_next()
+
+    def _perform_one(self, effect: fx.NodeEffect) -> None:
+        match effect:
+            case fx.Answer(connection, message):
+                self._promises[connection] = self.world.invariants.promises(self, message)
+            case fx.Stop(exit_code, _):
+                self.world.invariants.stopped(self, exit_code)
+            case Call() | Identify():
+                assert self.world.neutron is not None, "no cloud is configured here"
+                self.world.neutron.perform(self, effect)
+            case ex.RunUnit() | ex.WatchProcess():
+                raise AssertionError(f"no units, no agents of an earlier manager here: {effect}")
+        super()._perform_one(effect)
+
+    def _speak(self, effect: fx.ToEngine | fx.Answer) -> None:
+        if isinstance(effect, fx.Answer):
+            self.is_promise = self._promises.pop(effect.connection, False)
+        super()._speak(effect)
