@@ -32,7 +32,7 @@ from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller.cib_queries import AddressNames
 from standfast.controller.controller import Controller
 from standfast.controller.node_effects import KeeperConnected, MayStartAgain, NodeEffect, NodeInput, Now, ToKeeper
-from standfast.controller.tool_requests import Identity
+from standfast.controller.present_managers import Identity
 from standfast.executor import executor_effects as ex
 from standfast.executor.agent_environment import Settings, base_environment
 from standfast.executor.executor import Executor

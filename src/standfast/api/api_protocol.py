@@ -84,7 +84,7 @@ STATUS_FIELDS = (
     "local_node",
     "local_state",  # starting | joining | active | stopping | disconnected
     "situation",
+    "fencing",  # the history: id, target, action, client, origin, phase, delegate, began_s, completed_s, reason
     "without_journal",  # nodes whose disks take no writes, by name; why, of the one that answers
     "conflicts",  # id, text, remedy: changes that gave way to others, made on the other side of a cut
-    "fencing",  # the history: id, target, action, client, origin, phase, delegate, began_s, completed_s, reason
 )

@@ -1,13 +1,4 @@
-"""What the controller reads in the CIB, by plain loops: options, nodes, history. Nothing here decides.
-
-Expects a checked document (cib/schema_validation.py); `root` is its `cib` element and is never changed.
-
-Which resources are configured with one failover IP: two by mistake, or one that has got another name.
-
-Owns: what an operation of an address has to say about that (Operate.namesakes, Operate.heir). Does not own: what follows from it
-(agents/ip/failover_ips.py).
-Invariant: what is remembered is of one configuration.
-"""
+"""What the controller reads in the CIB: options, nodes, history. `root` is a checked `cib` element, and is never changed."""
 
 from __future__ import annotations
 
@@ -95,11 +86,6 @@ def expected(root: Element, node: NodeId) -> str:
     return state.get("expected", "") if state is not None else ""
 
 
-def fences_by_cloud(root: Element) -> bool:
-    """Whether addresses wait until OpenStack blocks a lost node's traffic: then it is remembered that a node was lost."""
-    return cloud_mode(root) == "fenced"
-
-
 def goes_on_without_quorum(root: Element) -> bool:
     """Whether `no-quorum-policy` lets what runs go on running without quorum."""
     return option_value(root, "no-quorum-policy") in ACTING_POLICIES
@@ -116,12 +102,10 @@ def cloud_mode(root: Element) -> str:
 
 
 def transient_attribute(root: Element, node: NodeId | str, name: str) -> str | None:
-    """A transient attribute of a node."""
     return transient_attributes(root, node).get(name)
 
 
 def transient_attributes(root: Element, node: NodeId | str) -> dict[str, str]:
-    """All of a node's, by name."""
     state = element_lookup.node_state(root, str(node))
     return {} if state is None else values_of(state.iterfind("transient_attributes/instance_attributes"))
 
@@ -138,7 +122,6 @@ def watchdog(node: Element) -> str:
 
 
 def resource_ids(root: Element) -> frozenset[str]:
-    """The ids of all resources in the configuration."""
     section = root.find("configuration/resources")
     return frozenset(e.get("id", "") for e in section.iter(*RESOURCES)) if section is not None else frozenset()
 
@@ -207,11 +190,9 @@ def call_id_max(root: Element, node: NodeId | str) -> int:
     return max((int(number) for number in numbers if number.isdigit()), default=0)
 
 
-# ---- address names ---------------------------------------------------------------------------------------------------
-
-
 class AddressNames:
-    """See the module."""
+    """Which resources are configured with the same failover IP: two by mistake, or one that was renamed.
+    agents/ip/failover_ips.py acts on that (Operate.namesakes, Operate.heir). What is remembered is of one configuration."""
 
     def __init__(self) -> None:
         self._configuration: Configuration | None = None
@@ -224,7 +205,10 @@ class AddressNames:
         if not others:
             return operation
         is_gone = operation.action == "stop" and operation.resource not in names
-        heir = next((name for name in others if is_gone and not _is_known(cib, local, name)), "")
+        # An heir has no history here yet, so the cluster probes it before it starts it anywhere.
+        state = element_lookup.node_state(cib.root, str(local)) if is_gone else None
+        known = {each.get("id") for each in state.iterfind("lrm/lrm_resources/lrm_resource")} if state is not None else set()
+        heir = next((name for name in others if is_gone and name not in known), "")
         return replace(operation, namesakes=others, heir=heir)
 
     def _of(self, cib: Cib, ip: str) -> tuple[str, ...]:
@@ -234,10 +218,3 @@ class AddressNames:
             for found in wanted_addresses.configured(cib.root, []):
                 self._names[found.address] = (*self._names.get(found.address, ()), found.resource)
         return self._names.get(ip, ())
-
-
-def _is_known(cib: Cib, local: NodeId, resource: str) -> bool:
-    """Whether the cluster knows by now if a resource runs on this node. If not, it asks before it starts it anywhere."""
-    state = element_lookup.node_state(cib.root, str(local))
-    histories = state.iterfind("lrm/lrm_resources/lrm_resource") if state is not None else ()
-    return any(history.get("id") == resource for history in histories)

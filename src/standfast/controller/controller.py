@@ -1,46 +1,39 @@
-"""The controller: hands each input to the part that it is for.
+"""The controller's way in: every input, every view and every message between managers, in the order in which the parts get them.
 
-    views, quorum            view_changes.py        who is there, what this node may keep
-    messages in total order  agreed_messages.py     the CIB's changes, orders, events
-    results, plans, timers   transition_driver.py   what the coordinator decides, carried out
-    requests of tools        tool_requests.py
-    shutdown                 node_role.py
+    local_node.py           what this node runs and reports, and how it leaves
+    transition_driver.py    which node coordinates, and how its plans are carried out
+    tool_requests.py        requests of local tools
+    outgoing_messages.py    all that goes out
 
-Owns: the order in which its parts get each input. Does not own: any of their decisions.
-Invariants (`check`): the parts' own; after the end nothing goes out at all.
-
-What the controller passes to openstack/, and what it writes into the CIB for it.
-
-Owns: when the wanted state is read again, and the shape of the records (node attributes, the cluster's mark). Does not own: what
-is done in the cloud (openstack/). Without `openstack-cloud` this reads one property for each change of the configuration.
+A message takes this path: delivered in total order -> void if it was sent for another view or configuration -> the replicated CIB
+makes its change -> its orders and events take effect.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 from standfast.agents.check.health_checks import SetAttribute
+from standfast.base.byte_reader import Malformed
 from standfast.base.effects import TimerFired
-from standfast.base.ids import US_PER_S
-from standfast.base.report import error, notice
+from standfast.base.exit_codes import EXIT_TEMPORARY
+from standfast.base.ids import NodeId
+from standfast.base.report import Refused, Tell, error, notice, warning
 from standfast.cib import cib_effects
-from standfast.cib.change_format import Operation
+from standfast.cib.apply_change import Outcome
 from standfast.cib.cib_document import Cib
 from standfast.cib.replicated_cib import ReplicatedCib
-from standfast.controller import action_requests, cib_queries, node_effects, node_orders, outgoing_messages, status_records
-from standfast.controller.agreed_messages import AgreedMessages
-from standfast.controller.manager_messages import Forget
-from standfast.controller.node_orders import RemoteReports
-from standfast.controller.node_role import CoordinatorChoice, NodeLifecycle
+from standfast.controller import cib_queries, manager_messages, node_effects, outgoing_messages
+from standfast.controller.api_verbs import VERBS
+from standfast.controller.held_starts import OpenstackUpdates
+from standfast.controller.local_node import LocalNode
+from standfast.controller.manager_messages import ManagerEvent, ManagerMessage
 from standfast.controller.outgoing_messages import Effect, OutgoingMessages
-from standfast.controller.own_status import LocalOperations
-from standfast.controller.pending_answers import JournalConfirmations, PendingAnswers
-from standfast.controller.present_managers import PresentManagers
-from standfast.controller.running_transition import ROUNDS_AHEAD
-from standfast.controller.tool_requests import Identity, ToolRequests
-from standfast.controller.transition_driver import SchedulerRequests, TransitionDriver
-from standfast.controller.view_changes import ViewChanges
+from standfast.controller.own_status import RepeatedChanges
+from standfast.controller.pending_answers import changed_meanwhile
+from standfast.controller.present_managers import Identity, PresentManagers
+from standfast.controller.tool_requests import ToolRequests
+from standfast.controller.transition_driver import TransitionDriver
 from standfast.engine.engine_contract import (
+    Alive,
     ClientAbsent,
     Congested,
     Delivered,
@@ -50,354 +43,391 @@ from standfast.engine.engine_contract import (
     Stable,
     ViewInstalled,
 )
-from standfast.executor.executor_effects import Result, StartsWaited
+from standfast.engine.layer_outage import NO_CLUSTER_LAYER
+from standfast.executor.executor_effects import LimitActions, Result, StartsWaited
 from standfast.fencing.fencing_effects import AboutToAct, Finished
 from standfast.openstack import wanted_addresses
-from standfast.openstack.openstack_effects import PORTS_ATTRIBUTE, SERVER_ATTRIBUTE, ClosedPorts, Owned, Taken, write_nics
-from standfast.openstack.openstack_node import Announce, Configured
+from standfast.openstack.openstack_effects import ClosedPorts, Owned, Taken
+from standfast.openstack.openstack_node import Announce
 from standfast.remote.remote_effects import CameUp, Ended, IsStopping, WentDown
 
-ENOUGH_ROUNDS = ROUNDS_AHEAD // 2
-"""While a node has been ordered more than so many times what it runs at once, the coordinator orders no more of it."""
-
-Input = (
-    node_effects.NodeInput
-    | Result
-    | StartsWaited
-    | Announce
-    | Finished
-    | AboutToAct
-    | SetAttribute
-    | ClosedPorts
-    | Owned
-    | Taken
-    | node_effects.MayStartAgain
-    | CameUp
-    | WentDown
-    | IsStopping
-    | Ended
-)
+_FromAgents = Result | StartsWaited | SetAttribute | node_effects.MayStartAgain | Finished | AboutToAct
+_FromCloud = Announce | ClosedPorts | Owned | Taken
+_FromRemote = CameUp | WentDown | IsStopping | Ended
+Input = node_effects.NodeInput | _FromAgents | _FromCloud | _FromRemote
 
 
 class Controller:
-    """See the module. `step` applies one input; effects for the executor and the failover IPs are among its own."""
+    """`step` applies one input. Effects for the executor and the failover IPs are among its own.
+
+    Invariants (`check` has the parts' own): an order or an event takes effect only after the change in the same message was made
+    on this node; nothing goes out after the node has stopped.
+    """
 
     def __init__(self, identity: Identity, replica: ReplicatedCib) -> None:
         self.identity = identity
         self.managers = managers = PresentManagers(identity.id, names={identity.id: identity.name})
         self._replica = replica
-        self._operations = LocalOperations()
-        self._answers = answers = PendingAnswers()
-        self._confirmations = confirmations = JournalConfirmations(managers, replica)
-        self._out = out = OutgoingMessages(identity.name, managers, answers, confirmations)
-        self.lifecycle = NodeLifecycle(
-            identity.id, identity.name, managers, replica, out, is_node_started=identity.is_node_started
-        )
-        scheduler = SchedulerRequests(identity.name, identity.cluster_name, managers, replica, out)
-        self._driver = driver = TransitionDriver(identity.boot, managers, replica, answers, out, scheduler)
-        self._role = role = CoordinatorChoice(identity.cluster_name, managers, replica, answers, out, driver)
-        self._tool_requests = ToolRequests(identity, managers, replica, answers, out, driver.fencing, scheduler)
+        self._out = out = OutgoingMessages(identity.name, managers, replica)
+        self._driver = TransitionDriver(identity, managers, replica, out)
+        self._node = LocalNode(identity, managers, replica, out, self._driver.fencing)
+        self._tools = ToolRequests(self._node, self._driver, replica, out, VERBS)
+        self._repeated = RepeatedChanges(identity.name, managers, replica, out)
         self._openstack = OpenstackUpdates(identity, managers)
-        self._remote = remote = RemoteReports(managers, replica, out)
-        self._agreed = agreed = AgreedMessages(
-            identity,
-            managers,
-            replica,
-            answers,
-            confirmations,
-            out,
-            scheduler,
-            self._operations,
-            driver,
-            role,
-            self.lifecycle,
-            remote,
-        )
-        self._views = ViewChanges(managers, replica, answers, confirmations, out, driver, role, agreed, self.lifecycle)
-
-    def step(self, now: node_effects.Now, event: Input) -> tuple[Effect, ...]:
-        """Apply one input; returns the effects in order."""
-        if self.lifecycle.is_over:
-            return ()
-        self._out.now = now
-        self._take(event)
-        self._tool_requests.resume()
-        self._tell_own_clock(now)
-        if self._confirmations.is_due and not self._out.is_leaving and not self.lifecycle.is_over:
-            self._confirmations.sent(self._out.send(None))
-        if self._answers.waits_for_journals:
-            self._out.answer(self._answers.confirmed(now.us, self._confirmations.verdict), confirms=True)
-        said = event.event if isinstance(event, node_effects.EngineSaid) else None
-        if not isinstance(said, MembershipConfirmed | Stable | Congested):
-            self._out.add(*self._openstack.refresh(now.us, self.cib, self._out.propose, self._driver.waiting_for_cloud))
-            self._driver.release_starts()
-        return self._out.take()
+        self._waiting: dict[tuple[NodeId, int], tuple[ManagerMessage, int]] = {}
+        """Messages whose change has not had its turn yet, by sender and number, with their place in the view."""
 
     @property
     def cib(self) -> Cib:
-        """This node's document."""
         return self._replica.cib
 
     @property
     def is_synced(self) -> bool:
-        """Whether this node's document is the agreed one of its view."""
         return self._replica.is_synced
 
     @property
     def is_enough(self) -> bool:
-        """Whether enough members take part in that agreement (ReplicatedCib.is_enough)."""
         return self._replica.is_enough
 
     @property
     def coordinates(self) -> bool:
-        """Whether this node coordinates the view."""
-        return self._role.is_ours
+        return self.managers.is_coordinator
+
+    def is_banned(self, resource: str) -> bool:
+        """Whether a failed start keeps a resource away from this node, as far as is known now."""
+        return not self.is_synced or cib_queries.has_failed(self.cib.root, self.identity.id, resource, "start", "0")
+
+    def was_fenced(self, remote_node: str) -> bool:
+        return cib_queries.was_fenced(self.cib.root, remote_node)
+
+    def runs_elsewhere(self, resource: str) -> bool:
+        """Whether another node of this cluster holds an address."""
+        return self.is_synced and wanted_addresses.holder(self.cib.root, resource) not in ("", self.identity.name)
 
     def check(self) -> None:
-        """Assert the invariants of the parts."""
-        self.managers.check()
-        self._answers.check()
-        self._confirmations.check()
-        self._agreed.check()
-        self._driver.check()
+        for part in (self.managers, self._out, self._repeated, self._node, self._driver):
+            part.check()
+
+    # ---- inputs --------------------------------------------------------------------------------------------------
+
+    def step(self, now: node_effects.Now, event: Input) -> tuple[Effect, ...]:
+        if self._node.is_over:
+            return ()
+        self._out.now = now
+        self._take(event)
+        self._tools.resume()
+        if not self._node.is_over:
+            self._node.tell_clock()
+            self._out.report_journal()
+        self._out.confirm_changes()
+        said = event.event if isinstance(event, node_effects.EngineSaid) else None
+        if not isinstance(said, MembershipConfirmed | Stable | Congested):
+            self._out.add(*self._openstack.refresh(now.us, self.cib, self._out.propose, self._driver.cloud_wait.starting))
+            self._driver.release_starts()
+        return self._out.take()
 
     def _take(self, event: Input) -> None:
         match event:
             case node_effects.EngineSaid(said):
                 self._engine_said(said)
             case node_effects.EngineLost(reason):
-                self._views.engine_lost(reason)
-            case node_effects.Asked() | node_effects.HungUp():
-                self._asked(event)
+                self._engine_lost(reason)
+            case node_effects.Asked():
+                self._tools.asked(event)
+            case node_effects.HungUp(connection):
+                self._tools.hung_up(connection)
             case node_effects.PlanMade():
                 self._driver.plan_made(event)
-            case Result() | StartsWaited():
-                self._executor_said(event)
-            case CameUp() | WentDown() | IsStopping() | Ended():
-                self._remote.heard(event)
-            case Finished() | AboutToAct():
-                self._fencing_said(event)
+            case Finished(ran):
+                self._driver.fencing.finished(ran)
             case ClosedPorts() | Owned() | Taken():
-                self._driver.cloud_said(event)
-            case Announce() | SetAttribute() | node_effects.WatcherSeen():
-                self._learned(event)
-            case node_effects.MayStartAgain(resource, reason):
-                self._forget_failed_start(resource, reason)
+                self._driver.cloud_wait.said(event)
+            case TimerFired(outgoing_messages.FLUSH):
+                self._out.flush()
+            case TimerFired(outgoing_messages.ANSWERS):
+                self._out.answer_overdue()
             case TimerFired(timer):
-                self._timer_fired(timer)
-            case node_effects.DiskFailed() | node_effects.DiskWorks():
-                self._disk_changed(event)
-            case node_effects.Terminate():
-                self.lifecycle.terminate()
+                self._driver.timer_fired(timer)
+            case node_effects.DiskFailed():
+                self._out.add(*self._out.journals.disk_failed(event))
+                what, remedy = (
+                    "the CIB's journal cannot be written: this node goes on without it",
+                    "crm cluster health; df; dmesg",
+                )
+                self._out.log(error("controller.disk-failed", what, event.reason, remedy))
+            case node_effects.DiskWorks():
+                self._out.journals.disk_works()
+                self._step_cib(cib_effects.WriteDown(anew=True))
+                self._out.log(notice("controller.disk-works", "the CIB's journal is written again"))
             case _:
-                raise AssertionError(f"not the controller's: {event!r}")
-
-    def _tell_own_clock(self, now: node_effects.Now) -> None:
-        """By a change that changes nothing, which every release takes."""
-        node, clocks = self.identity.id, self.managers.clocks
-        if self._replica.is_synced and not self.lifecycle.is_over and clocks.is_due(now, node):
-            clocks.told(now, node, now.wall_s, is_own=True)
-            self._out.propose((status_records.same_node(node, self.identity.name),), expected=True)
-
-    def _disk_changed(self, event: node_effects.Disk) -> None:
-        if isinstance(event, node_effects.DiskFailed):
-            self._out.add(*self._confirmations.disk_failed(event))
-            what, remedy = "the CIB's journal cannot be written: this node goes on without it", "crm cluster health; df; dmesg"
-            self._out.log(error("controller.disk-failed", what, event.reason, remedy))
-        else:
-            self._confirmations.disk_works()
-            self._agreed.step_cib(cib_effects.WriteDown(anew=True))
-            self._out.log(notice("controller.disk-works", "the CIB's journal is written again"))
-
-    def _learned(self, event: Announce | SetAttribute | node_effects.WatcherSeen) -> None:
-        if isinstance(event, SetAttribute):
-            self._agreed.attributes.checked(event.name, event.value)
-        if self._replica.is_synced and (due := self._records_of(event)):
-            self._out.propose(due)
-
-    def _records_of(self, event: Announce | SetAttribute | node_effects.WatcherSeen) -> tuple[Operation, ...]:
-        """What this node is in the cloud; a check's verdict about it, where the status does not have it; its watchdog."""
-        if isinstance(event, node_effects.WatcherSeen):
-            root, name = self.cib.root, self.identity.name
-            seen = status_records.own_watchdog(root, name, event.resets_in_s)
-            if not self._role.is_ours:
-                return seen
-            options = status_records.cluster_options(root, self.identity.cluster_name)
-            return (*options, *status_records.watchdog(root, is_fed=event.is_there), *seen)
-        if isinstance(event, Announce):
-            return self._openstack.announced(event)
-        own, known = self.identity, cib_queries.transient_attribute(self.cib.root, self.identity.id, event.name)
-        if (known or "") == event.value:
-            return ()
-        if not event.value:
-            return (status_records.forget_attribute(own.id, event.name),)
-        return (status_records.attribute(own.id, own.name, event.name, event.value),)
-
-    def _asked(self, event: node_effects.Asked | node_effects.HungUp) -> None:
-        if isinstance(event, node_effects.HungUp):
-            self._answers.hung_up(event.connection)
-            self._tool_requests.hung_up(event.connection)
-            return
-        self._tool_requests.asked(event)
-        if self._tool_requests.wants_shutdown:
-            self._tool_requests.wants_shutdown = False
-            self.lifecycle.terminate()
+                self._node.take(event)
 
     def _engine_said(self, said: object) -> None:
         match said:
             case Delivered(view, seq, sender, payload):
-                self._agreed.delivered(view.seq, seq, sender, payload)
+                self._delivered(view.seq, seq, sender, payload)
             case Stable(view, seq):
-                self._answers.stable(self._out.now.us, view.seq, seq, is_agreed=self._replica.is_synced)
-                self._agreed.stable(seq)
-                if self._answers.waits_for_journals:
-                    self._tool_requests.arm()
+                self._out.answers.stable(self._out.now.us, view.seq, seq, is_agreed=self.is_synced)
+                self._node.orders.stable(seq)
+                if self._out.answers.waits_for_journals:
+                    self._out.arm_answers()
             case MembershipConfirmed():
-                self._views.membership_confirmed()
+                self._out.add(node_effects.ToEngine(Alive()))
+                self._node.pass_on_quorum_policy()
             case ViewInstalled():
-                self._views.view_installed(said)
+                self._view_installed(said)
             case QuorumChanged(quorum):
-                self._views.quorum_changed(quorum)
+                self.managers.quorum_is(quorum)
+                self._step_cib(cib_effects.QuorumChanged(quorum.quorate, self.managers.enough))
+                self._driver.claim()
             case ClientAbsent(_, _, node):
-                self._views.manager_absent(node)
+                self._manager_absent(node)
             case LostNodes():
                 self._driver.nodes_lost(said)
             case Congested(congested, why):
-                self._tool_requests.congestion = said if congested else None
+                self._tools.congestion = said if congested else None
                 if congested and why:
-                    self._out.answer(self._answers.stalled(said))
+                    self._out.answer(self._out.answers.stalled(said))
 
-    def _fencing_said(self, event: Finished | AboutToAct) -> None:
-        if isinstance(event, AboutToAct):
-            self._agreed.fences(event.job.id)
+    # ---- views ---------------------------------------------------------------------------------------------------
+
+    def _view_installed(self, event: ViewInstalled) -> None:
+        view, quorum, managers = event.view, event.quorum, self.managers
+        self._out.flush()  # what was proposed in the old view
+        coordinated = self.coordinates
+
+        managers.configured, managers.listed = dict(cib_queries.nodes(self.cib.root)), dict(event.names)
+        managers.install(self._out.now.us, view, quorum)
+        reason = managers.reworded(quorum.reason)
+
+        self._out.journals.begin_again()
+        self._driver.view_installed(event.stopping_until_us)
+        self._node.void_orders()
+        while self._waiting:  # the next agreement is made without them
+            message, _ = self._waiting.popitem()[1]
+            self._node.remote.has_missed |= message.sender == managers.local
+            self._discard(message)
+        self._driver.abandon()
+
+        self._out.log(notice("controller.view", f"view {view.id.seq}: {', '.join(map(managers.shown, view.members))}", reason))
+        members, joined, left = (list(map(managers.name, nodes)) for nodes in (view.members, view.joined, view.left))
+        self._out.publish("view", members=members, joined=joined, left=left, quorate=quorum.quorate, reason=reason)
+
+        self._node.view_installed(view, quorate=quorum.quorate, coordinated=coordinated)
+        self._step_cib(cib_effects.ViewInstalled(view.id.seq, view.members, quorum.quorate, managers.enough))
+
+    def _manager_absent(self, node: NodeId) -> None:
+        """A member's engine is up, and its manager is not."""
+        name = self.managers.shown(node)
+        if node in self.managers.present:
+            what = f"the manager of {name} does not answer: nothing can be started or stopped there"
+            self._out.log(warning("controller.manager-absent", what))
         else:
-            self._driver.fencing.finished(event.ran)
+            self._out.log(notice("controller.manager-awaited", f"the manager of {name} is not there yet"))
+        self.managers.went(node)
+        self._out.journals.went(node)
+        if node == self.managers.local:  # it was frozen, and the others went on without it
+            self._node.void_orders()
+            self._node.was_left()
+        self._step_cib(cib_effects.MemberAbsent(node))
+        self._driver.presence_changed()
 
-    def _executor_said(self, event: Result | StartsWaited) -> None:
-        if isinstance(event, StartsWaited):
-            self._agreed.starts_waited(event.requests)
+    def _engine_lost(self, reason: str) -> None:
+        quorum = self.managers.quorum
+        if quorum is not None and NO_CLUSTER_LAYER in quorum.flags:
+            what = "the cluster layer is there again: this node joins the others"
+            self._out.log(notice("controller.engine-back", what, reason))
+        elif self.managers.view is not None:
+            what = "this node has lost its view of the cluster, until its engine gives it another"
+            self._out.log(warning("controller.engine-lost", what, reason))
+        self._out.flush()
+        self.managers.lose()
+        self._out.journals.begin_again()
+        self._driver.abandon()
+        self._out.answer(self._out.answers.view_lost())
+        self._step_cib(cib_effects.ViewLost())
+        self._node.engine_lost()
+
+    # ---- a message is delivered ----------------------------------------------------------------------------------
+
+    def _delivered(self, view: int, seq: int, sender: NodeId, payload: bytes) -> None:
+        kind, body = payload[:1], payload[1:]
+        try:
+            if kind == outgoing_messages.CIB:
+                self._step_cib(cib_effects.MessageDelivered(sender, cib_effects.decode_message(body)))
+                return
+            message = manager_messages.decode(body)
+        except Malformed as bad:
+            self._out.log(error("controller.malformed", f"{self.managers.name(sender)} sent what cannot be read", str(bad)))
+            return
+        self._out.journals.heard(sender, message)
+        if sender == self.managers.local:
+            self._node.orders.delivered(seq, message.number)
+        if self._is_void(view, sender, message):
+            return
+        if self.is_synced and not message.change:
+            self._take_effect(message)
+            return
+        self._waiting[sender, message.number] = (message, seq)
+        self._step_cib(cib_effects.ChangeDelivered(sender, message.number, message.change))
+
+    def _is_void(self, view: int, sender: NodeId, message: ManagerMessage) -> bool:
+        """All nodes decide the same. The sender also deals with the loss."""
+        is_mine, event = sender == self.managers.local, message.event
+        if isinstance(event, manager_messages.NewCoordinator) and (not self.is_synced or self.managers.knows_more(event.present)):
+            # It records a manager as absent that had reported its presence before.
+            if is_mine:
+                self._driver.claim()
+            return True
+        if message.view != view and message.entries[0].is_of_one_view:
+            self._discard(message)
+            if is_mine and isinstance(event, manager_messages.RemoteOperationEnded):
+                self._node.remote.missed()
+            return True
+        if message.base and not (self.is_synced and str(self.cib.version).startswith(f"{message.base}.")):
+            if is_mine:
+                self._out.refuse(message.number, changed_meanwhile(message.base, self.cib.version))
+                self._repeated.was_void(message.number)
+            return True
+        return False
+
+    def _discard(self, message: ManagerMessage) -> None:
+        """It belongs to an earlier view: no node carries it out or makes its change."""
+        if message.sender == self.managers.local:
+            self._out.taken(message.number)
+            reason = error("controller.view-changed", "the view changed while this was on its way", "", "try again")
+            self._out.refuse(message.number, Refused(reason))
+
+    # ---- its change is made or refused ---------------------------------------------------------------------------
+
+    def _step_cib(self, event: cib_effects.ReplicaInput) -> None:
+        effects = self._replica.step(event)
+        for effect in effects:  # first: every message from now on reports what the journal holds then
+            if isinstance(effect, cib_effects.Append | cib_effects.Rewrite):
+                self._out.add(node_effects.Store(effect.data, rewrite=isinstance(effect, cib_effects.Rewrite)))
+
+        for effect in effects:
+            match effect:
+                case cib_effects.Broadcast(message):
+                    self._out.send_cib_message(message)
+                case cib_effects.KeepDropped():
+                    self._repeated.gave_way(effect)
+                case Tell(report):
+                    self._out.log(self.managers.named(report))
+                case cib_effects.Applied():
+                    self._applied(effect)
+                case cib_effects.Unsynced():
+                    self._node.agreeing()
+                    self.managers.begin_again(self._out.now.us)
+                    self._driver.abandon()
+                case cib_effects.Synced():
+                    self._synced(effect)
+
+    def _synced(self, synced: cib_effects.Synced) -> None:
+        self.managers.since_us = self._out.now.us
+        if synced.gave_way:
+            self._out.answer(self._out.answers.replaced())
+        self._out.add(LimitActions(*cib_queries.action_limits(self.cib.root)))
+        if self._out.answers.asks(self._out.now.us, at_once=True):
+            self._out.send(None, asks=True)
+        self._node.announce()
+        self._repeated.send()
+        self._node.remote.agreed(replaced=synced.replaced)
+        self._driver.scheduler.agreed(synced.version, replaced=synced.replaced)
+
+    def _applied(self, taken: cib_effects.Applied) -> None:
+        is_mine, view, answers = taken.sender == self.managers.local, self.managers.view, self._out.answers
+        if taken.sent_s:
+            self.managers.clocks.told(self._out.now, taken.sender, taken.sent_s, is_own=is_mine)
+        message, seq = self._waiting.pop((taken.sender, taken.number), (None, 0))
+        if message is None:
+            return
+
+        if taken.duplicate:
+            if is_mine and view is not None:
+                answers.made_before(taken.number, (view.id.seq, seq), self.cib.version)
+        elif taken.exit_code == EXIT_TEMPORARY:  # a new round of agreement discarded it before its turn
+            if is_mine and view is not None and answers.is_expected(taken.number):
+                answers.renumber(taken.number, self._out.send_numbered(message))
+            self._node.remote.has_missed |= is_mine
+        elif taken.outcome is None:
+            self._refused(message, Refused(*taken.reports, exit_code=taken.exit_code))
         else:
-            self._operation_completed(event)
+            self._made(message, seq, taken.outcome, is_mine=is_mine)
 
-    def _operation_completed(self, result: Result) -> None:
-        """An operation of this node ended: keep it, and let everybody know."""
-        if self._agreed.excuses(result):
+    def _made(self, message: ManagerMessage, seq: int, outcome: Outcome, *, is_mine: bool) -> None:
+        is_configuration = outcome.changed_configuration
+        if outcome.changed:
+            self._driver.scheduler.applied(outcome, message.change)
+            self._node.cib_changed(message.change, is_mine=is_mine, is_status=outcome.changed_status)
+        if is_configuration:
+            self._out.add(LimitActions(*cib_queries.action_limits(self.cib.root)))
+        if is_mine and self.managers.view is not None:
+            place = (self.managers.view.id.seq, seq)
+            self._out.answers.applied(message.number, place, outcome.after, changed_configuration=is_configuration)
+            self._repeated.was_made(message.number)
+
+        self._take_effect(message)
+        if outcome.changed:
+            self._out.publish("cib", version=str(outcome.after))
+            if not self._driver.repairs_members(outcome) and not message.expected:
+                why = f"the {'configuration' if is_configuration else 'status'} changed ({outcome.before} -> {outcome.after})"
+                self._driver.changed(why, is_status=not is_configuration)
+
+    def _refused(self, message: ManagerMessage, refusal: Refused) -> None:
+        """Its change was not made, for a reason that holds on every node."""
+        if message.sender == self.managers.local:
+            self._out.refuse(message.number, refusal)
+            self._repeated.was_refused(message.number, refusal)
+            self._out.send_one_by_one(message.number)
+        if message.more or message.event is None:
             return
-        result = node_orders.as_known(self.cib.root, self.identity.id, result)
-        entries = self._operations.note(result, self.identity.name)
-        report = node_orders.report_operation(self.identity.id, self.identity.name, result, entries)
-        if report is not None:
-            has_enough_to_do = self._operations.under_way > ENOUGH_ROUNDS * self.identity.at_a_time
-            may_wait = has_enough_to_do and node_orders.is_ordinary(result)
-            self._out.propose(report.operations, event=report.operation_ended, expected=True, may_wait=may_wait)
+        self._out.log(error("controller.record-refused", "a record of the controller's own was refused", str(refusal)))
+        self._take_effect(message)
 
-    def is_banned(self, resource: str) -> bool:
-        """Whether a failed start keeps a resource away from this node, as far as is known now."""
-        return not self._replica.is_synced or cib_queries.has_failed(self.cib.root, self.identity.id, resource, "start", "0")
+    # ---- its orders and events take effect -----------------------------------------------------------------------
 
-    def was_fenced(self, remote_node: str) -> bool:
-        """Whether a remote node was fenced and has not been connected since."""
-        return cib_queries.was_fenced(self.cib.root, remote_node)
+    def _take_effect(self, message: ManagerMessage) -> None:
+        is_mine, view = message.sender == self.managers.local, self.managers.view
+        if is_mine:
+            self._out.taken(message.number)
+        if message.asks:
+            self._step_cib(cib_effects.WriteDown())
+        is_late = view is not None and message.view != view.id.seq
+        for entry in message.entries:
+            if entry.order is not None:
+                self._node.obey(message.sender, entry.order)
+            # The target of a late request for fencing may be back by now. A client that still waits asks again in each view.
+            if entry.event is not None and not (is_late and isinstance(entry.event, manager_messages.FencingRequested)):
+                self._take_event(message.sender, entry.event)
+            if entry.action and is_mine and self.coordinates:
+                self._driver.action_done(entry.action)
+        self._node.orders.ask()
 
-    def runs_elsewhere(self, resource: str) -> bool:
-        """Whether another node of this cluster has an address."""
-        return self._replica.is_synced and wanted_addresses.holder(self.cib.root, resource) not in ("", self.identity.name)
-
-    def _forget_failed_start(self, resource: str, reason: str) -> None:
-        """As `crm resource cleanup` does for this node: its cause is gone."""
-        local = self.identity.id
-        if not self._replica.is_synced or not cib_queries.has_failed(self.cib.root, local, resource, "start", "0"):
-            return
-        forgotten = (status_records.forget_history(local, resource), *action_requests.clear_failures(local, resource))
-        self._out.propose(forgotten, order=Forget(((local, resource),)))
-        self._out.log(notice("controller.may-start", f"{resource} may run on this node again: {reason}"))
-
-    def _timer_fired(self, timer: str) -> None:
-        match timer:
-            case outgoing_messages.FLUSH:
-                self._out.flush()
-            case "answers":
-                self._out.answer(self._answers.timed_out(self._out.now.us))
-                self._out.answer(self._answers.confirmed(self._out.now.us, self._confirmations.verdict), confirms=True)
-                if self._answers.asks(self._out.now.us) and self._replica.is_synced:
-                    self._out.send(None, asks=True)
-                self._tool_requests.arm()
-            case "coordinator" | "fence-requests" | "prepare-plans":
-                self._driver.timer_fired(timer)
-            case "node":
-                self._role.claim_if_due()
-            case "cloud-wait" | "stop-wait" | "early-requests":
-                pass  # which are looked at after every event
-
-
-# ---- openstack updates -----------------------------------------------------------------------------------------------
-
-
-Starting = tuple[tuple[str, str], ...]
-
-MARK_CHARS = 8
-MARK_AGAIN_US = 5 * US_PER_S
-"""When the mark is written again, where it was lost on the way (a new view)."""
-
-
-class OpenstackUpdates:
-    """See the module."""
-
-    def __init__(self, identity: Identity, managers: PresentManagers) -> None:
-        self._identity = identity
-        self._managers = managers
-        self._last: Configured | None = None
-        self._mark_at_us = 0
-        self._unclouded: tuple[Cib, int] | None = None
-        self._answered: tuple[object, ...] | None = None
-        """All that the last answer depends on: most events change nothing of it."""
-
-    def refresh(
-        self,
-        now_us: int,
-        cib: Cib,
-        propose: Callable[[tuple[Operation, ...]], None],
-        starting: Starting = (),
-    ) -> tuple[Configured, ...]:
-        """What openstack/ is to know, where it does not know it already. `propose` writes the cluster's mark, where there is
-        none; `starting` are (address, node) of starts that wait for the cloud."""
-        if self._unclouded is not None and self._unclouded[0] is cib and self._unclouded[1] == cib.configurations:
-            return ()
-        root, quorum = cib.root, self._managers.quorum
-        asked = (cib, cib.changes, quorum, self._managers.coordinator, starting)
-        if asked == self._answered:
-            return ()
-
-        self._answered = asked
-        # With half of the votes (two_node, a tie-breaker) the other half may act as well, unseen.
-        is_sure = quorum is not None and quorum.quorate and (quorum.is_sole or 2 * quorum.votes > quorum.expected_votes)
-        desired = wanted_addresses.read(root, is_sure=is_sure, starting=starting)
-        self._unclouded = (cib, cib.configurations) if desired is None and self._last is None else None
-        if self._unclouded is not None:
-            return ()
-
-        # Whoever may act without quorum (no-quorum-policy=ignore) has to update the cloud as well: the address is started here.
-        may_act = quorum is not None and (quorum.quorate or cib_queries.starts_without_quorum(root))
-        coordinates = self._managers.coordinator == self._identity.id and may_act
-        if desired is not None and not wanted_addresses.option(root, wanted_addresses.ID):
-            if coordinates:
-                self._answered = None  # until the mark is there
-            if coordinates and now_us >= self._mark_at_us:
-                # The mark distinguishes this cluster's ports from those of another one that bears the same name.
-                self._mark_at_us = now_us + MARK_AGAIN_US
-                propose((status_records.properties([(wanted_addresses.ID, self._identity.boot.replace("-", "")[:MARK_CHARS])]),))
-            coordinates = False
-
-        now = Configured(desired, self._identity.name, coordinates)
-        if now == self._last:
-            return ()
-
-        self._last = now if desired is not None else None
-        return (now,)
-
-    def announced(self, event: Announce) -> tuple[Operation, ...]:
-        """The records of what this node is in the cloud."""
-        given = {PORTS_ATTRIBUTE: write_nics(event.identity.nics)}
-        if event.identity.server:
-            given[SERVER_ATTRIBUTE] = event.identity.server
-        return status_records.node_attributes(self._identity.id, self._identity.name, given)
+    def _take_event(self, sender: NodeId, event: ManagerEvent) -> None:
+        match event:
+            case manager_messages.OperationEnded():
+                operation = (event.resource, event.action, event.interval_ms)
+                self._out.publish_operation(event.node, operation, state="done", rc=event.rc, reason=event.reason)
+                self._driver.operation_ended(event)
+            case manager_messages.RemoteOperationEnded(remote, note):
+                self._node.remote.ended(remote, note)
+                self._driver.operation_ended(note, remote)
+            case manager_messages.ManagerPresent():
+                if sender == self.managers.local:
+                    self._node.attributes.written(self.cib.root)
+                self._driver.fencing.manager_present(event)
+                if not self._node.stops_if_fenced():
+                    self._driver.manager_present(sender, event)
+            case manager_messages.NewCoordinator():
+                self._driver.coordinator_changed(sender)
+            case manager_messages.TransitionProgress(transition, state, count, reason):
+                self._out.publish("transition", number=transition, state=state, actions=count, reason=reason)
+            case manager_messages.AwaitSettled(token):
+                self._driver.await_settled(sender, token)
+            case manager_messages.Settled(asker, token):
+                if asker == self.managers.local:
+                    self._out.answer(self._out.answers.settled(token))
+            case _:
+                self._driver.fencing_said(sender, event)
+                self._node.stops_if_fenced()

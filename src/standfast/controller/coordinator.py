@@ -1,11 +1,4 @@
-"""What the coordinator does: ask for a plan when something changed, carry it out, plan again when a result differs.
-
-Which node coordinates is a function of the view (the caller says `became_coordinator`/`lost_coordination`); there is no election.
-Owns: the plan asked for, the graph in flight, pacing and deadlines. Does not own: what a plan contains, how an action travels,
-what goes on of graphs that were given up (running_transition.py).
-Invariants (`check`): at most one plan is asked for at a time; one graph at most is in flight, and only while RUNNING;
-no action is started on a node that does not coordinate; none of an instance with an operation under way from an earlier graph.
-"""
+"""What the coordinator does: ask for a plan when something has changed, carry it out, and plan again when a result differs."""
 
 from __future__ import annotations
 
@@ -121,7 +114,11 @@ Effect = RequestPlan | Start | Tell | Progress | SetTimer
 
 
 class Coordinator:
-    """See the module. Every input returns the effects to perform, in order."""
+    """Keeps the plan asked for, the graph in flight, the pacing and the deadlines. Every input returns the effects, in order.
+
+    Invariants (`check`): at most one plan is asked for at a time; at most one graph is in flight, and only while RUNNING; no
+    action is started on a node that does not coordinate, or for an instance with an operation under way from an earlier graph.
+    """
 
     def __init__(self, uuid: str) -> None:
         """`uuid` is new at each start of the manager: it distinguishes its transitions from all others in transition keys."""
@@ -162,18 +159,16 @@ class Coordinator:
         """The members agree anew, and will get another plan at once. What is under way goes on, and agents are still to hear how
         it has ended."""
         self._earlier.view_changed(self._run)
-        self._rest()
-        return ()
+        return self._rest()
 
     def lost_coordination(self) -> tuple[Effect, ...]:
-        """Another node coordinates."""
         self._earlier.forget()
-        self._rest()
-        return ()
+        return self._rest()
 
-    def _rest(self) -> None:
+    def _rest(self) -> tuple[Effect, ...]:
         self._drop_run()
         self.state, self._replan_reason, self._recheck_at_us = CoordinatorState.IDLE, "", None
+        return ()
 
     def changed(self, now_us: int, reason: str, *, is_status: bool = False) -> tuple[Effect, ...]:
         """The CIB (`is_status`: only what agents and tools write of its status) or the cluster is not what the plan in flight
@@ -220,10 +215,7 @@ class Coordinator:
         if plan is None:
             self.state = CoordinatorState.SETTLED
             self._recheck_at_us = now_us + 60 * US_PER_S
-            return (
-                Tell(fault or warning("controller.no-plan", "the scheduler gave no plan")),
-                SetTimer(self._recheck_at_us),
-            )
+            return (Tell(fault or warning("controller.no-plan", "the scheduler gave no plan")), SetTimer(self._recheck_at_us))
 
         self.plan = plan
         wait_us = RECHECK_US if plan.recheck_s is None else max(1, plan.recheck_s - now_s) * US_PER_S
@@ -367,14 +359,10 @@ class Coordinator:
 
     @property
     def in_flight(self) -> tuple[Action, ...]:
-        """What is under way now."""
         return self._run.in_flight if self._run is not None else ()
 
     def check(self) -> None:
-        """Assert the class's invariants."""
-        assert (self._run is not None) == (self.state is CoordinatorState.RUNNING), (
-            f"{self.state} with a run: {self._run is not None}"
-        )
+        assert (self._run is not None) == (self.state is CoordinatorState.RUNNING), self.state
         if self._run is not None:
             self._run.check()
             assert not self._run.is_over, "a finished graph was kept"
@@ -396,13 +384,12 @@ class Coordinator:
         are told, and in each monitor: if that always voided the plan, as in Pacemaker, none would ever be carried out, and two
         primaries would stay for ever. So nothing new is started until a newer plan is there to compare with."""
         assert self._run is not None
-        self._outdated_by = reason
         if self._run.is_held:
+            self._outdated_by = reason
             return ()
         self._run.is_held = True
         self._asked += 1
-        self._to_compare = self._outdated_by, self._run.left
-        self._outdated_by = ""
+        self._to_compare, self._outdated_by = (reason, self._run.left), ""
         return (RequestPlan(self._asked),)
 
     def _compared(self, now_us: int, plan: Plan | None) -> tuple[Effect, ...]:

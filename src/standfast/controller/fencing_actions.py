@@ -1,10 +1,7 @@
 """Fencing in the controller: from the plan's `stonith` actions and people's requests to fencing/, which decides how, and back.
 
-Every node keeps the history, from the ordered messages; the coordinator alone decides, and writes into the CIB what a
-fencing means: the node is down and nothing is remembered of it, or (after an `on`) that it has its access.
-
-Owns: that translation, and how often a failing target is tried again. Does not own: how a node is fenced (fencing/), whether it
-has to be (scheduler/). Invariant: only the coordinator orders; a target that fails stonith-max-attempts times waits for a change.
+Every node keeps the history, from the ordered messages. Only the coordinator gives orders and writes the result into the CIB: the
+node is down and nothing is remembered of it, or (after an `on`) it has its access.
 """
 
 from __future__ import annotations
@@ -37,12 +34,13 @@ from standfast.controller.manager_messages import (
     RunFencing,
 )
 from standfast.controller.outgoing_messages import OutgoingMessages
-from standfast.controller.pending_answers import Asker, PendingAnswers
+from standfast.controller.pending_answers import Asker
 from standfast.controller.present_managers import FencingPatience, PresentManagers
 from standfast.engine.engine_contract import LostNodes
 from standfast.executor.lrm_rsc_op import TransitionKey
 from standfast.fencing import fencing_devices, fencing_effects
-from standfast.fencing.fencing_requests import A_HUMAN, Ordered, Requests, fencing_of
+from standfast.fencing.fencing_effects import Phase
+from standfast.fencing.fencing_requests import A_HUMAN, Requests, fencing_of
 from standfast.scheduler.decision import Action, Plan
 
 DEADTIME_US = 20_000_000
@@ -64,24 +62,21 @@ class _PlannedFencing:
 
 
 class FencingActions:
-    """See the module."""
+    """`boot` is new at each start of the manager; `is_under_way` tells whether the current plan waits for an action."""
 
     def __init__(
         self,
         boot: str,
         managers: PresentManagers,
         replica: ReplicatedCib,
-        answers: PendingAnswers,
         out: OutgoingMessages,
         is_under_way: Callable[[TransitionKey], bool],
     ) -> None:
-        """`boot` is new at each start of the manager; `is_under_way` tells whether the current plan waits for an action."""
         self.history = fencing_effects.History()
         self.was_fenced = False
         self._boot = boot
         self._replica = replica
         self._managers = managers
-        self._answers = answers
         self._out = out
         self._is_under_way = is_under_way
         self._requests = Requests(boot)
@@ -109,18 +104,9 @@ class FencingActions:
                 self._ended_for_another(ordered.node, ordered.ran)
 
     @property
-    def known(self) -> tuple[tuple[str, ...], tuple[fencing_effects.Job, ...]]:
-        """What a new coordinator has to know of this node: which starts were fenced, and what this node was ordered."""
-        return self.history.fenced_starts(), tuple(ordered.job for ordered in self._own_jobs)
-
-    @property
-    def own_jobs(self) -> frozenset[str]:
-        """What this node was ordered, by id."""
-        return frozenset(ordered.job.id for ordered in self._own_jobs)
-
-    @property
-    def _own_jobs(self) -> tuple[Ordered, ...]:
-        return self._requests.ordered.of_node(self._managers.name(self._managers.local))
+    def own_jobs(self) -> tuple[fencing_effects.Job, ...]:
+        """What this node was ordered."""
+        return tuple(ordered.job for ordered in self._requests.ordered.of_node(self._managers.name(self._managers.local)))
 
     def manager_present(self, present: ManagerPresent) -> None:
         """A manager takes part, or would: one that was fenced meanwhile, and kept running, learns it here."""
@@ -128,18 +114,16 @@ class FencingActions:
         self._requests.ordered.reported(present.name, present.jobs)
         self.was_fenced |= self._boot in self._managers.fenced
 
-    def ordered(self, order: RunFencing | CancelFencing) -> None:
-        """A coordinator's order to any node."""
-        if isinstance(order, RunFencing):
-            self._requests.ordered.ordered(self._managers.name(order.target), order.job)
+    def ordered(self, order: RunFencing) -> None:
+        self._requests.ordered.ordered(self._managers.name(order.target), order.job)
 
     def became_coordinator(self) -> tuple[Feedback, ...]:
         """This node coordinates (again): its own open fencings go on, those that another left pending are over."""
         self._drop_unstarted_jobs()
         self._close()
         self._share()
-        self._perform(self._requests.step(self._out.now.us, fencing_effects.Members(self._present())))
-        return self.take()
+        self._step(fencing_effects.Members(self._present()))
+        return self._take_feedback()
 
     def ask_again(self) -> None:
         """Another node coordinates from here on: whoever waits here asks it. It may be new, and know nothing of what was:
@@ -147,16 +131,16 @@ class FencingActions:
         others = [node for node in self._managers.present if node != self._managers.coordinator]
         if others[:1] == [self._managers.local]:
             self._share()
-        for ran in [ordered.ran for ordered in self._own_jobs if ordered.ran is not None]:
-            self._out.propose(event=FencingEnded(ran))  # nobody has written it down
+        for ordered in self._requests.ordered.of_node(self._managers.name(self._managers.local)):
+            if ordered.ran is not None:
+                self._out.propose(event=FencingEnded(ordered.ran))  # nobody has written it down
         for token in list(self._open_requests):
-            if self._answers.is_fencing(token):
+            if self._out.answers.is_fencing(token):
                 self._out.propose(event=self._open_requests[token])
             else:
                 del self._open_requests[token]
 
     def lost_coordination(self) -> None:
-        """Another node coordinates."""
         self._drop_unstarted_jobs()
         self._requests.drop()
         self._planned.clear()
@@ -166,9 +150,9 @@ class FencingActions:
         nodes, present = self._requests.ordered.nodes(), self._present()
         for record in self.history.records():
             is_open = record.id in self._requests.pending or nodes.get(record.id, "") in present
-            if record.phase is fencing_effects.Phase.PENDING and not is_open:
+            if record.phase is Phase.PENDING and not is_open:
                 why = "another node coordinates since"
-                self._note(replace(record, phase=fencing_effects.Phase.FAILED, completed_s=self._out.now.wall_s, reason=why))
+                self._note(replace(record, phase=Phase.FAILED, completed_s=self._out.now.wall_s, reason=why))
 
     def _drop_unstarted_jobs(self) -> None:
         """What another coordinator has ordered here, and has not begun, is left alone: the new one orders what it still
@@ -178,14 +162,14 @@ class FencingActions:
             self._out.add(fencing_effects.Recall("", "another node coordinates since"))
 
     def _share(self) -> None:
-        """New members are sent the fencing history."""
         records = self.history.records()[:SHARED_RECORDS]
         if records:
             self._out.propose(event=FencingKnown(records))
 
     def carry_out(self, action: Action, key: TransitionKey) -> tuple[Feedback, ...]:
         """The plan's action: it ends with the fencing."""
-        if self._deadtime_ends_us is not None and self._out.now.us < self._deadtime_ends_us and self._is_unseen(action):
+        is_unseen = action.node_id.isdigit() and not cib_queries.expected(self._replica.cib.root, NodeId(int(action.node_id)))
+        if self._deadtime_ends_us is not None and self._out.now.us < self._deadtime_ends_us and is_unseen:
             self._out.add(SetTimer(self._deadtime_ends_us, "fence-requests"))
             reason = f"{action.node} has not been seen yet, and may be starting: it is not fenced before {DEADTIME_US // 10**6} s"
             return (FencingFailed(action.id, reason, again=False),)
@@ -206,31 +190,26 @@ class FencingActions:
             may_lapse=meta.get("CRM_meta_stonith_action") != "on",
             start=self._managers.start_of(action.node),
         )
-        self._perform(self._requests.step(self._out.now.us, want))
-        return self.take()
+        self._step(want)
+        return self._take_feedback()
 
     def nodes_lost(self, event: LostNodes) -> tuple[Feedback, ...]:
         """Who of the missing nodes may be fenced has changed."""
         if self._patience.told(event):
             self._feedback.append(PlanAgain("a lost node has not come back"))
-        if self._managers.coordinator == self._managers.local:
-            self._perform(self._requests.step(self._out.now.us, fencing_effects.Returning(self._patience.returning)))
-        return self.take()
+        if self._managers.is_coordinator:
+            self._step(fencing_effects.Returning(self._patience.returning))
+        return self._take_feedback()
 
     def elapsed(self) -> tuple[Feedback, ...]:
-        """The timer fired."""
-        if self._managers.coordinator == self._managers.local:
-            self._perform(self._requests.step(self._out.now.us, TimerFired()))
+        if self._managers.is_coordinator:
+            self._step(TimerFired())
             if self._deadtime_ends_us is not None and 0 <= self._out.now.us - self._deadtime_ends_us < DEADTIME_US:
                 self._deadtime_ends_us -= DEADTIME_US  # once
                 self._feedback.append(PlanAgain("those who were never seen are fenced from now on"))
-        return self.take()
+        return self._take_feedback()
 
-    def _is_unseen(self, action: Action) -> bool:
-        return action.node_id.isdigit() and not cib_queries.expected(self._replica.cib.root, NodeId(int(action.node_id)))
-
-    def take(self) -> tuple[Feedback, ...]:
-        """Feedback for the coordinator since the last call."""
+    def _take_feedback(self) -> tuple[Feedback, ...]:
         out, self._feedback = tuple(self._feedback), []
         return out
 
@@ -244,8 +223,7 @@ class FencingActions:
     # ---- events in total order --------------------------------------------------------------------------------------
 
     def hear(self, sender: NodeId, event: object) -> tuple[Feedback, ...]:
-        """Something about fencing, in total order."""
-        coordinates = self._managers.coordinator == self._managers.local
+        coordinates = self._managers.is_coordinator
         match event:
             case FencingEnded(ran):
                 self._requests.ordered.ended(ran)
@@ -263,11 +241,11 @@ class FencingActions:
             case FencingForgotten(target):
                 self.history.forget(target)
 
-        return self.take()
+        return self._take_feedback()
 
     def _heard(self, node: str, ran: fencing_effects.Ran) -> None:
         if fencing_of(ran.job) in self._requests.pending:
-            self._perform(self._requests.step(self._out.now.us, fencing_effects.Heard(node, ran)))
+            self._step(fencing_effects.Heard(node, ran))
         else:
             self._ended_for_another(node, ran)
 
@@ -275,17 +253,17 @@ class FencingActions:
         """A job is over that an earlier coordinator had ordered. Where that was the whole fencing, it is written down; else the
         next plan goes on with it."""
         fencing = fencing_of(ran.job)
-        for record in [r for r in self.history.records() if r.id == fencing and r.phase is fencing_effects.Phase.PENDING]:
+        for record in [r for r in self.history.records() if r.id == fencing and r.phase is Phase.PENDING]:
             done = replace(record, completed_s=self._out.now.wall_s, reason=ran.reason)
             if not ran.ok:
-                self._note(replace(done, phase=fencing_effects.Phase.FAILED))
+                self._note(replace(done, phase=Phase.FAILED))
             elif self._has_started_again(record.target, record.start) or self._requests.is_whole(ran.job, record.action):
-                event = FencingRecorded(replace(done, phase=fencing_effects.Phase.SUCCESS, delegate=node), ())
+                event = FencingRecorded(replace(done, phase=Phase.SUCCESS, delegate=node), ())
                 self._out.propose(self._down(record.target, record.start) if record.action != "on" else (), event=event)
 
     def _noted(self, record: fencing_effects.Record, replies: tuple[tuple[NodeId, int], ...]) -> None:
         self.history.note(record)
-        if record.phase is not fencing_effects.Phase.PENDING:
+        if record.phase is not Phase.PENDING:
             self._requests.ordered.closed(record.id)
         self._managers.were_fenced(self.history.fenced_starts())
         self._out.publish(
@@ -299,20 +277,18 @@ class FencingActions:
         )
         for token in [token for node, token in replies if node == self._managers.local]:
             self._open_requests.pop(token, None)
-            self._out.answer(self._answers.fenced(token, _refusal(record), record.delegate))
+            self._out.answer(self._out.answers.fenced(token, _refusal(record), record.delegate))
 
         if record.target != self._managers.name(self._managers.local) or record.action == "on":
             return
-        if record.phase is fencing_effects.Phase.PENDING:
+        is_this_start = record.start == self._boot if record.start else record.id in self._against_this_node
+        if record.phase is Phase.PENDING:
             self._against_this_node.add(record.id)
-        elif record.phase is fencing_effects.Phase.SUCCESS and record.delegate != A_HUMAN and self._is_against_this_start(record):
+        elif record.phase is Phase.SUCCESS and record.delegate != A_HUMAN and is_this_start:
             # A node that receives the report of its own fencing is still running: the others act without it from here on.
             self.was_fenced = True
         else:
             self._against_this_node.discard(record.id)
-
-    def _is_against_this_start(self, record: fencing_effects.Record) -> bool:
-        return record.start == self._boot if record.start else record.id in self._against_this_node
 
     # ---- people --------------------------------------------------------------------------------------------------
 
@@ -321,86 +297,51 @@ class FencingActions:
         if cib_queries.node_id(self._replica.cib.root, request.target) is None:
             known = [name for _, name in cib_queries.nodes(self._replica.cib.root)]
             raise no_such_node("cib.no-such-node", request.target, known)
-        token = self._answers.expect_fence(asker)
+        token = self._out.answers.expect_fence(asker)
         numbered = FencingRequested(token, request.target, request.action, request.client, request.delay_ms, request.timeout_ms)
         self._open_requests[token] = numbered
         self._out.propose(event=numbered)
 
     def _asked(self, sender: NodeId, request: FencingRequested) -> None:
-        who = f"{CLIENT}:{sender}:{request.token}"
-        origin = self._managers.name(sender)
+        target, who, now_s = request.target, f"{CLIENT}:{sender}:{request.token}", self._out.now.wall_s
+        asked = (who, request.client, self._managers.name(sender), request.delay_ms, request.timeout_ms)
         if request.action != "confirm":
-            want = fencing_effects.Want(
-                request.target,
-                request.action,
-                who,
-                request.client,
-                origin,
-                request.delay_ms,
-                request.timeout_ms,
-                start=self._managers.start_of(request.target),
-            )
-            self._perform(self._requests.step(self._out.now.us, want))
+            self._step(fencing_effects.Want(target, request.action, *asked, start=self._managers.start_of(target)))
             return
 
-        now_s, is_here = self._out.now.wall_s, request.target in self._members()
-        name = f"{self._boot}-{sender}-{request.token}-{now_s}"
-        record = fencing_effects.Record(
-            name,
-            request.target,
-            "off",
-            request.client,
-            origin,
-            fencing_effects.Phase.FAILED if is_here else fencing_effects.Phase.SUCCESS,
-            A_HUMAN,
-            began_s=now_s,
-            completed_s=now_s,
-            reason="it is in the cluster again: it is not down" if is_here else "",
-        )
-        if is_here:
+        record = self._record(f"{self._boot}-{sender}-{request.token}-{now_s}", fencing_effects.Want(target, "off", *asked))
+        record = replace(record, phase=Phase.SUCCESS, delegate=A_HUMAN, completed_s=now_s)
+        if target in map(self._managers.name, self._managers.members):
+            record = replace(record, phase=Phase.FAILED, reason="it is in the cluster again: it is not down")
             self._out.propose(event=FencingRecorded(record, ((sender, request.token),)))
             return
-        self._perform(self._requests.step(self._out.now.us, fencing_effects.Confirmed(request.target)))
+        self._step(fencing_effects.Confirmed(request.target))
         self._failures.pop(request.target, None)
         down = self._down(request.target, self._managers.start_of(request.target))
         self._out.propose(down, event=FencingRecorded(record, ((sender, request.token),)))
 
-    def forget(self, target: str) -> None:
-        """Have everybody forget what has ended."""
-        self._out.propose(event=FencingForgotten(target))
-
     # ---- what fencing/ decides -----------------------------------------------------------------------------------
 
-    def _perform(self, effects: tuple[fencing_effects.RequestEffect, ...]) -> None:
-        for effect in effects:
+    def _step(self, event: fencing_effects.RequestInput) -> None:
+        for effect in self._requests.step(self._out.now.us, event):
             match effect:
-                case fencing_effects.Order(node, job):
-                    target = next((n for n in self._managers.present if self._managers.name(n) == node), None)
-                    if target is not None:
-                        self._out.propose(order=RunFencing(target, job))
-                case fencing_effects.CallBack(node, name, reason):
-                    target = next((n for n in self._managers.present if self._managers.name(n) == node), None)
-                    if target is not None:
-                        self._out.propose(order=CancelFencing(target, name, reason))
+                case fencing_effects.Order(node, job) if (target := self._managers.id_of(node)) is not None:
+                    self._out.propose(order=RunFencing(target, job))
+                case fencing_effects.CallBack(node, name, reason) if (target := self._managers.id_of(node)) is not None:
+                    self._out.propose(order=CancelFencing(target, name, reason))
                 case fencing_effects.Began(name, want):
-                    self._note(
-                        fencing_effects.Record(
-                            name,
-                            want.target,
-                            want.action,
-                            want.client,
-                            want.origin,
-                            fencing_effects.Phase.PENDING,
-                            began_s=self._out.now.wall_s,
-                            start=want.start,
-                        )
-                    )
+                    self._note(self._record(name, want))
                 case fencing_effects.Ended():
                     self._ended(effect)
                 case SetTimer(at_us):
                     self._out.add(SetTimer(at_us, "fence-requests"))
                 case Tell(report):
                     self._out.log(report)
+
+    def _record(self, name: str, want: fencing_effects.Want) -> fencing_effects.Record:
+        """Of a fencing that begins now."""
+        about = (want.target, want.action, want.client, want.origin)
+        return fencing_effects.Record(name, *about, Phase.PENDING, began_s=self._out.now.wall_s, start=want.start)
 
     def _note(self, record: fencing_effects.Record) -> None:
         self._out.propose(event=FencingRecorded(record, ()), expected=True)
@@ -413,26 +354,18 @@ class FencingActions:
             self._feedback.append(PlanAgain("a fencing that another one waited for is over"))
 
         want = ended.want
-        record = fencing_effects.Record(
-            ended.id,
-            want.target,
-            want.action,
-            want.client,
-            want.origin,
-            fencing_effects.Phase.SUCCESS if ended.ok else fencing_effects.Phase.FAILED,
-            ended.delegate,
-            began_s=self._out.now.wall_s,
-            completed_s=self._out.now.wall_s,
-            reason=ended.reason,
-            start=want.start,
-        )
+        record = self._record(ended.id, want)
+        phase = Phase.SUCCESS if ended.ok else Phase.FAILED
+        record = replace(record, phase=phase, delegate=ended.delegate, completed_s=record.began_s, reason=ended.reason)
         replies = tuple(_client(who) for who in ended.who if who.startswith(CLIENT))
-        planned = [planned_fencing for who in ended.who if (planned_fencing := self._planned.pop(who, None)) is not None]
-        mine = next((planned_fencing for planned_fencing in planned if self._is_under_way(planned_fencing.key)), None)
+        planned = [each for who in ended.who if (each := self._planned.pop(who, None)) is not None]
+        mine = next((each for each in planned if self._is_under_way(each.key)), None)
         if ended.ok:
             self._failures.pop(want.target, None)
             is_on = want.action == "on"
-            if mine is not None and not is_on and self._is_lost_again(want):
+            # If it took part again meanwhile and is missing now, nobody knows whether the fencing has hit that later start.
+            is_lost_again = self._has_started_again(want.target, want.start) and want.target not in self._present()
+            if mine is not None and not is_on and is_lost_again:
                 self._out.propose(event=FencingRecorded(record, replies), expected=True)
                 reason = f"{want.target} had started again before it was fenced, and is lost again"
                 self._feedback.append(FencingFailed(mine.key.action, reason, again=True))
@@ -446,23 +379,22 @@ class FencingActions:
         if mine is not None:
             self._feedback.append(self._failed(ended, mine))
 
-    def _failed(self, ended: fencing_effects.Ended, planned_fencing: _PlannedFencing) -> FencingFailed:
+    def _failed(self, ended: fencing_effects.Ended, planned: _PlannedFencing) -> FencingFailed:
         target, reason = ended.want.target, f"{ended.want.target} was not fenced: {ended.reason}"
         if ended.lapsed:
-            return FencingFailed(planned_fencing.key.action, reason, again=True)
+            return FencingFailed(planned.key.action, reason, again=True)
         count = self._failures.get(target, 0) + 1
         if len(self._failures) < TARGETS_MAX or target in self._failures:
             self._failures[target] = count
-        text = cib_queries.option(
-            self._replica.cib.root, "fencing-max-attempts", cib_queries.option(self._replica.cib.root, "stonith-max-attempts", "")
-        )
+        root = self._replica.cib.root
+        text = cib_queries.option(root, "fencing-max-attempts", cib_queries.option(root, "stonith-max-attempts", ""))
         most = int(text) if text.isdigit() and int(text) else ATTEMPTS_MAX
         again = not ended.is_final and count < most
         if count == most and not ended.is_final:
             what = f"{target} was not fenced in {count} attempts; it is tried once a minute from now on"
             remedy = f"mend the device, or when you know that it is down: crm node clearstate {target}"
             self._out.log(warning("fencing.gave-up", what, ended.reason, remedy))
-        return FencingFailed(planned_fencing.key.action, reason, again=again, later=not again and not ended.is_final)
+        return FencingFailed(planned.key.action, reason, again=again, later=not again and not ended.is_final)
 
     # ---- what it means for the CIB -------------------------------------------------------------------------------
 
@@ -470,15 +402,10 @@ class FencingActions:
         if self._has_started_again(target, start):
             return ()  # what it has written since is true
         ids = {cib_queries.node_id(self._replica.cib.root, target) or target: target}
-        for planned_fencing in planned:
-            ids.update({name: name for name in planned_fencing.action.downed if name not in ids})
-        members = {str(node) for node in self._managers.view.members} if self._managers.view is not None else set()
+        for each in planned:
+            ids.update({name: name for name in each.action.downed if name not in ids})
+        members = set(map(str, self._managers.members))
         return tuple(o for key, name in ids.items() for o in status_records.fenced(key, name, member=key in members))
-
-    def _is_lost_again(self, want: fencing_effects.Want) -> bool:
-        """Whether the target took part once more after it was to be fenced, and is missing now: nobody knows whether the fencing
-        has hit that later start, too."""
-        return self._has_started_again(want.target, want.start) and want.target not in self._present()
 
     def _has_started_again(self, target: str, start: str) -> bool:
         """Whether a later start of the target takes part than `start`, the last that was known when it was to be fenced."""
@@ -487,22 +414,17 @@ class FencingActions:
     def _unfenced(self, target: str, planned: list[_PlannedFencing]) -> tuple[Operation, ...]:
         key = cib_queries.node_id(self._replica.cib.root, target) or target
         values = {"#node-unfenced": str(self._out.now.wall_s)}
-        for planned_fencing in planned:
-            meta = dict(planned_fencing.action.attributes)
+        for each in planned:
+            meta = dict(each.action.attributes)
             for name in ("digests-all", "digests-secure"):
                 if (value := meta.get(f"CRM_meta_{name.replace('-', '_')}")) is not None:
                     values[f"#{name}"] = value
         return tuple(status_records.attribute(key, target, name, value) for name, value in values.items())
 
-    def _members(self) -> tuple[str, ...]:
-        view = self._managers.view
-        return tuple(self._managers.name(node) for node in view.members) if view is not None else ()
-
     def _present(self) -> tuple[str, ...]:
         return tuple(self._managers.name(node) for node in self._managers.present)
 
     def check(self) -> None:
-        """Assert the invariants of the parts."""
         self._requests.check()
         self.history.check()
 
@@ -522,18 +444,13 @@ def _with_its_agent(device: FenceDevice) -> FenceDevice:
     return replace(device, agent=agent_in_place_of(device.agent), parameters=common, special=special)
 
 
-def as_runner_input(order: RunFencing | CancelFencing) -> fencing_effects.Run | fencing_effects.Recall:
-    """The coordinator's order, as fencing/ takes it."""
-    return fencing_effects.Run(order.job) if isinstance(order, RunFencing) else fencing_effects.Recall(order.job, order.reason)
-
-
 def _client(who: str) -> tuple[NodeId, int]:
     _, node, token = who.split(":")
     return NodeId(int(node)), int(token)
 
 
 def _refusal(record: fencing_effects.Record) -> Refused | None:
-    if record.phase is fencing_effects.Phase.SUCCESS:
+    if record.phase is Phase.SUCCESS:
         return None
     what = f"{record.target} was not fenced"
     return Refused(

@@ -1,39 +1,11 @@
-"""Starts that are held back: until the cloud is ready, or until a lost host has stopped its services.
+"""Starts that are held back until OpenStack is ready or a lost host has stopped its services, and what OpenStack is told.
 
-The start of a failover IP is held back until OpenStack is ready for it: in modes fenced and exclusive, or where it is used.
-
-    fenced           the address is blocked at the ports of all lost nodes
-    exclusive        the address is a fixed one of the starting node's port
-    any              nobody else in the cloud has the address
-
-Owns: which starts wait, for how long, and what is reported meanwhile. Does not own: what is done in the cloud, the graph.
-
-    a start comes    the cloud is ready: it goes on    else: it is HELD, and counts as under way
-    the cloud says   ready: the held starts go on
-    the plan changes what is held is given back to the coordinator, which plans again
-    HOLD_US passed   given back, with an error that says why and what to do; when the cloud confirms later, a plan is asked for
-
-Nothing else ever lets such a start pass: with the API away the address stays down, which is what these modes are chosen for. A
-node that was fenced by a device, that left in order, or of which a person said that it is off (crm node clearstate), is not lost.
-Invariants (`check`): at most HELD_MAX starts are held; each belongs to the graph in flight.
-
-The start of a service is held back until a host that was lost has had the time to stop it, and while this host is cut off.
-
-The cluster layer says how long a host that is only cut off may take to notice that, and to stop what it runs
-(ViewInstalled.stopping_until_us). Without fencing nobody can know more. An address does not wait: whoever takes it asks first.
-
-Nothing waits so for a host that goes on, with `no-quorum-policy=ignore` or `freeze`, or as one of two with `two_node`.
-
-A host without a carrier reaches no client, and what it starts or promotes the others run already. A replica that promotes itself
-there has a history of its own when its cable is in again, and has to be copied anew. So it takes nothing over, with any policy.
-
-Nothing waits for a host that is known to be off: it was fenced, it left in order, or a person said so.
-
-Owns: which starts wait, and their release. Does not own: that time, and who is cut off (engine/lost_nodes.py), the graph.
-Invariant (`check`): a start is held only until that instant, or while this host is cut off, and belongs to the graph in flight.
+A held start belongs to the graph in flight, and counts as under way. When the plan changes, it is given back to the coordinator.
 """
 
 from __future__ import annotations
+
+from collections.abc import Callable
 
 from lxml.etree import _Element as Element
 
@@ -42,12 +14,16 @@ from standfast.base.dataclass import dataclass
 from standfast.base.effects import SetTimer
 from standfast.base.ids import US_PER_S
 from standfast.base.report import error, notice
-from standfast.controller import cib_queries
+from standfast.cib.change_format import Operation
+from standfast.cib.cib_document import Cib
+from standfast.controller import cib_queries, status_records
 from standfast.controller.coordinator import Coordinator, Feedback, PlanAgain, Start, StartReleased, StartWithdrawn
 from standfast.controller.outgoing_messages import OutgoingMessages
-from standfast.controller.present_managers import PresentManagers
+from standfast.controller.present_managers import Identity, PresentManagers
+from standfast.openstack import wanted_addresses
 from standfast.openstack.neutron_api import address
 from standfast.openstack.openstack_effects import ClosedPorts, Owned, Taken
+from standfast.openstack.openstack_node import Configured
 from standfast.openstack.wanted_addresses import lost
 from standfast.scheduler.decision import Action, ActionKind
 
@@ -60,15 +36,23 @@ HELD_MAX = 1_000
 
 @dataclass(frozen=True, slots=True)
 class _Held:
-    """A start that waits."""
-
     start: Start
     address: str
     until_us: int
 
 
 class CloudWait:
-    """See the module."""
+    """Holds the start of a failover IP until OpenStack is ready for it:
+
+        mode fenced      the address is blocked at the ports of all lost nodes
+        mode exclusive   the address is a fixed one of the starting node's port
+        any mode         nobody else in the cloud has the address
+
+    Nothing else lets such a start pass: while the API is away the address stays down, which is what these modes are chosen for.
+    After HOLD_US the start is given back with an error, and a new plan is asked for when the cloud confirms. A node is not lost
+    if a device fenced it, if it left in order, or after `crm node clearstate`.
+    Invariant (`check`): at most HELD_MAX starts are held.
+    """
 
     def __init__(self, coordinator: Coordinator, out: OutgoingMessages) -> None:
         self._coordinator = coordinator
@@ -149,7 +133,6 @@ class CloudWait:
         return tuple(out)
 
     def check(self) -> None:
-        """Assert the invariants."""
         assert len(self._held) <= HELD_MAX
         assert all(key == held.start.action.id for key, held in self._held.items())
 
@@ -202,9 +185,6 @@ def _address(action: Action) -> str:
         return ""
 
 
-# ---- wait for stops --------------------------------------------------------------------------------------------------
-
-
 HELD = ("start", "promote")
 MEETING_US = 5 * US_PER_S
 """So long at most a host that hears others again waits for the view with them, where all is planned anew."""
@@ -213,7 +193,16 @@ TWO_NODE = "2Node"
 
 
 class StopWait:
-    """See the module."""
+    """Holds the start of a service until a lost host has had time to stop it, and while this host is cut off.
+
+    The cluster layer says how long a host that is cut off may take to notice it and stop (ViewInstalled.stopping_until_us).
+    Without fencing nobody can know more. Nothing waits for a host that is known to be off, or for one that keeps running anyway
+    (`no-quorum-policy=ignore` or `freeze`, `two_node`). An address never waits, because its new holder probes first.
+
+    A host without a carrier takes nothing over, with any policy: it reaches no client, and the others run it all already. A
+    replica that promoted itself there would have a history of its own, and would have to be copied anew.
+    Invariant (`check`): a start is held only until that instant, or while this host is cut off.
+    """
 
     def __init__(self, coordinator: Coordinator, managers: PresentManagers, out: OutgoingMessages) -> None:
         self._coordinator = coordinator
@@ -265,7 +254,6 @@ class StopWait:
         return tuple(out)
 
     def check(self) -> None:
-        """Assert the invariant."""
         assert all(number == start.action.id for number, start in self._held.items())
         assert not self._held or self._is_cut_off or max(self.until_us, self._meeting_until_us) > 0
 
@@ -285,3 +273,63 @@ def _is_service(action: Action) -> bool:
     """A device that fences is needed at once, and may run anywhere."""
     is_start = action.kind is ActionKind.RSC_OP and action.operation in HELD
     return is_start and tuple(action.agent) != FAILOVER_IP and action.agent[0] != "stonith"
+
+
+Starting = tuple[tuple[str, str], ...]
+
+MARK_CHARS = 8
+MARK_AGAIN_US = 5 * US_PER_S
+"""When the mark is written again, where it was lost on the way (a new view)."""
+
+
+class OpenstackUpdates:
+    """Tells openstack/ the wanted state whenever it changes. Without `openstack-cloud` this reads one property for each change of
+    the configuration."""
+
+    def __init__(self, identity: Identity, managers: PresentManagers) -> None:
+        self._identity = identity
+        self._managers = managers
+        self._last: Configured | None = None
+        self._mark_at_us = 0
+        self._unclouded: tuple[Cib, int] | None = None
+        self._answered: tuple[object, ...] | None = None
+        """All that the last answer depends on: most events change nothing of it."""
+
+    def refresh(
+        self, now_us: int, cib: Cib, propose: Callable[[tuple[Operation, ...]], None], starting: Starting = ()
+    ) -> tuple[Configured, ...]:
+        """What openstack/ is to know, where it does not know it already. `propose` writes the cluster's mark, where there is
+        none; `starting` are (address, node) of starts that wait for the cloud."""
+        if self._unclouded is not None and self._unclouded[0] is cib and self._unclouded[1] == cib.configurations:
+            return ()
+        root, quorum = cib.root, self._managers.quorum
+        asked = (cib, cib.changes, quorum, self._managers.coordinator, starting)
+        if asked == self._answered:
+            return ()
+
+        self._answered = asked
+        # With half of the votes (two_node, a tie-breaker) the other half may act as well, unseen.
+        is_sure = quorum is not None and quorum.quorate and (quorum.is_sole or 2 * quorum.votes > quorum.expected_votes)
+        desired = wanted_addresses.read(root, is_sure=is_sure, starting=starting)
+        self._unclouded = (cib, cib.configurations) if desired is None and self._last is None else None
+        if self._unclouded is not None:
+            return ()
+
+        # Whoever may act without quorum (no-quorum-policy=ignore) has to update the cloud as well: the address is started here.
+        may_act = quorum is not None and (quorum.quorate or cib_queries.starts_without_quorum(root))
+        coordinates = self._managers.is_coordinator and may_act
+        if desired is not None and not wanted_addresses.option(root, wanted_addresses.ID):
+            if coordinates:
+                self._answered = None  # until the mark is there
+            if coordinates and now_us >= self._mark_at_us:
+                # The mark distinguishes this cluster's ports from those of another one that bears the same name.
+                self._mark_at_us = now_us + MARK_AGAIN_US
+                propose((status_records.properties([(wanted_addresses.ID, self._identity.boot.replace("-", "")[:MARK_CHARS])]),))
+            coordinates = False
+
+        now = Configured(desired, self._identity.name, coordinates)
+        if now == self._last:
+            return ()
+
+        self._last = now if desired is not None else None
+        return (now,)

@@ -1,9 +1,4 @@
-"""What the controller sends: messages to the managers, answers and events to tools, lines to the log, all in one list.
-
-Owns: the order of effects of one step, and the numbers of this node's messages. Does not own: their content.
-Invariants: message numbers grow by one; nothing goes to the cluster while there is no view; what is sent at once goes after all
-that was proposed before it, but for empty messages.
-"""
+"""All that the controller sends, as one list of effects: messages to the managers, answers and events for tools, log lines."""
 
 from __future__ import annotations
 
@@ -20,10 +15,11 @@ from standfast.base.releases import LOWEST
 from standfast.base.report import Refused, Report, Tell, error
 from standfast.cib.change_format import Change, Origin, encode_change
 from standfast.cib.cib_effects import Message, encode_message
+from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import manager_messages
 from standfast.controller.manager_messages import SINCE_LEVEL, Entry, ManagerMessage, RemoteOperationEnded
 from standfast.controller.node_effects import Answer, NodeEffect, Now, ToEngine
-from standfast.controller.pending_answers import JournalConfirmations, PendingAnswers
+from standfast.controller.pending_answers import JournalConfirmations, Line, PendingAnswers
 from standfast.controller.present_managers import PresentManagers
 from standfast.controller.status_records import StatusChange, as_operations
 from standfast.engine.engine_contract import Broadcast
@@ -38,6 +34,7 @@ CIB = b"C"
 
 FLUSH = "send"
 """The timer that sends what was proposed."""
+ANSWERS = "answers"
 
 GATHER_US = 50 * US_PER_MS
 """How long what nobody waits for is held, so that it leaves with what comes after it."""
@@ -58,17 +55,19 @@ class _Proposal:
 
 
 class OutgoingMessages:
-    """See the module. `now` is set at the beginning of each step."""
+    """`now` is set at the beginning of each step. `answers` are those still owed to tools, and `journals` what they wait for.
 
-    def __init__(
-        self, name: str, managers: PresentManagers, answers: PendingAnswers, confirmations: JournalConfirmations
-    ) -> None:
-        """`name` is this node's."""
+    Invariants: message numbers grow by one; nothing goes to the cluster while there is no view; what is sent at once goes after
+    all that was proposed before it, except for empty messages.
+    """
+
+    def __init__(self, name: str, managers: PresentManagers, replica: ReplicatedCib) -> None:
         self.now = Now(0, 0)
-        self._confirmations = confirmations
+        self.answers = PendingAnswers()
+        self.journals = JournalConfirmations(managers, replica)
+        self._replica = replica
         self._name = name
         self._managers = managers
-        self._answers = answers
         self._number = 0
         self._effects: list[Effect] = []
         self._proposals: list[_Proposal] = []
@@ -76,13 +75,16 @@ class OutgoingMessages:
         self._together: dict[int, tuple[_Proposal, ...]] = {}
 
     def add(self, *effects: Effect) -> None:
-        """Effects as they are."""
         self._effects += effects
 
     def take(self) -> tuple[Effect, ...]:
         """All effects since the last call, in order."""
         out, self._effects = tuple(self._effects), []
         return out
+
+    def check(self) -> None:
+        self.answers.check()
+        self.journals.check()
 
     # ---- to the managers -----------------------------------------------------------------------------------------
 
@@ -126,11 +128,6 @@ class OutgoingMessages:
                 for at in range(0, len(whole), TOGETHER_MAX):
                     self._send_together(whole[at : at + TOGETHER_MAX])
 
-    @property
-    def is_leaving(self) -> bool:
-        """Whether something was proposed that is sent as soon as all inputs so far were handled."""
-        return self._leaves_us is not None and self._leaves_us <= self.now.us
-
     def drop_orders(self) -> None:
         """This node coordinates no longer: what it has not ordered yet is for another to decide."""
         self._proposals = [proposal for proposal in self._proposals if proposal.entry.order is None]
@@ -150,14 +147,15 @@ class OutgoingMessages:
         for proposal in self._together.pop(number, ()):
             self._send_together((proposal,))
 
+    def origin(self, user: str = "hacluster", client: str = "crmd") -> Origin:
+        return Origin(user, client, self._name, self.now.wall_s, self._managers.level)
+
     def _send_together(self, proposals: tuple[_Proposal, ...]) -> None:
-        origin = Origin("hacluster", "crmd", self._name, self.now.wall_s, self._managers.level)
         operations = as_operations(change for proposal in proposals for change in proposal.changes)
         first, *more = (proposal.entry for proposal in proposals)
         try:
-            number = self._send(
-                Change(operations, origin) if operations else None, first, tuple(more), expected=proposals[0].expected
-            )
+            change = Change(operations, self.origin()) if operations else None
+            number = self._send(change, first, tuple(more), expected=proposals[0].expected)
         except Refused as refusal:
             if len(proposals) > 1:  # together they are too large
                 for proposal in proposals:
@@ -190,45 +188,63 @@ class OutgoingMessages:
         base: str = "",
         asks: bool = False,
     ) -> int:
-        assert self._managers.view is not None, "nothing is sent without a view"
         data = encode_change(change) if change is not None else b""
-        self._number = self._next_number()
-        head = (self._managers.local, self._number, self._managers.view.id.seq)
-        holds = self._confirmations.word()
-        said = ManagerMessage(*head, data, entry.order, entry.event, expected, entry.action, base, holds, asks, more)
-        self._broadcast(MANAGER_MESSAGE + manager_messages.encode(said))
-        return self._number
+        content = (data, entry.order, entry.event, expected, entry.action, base, self.journals.word(), asks, more)
+        return self.send_numbered(ManagerMessage(self._managers.local, 0, 0, *content))
 
-    def send_again(self, message: ManagerMessage) -> int:
-        """The same under a new number, in the present view: a change that lost its turn to a new round of agreement."""
+    def send_numbered(self, message: ManagerMessage) -> int:
+        """Send it under the next number, in the present view.
+
+        The first number is the host's uptime. An earlier manager's messages may still be on their way, and a change with
+        a lower number than theirs would be taken for a duplicate."""
         assert self._managers.view is not None, "nothing is sent without a view"
-        self._number = self._next_number()
-        again = msgspec.structs.replace(message, number=self._number, view=self._managers.view.id.seq)
-        self._broadcast(MANAGER_MESSAGE + manager_messages.encode(again))
+        self._number = (self._number or self.now.us) + 1
+        numbered = msgspec.structs.replace(message, number=self._number, view=self._managers.view.id.seq)
+        self.add(ToEngine(Broadcast(MANAGER_MESSAGE + manager_messages.encode(numbered))))
         return self._number
 
-    def _next_number(self) -> int:
-        """Higher than every number of this node's earlier managers, whose last messages may still be on their way: with a lower
-        one a change would be taken for one that was made already. So the first is the host's uptime."""
-        return (self._number or self.now.us) + 1
+    def report_journal(self) -> None:
+        """Tell the others of a new record in this node's journal, unless a message is about to leave anyway."""
+        is_leaving = self._leaves_us is not None and self._leaves_us <= self.now.us
+        if self.journals.is_due and not is_leaving:
+            self.journals.under_way = self.send(None)
 
     def send_cib_message(self, message: Message) -> None:
         """A message of the replicated CIB, after all that was proposed."""
         self.flush()
-        self._broadcast(CIB + encode_message(message))
-
-    def _broadcast(self, payload: bytes) -> None:
-        self._effects.append(ToEngine(Broadcast(payload)))
+        self.add(ToEngine(Broadcast(CIB + encode_message(message))))
 
     # ---- to tools and people -------------------------------------------------------------------------------------
 
-    def answer(self, answers: list[tuple[int, dict[str, Any]]], *, at_once: bool = False, confirms: bool = False) -> None:
-        """Lines to clients, as (connection, message); `at_once` and `confirms` as in node_effects.Answer."""
+    def answer(self, answers: list[Line], *, at_once: bool = False, confirms: bool = False) -> None:
+        """`at_once` and `confirms` are as in node_effects.Answer."""
         self._effects += [Answer(connection, message, at_once, confirms) for connection, message in answers]
+
+    def refuse(self, number: int, refusal: Refused) -> None:
+        """The change in this node's message of that number is not made."""
+        self.answer(self.answers.refused(number, refusal))
+
+    def confirm_changes(self) -> None:
+        """Answer the changes that enough journals hold by now."""
+        if self.answers.waits_for_journals:
+            self.answer(self.answers.confirmed(self.now.us, self.journals.verdict), confirms=True)
+
+    def answer_overdue(self) -> None:
+        self.answer(self.answers.timed_out(self.now.us))
+        self.confirm_changes()
+        if self.answers.asks(self.now.us) and self._replica.is_synced:
+            self.send(None, asks=True)
+        self.arm_answers()
+
+    def arm_answers(self) -> None:
+        """Set the timer for the next time limit. If that has passed, on a busy host, the timer that was set for it fires next."""
+        at_us = self.answers.next_timeout_us()
+        if at_us is not None and at_us >= self.now.us:
+            self.add(SetTimer(at_us, ANSWERS))
 
     def publish(self, kind: str, **fields: Any) -> None:
         """An event for those who follow."""
-        self.answer(self._answers.publish(kind, **fields))
+        self.answer(self.answers.publish(kind, **fields))
 
     def publish_operation(self, node: NodeId, operation: tuple[str, str, int], remote: str = "", **state: Any) -> None:
         """An operation (resource, action, interval in ms) began or ended on a node, or on the `remote` one that it has the

@@ -1,38 +1,4 @@
-"""What this node alone knows, and writes again after a network partition.
-
-What this node knows of its own operations: the truth behind its part of the status section.
-
-The CIB's copy may be replaced by another partition's when a view changes; then this one is written again. A manager that was
-restarted knows nothing: its resources are probed.
-Invariant: an entry is here exactly from the order to run it until its resource is forgotten, or its recurring operation
-cancelled; one that has no result yet is pending. Without these a coordinator that comes into office while an operation runs
-would take the resource for stopped here, and start it elsewhere.
-
-The transient attributes of this node while members agree on a document: scores of what is promoted, what `ping` has counted.
-
-Who loses a node deletes its attributes, and the document of that side may be the one that goes on. The node writes its own again,
-as Pacemaker's attribute daemon does: without its score a healthy primary would be demoted because another host came back.
-
-What others have said of this node meanwhile counts (a primary says that a replica lacks data), but not of what is promoted here:
-an old primary that was cut off says it of the one that has taken over, and goes on saying so until it is demoted (`overruled`).
-Invariant: what is kept is of the last document that had this node's own state.
-
-The transient attributes of remote nodes while members agree on a document: promotion scores, what `ping` has counted.
-
-A remote node is no member, and can't write its own again as members do: who has its connection does
-it. Nobody deletes them when a member is lost, so the document that goes on may have those from before a cut. What was
-changed on this side since then is written again, unless the others have changed it, too (a primary says there that a
-replica lacks data); of what is promoted there this side knows better.
-
-Invariant: what is compared with is of the last document that this node and those it meets had in common.
-
-What people changed on this node while it was apart is made again, where an older release would drop it.
-
-While a manager of the view does not merge (cib/document_choice.py), one document goes on and the others give way whole. Whoever
-gave way, and knows what both come from, merges by itself, and asks for the result as a person would: every release reads that.
-
-Invariant (`check`): at most one such change is on its way, and there is none without something to repeat.
-"""
+"""What this node alone knows, and writes again when the CIB was replaced by that of another partition."""
 
 from __future__ import annotations
 
@@ -45,17 +11,18 @@ from standfast.base.ids import NodeId
 from standfast.base.node_attributes import CALM_FROM
 from standfast.base.operations import Rc, Request
 from standfast.base.report import Refused, notice, warning
-from standfast.cib.change_format import Change, Operation, OpKind, Origin
+from standfast.cib.change_format import Change, Operation, OpKind
 from standfast.cib.cib_document import Cib, compact_xml, parse_xml
 from standfast.cib.cib_effects import KeepDropped, Past
 from standfast.cib.document_choice import way_back
 from standfast.cib.merge_documents import Source, repeated
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import cib_queries, status_records
+from standfast.controller.node_effects import Keep
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.present_managers import PresentManagers
 from standfast.executor import lrm_rsc_op
-from standfast.executor.executor_effects import Result
+from standfast.executor.executor_effects import CancelRecurring, Result
 from standfast.scheduler.cluster_options import OUT_OF_CLUSTER
 
 RESOURCES_MAX = 8192
@@ -65,7 +32,13 @@ SCORE = "master-"
 
 
 class LocalOperations:
-    """History entries by resource, as executor/lrm_rsc_op.py makes them."""
+    """The truth behind this node's part of the status section: history entries by resource (executor/lrm_rsc_op.py). A manager
+    that was restarted knows nothing, so its resources are probed.
+
+    Invariant: an entry is here exactly from the order to run it until its resource is forgotten, or its recurring operation
+    cancelled. One without a result is pending; otherwise a new coordinator would take the resource for stopped here, and start it
+    elsewhere.
+    """
 
     def __init__(self) -> None:
         self._entries: dict[str, dict[str, lrm_rsc_op.Entry]] = {}
@@ -97,7 +70,7 @@ class LocalOperations:
                 self._entries.get(result.request.resource, {}).pop(ended, None)
         return made
 
-    def withdraw(self, request: Request) -> tuple[tuple[str, int], ...]:
+    def withdraw(self, request: Request) -> tuple[CancelRecurring, ...]:
         """An operation that was ordered is not begun any more. What it was to change is as it was, and is probed; returns as
         `forget` does."""
         self._under_way.discard(request.transition_key)
@@ -111,16 +84,15 @@ class LocalOperations:
                 kept[entry.id] = entry
             self._agents[request.resource] = agent_of(request)
 
-    def forget(self, resource: str) -> tuple[tuple[str, int], ...]:
-        """Forget a resource; returns the (action, interval in ms) that were repeated for it."""
+    def forget(self, resource: str) -> tuple[CancelRecurring, ...]:
+        """Forget a resource; returns what ends its recurring operations."""
         entries = self._entries.pop(resource, {})
         self._agents.pop(resource, None)
         repeated = [(e.get("operation") or "", int(e.get("interval") or 0)) for e in entries.values()]
-        return tuple((action, interval_ms) for action, interval_ms in repeated if interval_ms)
+        return tuple(CancelRecurring(resource, action, interval_ms, "") for action, interval_ms in repeated if interval_ms)
 
-    def forget_unconfirmed(self) -> tuple[tuple[str, str, int], ...]:
-        """Forget what a node that was apart (cut off, frozen, starved) cannot vouch for; returns what was repeated: (resource,
-        action, interval in ms).
+    def forget_unconfirmed(self) -> tuple[CancelRecurring, ...]:
+        """Forget what a node that was apart (cut off, frozen, starved) cannot vouch for; returns as `forget` does.
 
         What failed last (no carrier, a lease that ran out in a freeze) says nothing about now, and a suspended address is not up.
         All else is known, and not probed: what depends on a resource of unknown state is stopped first, and a probe that finds a
@@ -130,7 +102,7 @@ class LocalOperations:
         for name, entries in self._entries.items():
             if name not in doubtful:
                 entries.pop(f"{name}_last_failure_0", None)
-        return tuple((name, action, interval_ms) for name in doubtful for action, interval_ms in self.forget(name))
+        return tuple(cancel for name in doubtful for cancel in self.forget(name))
 
     def promoted(self) -> frozenset[str]:
         """The attributes with the scores of what is promoted here."""
@@ -171,16 +143,21 @@ def agent_of(request: Request) -> tuple[str, str, str]:
     return request.agent.standard.value, request.agent.provider, request.agent.type
 
 
-# ---- own attributes --------------------------------------------------------------------------------------------------
-
-
 FAILURES = ("fail-count-", "last-failure-")
 _OF_A_VIEW = (CALM_FROM, OUT_OF_CLUSTER, "shutdown")
 """What the cluster itself says anew in each view, where it still holds."""
 
 
 class OwnAttributes:
-    """See the module."""
+    """This node's transient attributes (promotion scores, what `ping` has counted) while members agree on a document.
+
+    The side that loses a node deletes its attributes, and that side's document may win. So the node writes its own again, as
+    Pacemaker's attribute daemon does: without its score a healthy primary would be demoted because another host came back.
+
+    What others have said of this node meanwhile counts (a primary says that a replica lacks data), except for what is promoted
+    here. An old primary that was cut off says that of its successor until it is demoted (`overruled`).
+    Invariant: what is kept is of the last document that had this node's own state.
+    """
 
     def __init__(self, node: NodeId, name: str, operations: LocalOperations) -> None:
         self._node = node
@@ -195,7 +172,6 @@ class OwnAttributes:
         kept until it has been heard."""
 
     def checked(self, name: str, verdict: str) -> None:
-        """A check has said something."""
         self._verdicts[name] = verdict
 
     def heard(self, root: Element) -> None:
@@ -264,26 +240,29 @@ class OwnAttributes:
         return any(is_promoted(entry) or (entry.get("operation"), entry.get("op-status")) == ("demote", "-1") for entry in last)
 
 
-# ---- remote attributes -----------------------------------------------------------------------------------------------
-
-
 @dataclass(frozen=True, slots=True)
-class Known:
+class _Known:
     """What a document says of one remote node: its attributes, and which of them are scores of what is promoted there."""
 
     attributes: Mapping[str, str]
     promoted: frozenset[str]
 
 
-NOTHING = Known({}, frozenset())
+NOTHING = _Known({}, frozenset())
 
 
 class RemoteAttributes:
-    """See the module."""
+    """The same for remote nodes, whose attributes are written again by the member that has the connection.
+
+    Nobody deletes them when a member is lost, so the winning document may have those from before the cut. This side's changes
+    since then are written again, unless the others have changed the same attribute. Of what is promoted there, this side knows
+    better.
+    Invariant: the comparison is with the last document that this node and those it meets had in common.
+    """
 
     def __init__(self) -> None:
-        self._kept: Mapping[str, Known] = {}
-        self._common: Mapping[str, Known] | None = None
+        self._kept: Mapping[str, _Known] = {}
+        self._common: Mapping[str, _Known] | None = None
         """From before the first of those was lost that are not here yet; None while nobody is."""
         self._has_met = False
 
@@ -314,16 +293,13 @@ class RemoteAttributes:
                 yield status_records.forget_attribute(node, key)
 
 
-def _known(root: Element, state: Element) -> Known:
+def _known(root: Element, state: Element) -> _Known:
     promoted = (
         f"{SCORE}{name}"
         for resource in state.iterfind("lrm/lrm_resources/lrm_resource")
         if (name := resource.get("id", "")) and is_promoted(resource.find(f"lrm_rsc_op[@id='{name}_last_0']"))
     )
-    return Known(cib_queries.transient_attributes(root, state.get("id", "")), frozenset(promoted))
-
-
-# ---- repeated changes ------------------------------------------------------------------------------------------------
+    return _Known(cib_queries.transient_attributes(root, state.get("id", "")), frozenset(promoted))
 
 
 ATTEMPTS_MAX = 16
@@ -331,7 +307,12 @@ ATTEMPTS_MAX = 16
 
 
 class RepeatedChanges:
-    """See the module."""
+    """Keeps a configuration that gave way, and repeats its changes if only an older manager prevented the merge.
+
+    Then one document survives whole (cib/document_choice.py). A node that gave way and knows the common ancestor merges by
+    itself, and asks for the result as a person would, which every release understands.
+    Invariant (`check`): at most one such change is on its way, and none without something to repeat.
+    """
 
     def __init__(self, name: str, managers: PresentManagers, replica: ReplicatedCib, out: OutgoingMessages) -> None:
         self._name = name
@@ -343,7 +324,10 @@ class RepeatedChanges:
         self._attempts = 0
 
     def gave_way(self, dropped: KeepDropped) -> None:
-        """This node's document was replaced."""
+        name = f"cib-{dropped.version}-{self._out.now.wall_s}.xml"
+        self._out.add(Keep(name, dropped.xml))
+        what = f"the configuration {dropped.version} of this node was replaced by the cluster's"
+        self._out.log(warning("controller.dropped", what, dropped.reason, f"it is kept as dropped/{name} in the state folder"))
         if dropped.common:
             self._dropped, self._attempts = dropped, 0
 
@@ -362,9 +346,9 @@ class RepeatedChanges:
             self._give_up("others changed the configuration in the same moment, again and again")
             return
         operation = Operation(OpKind.REPLACE, "configuration", xml=compact_xml(merged).decode())
-        origin = Origin("hacluster", "crmd", self._name, self._out.now.wall_s, self._managers.level)
+        change = Change((operation,), self._out.origin())
         try:
-            self._number = self._out.send(Change((operation,), origin), base=f"{cib.version.admin_epoch}.{cib.version.epoch}")
+            self._number = self._out.send(change, base=f"{cib.version.admin_epoch}.{cib.version.epoch}")
         except Refused as refusal:
             self._give_up(str(refusal))
 
@@ -392,5 +376,4 @@ class RepeatedChanges:
         self._dropped, self._number = None, 0
 
     def check(self) -> None:
-        """Assert the invariant."""
         assert self._dropped is not None or not self._number

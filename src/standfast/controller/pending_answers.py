@@ -1,27 +1,7 @@
-"""Requests that wait for an answer, and for the journals that it depends on.
+"""Requests that wait for an answer, and the journals that the answer depends on.
 
-Requests of local tools: what each verb does, and when it may be answered.
-
-Owns: the requests under way, and the limits on them. Does not own: sockets, the CIB's rules, authorisation (api/permissions.py).
-A change is answered when it was applied here, every member of the view holds it (`stable`), and the journals of enough of them
-do, or the time for that is over; a refused one by the refusal. Invariants (`check`): a request is waited for in one place only;
-nothing waits for a client that disconnected.
-
-Whose journals hold a change: what every manager reports of its own, and when that is enough to answer the person who made it.
-
-How it is reported. Each message carries what its sender's journal holds (`ManagerMessage.holds`). It leaves a node after
-everything that was stored before it (controller/node_effects.py), so to have received it is to know it. A manager that has
-written a record and has nothing else to say sends an empty message, one at a time, however many records it writes.
-
-What is enough (docs/adr/0022). The managers whose journals hold the change are more than half of the cluster, or all members of
-the view (ReplicatedCib.is_enough): no later quorum can do without them all. And what they hold is of this view's lineage, so that
-nothing that others agreed on in between can win against it. A record of an earlier lineage is written again when somebody who
-waits asks for it (`ManagerMessage.asks`).
-
-A node whose disk takes nothing goes on, and reports NO_JOURNAL. A change that no journal at all holds is not answered as made.
-
-Owns: what is known of the others' journals.
-Invariant (`check`): only members are recorded.
+A change is answered when it was applied here, every member of the view holds it (`stable`), and the journals of enough members
+hold it too, or the time for that is over.
 """
 
 from __future__ import annotations
@@ -39,7 +19,7 @@ from standfast.base.report import Refused, Report, error, warning
 from standfast.cib.cib_document import Version
 from standfast.cib.replicated_cib import NOTHING, Record, ReplicatedCib
 from standfast.controller import cib_queries, manager_messages
-from standfast.controller.manager_messages import ManagerMessage, ManagerPresent
+from standfast.controller.manager_messages import ManagerMessage
 from standfast.controller.node_effects import Answer, DiskFailed, ToEngine
 from standfast.controller.present_managers import PresentManagers
 from standfast.engine.engine_contract import Broadcast, Congested
@@ -52,6 +32,8 @@ CONFIRM_US = 5 * US_PER_S
 """Has it waited so long, it is answered with a warning."""
 
 Json = dict[str, Any]
+Line = tuple[int, Json]
+"""A connection, and what to send on it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,6 +42,13 @@ class Asker:
 
     connection: int
     id: Any
+
+    def success(self, **fields: Any) -> Line:
+        return self.connection, {"id": self.id, "ok": True, **fields}
+
+    def failure(self, refusal: Refused) -> Line:
+        reports = [_as_fields(report) for report in refusal.reports]
+        return self.connection, {"id": self.id, "ok": False, "exit_code": refusal.exit_code, "reports": reports}
 
 
 @dataclass(slots=True)
@@ -81,24 +70,22 @@ class _Change:
 
 @dataclass(slots=True)
 class PendingAnswers:
-    """The requests under way. Every method returns (connection, message) pairs to send."""
+    """The requests under way. Invariants: a request waits in one place only, and at most WAITING_MAX wait (`check`); nothing
+    waits for a client that has disconnected."""
 
     _changes: dict[int, _Change] = field(default_factory=dict)
     _plans: dict[int, tuple[Asker, Callable[[Any], Json]]] = field(default_factory=dict)
     _settled: dict[int, tuple[Asker, int]] = field(default_factory=dict)
-    _fences: dict[int, tuple[Asker, int]] = field(default_factory=dict)
+    _fences: dict[int, Asker] = field(default_factory=dict)
     _followers: dict[int, Asker] = field(default_factory=dict)
     _token: int = 0
 
-    # ---- changes of the CIB --------------------------------------------------------------------------------------
-
     def expect_change(self, number: int, asker: Asker, answer: Json) -> None:
         """The change `number` was sent out for `asker`, who will be told `answer`. Raises Refused when too many wait."""
-        self._make_room()
+        self._admit()
         self._changes[number] = _Change(asker, dict(answer))
 
     def is_expected(self, number: int) -> bool:
-        """Whether somebody waits for this change."""
         return number in self._changes
 
     def renumber(self, old: int, new: int) -> None:
@@ -120,10 +107,9 @@ class PendingAnswers:
         if waiting is not None and waiting.stable_at is None:
             self.applied(number, place, version, changed_configuration=True)
 
-    def refused(self, number: int, refusal: Refused) -> list[tuple[int, Json]]:
-        """It was refused (by everybody alike)."""
+    def refused(self, number: int, refusal: Refused) -> list[Line]:
         waiting = self._changes.pop(number, None)
-        return [] if waiting is None else [(waiting.asker.connection, failure(waiting.asker, refusal))]
+        return [] if waiting is None else [waiting.asker.failure(refusal)]
 
     def stable(self, now_us: int, view: int, seq: int, *, is_agreed: bool) -> None:
         """Everything up to here is held by every member. So is what was applied in an earlier view, once the members have agreed
@@ -132,7 +118,7 @@ class PendingAnswers:
             if change.since_us is None and change.stable_at is not None and change.stable_at <= (view, seq):
                 change.since_us = now_us if is_agreed or change.stable_at[0] == view else None
 
-    def confirmed(self, now_us: int, verdict: Callable[[Version, bool], Json | Refused | None]) -> list[tuple[int, Json]]:
+    def confirmed(self, now_us: int, verdict: Callable[[Version, bool], Json | Refused | None]) -> list[Line]:
         """The answers that can be given: of what every member holds, that which needs no journal, and that for which
         `verdict(version, is_late)` has something to add to the answer, be it nothing. A journal that lacks a version lacks every
         newer one: behind a change that waits, the newer ones wait too, none longer than CONFIRM_US."""
@@ -149,13 +135,10 @@ class PendingAnswers:
                 added = verdict(change.version, is_late)
             if added is None:
                 oldest_waiting = change.version
-            elif isinstance(added, Refused):
-                del self._changes[number]
-                out.append((change.asker.connection, failure(change.asker, added)))
-            else:
-                del self._changes[number]
-                out.append((change.asker.connection, success(change.asker, **change.answer, **added)))
-
+                continue
+            del self._changes[number]
+            asker = change.asker
+            out.append(asker.failure(added) if isinstance(added, Refused) else asker.success(**change.answer, **added))
         return out
 
     def asks(self, now_us: int, *, at_once: bool = False) -> bool:
@@ -172,39 +155,31 @@ class PendingAnswers:
         """Whether an answer depends on the members' next messages."""
         return any(change.since_us is not None for change in self._changes.values())
 
-    # ---- plans and status ----------------------------------------------------------------------------------------
-
     def expect_plan(self, asker: Asker, render: Callable[[Any], Json]) -> int:
         """A plan, or the situation, is asked for on behalf of `asker`; returns the question's number, which is negative (the
         coordinator's are positive)."""
-        self._make_room()
-        self._token += 1
+        self._admit()
         self._plans[-self._token] = (asker, render)
         return -self._token
 
-    def planned(self, number: int, plan: object | None, fault: Report | None) -> list[tuple[int, Json]]:
-        """The scheduler's answer."""
+    def planned(self, number: int, plan: object | None, fault: Report | None) -> list[Line]:
         asker, render = self._plans.pop(number, (None, None))
         if asker is None or render is None:
             return []
         if plan is None:
             refusal = Refused(fault or error("scheduler.no-plan", "the scheduler gave no plan"))
-            return [(asker.connection, failure(asker, refusal))]
-        return [(asker.connection, success(asker, **render(plan)))]
-
-    # ---- waiting until nothing is under way ----------------------------------------------------------------------
+            return [asker.failure(refusal)]
+        return [asker.success(**render(plan))]
 
     def expect_settled(self, now_us: int, asker: Asker, timeout_s: float) -> int:
         """`asker` waits until nothing is under way; returns the token of the question."""
-        self._make_room()
-        self._token += 1
+        self._admit()
         self._settled[self._token] = (asker, now_us + int(timeout_s * US_PER_S))
         return self._token
 
-    def settled(self, token: int) -> list[tuple[int, Json]]:
-        """The coordinator's answer."""
+    def settled(self, token: int) -> list[Line]:
         asker, _ = self._settled.pop(token, (None, 0))
-        return [] if asker is None else [(asker.connection, success(asker, stable=True))]
+        return [] if asker is None else [asker.success(stable=True)]
 
     @property
     def open_questions(self) -> tuple[int, ...]:
@@ -216,58 +191,40 @@ class PendingAnswers:
         dues = [due_us for change in self._changes.values() if (due_us := change.due_us()) is not None]
         return min((*(at_us for _, at_us in self._settled.values()), *dues), default=None)
 
-    def timed_out(self, now_us: int) -> list[tuple[int, Json]]:
-        """Answer those who have waited long enough."""
-        out = []
-        for token in [t for t, (_, at_us) in self._settled.items() if now_us >= at_us]:
-            asker, _ = self._settled.pop(token)
-            out.append((asker.connection, success(asker, stable=False)))
-        return out
-
-    # ---- fencing -------------------------------------------------------------------------------------------------
+    def timed_out(self, now_us: int) -> list[Line]:
+        late = [token for token, (_, at_us) in self._settled.items() if now_us >= at_us]
+        return [self._settled.pop(token)[0].success(stable=False) for token in late]
 
     def expect_fence(self, asker: Asker) -> int:
         """`asker` waits for a fencing; returns the token of the question."""
-        self._make_room()
-        self._token += 1
-        self._fences[self._token] = (asker, 0)
+        self._admit()
+        self._fences[self._token] = asker
         return self._token
 
     def is_fencing(self, token: int) -> bool:
-        """Whether somebody still waits for it."""
         return token in self._fences
 
-    def fenced(self, token: int, refusal: Refused | None, delegate: str) -> list[tuple[int, Json]]:
-        """It is over."""
-        asker, _ = self._fences.pop(token, (None, 0))
-        if asker is None:
-            return []
-        message = failure(asker, refusal) if refusal is not None else success(asker, delegate=delegate)
-        return [(asker.connection, message)]
+    def fenced(self, token: int, refusal: Refused | None, delegate: str) -> list[Line]:
+        asker = self._fences.pop(token, None)
+        return [] if asker is None else [asker.failure(refusal) if refusal else asker.success(delegate=delegate)]
 
-    # ---- followers of events -------------------------------------------------------------------------------------
-
-    def follow(self, asker: Asker) -> list[tuple[int, Json]]:
-        """`asker` gets every event from now on."""
-        self._make_room()
+    def follow(self, asker: Asker) -> list[Line]:
+        self._admit()
         self._followers[asker.connection] = asker
-        return [(asker.connection, success(asker, event={"kind": "hello"}, end=False))]
+        return [asker.success(event={"kind": "hello"}, end=False)]
 
-    def publish(self, kind: str, **fields: Any) -> list[tuple[int, Json]]:
-        """An event for all who follow."""
+    def publish(self, kind: str, **fields: Any) -> list[Line]:
         event = {"kind": kind, **fields}
-        return [(a.connection, success(a, event=event, end=False)) for a in self._followers.values()]
-
-    # ---- the end -------------------------------------------------------------------------------------------------
+        return [a.success(event=event, end=False) for a in self._followers.values()]
 
     def hung_up(self, connection: int) -> None:
-        """The client has disconnected: forget its requests."""
-        for waiting in (self._changes, self._plans, self._settled, self._fences):
-            for key in [k for k, v in waiting.items() if _asker(v).connection == connection]:
-                del waiting[key]
+        self._changes = {number: each for number, each in self._changes.items() if each.asker.connection != connection}
+        self._plans = {token: each for token, each in self._plans.items() if each[0].connection != connection}
+        self._settled = {token: each for token, each in self._settled.items() if each[0].connection != connection}
+        self._fences = {token: each for token, each in self._fences.items() if each.connection != connection}
         self._followers.pop(connection, None)
 
-    def replaced(self) -> list[tuple[int, Json]]:
+    def replaced(self) -> list[Line]:
         """This node's document was replaced: what was applied here, and is not confirmed yet, may not be in the new one."""
         reports = error(
             "controller.gave-way",
@@ -277,60 +234,46 @@ class PendingAnswers:
         )
         numbers = [number for number, change in self._changes.items() if change.stable_at is not None]
         gone = [self._changes.pop(number) for number in numbers]
-        return [(c.asker.connection, failure(c.asker, Refused(reports, exit_code=EXIT_DISCONNECTED))) for c in gone]
+        return [c.asker.failure(Refused(reports, exit_code=EXIT_DISCONNECTED)) for c in gone]
 
-    def stalled(self, congestion: Congested) -> list[tuple[int, Json]]:
+    def stalled(self, congestion: Congested) -> list[Line]:
         """The cluster layer takes nothing for now. What is on its way stays so."""
         refusal = Refused(not_taken(congestion), exit_code=EXIT_DISCONNECTED)
-        out = [(c.asker.connection, failure(c.asker, refusal)) for c in self._changes.values() if c.stable_at is None]
+        out = [c.asker.failure(refusal) for c in self._changes.values() if c.stable_at is None]
         self._changes = {number: change for number, change in self._changes.items() if change.stable_at is not None}
         return out
 
-    def view_lost(self) -> list[tuple[int, Json]]:
+    def view_lost(self) -> list[Line]:
         """There is no view: whether a change on its way will take effect is not known, and the answer says so."""
-        refusal = _unconfirmed("the engine stopped, or was cut off")
-        out = [(c.asker.connection, failure(c.asker, refusal)) for c in self._changes.values()]
+        refusal = _view_lost("the engine stopped, or was cut off")
+        out = [c.asker.failure(refusal) for c in self._changes.values()]
         self._changes.clear()
         return out + self._fences_void(refusal)
 
-    def was_left(self) -> list[tuple[int, Json]]:
+    def was_left(self) -> list[Line]:
         """The others went on without this node: who it wanted fenced may be back by now."""
-        return self._fences_void(_unconfirmed("this node was frozen, starved or cut off"))
+        return self._fences_void(_view_lost("this node was frozen, starved or cut off"))
 
-    def _fences_void(self, refusal: Refused) -> list[tuple[int, Json]]:
-        out = [(asker.connection, failure(asker, refusal)) for asker, _ in self._fences.values()]
+    def _fences_void(self, refusal: Refused) -> list[Line]:
+        out = [asker.failure(refusal) for asker in self._fences.values()]
         self._fences.clear()
         return out
 
     def check(self) -> None:
-        """Assert the limits."""
-        assert self._count() <= WAITING_MAX
+        assert self._count <= WAITING_MAX
 
+    @property
     def _count(self) -> int:
-        return sum(len(w) for w in (self._changes, self._plans, self._settled, self._fences, self._followers))
+        return sum(len(each) for each in (self._changes, self._plans, self._settled, self._fences, self._followers))
 
-    def _make_room(self) -> None:
-        if self._count() >= WAITING_MAX:
+    def _admit(self) -> None:
+        """Give the next request its token. Raises Refused when too many wait."""
+        if self._count >= WAITING_MAX:
             raise Refused(error("api.busy", f"{WAITING_MAX} requests are waiting already", "", "try again in a moment"))
+        self._token += 1
 
 
-def success(asker: Asker, **fields: Any) -> Json:
-    """A good answer."""
-    return {"id": asker.id, "ok": True, **fields}
-
-
-def failure(asker: Asker, refusal: Refused) -> Json:
-    """A refusal as an answer."""
-    return refused({"id": asker.id}, refusal)
-
-
-def refused(answer: Json, refusal: Refused) -> Json:
-    """The refusal in the place of another answer."""
-    reports = [as_fields(report) for report in refusal.reports]
-    return {"id": answer["id"], "ok": False, "exit_code": refusal.exit_code, "reports": reports}
-
-
-def as_fields(report: Report) -> Json:
+def _as_fields(report: Report) -> Json:
     """A report as a part of an answer."""
     return {
         "code": report.code, "severity": report.severity.value, "what": report.what,
@@ -338,14 +281,13 @@ def as_fields(report: Report) -> Json:
     }  # fmt: skip
 
 
-def _unconfirmed(why: str) -> Refused:
+def _view_lost(why: str) -> Refused:
     what = "this node left the view before the change was confirmed"
     remedy = "look with crm status and crm configure show before repeating it"
     return Refused(error("controller.view-lost", what, why, remedy), exit_code=EXIT_DISCONNECTED)
 
 
 def not_taken(congestion: Congested) -> Report:
-    """A change that the cluster layer does not take."""
     return error(
         "controller.not-taken",
         "the change is not made yet, and may still be made later",
@@ -355,7 +297,6 @@ def not_taken(congestion: Congested) -> Report:
 
 
 def changed_meanwhile(base: str, version: Version) -> Refused:
-    """A change that was made for another configuration than the present one."""
     return Refused(
         error(
             "cib.changed-meanwhile",
@@ -367,27 +308,31 @@ def changed_meanwhile(base: str, version: Version) -> Refused:
     )
 
 
-def _asker(waiting: Any) -> Asker:
-    asker: Asker = waiting.asker if isinstance(waiting, _Change) else waiting[0]
-    return asker
-
-
-# ---- journal confirmations -------------------------------------------------------------------------------------------
-
-
 NO_JOURNAL = (-1, 0, 0, 0)
 """What a sender reports whose disk takes nothing. Every release reads it as a record older than any."""
 
 
 class JournalConfirmations:
-    """See the module."""
+    """Whose journals hold a change, and when that is enough to answer the person who made it.
+
+    Each message carries what its sender's journal holds (`ManagerMessage.holds`). It leaves the node only after everything that
+    was stored before it (node_effects.py). A manager that has written a record and has nothing else to say sends an empty
+    message, one at a time.
+
+    Enough means more than half of the cluster, or all members of the view: no later quorum can do without them all
+    (docs/adr/0022). Their records must be of this view's lineage, so that nothing that others agreed on in between can win
+    against them. A record of an earlier lineage is written again on request (`ManagerMessage.asks`).
+
+    A node whose disk fails keeps running, and reports NO_JOURNAL. A change that no journal holds is not answered as made.
+    Invariant (`check`): only members are recorded.
+    """
 
     def __init__(self, managers: PresentManagers, replica: ReplicatedCib) -> None:
         self._managers = managers
         self._replica = replica
-        self._heard: dict[NodeId, Record | None] = {}  # None: of an older version, which does not report it
+        self._heard: dict[NodeId, Record] = {}
         self._said: Record = NOTHING
-        self._under_way = 0  # the number of the empty message that has not come back yet
+        self.under_way = 0  # the number of the empty message that has not come back yet
         self._is_lost = False  # this node's disk takes nothing
 
     # ---- this node's journal -------------------------------------------------------------------------------------
@@ -403,13 +348,9 @@ class JournalConfirmations:
     @property
     def is_due(self) -> bool:
         """Whether the others have to learn of a new record, and no message with it is on its way."""
-        if self._said == self._replica.record or self._under_way or not self._replica.is_synced:
+        if self._said == self._replica.record or self.under_way or not self._replica.is_synced:
             return False
-        return self._managers.view is not None and len(self._managers.view.members) > 1
-
-    def sent(self, number: int) -> None:
-        """The message that reports it."""
-        self._under_way = number
+        return len(self._managers.members) > 1
 
     def disk_failed(self, event: DiskFailed) -> tuple[ToEngine | Answer, ...]:
         """From now on this node's journal counts for nothing. Returns what was held back, and says so, too."""
@@ -428,7 +369,8 @@ class JournalConfirmations:
                 return effect
             version = Version(*map(int, effect.message["version"].split(".")))
             added = self.verdict(version, is_late=True)
-            message = refused(effect.message, added) if isinstance(added, Refused) else effect.message | (added or {})
+            asker = Asker(effect.connection, effect.message["id"])
+            message = asker.failure(added)[1] if isinstance(added, Refused) else effect.message | (added or {})
             return msgspec.structs.replace(effect, message=message, confirms=False)
         payload = getattr(effect.request, "payload", b"")
         if payload[:1] != MANAGER_MESSAGE:
@@ -441,7 +383,7 @@ class JournalConfirmations:
     def begin_again(self) -> None:
         """A new view, or none: every manager reports again what it holds, with its ManagerPresent."""
         self._heard.clear()
-        self._under_way = 0
+        self.under_way = 0
         for node in [node for node in self._managers.without_journal if node != self._managers.local]:
             del self._managers.without_journal[node]
 
@@ -455,8 +397,8 @@ class JournalConfirmations:
         """A message was delivered, whatever becomes of it."""
         if self._managers.view is None or message.view != self._managers.view.id.seq or sender not in self._managers.view.members:
             return
-        if sender == self._managers.local and message.number >= self._under_way:
-            self._under_way = 0
+        if sender == self._managers.local and message.number >= self.under_way:
+            self.under_way = 0
         if message.holds is not None:
             lineage, *numbers = message.holds
             self._heard[sender] = (lineage, Version(*numbers))
@@ -465,23 +407,21 @@ class JournalConfirmations:
                     self._managers.without_journal.setdefault(sender, "")
                 else:
                     self._managers.without_journal.pop(sender, None)
-        elif isinstance(message.event, ManagerPresent):
-            self._heard[sender] = None
 
     def verdict(self, version: Version, is_late: bool) -> Json | Refused | None:
         """The addition to the answer for a change that every engine holds: nothing when enough journals hold it too, the
         warning when they will not in time, a refusal when none will, or None: wait."""
-        members = self._managers.view.members if self._managers.view is not None else ()
+        members = self._managers.members
         lacking = [node for node in members if not self._holds(node, version)]
         if self._replica.is_synced and len(members) - len(lacking) >= self._replica.enough:
-            return {"reports": [as_fields(of_one_side())]} if self._may_lose else {}
+            return {"reports": [_as_fields(_of_one_side())]} if self._may_lose else {}
         without = self._managers.without_journal
         away = [node for node in lacking if node in self._replica.absent or node in without]
         if without and len(lacking) == len(members):
             is_over = is_late or len(away) == len(members)
-            return Refused(in_no_journal([self._managers.name(node) for node in without])) if is_over else None
+            return Refused(_in_no_journal([self._managers.name(node) for node in without])) if is_over else None
         if is_late or (self._replica.is_synced and len(members) - len(away) < self._replica.enough):
-            return {"reports": [as_fields(unconfirmed([self._managers.name(node) for node in lacking]))]}
+            return {"reports": [_as_fields(_too_few_journals([self._managers.name(node) for node in lacking]))]}
         return None
 
     @property
@@ -491,21 +431,16 @@ class JournalConfirmations:
         return quorum is not None and not quorum.quorate and not cib_queries.starts_without_quorum(self._replica.cib.root)
 
     def _holds(self, node: NodeId, version: Version) -> bool:
-        if node != self._managers.local and node not in self._heard:
+        record = self._replica.holds if node == self._managers.local else self._heard.get(node)
+        if record is None or node in self._managers.without_journal:
             return False
-        if node in self._managers.without_journal:
-            return False
-        word = self._replica.holds if node == self._managers.local else self._heard[node]
-        return word is None or (word[0] >= self._replica.lineage and word[1] >= version)
+        return record[0] >= self._replica.lineage and record[1] >= version
 
     def check(self) -> None:
-        """Assert the invariant."""
-        members = self._managers.view.members if self._managers.view is not None else ()
-        assert all(node in members for node in self._heard)
+        assert all(node in self._managers.members for node in self._heard)
 
 
-def unconfirmed(nodes: list[str]) -> Report:
-    """The change is made, and too few journals hold it."""
+def _too_few_journals(nodes: list[str]) -> Report:
     names = ", ".join(nodes) or "the others"
     return warning(
         "cib.unconfirmed",
@@ -515,8 +450,7 @@ def unconfirmed(nodes: list[str]) -> Report:
     )
 
 
-def in_no_journal(nodes: list[str]) -> Report:
-    """The change is in force, and that is all."""
+def _in_no_journal(nodes: list[str]) -> Report:
     return error(
         "cib.in-no-journal",
         "the change is in force, but no node could write it down: it is lost when they restart",
@@ -525,7 +459,7 @@ def in_no_journal(nodes: list[str]) -> Report:
     )
 
 
-def of_one_side() -> Report:
+def _of_one_side() -> Report:
     """The change is made where there is no quorum. Hosts of an older release merge nothing: this one makes it again
     (own_status.py)."""
     return warning(

@@ -1,25 +1,4 @@
-"""Who takes part in the view, whose clock differs, and when a missing node may be fenced.
-
-Who takes part in the view: the members that have sent ManagerPresent in it.
-
-Owns: the view, the members that are present with a manager and the agreed CIB, their names, and which of them said that it
-coordinates. Does not own: which one is to (node_role.py), the CIB, plans.
-Invariants (`check`): whoever is present is a member; the coordinator, where there is one, is present.
-
-How far the wall clocks of the nodes are apart, by the time that each change of the CIB carries (Origin.now_s).
-
-A change says what time it was for its sender. Against this node's monotonic clock, that is the sender's wall clock from then on,
-whatever becomes of this node's own. A node whose clock was set tells the others by a change that changes nothing (`is_due`), and
-so does one that has sent no change for a day, for a clock that nobody sets drifts.
-
-Owns: what is known of the clocks. Does not own: from which difference on it is told (compat/fault_reports.py).
-
-May a node that is missing be fenced yet? What the cluster layer says of it (LostNodes), as the coordinator needs it.
-
-Owns: the answer, in words. Does not own: the times (engine/lost_nodes.py), fencing. A cluster layer that says nothing of this has
-waited long enough by itself: whoever is missing there may be fenced.
-Invariant: of members nothing is said here; a node that is one, and whose stop failed, is fenced at once.
-"""
+"""What this manager knows of the others: who takes part in the view, who coordinates, their names, releases and clocks."""
 
 from __future__ import annotations
 
@@ -31,7 +10,7 @@ from typing import NamedTuple
 
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_S, NodeId
-from standfast.base.releases import LOWEST
+from standfast.base.releases import LOWEST, NEWEST
 from standfast.base.report import Report
 from standfast.controller.manager_messages import SINCE_LEVEL, RemoteOrder
 from standfast.controller.node_effects import Now
@@ -43,8 +22,28 @@ SET_S = 5
 SILENT_US = 86_400 * US_PER_S
 
 
+@dataclass(frozen=True, slots=True)
+class Identity:
+    """Who this node is. `boot` is new at each start of the manager; `standby_at_start` and `is_node_started` as in NodeSettings;
+    it runs `at_a_time` operations at once, where the cluster's options do not say otherwise."""
+
+    id: NodeId
+    name: str
+    boot: str
+    cluster_name: str
+    admin_gid: int | None = None
+    standby_at_start: str = ""
+    at_a_time: int = 0
+    level: int = NEWEST
+    is_node_started: bool = False
+
+
 class HostClocks:
-    """See the module."""
+    """How far the nodes' wall clocks are apart, by the time that each change of the CIB carries (Origin.now_s).
+
+    Against this node's monotonic clock, that time gives the sender's wall clock from then on. A node whose clock was set tells
+    the others (`is_due`), and so does one that has sent no change for a day, because clocks drift.
+    """
 
     def __init__(self) -> None:
         self._began_s: dict[NodeId, int] = {}  # what each wall clock showed when this node's monotonic one was 0
@@ -60,17 +59,11 @@ class HostClocks:
         """Whether the others have to hear of this node's clock (again)."""
         if local not in self._began_s:
             return False  # its first change is on its way
-        return abs(self._ahead_s(now, local)) >= SET_S or now.us - self._told_us >= SILENT_US
+        return abs(self.ahead_s(now, local)) >= SET_S or now.us - self._told_us >= SILENT_US
 
     def ahead_s(self, now: Now, node: NodeId) -> int:
         """By how many seconds a node's clock is ahead of this node's; 0 where nothing is known."""
-        return self._ahead_s(now, node) if node in self._began_s else 0
-
-    def _ahead_s(self, now: Now, node: NodeId) -> int:
-        return self._began_s[node] + now.us // US_PER_S - now.wall_s
-
-
-# ---- present managers ------------------------------------------------------------------------------------------------
+        return self._began_s[node] + now.us // US_PER_S - now.wall_s if node in self._began_s else 0
 
 
 class Release(NamedTuple):
@@ -90,8 +83,11 @@ _NUMBERED = re.compile(r"\bnode (\d{1,10})\b")
 
 @dataclass(slots=True)
 class PresentManagers:
-    """See the module. `local` is this node; `since_us` is when the members have agreed on a document, or began to; `at_a_time` is
-    how many operations each node runs at once, by name, where it said so."""
+    """A member is present once it has sent ManagerPresent in this view. `since_us` is when the members agreed on a document, or
+    began to; `at_a_time` is how many operations each node runs at once, by name.
+
+    Invariants (`check`): whoever is present is a member; the coordinator, if there is one, is present.
+    """
 
     local: NodeId
     view: View | None = None
@@ -127,7 +123,6 @@ class PresentManagers:
         self.begin_again(now_us)
 
     def quorum_is(self, quorum: Quorum) -> None:
-        """What the cluster layer says of the votes."""
         self.quorum = replace(quorum, reason=self.reworded(quorum.reason))
 
     def begin_again(self, now_us: int) -> None:
@@ -138,14 +133,12 @@ class PresentManagers:
         self.coordinator = None
 
     def lose(self) -> None:
-        """There is no view any more."""
         self.view, self.quorum, self.coordinator = None, None, None
         self._present.clear()
 
     def arrived(self, node: NodeId, name: str, release: Release, at_a_time: int = 0, start: str = "", came_with: int = 1) -> None:
-        """A member sent ManagerPresent."""
         self.starts[node] = start
-        if self.view is not None and node in self.view.members and not self.is_fenced(node):
+        if node in self.members and not self.is_fenced(node):
             self._present[node] = release
             self.names[node] = name
             self.came_with[name] = came_with
@@ -170,7 +163,6 @@ class PresentManagers:
         return next((start for node, start in self.starts.items() if self.names.get(node) == name), "")
 
     def went(self, node: NodeId) -> None:
-        """A member's manager is gone."""
         self._present.pop(node, None)
         if self.coordinator == node:
             self.coordinator = None
@@ -178,6 +170,14 @@ class PresentManagers:
     def coordinates(self, node: NodeId) -> None:
         """A member said that it coordinates."""
         self.coordinator = node if node in self._present else None
+
+    @property
+    def is_coordinator(self) -> bool:
+        return self.coordinator == self.local
+
+    @property
+    def members(self) -> tuple[NodeId, ...]:
+        return self.view.members if self.view is not None else ()
 
     @property
     def present(self) -> tuple[NodeId, ...]:
@@ -215,7 +215,7 @@ class PresentManagers:
     @property
     def missing(self) -> tuple[NodeId, ...]:
         """The members that have not sent ManagerPresent, sorted."""
-        return tuple(n for n in self.view.members if n not in self._present) if self.view else ()
+        return tuple(n for n in self.members if n not in self._present)
 
     @property
     def enough(self) -> int:
@@ -259,9 +259,7 @@ class PresentManagers:
         )
 
     def check(self) -> None:
-        """Assert the invariants."""
-        members = self.view.members if self.view else ()
-        assert self._present.keys() <= set(members), "present without being a member"
+        assert self._present.keys() <= set(self.members), "present without being a member"
         assert self.coordinator is None or self.coordinator in self._present, "the coordinator is not present"
 
 
@@ -273,11 +271,12 @@ def _is_address(text: str) -> bool:
     return True
 
 
-# ---- fencing patience ------------------------------------------------------------------------------------------------
-
-
 class FencingPatience:
-    """See the module."""
+    """Whether a missing node may be fenced yet, by what the cluster layer says of it (engine/lost_nodes.py).
+
+    A cluster layer that says nothing of this has waited long enough by itself. Members are never spared: one whose stop failed is
+    fenced at once.
+    """
 
     def __init__(self, managers: PresentManagers) -> None:
         self._managers = managers
@@ -285,15 +284,13 @@ class FencingPatience:
         self._awaited: dict[NodeId, None] = {}
 
     def obstacle(self, node: str, name: str) -> str:
-        """Why `node` is not fenced now, or ""; then `told` says when that is over."""
-        if self._said is None or not node.isdigit() or not self._is_missing(NodeId(int(node))):
+        """Why `node` is not fenced now, or "". `told` says when that is over."""
+        said, key = self._said, NodeId(int(node)) if node.isdigit() else None
+        if said is None or key is None or not self._is_missing(key) or (key in said.nodes and not said.cut_off):
             return ""
-        if self._said.cut_off:
-            self._awaited[NodeId(int(node))] = None
-            return f"{name} is not fenced from here: this host itself is cut off ({self._said.cut_off})"
-        if NodeId(int(node)) in self._said.nodes:
-            return ""
-        self._awaited[NodeId(int(node))] = None
+        self._awaited[key] = None
+        if said.cut_off:
+            return f"{name} is not fenced from here: this host itself is cut off ({said.cut_off})"
         return f"{name} is lost, and may be back any moment: it is fenced if it is not"
 
     def told(self, said: LostNodes) -> bool:

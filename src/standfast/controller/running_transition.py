@@ -1,35 +1,5 @@
-"""Transitions under way.
-
-One transition graph in flight: which actions may start now, which have ended, and when nothing is left to wait for.
-
-An abort stops what has a lower priority than it. Agents are always told of the end of an operation ("post" notifications, which
-have the priority INFINITY), although the plan is void by then: a database's agent voids it each time, for it writes an attribute
-while it promotes. So does Pacemaker (pcmk__execute_graph, process_graph_event). There a resource with that priority is started
-all the same, even after the stop before it has failed; here nothing but notifications follows a failure.
-
-Owns: the order that the graph demands. Does not own: the graph (scheduler/), what an action does, whether a result was good.
-Invariants (`check`): an action is started at most once, and only when all its inputs are confirmed, or (a post notification)
-have ended; what an abort stops is never ready; the transition is over exactly when nothing is in flight and nothing more may
-fire; what waits for nothing but room is in `_ready`, or in `_no_room` since it was last looked at.
-
-How many actions of a transition may be under way at a time: `batch-limit`, `migration-limit`, and what a node can take soon.
-
-A node runs as many operations at a time as `node-action-limit` says (executor/operation_turns.py). It is ordered a few times that
-many, so that it never waits for the next order; what is left can still be decided again when something changes.
-A failover IP waits for no other resource's operations: its agent is a part of the node, and costs next to nothing.
-
-Transitions that were given up while operations of theirs were under way: those go on, and their ends are still heard.
-
-Pacemaker plans again only when the last operation under way has ended (daemons/controld/controld_te_utils.c, te_graph_trigger).
-As long as a member tries to reach a host that is dead, or a database takes minutes to start, no other service that fails is
-recovered. Here a transition that is to end, and in which nothing has happened for SLOW_US, is given up; the next plan begins with
-what does not depend on the rest (independent_part.py).
-
-After a change of view nothing waits for them: another plan is due at once, and the executors keep the order for each resource.
-
-Owns: what is under way of them, and until when it is waited for.
-Invariants (`check`): each has something under way, and is to end; what is awaited has a deadline.
-"""
+"""Transitions under way: which actions of a graph may start now, how many at a time, and what goes on of a graph that was given
+up."""
 
 from __future__ import annotations
 
@@ -57,8 +27,13 @@ MIGRATIONS = ("migrate_to", "migrate_from")
 
 @dataclass(slots=True)
 class TransitionLimits:
-    """See the module. `batch_limit` 0 and `migration_limit` below 1 are no limit; `at_a_time` is each node's own, by name.
-    Invariant: every action that was `begun` and has not `ended` is counted."""
+    """How many actions may be under way. `batch_limit` 0 and `migration_limit` below 1 are no limit.
+
+    A node runs `at_a_time` operations at once (executor/operation_turns.py). It is ordered a few times that many, so it never
+    waits for the next order, and the rest can still be decided anew. A failover IP waits for no other resource: its agent is part
+    of the node, and costs next to nothing.
+    Invariant: every action that was `begun` and has not `ended` is counted.
+    """
 
     batch_limit: int = 0
     migration_limit: int = -1
@@ -87,7 +62,6 @@ class TransitionLimits:
         return more
 
     def begun(self, action: Action) -> None:
-        """It was ordered."""
         self._count(action, 1)
 
     def ended(self, action: Action) -> None:
@@ -126,9 +100,6 @@ def _ends(action: Action) -> set[str]:
     return {meta.get("CRM_meta_migrate_source", action.node), meta.get("CRM_meta_migrate_target", action.node)}
 
 
-# ---- running transition ----------------------------------------------------------------------------------------------
-
-
 class RunState(Enum):
     """RUNNING starts actions; ENDING only what the abort does not stop; the last two are final."""
 
@@ -158,7 +129,17 @@ def target_rc(action: Action) -> int:
 
 @dataclass(slots=True)
 class RunningTransition:
-    """A graph being carried out. `fire` answers the actions to start now, pseudo events included as already confirmed."""
+    """A graph being carried out, in the order that it demands.
+
+    An abort stops what has a lower priority. Agents are still told of the end of an operation ("post" notifications have the
+    priority INFINITY): a database's agent voids the plan each time, because it writes an attribute while it promotes. Pacemaker
+    does the same (pcmk__execute_graph, process_graph_event), but it also starts a resource of that priority after the stop before
+    it has failed. Here nothing but notifications follows a failure.
+
+    Invariants (`check`): an action is started at most once, and only when all its inputs are confirmed, or (a post notification)
+    have ended; what an abort stops is never ready; the transition is over exactly when nothing is in flight and nothing more may
+    fire; what waits only for room is in `_ready`, or in `_no_room` since it was last looked at.
+    """
 
     graph: Graph
     number: int
@@ -218,7 +199,6 @@ class RunningTransition:
         return tuple(out)
 
     def key(self, action: Action) -> TransitionKey:
-        """The transition key of one of this run's actions."""
         return TransitionKey(action.id, self.number, target_rc(action), self.uuid)
 
     def owns(self, key: TransitionKey) -> bool:
@@ -266,7 +246,6 @@ class RunningTransition:
 
     @property
     def is_over(self) -> bool:
-        """Whether nothing is left to wait for."""
         return self.state in FINAL
 
     @property
@@ -275,7 +254,6 @@ class RunningTransition:
         return tuple(self._in_flight.values())
 
     def check(self) -> None:
-        """Assert the class's invariants."""
         assert set(self._in_flight) <= self._started, "an action is in flight that was never started"
         ready = self._ready + self._no_room
         assert len(set(ready) - self._started) == len(ready), "an action is ready twice, or was started already"
@@ -329,9 +307,6 @@ class RunningTransition:
             self.state, self.abort_reason = RunState.ABORTED, "what is left of the plan waits for an action that failed"
 
 
-# ---- earlier transitions ---------------------------------------------------------------------------------------------
-
-
 SLOW_US = US_PER_S
 """Most operations end sooner, and then the next plan can be whole."""
 
@@ -346,7 +321,14 @@ class _Earlier:
 
 
 class EarlierTransitions:
-    """See the module."""
+    """Transitions that were given up while operations of theirs were under way. Those keep running, and their ends are heard.
+
+    Pacemaker plans again only when the last operation has ended (daemons/controld/controld_te_utils.c, te_graph_trigger), so no
+    other service is recovered while a database takes minutes to start. Here a transition that is to end is given up when nothing
+    has happened in it for SLOW_US, and the next plan begins with what is independent of the rest (independent_part.py). After a
+    change of view nothing waits for them: the executors keep the order for each resource.
+    Invariants (`check`): each has something under way, and is to end; what is awaited has a deadline.
+    """
 
     def __init__(self) -> None:
         self._all: list[_Earlier] = []
@@ -366,7 +348,6 @@ class EarlierTransitions:
         self._drop_ended()
 
     def forget(self) -> None:
-        """Another node coordinates."""
         self._all.clear()
 
     @property
@@ -420,7 +401,6 @@ class EarlierTransitions:
         self._all = [earlier for earlier in self._all if not earlier.run.is_over]
 
     def check(self) -> None:
-        """Assert the invariants."""
         for earlier in self._all:
             earlier.run.check()
             assert earlier.run.state is RunState.ENDING, f"an earlier transition is {earlier.run.state}"

@@ -1,28 +1,13 @@
-"""Everything that the controller writes into the CIB.
+"""Everything that the controller itself writes into the CIB: who is there, what ran, what failed.
 
-What the controller itself writes into the CIB: who is there, what ran, what failed. Pacemaker's elements, as operations.
+Pure functions that give Pacemaker's elements as operations, with all values escaped. The record of a single operation is in
+executor/lrm_rsc_op.py.
 
-Owns: the shape of node_state, lrm, transient_attributes and the cluster's own properties. Does not own: the record of a single
-operation (executor/lrm_rsc_op.py), when any of it is written. Values come from us or from validated names; all are
-escaped.
+Members stay in `<nodes>` whatever a person replaces the configuration with, because a plan without them starts nothing. So do
+lost nodes until they are known to be down, because a plan without them starts elsewhere what they may still run.
 
-Fail counts: which end of an operation is a failure, and what is written down for it (fail-count and last-failure attributes).
-
-Owns: those two rules. Does not own: the attributes' form, what follows from them (scheduler/).
-
-What is written into the CIB about remote nodes: whether they are there, and what of their history still holds.
-
-Their state stands beside that of cluster nodes, under their name, without what only a cluster layer could say (Pacemaker:
-daemons/controld/controld_membership.c, create_node_state_update).
-
-Owns: those records. Does not own: when they are due (node_orders.py).
-
-What the coordinator writes down about the cluster itself: its members, who is offline, whether there is quorum, its options.
-
-Members are in `<nodes>` whatever a person replaces the configuration with: a plan without them starts nothing anywhere. So are
-lost nodes until they are known to be down: a plan without them starts elsewhere what they may still run.
-
-Owns: which records are due. Does not own: their form, who coordinates (present_managers.py). Pure functions.
+The state of a remote node stands beside that of the members, under its name, without what only a cluster layer could say
+(Pacemaker: daemons/controld/controld_membership.c, create_node_state_update).
 """
 
 from __future__ import annotations
@@ -34,6 +19,7 @@ from lxml.etree import _Element as Element
 
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import NodeId
+from standfast.base.node_attributes import CALM_FROM, calm_text
 from standfast.base.operations import OpStatus, Rc
 from standfast.base.xml_escape import attributes_text, escape
 from standfast.cib import element_lookup
@@ -54,6 +40,18 @@ NodeKey = NodeId | str
 
 DC_VERSION = "2.1.5-standfast"
 """Shown by crm_mon as `version`; tools read the number before the dash to know which options they may use."""
+
+
+def _modify(scope: str, xml: str) -> Operation:
+    return Operation(OpKind.MODIFY, scope, xml=xml, allow_create=True)
+
+
+def _delete(*paths: str) -> tuple[Operation, ...]:
+    return tuple(Operation(OpKind.DELETE, xpath=path, multiple=True) for path in paths)
+
+
+def _state_path(node: NodeKey) -> str:
+    return f"/cib/status/node_state[@id='{node}']"
 
 
 def element_text(tag: str, content: str = "", /, **attributes: str | int) -> str:
@@ -77,9 +75,13 @@ def node_state(node: NodeKey, name: str, content: str = "", *, member: bool, man
     return f"<node_state{written}>{content}</node_state>" if content else f"<node_state{written}/>"
 
 
-def same_node(node: NodeKey, name: str) -> Operation:
-    """What changes nothing of a member: the others take the change, and the time that it carries."""
-    return Operation(OpKind.MODIFY, "status", xml=element_text("node_state", id=node, uname=name), allow_create=True)
+def state(node: NodeKey, name: str, **values: str) -> Operation:
+    """Set attributes of a node_state. Without any it changes nothing, and only carries the sender's time."""
+    return _modify("status", f"<node_state{attributes_text({'id': str(node), 'uname': name, **values})}/>")
+
+
+def forget_node(node: NodeKey) -> tuple[Operation, ...]:
+    return _delete(f"/cib/configuration/nodes/node[@id='{node}']", _state_path(node))
 
 
 def announce(
@@ -91,7 +93,7 @@ def announce(
     forgets the failures that it counted; the scores of what is promoted stay, else it would be demoted. `standby` (on, off) is
     what a node that starts sets the attribute of that name to.
     """
-    where = f"/cib/status/node_state[@id='{node}']"
+    where = _state_path(node)
     drop = [f"{where}/lrm"]
     if is_new_start:
         drop.append(f"{where}/transient_attributes")
@@ -100,10 +102,10 @@ def announce(
 
     lrm = element_text("lrm", element_text("lrm_resources", resources) if resources else "<lrm_resources/>", id=node)
     return (
-        Operation(OpKind.MODIFY, "nodes", xml=element_text("node", id=node, uname=name), allow_create=True),
+        _modify("nodes", element_text("node", id=node, uname=name)),
         *(node_attributes(node, name, {"standby": standby}) if is_new_start and standby else ()),
-        *(Operation(OpKind.DELETE, xpath=path, multiple=True) for path in drop),
-        Operation(OpKind.MODIFY, "status", xml=node_state(node, name, lrm, member=True, manager=True), allow_create=True),
+        *_delete(*drop),
+        _modify("status", node_state(node, name, lrm, member=True, manager=True)),
     )
 
 
@@ -118,43 +120,30 @@ def node_attributes(node: NodeKey, name: str, given: Mapping[str, str]) -> tuple
     where = f"/cib/configuration/nodes/node[@id='{node}']/instance_attributes/nvpair"
     others = [f"{where}[@name='{key}' and @id!='{own}']" for key, own in ids.items()]
     return (
-        *(Operation(OpKind.DELETE, xpath=path, multiple=True) for path in others),
-        Operation(OpKind.MODIFY, "nodes", xml=element_text("node", content, id=node, uname=name), allow_create=True),
+        *_delete(*others),
+        _modify("nodes", element_text("node", content, id=node, uname=name)),
     )
 
 
 def absent(node: NodeKey, name: str, *, member: bool, expected: str = "down") -> tuple[Operation, ...]:
     """A node that is not there (or, as `member`, whose manager is not): offline, and its transient attributes are gone. It is
     unclean, and to be fenced, unless it was `expected` to go down."""
-    where = f"/cib/status/node_state[@id='{node}']/transient_attributes"
-    state = node_state(node, name, member=member, manager=False, expected=expected)
-    return (
-        Operation(OpKind.MODIFY, "status", xml=state, allow_create=True),
-        Operation(OpKind.DELETE, xpath=where, multiple=True),
-    )
+    xml = node_state(node, name, member=member, manager=False, expected=expected)
+    return _modify("status", xml), *_delete(f"{_state_path(node)}/transient_attributes")
 
 
 def fenced(node: str, name: str, *, member: bool) -> tuple[Operation, ...]:
     """A node was fenced: it is expected to be down, and nothing is remembered of it. Whether it is a `member` of the view is the
     cluster layer's to say, unless it is none already (Pacemaker's update_node_state_after_fencing)."""
-    where = f"/cib/status/node_state[@id='{node}']"
-    layer = {} if member else {"in_ccm": "false", "crmd": "offline"}
-    attributes = {"id": node, "uname": name, **layer, "join": "down", "expected": "down"}
+    values = {**({} if member else {"in_ccm": "false", "crmd": "offline"}), "join": "down", "expected": "down"}
     if not node.isdigit():  # a remote node, which no cluster layer has
-        attributes = {"id": node, "uname": name, "in_ccm": "false", "node_fenced": "1"}
-    state = attributes_text(attributes)
-    return (
-        Operation(OpKind.MODIFY, "status", xml=f"<node_state{state}/>", allow_create=True),
-        Operation(OpKind.DELETE, xpath=f"{where}/lrm", multiple=True),
-        Operation(OpKind.DELETE, xpath=f"{where}/transient_attributes", multiple=True),
-    )
+        values = {"in_ccm": "false", "node_fenced": "1"}
+    return state(node, name, **values), *_delete(f"{_state_path(node)}/lrm", f"{_state_path(node)}/transient_attributes")
 
 
 def leaving(node: NodeKey, name: str) -> Operation:
     """A node leaves in order: when it is gone, that was expected."""
-    return Operation(
-        OpKind.MODIFY, "status", xml=element_text("node_state", id=node, uname=name, expected="down"), allow_create=True
-    )
+    return state(node, name, expected="down")
 
 
 @dataclass(frozen=True, slots=True)
@@ -201,12 +190,11 @@ def _write_node(records: list[HistoryRecord]) -> tuple[Operation, ...]:
     lrm = element_text("lrm", element_text("lrm_resources", resources), id=node)
     return (
         *(forget_entry(node, record.resource, entry.id) for record in records for entry in record.entries),
-        Operation(OpKind.MODIFY, "status", xml=element_text("node_state", lrm, id=node, uname=name), allow_create=True),
+        _modify("status", element_text("node_state", lrm, id=node, uname=name)),
     )
 
 
 def lrm_resource(resource: str, agent: tuple[str, str, str], entries: Iterable[str]) -> str:
-    """One resource's history."""
     standard, provider, kind = agent
     attributes = {"id": resource, "class": standard, **({"provider": provider} if provider else {}), "type": kind}
     written = attributes_text(attributes)
@@ -214,15 +202,11 @@ def lrm_resource(resource: str, agent: tuple[str, str, str], entries: Iterable[s
 
 
 def forget_history(node: NodeKey, resource: str) -> Operation:
-    """Delete a resource's whole history on a node."""
-    return Operation(
-        OpKind.DELETE, xpath=f"/cib/status/node_state[@id='{node}']/lrm/lrm_resources/lrm_resource[@id='{resource}']"
-    )
+    return Operation(OpKind.DELETE, xpath=f"{_state_path(node)}/lrm/lrm_resources/lrm_resource[@id='{resource}']")
 
 
 def forget_entry(node: NodeKey, resource: str, entry: str) -> Operation:
-    """Delete one history entry."""
-    where = f"/cib/status/node_state[@id='{node}']/lrm/lrm_resources/lrm_resource[@id='{resource}']/lrm_rsc_op[@id='{entry}']"
+    where = f"{_state_path(node)}/lrm/lrm_resources/lrm_resource[@id='{resource}']/lrm_rsc_op[@id='{entry}']"
     return Operation(OpKind.DELETE, xpath=where, multiple=True)
 
 
@@ -233,34 +217,19 @@ def attribute(node: NodeKey, name: str, key: str, value: str) -> Operation:
 
 def set_attribute(place: Place, key: str, value: str) -> Operation:
     """Set an attribute in the first set of its place."""
-    return Operation(OpKind.MODIFY, place.scope, xml=setting(place, key, value), allow_create=True)
+    return _modify(place.scope, setting(place, key, value))
 
 
 def forget_attribute(node: NodeKey, name: str) -> Operation:
     """Delete a transient attribute of a node."""
-    where = f"/cib/status/node_state[@id='{node}']/transient_attributes/instance_attributes"
+    where = f"{_state_path(node)}/transient_attributes/instance_attributes"
     return Operation(OpKind.DELETE, xpath=f"{where}/nvpair[@name='{name}']", multiple=True)
 
 
 def forget_attributes(node: NodeKey, prefix: str) -> Operation:
     """Delete all transient attributes of a node whose names begin so."""
-    where = f"/cib/status/node_state[@id='{node}']/transient_attributes/instance_attributes"
+    where = f"{_state_path(node)}/transient_attributes/instance_attributes"
     return Operation(OpKind.DELETE, xpath=f"{where}/nvpair[starts-with(@name,'{prefix}')]", multiple=True)
-
-
-def failure(node: NodeKey, name: str, operation: tuple[str, str, int], count: str, when_s: int) -> tuple[Operation, Operation]:
-    """Count a failure of (resource, action, interval in ms) on a node; `count` is a number or INFINITY."""
-    resource, action, interval_ms = operation
-    suffix = f"{resource}#{action}_{interval_ms}"
-    return (
-        attribute(node, name, f"fail-count-{suffix}", count),
-        attribute(node, name, f"last-failure-{suffix}", str(when_s)),
-    )
-
-
-def cluster(node: NodeKey, *, quorate: bool) -> Operation:
-    """The root's own attributes: which node coordinates, and whether its partition has quorum."""
-    return Operation(OpKind.MODIFY, "cib", xml=element_text("cib", have_quorum=int(quorate), dc_uuid=node))
 
 
 def properties(pairs_due: Iterable[tuple[str, str]], ids: Mapping[str, str] = MappingProxyType({})) -> Operation:
@@ -271,12 +240,17 @@ def properties(pairs_due: Iterable[tuple[str, str]], ids: Mapping[str, str] = Ma
         for name, value in pairs_due
     )
     content = element_text("cluster_property_set", pairs, id="cib-bootstrap-options")
-    return Operation(OpKind.MODIFY, "crm_config", xml=content, allow_create=True)
+    return _modify("crm_config", content)
 
 
-# ---- failure records -------------------------------------------------------------------------------------------------
+# ---- failures --------------------------------------------------------------------------------------------------------
 
 
+CALM_S, CALM_S_MAX = 60, 1800
+"""No service moves back to a node that has returned for at least and at most so long (local_node.py)."""
+AHEAD_S = 60
+"""Clocks that differ by less are not reported (docs/operations.md)."""
+LAST_FAILURE = "last-failure-"
 _COUNTED = frozenset({"start", "stop", "promote", "demote"})
 """Single operations whose failures count, with all repeated ones (Pacemaker's update_failcount): a notification, a reload or a
 live migration that failed is no reason to keep a service off a node."""
@@ -301,14 +275,42 @@ def count_failure(
     fatal = note.action == "stop"
     if note.action == "start":
         fatal = option_value(root, "start-failure-is-fatal") == "true"
-    key = f"fail-count-{note.resource}#{note.action}_{note.interval_ms}"
-    old = cib_queries.transient_attribute(root, node, key) or "0"
+    operation = f"{note.resource}#{note.action}_{note.interval_ms}"
+    old = cib_queries.transient_attribute(root, node, f"fail-count-{operation}") or "0"
     count = "INFINITY" if fatal or not old.isdigit() else str(int(old) + 1)
-    count_it, when = failure(node, name, (note.resource, note.action, note.interval_ms), count, now_s)
-    return (when,) if is_ignored else (count_it, when)
+    when = attribute(node, name, f"{LAST_FAILURE}{operation}", str(now_s))
+    return (when,) if is_ignored else (attribute(node, name, f"fail-count-{operation}", count), when)
 
 
-# ---- remote records --------------------------------------------------------------------------------------------------
+def dated_anew(root: Element, now_s: int) -> tuple[Operation, ...]:
+    """Date from now on what the status dates in the future, because a clock was set back or is ahead.
+
+    Otherwise a failure would expire hours too late (failure-timeout), and a returned host would get no service for as long."""
+    out: list[Operation] = []
+    for each in root.iterfind("status/node_state"):
+        node, name = each.get("id", ""), each.get("uname", "")
+        for key, value in cib_queries.transient_attributes(root, node).items():
+            second, _, epoch = value.partition("/")
+            if key == CALM_FROM and epoch.isdecimal() and _is_ahead(second, now_s + CALM_S_MAX):
+                out.append(attribute(node, name, key, calm_text(now_s + CALM_S, int(epoch))))
+            if not key.startswith(LAST_FAILURE):
+                continue
+            if _is_ahead(value, now_s):
+                out.append(attribute(node, name, key, str(now_s)))
+            resource = key.removeprefix(LAST_FAILURE).rpartition("#")[0]
+            entry = each.find(f"lrm/lrm_resources/lrm_resource[@id='{resource}']/lrm_rsc_op[@id='{resource}_last_failure_0']")
+            if entry is not None and _is_ahead(entry.get("last-rc-change", ""), now_s):
+                last = element_text("lrm_rsc_op", id=f"{resource}_last_failure_0", last_rc_change=now_s)
+                lrm = element_text("lrm", element_text("lrm_resources", element_text("lrm_resource", last, id=resource)), id=node)
+                out.append(Operation(OpKind.MODIFY, "status", xml=element_text("node_state", lrm, id=node, uname=name)))
+    return tuple(out)
+
+
+def _is_ahead(text: str, now_s: int) -> bool:
+    return text.isdecimal() and int(text) > now_s + AHEAD_S
+
+
+# ---- remote nodes ----------------------------------------------------------------------------------------------------
 
 
 def remote_came_up(name: str, *, is_new: bool) -> tuple[Operation, ...]:
@@ -316,30 +318,24 @@ def remote_came_up(name: str, *, is_new: bool) -> tuple[Operation, ...]:
 
     Where the host's daemon `is_new`, nothing that was known of the host holds. Else its services run on, but nobody has repeated
     their monitors since, or seen the end of what was under way."""
-    state = f"/cib/status/node_state[@id='{name}']"
-    history = f"{state}/lrm/lrm_resources/lrm_resource"
+    history = f"{_state_path(name)}/lrm/lrm_resources/lrm_resource"
     repeated = "lrm_rsc_op[@interval!='0' and not(contains(@id,'_last_failure_'))]"
-    drop = [state] if is_new else [f"{history}[lrm_rsc_op/@op-status='-1']", f"{history}/{repeated}"]
-    return (
-        _listed(name),
-        *(Operation(OpKind.DELETE, xpath=path, multiple=True) for path in drop),
-        _state(name, remote_node="true", in_ccm="true", node_fenced="0"),
-    )
+    drop = [_state_path(name)] if is_new else [f"{history}[lrm_rsc_op/@op-status='-1']", f"{history}/{repeated}"]
+    return _listed(name), *_delete(*drop), state(name, name, remote_node="true", in_ccm="true", node_fenced="0")
 
 
 def has_history(root: Element, name: str) -> bool:
     """Whether anything is known of what runs on a remote node."""
-    state = element_lookup.node_state(root, name)
-    return state is not None and state.find("lrm/lrm_resources/lrm_resource") is not None
+    found = element_lookup.node_state(root, name)
+    return found is not None and found.find("lrm/lrm_resources/lrm_resource") is not None
 
 
 def remote_went_down(name: str, *, is_removed: bool) -> tuple[Operation, ...]:
     """The connection was ended in order: attributes are gone, as those of a cluster node that stops. One that the configuration
     does not have any more (`is_removed`) takes its node with it."""
-    state = f"/cib/status/node_state[@id='{name}']"
     if is_removed:
-        return _forgotten(name)
-    return Operation(OpKind.DELETE, xpath=f"{state}/transient_attributes", multiple=True), _state(name, in_ccm="false")
+        return forget_node(name)
+    return *_delete(f"{_state_path(name)}/transient_attributes"), state(name, name, in_ccm="false")
 
 
 def list_repaired(root: Element) -> tuple[Operation, ...]:
@@ -348,27 +344,20 @@ def list_repaired(root: Element) -> tuple[Operation, ...]:
     of a host that was dead needed no stop."""
     known = cib_queries.remote_nodes(root)
     out: list[Operation] = []
-    for state in root.iterfind("status/node_state[@remote_node='true']"):
-        name, is_here = state.get("id", ""), state.get("in_ccm") == "true"
+    for found in root.iterfind("status/node_state[@remote_node='true']"):
+        name, is_here = found.get("id", ""), found.get("in_ccm") == "true"
         if is_here and name not in known:
             out.append(_listed(name))
-        elif name in known and not cib_queries.has_connection(root, name) and not (is_here and _is_in_a_history(root, name)):
-            out += _forgotten(name)
+        elif name in known and not cib_queries.has_connection(root, name):
+            histories = root.iterfind("status/node_state/lrm/lrm_resources/lrm_resource")
+            if not (is_here and any(history.get("id") == name for history in histories)):
+                out += forget_node(name)
     return tuple(out)
-
-
-def _is_in_a_history(root: Element, resource: str) -> bool:
-    return any(known.get("id") == resource for known in root.iterfind("status/node_state/lrm/lrm_resources/lrm_resource"))
 
 
 def _listed(name: str) -> Operation:
     node = f'<node id="{escape(name)}" type="remote" uname="{escape(name)}"/>'
-    return Operation(OpKind.MODIFY, "nodes", xml=node, allow_create=True)
-
-
-def _forgotten(name: str) -> tuple[Operation, ...]:
-    paths = (f"/cib/configuration/nodes/node[@id='{name}']", f"/cib/status/node_state[@id='{name}']")
-    return tuple(Operation(OpKind.DELETE, xpath=path, multiple=True) for path in paths)
+    return _modify("nodes", node)
 
 
 def guests_ended(names: tuple[str, ...]) -> tuple[Operation, ...]:
@@ -379,37 +368,32 @@ def guests_ended(names: tuple[str, ...]) -> tuple[Operation, ...]:
 def remote_maintenance(plan: Plan | None) -> tuple[Operation, ...]:
     """Which remote nodes are in maintenance mode, where a plan says that the records are out of date."""
     found = [pair for action in (plan.graph.actions if plan is not None else ()) for pair in action.maintenance]
-    return tuple(_state(name, node_in_maintenance=value) for name, value in found)
+    return tuple(state(name, name, node_in_maintenance=value) for name, value in found)
 
 
-def _state(name: str, **values: str) -> Operation:
-    written = attributes_text({"id": name, "uname": name, **values})
-    return Operation(OpKind.MODIFY, "status", xml=f"<node_state{written}/>", allow_create=True)
-
-
-# ---- membership records ----------------------------------------------------------------------------------------------
+# ---- the cluster itself ----------------------------------------------------------------------------------------------
 
 
 def membership(root: Element, managers: PresentManagers, cluster_name: str) -> tuple[Operation, ...]:
     """What is due when this node becomes the coordinator, or when who takes part has changed."""
-    assert managers.view is not None
     out = list(listed_members(root, managers))
-    names = [managers.names.get(node) for node in managers.view.members]
+    names = [managers.names.get(node) for node in managers.members]
     for node, name in cib_queries.nodes(root):
-        member = node in managers.view.members
+        member = node in managers.members
         if not member and name in names:
-            continue  # an older entry of a member, which `members` deletes
+            continue  # an older entry of a member, which `listed_members` deletes
         if managers.is_fenced(node) and not cib_queries.is_offline(root, node, member=member):
             out += fenced(str(node), name, member=False)  # it was back, and did not know
         elif node not in managers.present and not cib_queries.is_offline(root, node, member=member):
             expected = cib_queries.expected(root, node)
-            if not (option_value(root, "fencing-enabled") == "true" or cib_queries.fences_by_cloud(root)):
+            if not (option_value(root, "fencing-enabled") == "true" or cib_queries.cloud_mode(root) == "fenced"):
                 # Nobody fences it. Only a lost node's own word may say that it went in order: DRBD's fence-peer handler reads it.
                 out += absent(node, name, member=member, expected="down" if member or not expected else expected)
             elif expected:  # one that was never seen is fenced, too (startup-fencing)
                 out += absent(node, name, member=member, expected=expected)
 
-    out.append(cluster(managers.local, quorate=managers.quorum is not None and managers.quorum.quorate))
+    quorate = managers.quorum is not None and managers.quorum.quorate
+    out.append(Operation(OpKind.MODIFY, "cib", xml=element_text("cib", have_quorum=int(quorate), dc_uuid=managers.local)))
     return (*out, *_out_of_cluster(root, managers), *cluster_options(root, cluster_name))
 
 
@@ -430,15 +414,14 @@ def listed_members(root: Element, managers: PresentManagers) -> tuple[Operation,
     controld_membership.c)."""
     known = dict(cib_queries.nodes(root))
     out: list[Operation] = []
-    for node in managers.view.members if managers.view is not None else ():
+    for node in managers.members:
         name = managers.names.get(node)
         if name is None:
             continue  # its manager has never reported: it adds itself when it does
         for old in [other for other, other_name in known.items() if other_name == name and other != node]:
-            paths = (f"/cib/configuration/nodes/node[@id='{old}']", f"/cib/status/node_state[@id='{old}']")
-            out += [Operation(OpKind.DELETE, xpath=path, multiple=True) for path in paths]
+            out += forget_node(old)
         if known.get(node) != name:
-            out.append(_listed_member(node, name))
+            out.append(_modify("nodes", element_text("node", id=node, uname=name)))
     return (*out, *_lost(root, managers, known))
 
 
@@ -447,23 +430,18 @@ def states(root: Element, managers: PresentManagers) -> tuple[Operation, ...]:
     but a plan made before that would take all of them for lost, and fence them."""
     lacking = sorted(set(managers.present) - cib_queries.online(root))
     found = [node_state(node, managers.name(node), member=True, manager=True) for node in lacking]
-    return tuple(Operation(OpKind.MODIFY, "status", xml=xml, allow_create=True) for xml in found)
+    return tuple(_modify("status", xml) for xml in found)
 
 
 def _lost(root: Element, managers: PresentManagers, known: Mapping[NodeId, str]) -> Iterator[Operation]:
     """Who is lost may still run services: nobody would fence a node that is not listed, or wait for it. `crm node delete` takes
     its state away, too."""
-    members = managers.view.members if managers.view is not None else ()
+    members = managers.members
     taken = {*known.values(), *(managers.name(node) for node in members)}
-    for state in root.iterfind("status/node_state[@expected='member']"):
-        key, name = state.get("id", ""), state.get("uname", "")
+    for found in root.iterfind("status/node_state[@expected='member']"):
+        key, name = found.get("id", ""), found.get("uname", "")
         if key.isdigit() and name and name not in taken and NodeId(int(key)) not in {*known, *members}:
-            yield _listed_member(NodeId(int(key)), name)
-
-
-def _listed_member(node: NodeId, name: str) -> Operation:
-    element = element_text("node", id=node, uname=name)
-    return Operation(OpKind.MODIFY, "nodes", xml=element, allow_create=True)
+            yield _modify("nodes", element_text("node", id=int(key), uname=name))
 
 
 def cluster_options(root: Element, cluster_name: str) -> tuple[Operation, ...]:

@@ -2,8 +2,7 @@
 
 The client (packaging/tool_client.c) sends the words of a call and prints the answer. What is not plain is refused, and after any
 surprise it runs the tool in Python, be the change made or not: so only what may be done twice is done here.
-Owns: which calls are plain. Does not own: what they mean, which is up to the tools (tools/):
-tests/unit/controller/test_tool_calls.py holds the two together.
+The tools (tools/) define what a call means, and tests/unit/controller/test_tool_calls.py holds the two together.
 """
 
 from __future__ import annotations
@@ -28,8 +27,8 @@ from standfast.compat.status_text_parts import ALL
 from standfast.compat.status_xml import render_xml
 from standfast.compat.xml_text import Place, lost_state, node_place, option_place, pair_id, status_place
 from standfast.controller import status_records
-from standfast.controller.pending_answers import Asker
-from standfast.controller.verb_host import Author, Host, Json, status_of
+from standfast.controller.pending_answers import Json
+from standfast.controller.tool_requests import ApiRequest
 
 WORDS_MAX = 32
 SITUATION_BYTES_MAX = 1 << 18
@@ -93,18 +92,18 @@ class _Call:
         return self.options.get(key, "")
 
 
-def perform(host: Host, asker: Asker, request: Json) -> None:
+def perform(request: ApiRequest) -> None:
     """Carry out a plain call. Raises Refused for any other."""
-    words = request.get("words")
+    words = request.fields.get("words")
     if not isinstance(words, list) or not 0 < len(words) <= WORDS_MAX or not all(isinstance(word, str) for word in words):
         raise _not_plain()
     tool = words[0]
     if tool not in _WORK:
         raise _not_plain()
-    resource, cib = str(request.get("resource") or ""), request.get("cib")
+    resource, cib = str(request.fields.get("resource") or ""), request.fields.get("cib")
     given = None if cib is None else str(cib)
-    call = _Call(words, tool, _options(tool, words[1:], resource), str(request.get("node") or ""), resource, given)
-    _WORK[tool](host, asker, call)
+    call = _Call(words, tool, _options(tool, words[1:], resource), str(request.fields.get("node") or ""), resource, given)
+    _WORK[tool](request, call)
 
 
 def _options(tool: str, words: list[str], resource: str) -> dict[str, str]:
@@ -128,7 +127,7 @@ def _options(tool: str, words: list[str], resource: str) -> dict[str, str]:
     return found
 
 
-def _attribute(host: Host, asker: Asker, call: _Call) -> None:
+def _attribute(request: ApiRequest, call: _Call) -> None:
     """crm_attribute, and crm_master, which speaks as crm_attribute, too."""
     promoted = call.option("promotion")
     if call.tool == "crm_master":
@@ -138,7 +137,7 @@ def _attribute(host: Host, asker: Asker, call: _Call) -> None:
         raise _not_plain()
 
     section = _section(call, is_promotion=bool(promoted))
-    attribute = _attribute_of(host, call, section, name)
+    attribute = _attribute_of(request, call, section, name)
     if "set" in call.options:
         if section != "crm_config":
             raise _not_plain()
@@ -148,17 +147,17 @@ def _attribute(host: Host, asker: Asker, call: _Call) -> None:
     if action != "query":
         if section != "status" and (action == "delete" or call.tool == "crm_master"):
             raise _not_plain()  # they say more than a warning, or under another name
-        _change(host, asker, call, attribute, call.option("update"))
+        _change(request, call, attribute, call.option("update"))
         return
 
-    values = _values(host, attribute) or ([call.option("default")] if "default" in call.options else [])
+    values = _values(request, attribute) or ([call.option("default")] if "default" in call.options else [])
     if not values:
         what = "Error performing operation: No such device or address"
-        _say(host, asker, err=f"crm_attribute: {what}: {name} is not set\n", exit_code=EXIT_NO_SUCH)
+        request.answer(**_answer(err=f"crm_attribute: {what}: {name} is not set\n", exit_code=EXIT_NO_SUCH))
         return
 
     before = "" if "quiet" in call.options else f"scope={section}  name={name} value="
-    _say(host, asker, out="".join(f"{before}{value}\n" for value in values))
+    request.answer(**_answer(out="".join(f"{before}{value}\n" for value in values)))
 
 
 def _section(call: _Call, *, is_promotion: bool) -> str:
@@ -171,35 +170,35 @@ def _section(call: _Call, *, is_promotion: bool) -> str:
     return "status" if (lifetime or default) == "reboot" else "nodes"
 
 
-def _updater(host: Host, asker: Asker, call: _Call) -> None:
+def _updater(request: ApiRequest, call: _Call) -> None:
     """attrd_updater."""
     action, name = _action(call, ""), call.option("name")
     if not action or not name:
         raise _not_plain()
 
-    attribute = _attribute_of(host, call, "status", name)
+    attribute = _attribute_of(request, call, "status", name)
     if action == "query":
         node_id = dict(attribute.place.levels[0][1])["id"]
         attribute = attribute._replace(place=status_place(attribute.node_name, node_id, "*"))
 
-    present = _values(host, attribute)
+    present = _values(request, attribute)
     if action == "query":
         lines = [f'name="{name}" host="{attribute.node_name}" value="{value}"\n' for value in present]
         why = f"attrd_updater: Could not query value of {name}: attribute does not exist\n"
-        _say(host, asker, out="".join(lines), err="" if lines else why, exit_code=0 if lines else EXIT_CONFIG)
+        request.answer(**_answer(out="".join(lines), err="" if lines else why, exit_code=0 if lines else EXIT_CONFIG))
     elif action == "update" and present[:1] == [call.option("update")]:
-        _say(host, asker)
+        request.answer(**_answer())
     elif action == "update" and call.option("delay") not in {"", "0"}:
         raise _not_plain()  # to wait for further changes takes a process
     else:
-        _change(host, asker, call, attribute, call.option("update"))
+        _change(request, call, attribute, call.option("update"))
 
 
-def _local_node(host: Host, asker: Asker, call: _Call) -> None:
+def _local_node(request: ApiRequest, call: _Call) -> None:
     """crm_node -n."""
     if "local" not in call.options:
         raise _not_plain()
-    _say(host, asker, out=f"{call.node or host.managers.name(host.managers.local)}\n")
+    request.answer(**_answer(out=f"{call.node or request.managers.name(request.managers.local)}\n"))
 
 
 class _Placed(msgspec.Struct):
@@ -219,7 +218,7 @@ class _Places(msgspec.Struct):
 _READ_PLACES = msgspec.json.Decoder(_Places).decode
 
 
-def _locate(host: Host, asker: Asker, call: _Call) -> None:
+def _locate(request: ApiRequest, call: _Call) -> None:
     """crm_resource -W, for a primitive that is in no clone."""
     name = call.option("resource")
     if not name or "locate" not in call.options:
@@ -228,7 +227,9 @@ def _locate(host: Host, asker: Asker, call: _Call) -> None:
     def render(situation: bytes) -> Json:
         if len(situation) > SITUATION_BYTES_MAX:
             return {}
-        found = next((item for item in _outside_of_clones(_READ_PLACES(situation).resources) if item.id == name), None)
+        resources = _READ_PLACES(situation).resources
+        members = [child for item in resources if item.kind == "group" for child in item.children]
+        found = next((item for item in (*resources, *members) if item.id == name), None)
         if found is None or found.kind != "primitive":
             return {}
         nodes = found.nodes[::-1] if found.active else []
@@ -237,15 +238,10 @@ def _locate(host: Host, asker: Asker, call: _Call) -> None:
         lines = [f"resource {name} is running on: {node}\n" for node in nodes]
         return _answer(out="".join(lines), err="" if lines else f"resource {name} is NOT running\n")
 
-    host.situation_for(asker, None, render)
+    request.plan(render, only_situation=True)
 
 
-def _outside_of_clones(resources: list[_Placed]) -> list[_Placed]:
-    groups = [child for item in resources if item.kind == "group" for child in item.children]
-    return [*resources, *groups]
-
-
-def _status(host: Host, asker: Asker, call: _Call) -> None:
+def _status(request: ApiRequest, call: _Call) -> None:
     """crm_mon -1 --output-as=xml, of the cluster or of a CIB that the agent has piped in."""
     if "once" not in call.options or call.option("form") != "xml":
         raise _not_plain()
@@ -254,11 +250,11 @@ def _status(host: Host, asker: Asker, call: _Call) -> None:
     def render(situation: bytes) -> Json:
         if len(situation) > RENDERED_BYTES_MAX:
             return {}
-        reply = status_of(host, situation) if given is None else stored_status(given.root, host.now.wall_s)
+        reply = request.status(situation) if given is None else stored_status(given.root, request.out.now.wall_s)
         view = ALL if given is None else replace(ALL, daemon=False)
         return _answer(out=render_xml({**reply, "situation": msgspec.json.decode(situation)}, " ".join(call.words), view))
 
-    host.situation_for(asker, None if given is None else given.compact(), render)
+    request.plan(render, None if given is None else given.compact(), only_situation=True)
 
 
 def _given(xml: str) -> Cib:
@@ -271,21 +267,21 @@ def _given(xml: str) -> Cib:
     return cib
 
 
-def _query(host: Host, asker: Asker, call: _Call) -> None:
+def _query(request: ApiRequest, call: _Call) -> None:
     """cibadmin -Q."""
     if "query" not in call.options or call.option("scope") == "all":  # the tool knows no such scope
         raise _not_plain()
     try:
-        xml = query(host.cib, call.option("scope"), call.option("xpath"))
+        xml = query(request.cib, call.option("scope"), call.option("xpath"))
     except Refused as refused:
         if refused.exit_code != EXIT_NO_SUCH:
             raise
         why = f"Call failed: No such device or address\ncibadmin: {refused.reports[0].what}\n"
-        _say(host, asker, err=why, exit_code=EXIT_NO_SUCH)
+        request.answer(**_answer(err=why, exit_code=EXIT_NO_SUCH))
         return
     if len(xml) > CIB_CHARS_MAX:
         raise _not_plain()
-    _say(host, asker, out=xml)
+    request.answer(**_answer(out=xml))
 
 
 # ---- attributes in the CIB ------------------------------------------------------------------------------------------------
@@ -304,10 +300,10 @@ class _Attribute(NamedTuple):
         return pair_id(self.place.set_id, self.name)
 
 
-def _attribute_of(host: Host, call: _Call, section: str, name: str) -> _Attribute:
+def _attribute_of(request: ApiRequest, call: _Call, section: str, name: str) -> _Attribute:
     if section == "crm_config":
         return _Attribute(option_place(section), name)
-    node, node_name = _node(host, call)
+    node, node_name = _node(request, call)
     return _Attribute(node_place(node) if section == "nodes" else status_place(node_name, node), name, node_name)
 
 
@@ -327,33 +323,33 @@ def _action(call: _Call, default: str) -> str:
     return found[0] if found else default
 
 
-def _node(host: Host, call: _Call) -> tuple[str, str]:
+def _node(request: ApiRequest, call: _Call) -> tuple[str, str]:
     """(id, name) of the node that is meant, by its exact name: of the option, the agent's, this one."""
     name = call.option("node") or call.node
     if not name:
-        return str(host.managers.local), host.managers.name(host.managers.local)
-    for node, known in element_lookup.nodes(host.cib.root).items():
+        return str(request.managers.local), request.managers.name(request.managers.local)
+    for node, known in element_lookup.nodes(request.cib.root).items():
         if known == name:
             return node, name
     raise _not_plain()
 
 
-def _sets(host: Host, place: Place) -> list[Element]:
+def _sets(request: ApiRequest, place: Place) -> list[Element]:
     """The sets where it may stand."""
-    found = host.cib.root.xpath(place.path)
+    found = request.cib.root.xpath(place.path)
     assert isinstance(found, list)
     return cast("list[Element]", found)
 
 
-def _values(host: Host, attribute: _Attribute) -> list[str]:
+def _values(request: ApiRequest, attribute: _Attribute) -> list[str]:
     """Its values, wherever it is set."""
-    pairs = [pair for block in _sets(host, attribute.place) for pair in block.iterfind("nvpair")]
+    pairs = [pair for block in _sets(request, attribute.place) for pair in block.iterfind("nvpair")]
     return [pair.get("value", "") for pair in pairs if pair.get("name") == attribute.name]
 
 
-def _is_set(host: Host, attribute: _Attribute) -> bool:
+def _is_set(request: ApiRequest, attribute: _Attribute) -> bool:
     """Raises Refused where it, or its set, has another id than the tools give."""
-    sets, set_id = _sets(host, attribute.place), attribute.place.set_id
+    sets, set_id = _sets(request, attribute.place), attribute.place.set_id
     ids = {(block.get("id"), pair.get("id")) for block in sets for pair in block if pair.get("name") == attribute.name}
     has_usual_set = not sets or set_id in [block.get("id") for block in sets]
     if not has_usual_set or not ids <= {(set_id, attribute.id)} or not _ID.fullmatch(attribute.id):
@@ -361,12 +357,12 @@ def _is_set(host: Host, attribute: _Attribute) -> bool:
     return bool(ids)
 
 
-def _change(host: Host, asker: Asker, call: _Call, attribute: _Attribute, value: str) -> None:
+def _change(request: ApiRequest, call: _Call, attribute: _Attribute, value: str) -> None:
     """Set an attribute, or with no value delete it."""
     place, client = attribute.place, "attrd_updater" if call.tool == "attrd_updater" else "crm_attribute"
-    if place.scope == "status" and not call.resource and host.cib.root.xpath(lost_state(dict(place.levels[0][1])["id"])):
+    if place.scope == "status" and not call.resource and request.cib.root.xpath(lost_state(dict(place.levels[0][1])["id"])):
         raise _not_plain()  # the tool says why it would be lost
-    is_set = _is_set(host, attribute)
+    is_set = _is_set(request, attribute)
     if value.endswith("++") or "+=" in value:
         raise _not_plain()  # twice is not once
     if value:
@@ -374,12 +370,9 @@ def _change(host: Host, asker: Asker, call: _Call, attribute: _Attribute, value:
     elif is_set:
         operation = Operation(OpKind.DELETE, xpath=f"{attribute.place.path}/nvpair[@id='{attribute.id}']", multiple=True)
     else:
-        _say(host, asker)
+        request.answer(**_answer())
         return
-    host.propose_for(asker, (operation,), (), Author("root", client), _answer())
-
-
-# ---- answers --------------------------------------------------------------------------------------------------------------
+    request.change((operation,), "root", client, _answer())
 
 
 def _answer(*, out: str = "", err: str = "", exit_code: int = 0) -> Json:
@@ -387,15 +380,11 @@ def _answer(*, out: str = "", err: str = "", exit_code: int = 0) -> Json:
     return {"exit_code": exit_code, "out": out, "err": err}
 
 
-def _say(host: Host, asker: Asker, *, out: str = "", err: str = "", exit_code: int = 0) -> None:
-    host.answer(asker, **_answer(out=out, err=err, exit_code=exit_code))
-
-
 def _not_plain() -> Refused:
     return Refused(error("tool.not-plain", "the manager does not answer this call", "", "run the tool itself"))
 
 
-_WORK: dict[str, Callable[[Host, Asker, _Call], None]] = {
+_WORK: dict[str, Callable[[ApiRequest, _Call], None]] = {
     "crm_attribute": _attribute,
     "crm_master": _attribute,
     "attrd_updater": _updater,

@@ -1,56 +1,46 @@
-"""Requests of local tools, and what they may ask of the controller.
+"""Requests of local tools: who may ask, what the caller may see and change, and what a request waits for.
 
-Owns: the preconditions of a request (a view, room for one more change). Does not own: the verbs (api_verbs.py), when a request is
-answered (pending_answers.py), the node's life cycle: a request to shut down is only noted here (`wants_shutdown`).
+With access rules (cib/access_rules.py), a caller other than root and hacluster sees the CIB without what they may not read. Their
+changes are tried on a copy and checked against the rules first, and are made only if the configuration has not changed meanwhile.
+What is not about single elements (fencing, stopping a node, following all events) is denied.
 
-Requests that came while the members of a new view were still agreeing on the CIB: they wait for that, not the person.
-
-A node that joins, or whose manager starts, has the others agree anew, for a second or more on a busy host. A script that changes
-the configuration just then is answered a moment later, as Pacemaker does.
+A node that joins makes the members agree anew, for a second or more on a busy host. As in Pacemaker, a request that comes just
+then is answered a moment later instead of being refused.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from dataclasses import asdict
 from typing import Any
 
-from standfast.base.dataclass import dataclass
+import msgspec
+
+from standfast.api import permissions
+from standfast.api.api_protocol import STATUS_FIELDS
 from standfast.base.effects import SetTimer
-from standfast.base.exit_codes import EXIT_DISCONNECTED
+from standfast.base.exit_codes import EXIT_DISCONNECTED, EXIT_PRIVILEGES, EXIT_USAGE
 from standfast.base.ids import US_PER_S, NodeId
-from standfast.base.releases import NEWEST
 from standfast.base.report import Refused, error
+from standfast.cib import merge_conflicts
+from standfast.cib.access_rules import Caller, check_change_of, is_restricted, visible
+from standfast.cib.apply_change import apply
 from standfast.cib.change_format import Change, Operation, Origin
-from standfast.cib.cib_document import Cib
 from standfast.cib.replicated_cib import ReplicatedCib
-from standfast.controller import api_verbs
-from standfast.controller.fencing_actions import FencingActions
-from standfast.controller.manager_messages import AwaitSettled, FencingRequested, Forget, RemoteOrder
-from standfast.controller.node_effects import Asked, AskPlan, Now
+from standfast.controller import cib_queries, status_records
+from standfast.controller.local_node import LocalNode
+from standfast.controller.manager_messages import Forget, RemoteOrder
+from standfast.controller.node_effects import Asked, AskPlan
 from standfast.controller.outgoing_messages import OutgoingMessages
-from standfast.controller.pending_answers import Asker, PendingAnswers, failure, not_taken, success
-from standfast.controller.present_managers import PresentManagers
+from standfast.controller.pending_answers import Asker, Json, not_taken
 from standfast.controller.status_records import NodeKey
-from standfast.controller.transition_driver import SchedulerRequests
-from standfast.controller.verb_host import Author
+from standfast.controller.transition_driver import TransitionDriver
 from standfast.engine.engine_contract import Congested
-from standfast.scheduler.decision import Plan
 
+PATIENCE_US = 10 * US_PER_S
+"""How long a request waits for the members' agreement. Tools wait longer than that for an answer."""
 
-@dataclass(frozen=True, slots=True)
-class Identity:
-    """Who this node is. `boot` is new at each start of the manager; `standby_at_start` and `is_node_started` as in NodeSettings;
-    it runs `at_a_time` operations at once, where the cluster's options do not say otherwise."""
-
-    id: NodeId
-    name: str
-    boot: str
-    cluster_name: str
-    admin_gid: int | None = None
-    standby_at_start: str = ""
-    at_a_time: int = 0
-    level: int = NEWEST
-    is_node_started: bool = False
+REQUESTS_MAX = 64
 
 
 class _StillAgreeing(Refused):
@@ -58,207 +48,161 @@ class _StillAgreeing(Refused):
 
 
 class ToolRequests:
-    """See the module; it is the verbs' Host."""
+    """Hands each request to its verb. Invariant: at most REQUESTS_MAX wait for an agreement, in the order of their arrival."""
 
     def __init__(
-        self,
-        identity: Identity,
-        managers: PresentManagers,
-        replica: ReplicatedCib,
-        answers: PendingAnswers,
-        out: OutgoingMessages,
-        fencing: FencingActions,
-        scheduler: SchedulerRequests,
+        self, node: LocalNode, driver: TransitionDriver, replica: ReplicatedCib, out: OutgoingMessages, verbs: Verbs
     ) -> None:
-        self.managers = managers
+        self.node = node
+        self.driver = driver
+        self.replica = replica
+        self.out = out
         self.congestion: Congested | None = None
-        self.wants_shutdown = False
-        self._early = EarlyRequests()
-        self.fencing = fencing
-        self._identity = identity
-        self._replica = replica
-        self._answers = answers
-        self._out = out
-        self._scheduler = scheduler
+        self._verbs = verbs
+        self._early: list[tuple[int, Asked]] = []
 
-    def asked(self, event: Asked) -> None:
-        """A request: it is answered now or later, and a bad one with what is wrong with it."""
-        self._perform(event, may_wait=True)
+    def asked(self, event: Asked, *, may_wait: bool = True) -> None:
+        """It is answered now or later, and a bad one with what is wrong with it."""
+        asker = Asker(event.connection, event.request.get("id"))
+        try:
+            request = ApiRequest(self, asker, event)
+            self._verbs[event.request["verb"]](request)
+        except Refused as refusal:
+            if may_wait and isinstance(refusal, _StillAgreeing) and len(self._early) < REQUESTS_MAX:
+                self._early.append((self.out.now.us + PATIENCE_US, event))
+                self._arm()
+            else:
+                self.out.answer([asker.failure(refusal)])
 
     def resume(self) -> None:
         """After each event: carry out what has waited until the members agreed, and refuse what has waited too long."""
-        for event in self._early.take(self.now.us, is_agreed=self._replica.is_synced):
-            self._perform(event, may_wait=False)
-            self._arm_early()
+        over = [event for until_us, event in self._early if self.replica.is_synced or until_us <= self.out.now.us]
+        del self._early[: len(over)]
+        for event in over:
+            self.asked(event, may_wait=False)
+            self._arm()
 
     def hung_up(self, connection: int) -> None:
-        """A client has disconnected."""
-        self._early.hung_up(connection)
+        self.out.answers.hung_up(connection)
+        self._early = [(until_us, event) for until_us, event in self._early if event.connection != connection]
 
-    def _perform(self, event: Asked, *, may_wait: bool) -> None:
-        asker = Asker(event.connection, event.request.get("id"))
-        try:
-            api_verbs.perform(self, asker, event, self._identity.admin_gid)
-        except Refused as refusal:
-            if may_wait and isinstance(refusal, _StillAgreeing) and self._early.keep(self.now.us, event):
-                self._arm_early()
-            else:
-                self._out.answer([(asker.connection, failure(asker, refusal))])
+    def _arm(self) -> None:
+        if self._early:
+            self.out.add(SetTimer(self._early[0][0], "early-requests"))
 
-    def _arm_early(self) -> None:
-        at_us = self._early.next_us
-        if at_us is not None:
-            self._out.add(SetTimer(at_us, "early-requests"))
 
-    def arm(self) -> None:
-        """Have the first of those who wait answered when its time is up. Where that is over, on a busy host, the timer that was
-        set for it fires next."""
-        at_us = self._answers.next_timeout_us()
-        if at_us is not None and at_us >= self.now.us:
-            self._out.add(SetTimer(at_us, "answers"))
+class ApiRequest:
+    """One request, as its verb sees it. `cib` has only what the caller may read. Whatever is wrong with it raises Refused."""
 
-    # ---- what a verb may do --------------------------------------------------------------------------------------
+    def __init__(self, tools: ToolRequests, asker: Asker, event: Asked) -> None:
+        refusal = permissions.refusal(str(event.request.get("verb")), event.uid, event.gid, tools.node.identity.admin_gid)
+        if refusal is not None:
+            raise Refused(refusal, exit_code=EXIT_PRIVILEGES)
+        self.asker, self.fields = asker, event.request
+        self.node, self.managers, self.fencing, self.out = tools.node, tools.node.managers, tools.driver.fencing, tools.out
+        self._tools = tools
+        self._caller = Caller(event.user, event.groups)
+        if event.uid == 0 and self.fields.get("user") and self.flag("as_user"):
+            self._caller = Caller(self.text("user"))  # root may try what somebody else may do
+        self._is_restricted = is_restricted(tools.replica.cib.root, self._caller)
+        self.cib = visible(tools.replica.cib, self._caller)
 
-    @property
-    def cib(self) -> Cib:
-        """This node's document."""
-        return self._replica.cib
+    def text(self, name: str) -> str:
+        value = self.fields.get(name) or ""
+        if not isinstance(value, str):
+            raise usage(name, "a text is needed")
+        return value
 
-    @property
-    def now(self) -> Now:
-        """The time of the request."""
-        return self._out.now
+    def flag(self, name: str) -> bool:
+        return self.fields.get(name) is True
 
-    def answer(self, asker: Asker, **fields: Any) -> None:
-        """Answer at once."""
-        self._out.answer([(asker.connection, success(asker, **fields))])
+    def need_root(self, what: str) -> None:
+        if self._is_restricted:
+            why = f"with enable-acl only root and hacluster may {what}"
+            raise Refused(error("cib.denied", "Permission denied", why, "ask an administrator"), exit_code=EXIT_PRIVILEGES)
 
-    def propose_for(
+    def need_view(self) -> None:
+        if self.managers.view is None or not self._tools.replica.is_synced:
+            what = "this node is not in the cluster at the moment"
+            why = "its engine does not run, or it is still agreeing with the others"
+            remedy = "crm status shows when it is; corosync-cfgtool -s shows who is reachable"
+            kind = Refused if self.managers.view is None else _StillAgreeing
+            raise kind(error("controller.no-view", what, why, remedy), exit_code=EXIT_DISCONNECTED)
+
+    def answer(self, **fields: Any) -> None:
+        self.out.answer([self.asker.success(**fields)])
+
+    def change(
         self,
-        asker: Asker,
         operations: tuple[Operation, ...],
-        forgotten: tuple[tuple[NodeKey, str], ...],
-        author: Author,
-        answer: dict[str, Any],
+        user: str,
+        client: str,
+        answer: Json,
         *,
+        forgotten: Histories = (),
         base: str = "",
     ) -> None:
-        """A tool's change of the CIB; answered when it is stable and on enough disks. Raises Refused when there is no view."""
-        self._need_view()
-        if self.congestion is not None:
-            if self.congestion.why:
-                raise Refused(not_taken(self.congestion), exit_code=EXIT_DISCONNECTED)
+        """Answer with `answer` and the new version when the change is stable and on enough disks. `forgotten` are the histories
+        that it deletes, and `base` is as in ManagerMessage."""
+        if self._is_restricted:
+            before, user = self._tools.replica.cib, self._caller.user
+            after = before.copy()
+            apply(after, Change(operations, Origin(user, client, "", self.out.now.wall_s)))
+            check_change_of(before, after, self._caller)
+            base = base or str(before.version).rpartition(".")[0]
+        self.need_view()
+        if (congestion := self._tools.congestion) is not None:
+            if congestion.why:
+                raise Refused(not_taken(congestion), exit_code=EXIT_DISCONNECTED)
             raise Refused(error("api.congested", "too much is on its way already", "", "try again in a moment"))
 
-        origin = Origin(author.user, author.client, self._identity.name, self.now.wall_s, self.managers.level)
         own = tuple((node, resource) for node, resource in forgotten if not isinstance(node, str))
-        number = self._out.send(Change(operations, origin), order=Forget(own) if own else None, base=base)
+        number = self.out.send(Change(operations, self.out.origin(user, client)), order=Forget(own) if own else None, base=base)
         for remote, resource in forgotten:
             if isinstance(remote, str):
-                self._out.propose(order=RemoteOrder(remote, Forget(((NodeId(0), resource),))))
-        self._answers.expect_change(number, asker, answer)
+                self.out.propose(order=RemoteOrder(remote, Forget(((NodeId(0), resource),))))
+        self.out.answers.expect_change(number, self.asker, answer)
 
-    def plan_for(self, asker: Asker, xml: bytes | None, render: Callable[[Plan], dict[str, Any]]) -> None:
-        """A plan for a tool: of the live document, or of `xml`."""
-        number = self._answers.expect_plan(asker, render)
-        if xml is not None:
-            self._out.add(AskPlan(number, self.now.wall_s, xml, connects=self.managers.connects))
+    def plan(self, render: Callable[[Any], Json], xml: bytes | None = None, *, only_situation: bool = False) -> None:
+        """Answer with what `render` makes of the Plan for `xml` or the live document, or of only its situation, which is JSON."""
+        if xml is None and self._is_restricted:
+            xml = self.cib.compact()
+        number = self.out.answers.expect_plan(self.asker, render)
+        if xml is None:
+            self._tools.driver.scheduler.ask(number, keep=False, only_situation=only_situation)
         else:
-            self._scheduler.ask(number, keep=False)
+            self.out.add(
+                AskPlan(number, self.out.now.wall_s, xml, only_situation=only_situation, connects=self.managers.connects)
+            )
 
-    def situation_for(self, asker: Asker, xml: bytes | None, render: Callable[[bytes], dict[str, Any]]) -> None:
-        """The situation for a tool: of the live document, or of `xml`."""
-        number = self._answers.expect_plan(asker, render)
-        if xml is not None:
-            self._out.add(AskPlan(number, self.now.wall_s, xml, only_situation=True, connects=self.managers.connects))
-        else:
-            self._scheduler.ask(number, keep=False, only_situation=True)
-
-    def wait_for(self, asker: Asker, timeout_s: float) -> None:
-        """Answer when nothing is under way any more, or when the time is up."""
-        self._need_view()
-        token = self._answers.expect_settled(self.now.us, asker, timeout_s)
-        self._out.propose(event=AwaitSettled(token))
-        self.arm()
-
-    def follow(self, asker: Asker) -> None:
-        """Send every event from now on."""
-        self._out.answer(self._answers.follow(asker))
-
-    def fence(self, asker: Asker, request: FencingRequested) -> None:
-        """Have a node fenced, or taken as down; answered when it is over."""
-        self._need_view()
-        self.fencing.ask(asker, request)
-
-    def forget_fencing(self, target: str) -> None:
-        """Clean up the history of a target, or of all."""
-        self._need_view()
-        self.fencing.forget(target)
-
-    def shut_down(self) -> None:
-        """Orderly leave, as after a signal."""
-        self.wants_shutdown = True
-
-    def _need_view(self) -> None:
-        if self.managers.view is not None and self._replica.is_synced:
-            return
-        kind = Refused if self.managers.view is None else _StillAgreeing
-        raise kind(
-            error(
-                "controller.no-view",
-                "this node is not in the cluster at the moment",
-                "its engine does not run, or it is still agreeing with the others",
-                "crm status shows when it is; corosync-cfgtool -s shows who is reachable",
-            ),
-            exit_code=EXIT_DISCONNECTED,
+    def status(self, situation: bytes) -> Json:
+        """The reply to `status`, in the order of STATUS_FIELDS."""
+        managers, root = self.managers, self.cib.root
+        quorum = managers.quorum
+        state = "active" if managers.coordinator is not None else ("joining" if managers.view is not None else "disconnected")
+        return (
+            dict.fromkeys(STATUS_FIELDS)
+            | merge_conflicts.stored_status(root, self.out.now.wall_s)
+            | {
+                "stack": "corosync",
+                "dc": managers.name(managers.coordinator) if managers.coordinator is not None else "",
+                "dc_id": str(managers.coordinator or ""),
+                "dc_version": cib_queries.option(root, "dc-version", status_records.DC_VERSION),
+                "quorate": quorum is not None and quorum.quorate,
+                "quorum_reason": quorum.reason if quorum is not None else "this node is in no view",
+                "clocks_ahead_s": {managers.name(node): managers.clocks.ahead_s(self.out.now, node) for node in managers.present},
+                "local_node": managers.name(managers.local),
+                "local_state": state,
+                "situation": msgspec.Raw(situation),
+                "fencing": [asdict(record) for record in self.fencing.history.records()],
+                "without_journal": {managers.name(node): reason for node, reason in managers.without_journal.items()},
+            }
         )
 
 
-# ---- early requests --------------------------------------------------------------------------------------------------
+Verbs = Mapping[str, Callable[[ApiRequest], None]]
+Histories = tuple[tuple[NodeKey, str], ...]
 
 
-PATIENCE_US = 10 * US_PER_S
-"""Tools wait longer than that for an answer."""
-
-REQUESTS_MAX = 64
-
-
-@dataclass(frozen=True, slots=True)
-class _Early:
-    until_us: int
-    request: Asked
-
-
-class EarlyRequests:
-    """Invariant: at most REQUESTS_MAX, in the order in which they came, which is that of their ends."""
-
-    def __init__(self) -> None:
-        self._waiting: list[_Early] = []
-
-    def keep(self, now_us: int, request: Asked) -> bool:
-        """Let a request wait, if there is room."""
-        if len(self._waiting) >= REQUESTS_MAX:
-            return False
-        self._waiting.append(_Early(now_us + PATIENCE_US, request))
-        return True
-
-    def hung_up(self, connection: int) -> None:
-        """The client has disconnected: what it has asked for is not done any more."""
-        self._waiting = [early for early in self._waiting if early.request.connection != connection]
-
-    def take(self, now_us: int, *, is_agreed: bool) -> list[Asked]:
-        """Those whose waiting is over: all of them once the members agree, else those who have waited long enough."""
-        over = [early for early in self._waiting if is_agreed or early.until_us <= now_us]
-        self._waiting = self._waiting[len(over) :]
-        return [early.request for early in over]
-
-    @property
-    def next_us(self) -> int | None:
-        """When the first of them has waited long enough."""
-        return self._waiting[0].until_us if self._waiting else None
-
-    def check(self) -> None:
-        """The invariant."""
-        ends = [early.until_us for early in self._waiting]
-        assert len(ends) <= REQUESTS_MAX
-        assert ends == sorted(ends)
+def usage(name: str, why: str) -> Refused:
+    return Refused(error("api.usage", f"{name}: {why}"), exit_code=EXIT_USAGE)

@@ -1,35 +1,10 @@
-"""Drives the coordinator and the scheduler.
-
-Drives the coordinator: hands it what has happened, and carries out what it decides.
+"""Which node coordinates, and the loop that feeds the coordinator and carries out what it decides.
 
     plan made, operation ended, fencing over, cloud ready -> Coordinator -> plans asked for, orders to nodes, changes of the CIB
 
-Nothing else changes the coordinator. Fencing (fencing_actions.py) and starts that wait (held_starts.py)
-answer with Feedback, which goes in here.
-
-Owns: that loop, and who waits until nothing is under way. Does not own: who coordinates (node_role.py), what is decided.
-Invariant (`check`): there is a current plan only while this node coordinates.
-
-What is sent to the scheduler's process: the document once, then each change, requests for plans, and likely changes.
-
-Owns: which version the scheduler knows, when it needs the whole document. Does not own: plans, when one is wanted
-(coordinator.py).
-Invariant: what is sent after a `Document` leads, change by change, to the version of the replica's document; when that cannot be
-said any more nothing is sent until the next question, which begins with a `Document`.
-
-What the status dates in the future: a clock was set back since, or that of a host is ahead.
-
-A failure would be forgotten hours too late, and its service may be kept off every host for so long (failure-timeout). A host that
-came back would get no service for so long. The coordinator dates both anew, by its own clock: their time begins now.
-
-Owns: what that is, and the new date. Does not own: when a failure is forgotten (scheduler/unpack/fail_counts.py).
-
-When services may move back to this node after it was cut off, or stood still, and the others went on without it.
-
-What broke T after a return is trusted again when it has been whole for 2 T: so a wire that breaks for ever, however often, costs
-a service one move away from it. Membership does not wait for this (engine/peer_state.py).
-
-Owns: the time. Does not own: what the scheduler makes of it (scheduler/placement/choose_node.py).
+There is no election: the present member with the lowest id coordinates, once no other member is waited for.
+Nothing but this loop changes the Coordinator. Fencing (fencing_actions.py) and held starts (held_starts.py) answer it with
+Feedback.
 """
 
 from __future__ import annotations
@@ -40,11 +15,11 @@ from dataclasses import replace
 from lxml.etree import _Element as Element
 
 from standfast.base.effects import SetTimer
-from standfast.base.ids import US_PER_S, NodeId
-from standfast.base.node_attributes import CALM_FROM, calm_text
-from standfast.base.report import Refused, Report, Tell, error, warning
+from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
+from standfast.base.releases import LOWEST
+from standfast.base.report import Refused, Tell, error, warning
 from standfast.cib.apply_change import Outcome
-from standfast.cib.change_format import Change, Operation, OpKind, Origin, encode_change
+from standfast.cib.change_format import Change, Origin, encode_change
 from standfast.cib.cib_document import Version
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import action_requests, cib_queries, coordinator, manager_messages, status_records
@@ -54,56 +29,96 @@ from standfast.controller.held_starts import CloudWait, StopWait
 from standfast.controller.independent_part import FENCE
 from standfast.controller.node_effects import AskPlan, Document, Follow, PlanMade, PreparePlans
 from standfast.controller.outgoing_messages import OutgoingMessages
-from standfast.controller.pending_answers import PendingAnswers
-from standfast.controller.present_managers import PresentManagers
+from standfast.controller.present_managers import Identity, PresentManagers, Release
 from standfast.engine.engine_contract import LostNodes, Quorum
-from standfast.openstack.openstack_effects import ClosedPorts, Owned, Taken
 from standfast.scheduler.decision import ActionKind, Plan
 
 SHOWN_MAX = 5
 """How many actions one line of the log names."""
 
 
-class TransitionDriver:
-    """See the module."""
+GRACE_US = 1_500 * US_PER_MS
+"""How long members of a new view are waited for that have not sent ManagerPresent; then the lowest goes on without them."""
 
-    def __init__(
-        self,
-        boot: str,
-        managers: PresentManagers,
-        replica: ReplicatedCib,
-        answers: PendingAnswers,
-        out: OutgoingMessages,
-        scheduler: SchedulerRequests,
-    ) -> None:
-        """`boot` is new at each start of the manager."""
+
+class TransitionDriver:
+    """Invariant (`check`): there is a current plan only while this node coordinates."""
+
+    def __init__(self, identity: Identity, managers: PresentManagers, replica: ReplicatedCib, out: OutgoingMessages) -> None:
+        self._cluster_name = identity.cluster_name
         self._managers = managers
         self._replica = replica
-        self._answers = answers
         self._out = out
-        self._scheduler = scheduler
-        self._coordinator = Coordinator(boot)
-        self.fencing = FencingActions(boot, managers, replica, answers, out, self._coordinator.owns)
-        self._cloud_wait = CloudWait(self._coordinator, out)
+        self._coordinator = Coordinator(identity.boot)
+        self.scheduler = SchedulerRequests(identity.name, identity.cluster_name, managers, replica, out)
+        self.fencing = FencingActions(identity.boot, managers, replica, out, self._coordinator.owns)
+        self.cloud_wait = CloudWait(self._coordinator, out)
         self._stop_wait = StopWait(self._coordinator, managers, out)
         self._settled_waiters: list[tuple[NodeId, int]] = []
         self._left_out: tuple[str, ...] = ()
 
     # ---- who coordinates -----------------------------------------------------------------------------------------
 
-    def became_coordinator(self, *, is_new: bool) -> None:
-        """This node coordinates from now on, or (not `is_new`) still does, and who takes part has changed."""
-        self._take(self.fencing.became_coordinator())
-        if is_new:
-            self._perform(self._coordinator.became_coordinator(self._out.now.us))
-        else:
-            self.changed("who takes part has changed")
+    def manager_present(self, sender: NodeId, present: manager_messages.ManagerPresent) -> None:
+        """A manager takes part from here on. On Corosync or etcd, no engine has refused one that is too old."""
+        if present.level < LOWEST:
+            what = f"the manager on {present.name} takes no part: it runs release 0.1.0"
+            remedy = "stop the cluster there, install the release of the other nodes, and start it again"
+            self._out.log(error("controller.old-release", what, "0.1.0 works beside 0.2.0 and 0.3.0 only", remedy))
+            return
+        release = Release(present.level, present.release)
+        self._managers.arrived(sender, present.name, release, present.at_a_time, present.start, present.came_with)
+        if sender == self._managers.coordinator:
+            self._managers.coordinator = None  # it was restarted, and does not know that it coordinated
+        self.presence_changed()
 
-    def lost_coordination(self) -> None:
-        """Another node coordinates."""
-        self.fencing.lost_coordination()
-        self._out.drop_orders()
-        self._perform(self._coordinator.lost_coordination())
+    def presence_changed(self) -> None:
+        if self._managers.is_coordinator:
+            self.claim()
+        else:
+            self._claim_if_due()
+
+    def _claim_if_due(self) -> None:
+        """Coordinate if it is this node's turn. Otherwise look again when the others have had their time to come."""
+        if self._managers.view is None or self._managers.coordinator is not None:
+            return
+        self.claim()
+        # Once the grace is over it is the lowest present member's turn. The others hear of that, and need no timer.
+        if self._awaits_members:
+            self._out.add(SetTimer(self._managers.since_us + GRACE_US, "node"))
+
+    @property
+    def _awaits_members(self) -> bool:
+        """Whether a member is missing whose manager may be up, and still has time to come."""
+        is_missing = not set(self._managers.missing) <= set(self._replica.absent)
+        return is_missing and self._out.now.us < self._managers.since_us + GRACE_US
+
+    def claim(self) -> None:
+        """If this node coordinates, or is next to, announce it and record who is absent."""
+        managers = self._managers
+        is_next = managers.coordinator is None and managers.present[:1] == (managers.local,) and not self._awaits_members
+        if managers.is_coordinator or is_next:
+            records = status_records.membership(self._replica.cib.root, managers, self._cluster_name)
+            self._out.propose(records, event=manager_messages.NewCoordinator(managers.present), expected=True)
+
+    def coordinator_changed(self, sender: NodeId) -> None:
+        """A node has announced that it coordinates, or still does."""
+        before = self._managers.coordinator
+        self._managers.coordinates(sender)
+        if self._managers.is_coordinator:
+            self._take(self.fencing.became_coordinator())
+            if before != sender:
+                self._perform(self._coordinator.became_coordinator(self._out.now.us))
+            else:
+                self.changed("who takes part has changed")
+        else:  # another node may have taken over: its grace was over before this one reported
+            self.fencing.lost_coordination()
+            self._out.drop_orders()
+            self._perform(self._coordinator.lost_coordination())
+        if before != self._managers.coordinator:
+            self.fencing.ask_again()
+            for token in self._out.answers.open_questions:
+                self._out.propose(event=manager_messages.AwaitSettled(token))
 
     def abandon(self) -> None:
         """The members agree again, or there is no view: the current plan is void."""
@@ -113,16 +128,37 @@ class TransitionDriver:
     # ---- what has happened ---------------------------------------------------------------------------------------
 
     def changed(self, reason: str, *, is_status: bool = False) -> None:
-        """The CIB (`is_status`: only its status) or the cluster is not what the current plan assumes."""
         self._perform(self._coordinator.changed(self._out.now.us, reason, is_status=is_status))
+
+    def repairs_members(self, outcome: Outcome) -> bool:
+        """Whether the configuration or the status was replaced by one without the members: they are written down again before
+        anything is decided, for a plan without nodes stops and starts nothing."""
+        if not self._managers.is_coordinator:
+            return False
+        root = self._replica.cib.root
+        if outcome.changed_status and (unseen := status_records.states(root, self._managers)):
+            what, why = "the new status lacks members of the cluster: they are written down again", f"version {outcome.after}"
+            self._out.log(warning("controller.states-repaired", what, why))
+            self._out.propose(unseen)
+            return True
+        if not outcome.changed_configuration:
+            return False
+        lacking = status_records.listed_members(root, self._managers)
+        if not lacking:
+            return False
+        what = "the new configuration lacks members of the cluster, or has them under other ids: they are written down again"
+        remedy = "to remove a node that is gone for good: crm node delete NODE"
+        self._out.log(warning("controller.members-repaired", what, f"the change that led to version {outcome.after}", remedy))
+        self._out.propose((*lacking, *status_records.cluster_options(root, self._cluster_name)))
+        return True
 
     def plan_made(self, event: PlanMade) -> None:
         """The scheduler's answer: to the coordinator, or (a negative number) to a tool."""
-        made = self._scheduler.answered(event)
+        made = self.scheduler.answered(event)
         if made is None:
             return
         if made.number < 0:
-            answers = self._answers.planned(made.number, made.situation or made.plan, made.fault)
+            answers = self._out.answers.planned(made.number, made.situation or made.plan, made.fault)
             self._out.answer(answers, at_once=made.only_situation)  # a status is wanted most when the disk is slow
             return
 
@@ -136,7 +172,7 @@ class TransitionDriver:
             due = (*status_records.remote_maintenance(made.plan), *status_records.list_repaired(self._replica.cib.root))
             if due:
                 self._out.propose(due, expected=True)
-            if ahead := dated_anew(self._replica.cib.root, now.wall_s):
+            if ahead := status_records.dated_anew(self._replica.cib.root, now.wall_s):
                 self._out.propose(ahead)
 
         limit = cib_queries.action_limits(self._replica.cib.root)[0]
@@ -155,7 +191,7 @@ class TransitionDriver:
 
     def operation_ended(self, note: manager_messages.OperationEnded, remote: str = "") -> None:
         """A node reports the end of an operation there, or on the `remote` node to which it has the connection."""
-        if self._managers.coordinator != self._managers.local:
+        if not self._managers.is_coordinator:
             return
         if status_records.is_counted(note):
             name, root, now_s = remote or self._managers.name(note.node), self._replica.cib.root, self._out.now.wall_s
@@ -170,7 +206,6 @@ class TransitionDriver:
         self._perform(self._coordinator.done(self._out.now.us, action_id))
 
     def fencing_said(self, sender: NodeId, event: manager_messages.FencingEvent) -> None:
-        """Something about fencing, in total order."""
         self._take(self.fencing.hear(sender, event))
 
     def nodes_lost(self, event: LostNodes) -> None:
@@ -178,28 +213,22 @@ class TransitionDriver:
         self._stop_wait.cut_off_is(is_cut_off=bool(event.cut_off))
         self._take(self.fencing.nodes_lost(event))
 
-    def cloud_said(self, event: ClosedPorts | Owned | Taken) -> None:
-        """OpenStack was asked. What may go on now is found by `release_starts`."""
-        self._cloud_wait.said(event)
-
     def release_starts(self) -> None:
         """Let the starts go on that have waited long enough. Called after whatever happened."""
-        while feedback := (*self._cloud_wait.look(self._replica.cib.root), *self._stop_wait.look()):
+        while feedback := (*self.cloud_wait.look(self._replica.cib.root), *self._stop_wait.look()):
             self._take(feedback)
 
     def timer_fired(self, timer: str) -> None:
-        """coordinator | fence-requests | prepare-plans."""
-        if timer == "coordinator":
-            self._perform(self._coordinator.elapsed(self._out.now.us))
-        elif timer == "fence-requests":
-            self._take(self.fencing.elapsed())
-        else:
-            self._scheduler.prepare_plans(is_settled=self._coordinator.is_settled)
-
-    @property
-    def waiting_for_cloud(self) -> tuple[tuple[str, str], ...]:
-        """(address, node) of the starts that OpenStack is to make possible."""
-        return self._cloud_wait.starting
+        """Other timers only cause a step, after which `release_starts` and ToolRequests.resume look at the time."""
+        match timer:
+            case "coordinator":
+                self._perform(self._coordinator.elapsed(self._out.now.us))
+            case "fence-requests":
+                self._take(self.fencing.elapsed())
+            case "prepare-plans" if self._coordinator.is_settled:
+                self.scheduler.prepare_plans()
+            case "node":
+                self._claim_if_due()
 
     # ---- until nothing is under way ------------------------------------------------------------------------------
 
@@ -214,7 +243,7 @@ class TransitionDriver:
         self._stop_wait.installed(stopping_until_us)
 
     def _tell_settled(self) -> None:
-        if self._managers.coordinator == self._managers.local and self._coordinator.is_settled:
+        if self._managers.is_coordinator and self._coordinator.is_settled:
             for asker, token in self._settled_waiters:
                 self._out.propose(event=manager_messages.Settled(asker, token))
             self._settled_waiters.clear()
@@ -229,10 +258,10 @@ class TransitionDriver:
         for effect in effects:
             match effect:
                 case coordinator.RequestPlan(number):
-                    self._scheduler.ask(number, keep=True)
+                    self.scheduler.ask(number, keep=True)
                 case coordinator.Start(action):
                     root = self._replica.cib.root
-                    if self._cloud_wait.holds(root, effect) or self._stop_wait.holds(root, effect):
+                    if self.cloud_wait.holds(root, effect) or self._stop_wait.holds(root, effect):
                         self._coordinator.held(action.id)
                     else:
                         self._carry_out(effect)
@@ -269,16 +298,12 @@ class TransitionDriver:
         self._out.propose(prepared.operations, order=prepared.order, expected=not opens_nodes, action=done)
 
     def check(self) -> None:
-        """Assert the invariants, the parts' included."""
         self._coordinator.check()
         self.fencing.check()
-        self._cloud_wait.check()
+        self.cloud_wait.check()
         self._stop_wait.check()
         is_idle = self._coordinator.state is CoordinatorState.IDLE
-        assert is_idle or self._managers.coordinator == self._managers.local, "a plan, and another node coordinates"
-
-
-# ---- scheduler requests ----------------------------------------------------------------------------------------------
+        assert is_idle or self._managers.is_coordinator, "a plan, and another node coordinates"
 
 
 REST_US = US_PER_S
@@ -289,12 +314,15 @@ FORESEEN_MAX = 32
 
 
 class SchedulerRequests:
-    """See the module."""
+    """What the scheduler's process is sent: the document once, then each change, requests for plans, and likely changes.
+
+    Invariant: what follows a `Document` leads, change by change, to the version of the replica's document. When that is no longer
+    certain, nothing is sent until the next question, which begins with a `Document`.
+    """
 
     def __init__(
         self, name: str, cluster_name: str, managers: PresentManagers, replica: ReplicatedCib, out: OutgoingMessages
     ) -> None:
-        """`name` is this node's."""
         self._name = name
         self._cluster_name = cluster_name
         self._managers = managers
@@ -319,7 +347,10 @@ class SchedulerRequests:
         self._known = None
         if self._is_repeated:
             self._is_repeated = False
-            return PlanMade(answer.number, None, _no_document())
+            what, why = "the scheduler cannot follow the configuration", "it was sent the whole document, and could not read it"
+            return PlanMade(
+                answer.number, None, error("scheduler.no-document", what, why, "report it with the output of cibadmin -Q")
+            )
         self._is_repeated = True
         self.ask(answer.number, keep=answer.number >= 0, only_situation=answer.only_situation)
         return None
@@ -344,10 +375,10 @@ class SchedulerRequests:
             if before != version:
                 self._out.add(Follow(before, version, b""))
 
-    def prepare_plans(self, *, is_settled: bool) -> None:
+    def prepare_plans(self) -> None:
         """Nothing has changed for a while: have the plan for the loss of each member prepared that this node would coordinate
         after it."""
-        if not (is_settled and self._replica.is_synced) or self._managers.missing:
+        if not self._replica.is_synced or self._managers.missing:
             return
         origin = Origin("hacluster", "crmd", self._name, self._out.now.wall_s)
         changes = losses(self._replica.cib.root, self._managers, self._cluster_name, origin)
@@ -395,79 +426,3 @@ def _quorum_without(quorum: Quorum, members: int) -> tuple[Quorum, ...]:
     if 2 * votes == quorum.expected_votes:
         return replace(quorum, quorate=True), replace(quorum, quorate=False)
     return (replace(quorum, quorate=2 * votes > quorum.expected_votes),)
-
-
-def _no_document() -> Report:
-    """The scheduler lost the document twice in a row."""
-    return error(
-        "scheduler.no-document",
-        "the scheduler cannot follow the configuration",
-        "it was sent the whole document, and could not read it",
-        "report it with the output of cibadmin -Q",
-    )
-
-
-# ---- future dates ----------------------------------------------------------------------------------------------------
-
-
-LAST_FAILURE = "last-failure-"
-AHEAD_S = 60
-"""Clocks that differ by less are told of by nobody (docs/operations.md)."""
-
-
-def dated_anew(root: Element, now_s: int) -> tuple[Operation, ...]:
-    """What is due."""
-    return tuple(
-        operation
-        for state in root.iterfind("status/node_state")
-        for key, value in cib_queries.transient_attributes(root, state.get("id", "")).items()
-        for operation in _of_attribute(state, key, value, now_s)
-    )
-
-
-def _of_attribute(state: Element, key: str, value: str, now_s: int) -> tuple[Operation, ...]:
-    node, name = state.get("id", ""), state.get("uname", "")
-    if key == CALM_FROM:
-        second, _, epoch = value.partition("/")
-        is_due = epoch.isdecimal() and _is_ahead(second, now_s + CALM_S_MAX)
-        return (status_records.attribute(node, name, key, calm_text(now_s + CALM_S, int(epoch))),) if is_due else ()
-    if not key.startswith(LAST_FAILURE):
-        return ()
-    resource = key.removeprefix(LAST_FAILURE).rpartition("#")[0]
-    path = f"lrm/lrm_resources/lrm_resource[@id='{resource}']/lrm_rsc_op[@id='{resource}_last_failure_0']"
-    entry = state.find(path)
-    out = [status_records.attribute(node, name, key, str(now_s))] if _is_ahead(value, now_s) else []
-    if entry is not None and _is_ahead(entry.get("last-rc-change", ""), now_s):
-        out.append(_entry(node, name, resource, now_s))
-    return tuple(out)
-
-
-def _entry(node: str, name: str, resource: str, now_s: int) -> Operation:
-    last = status_records.element_text("lrm_rsc_op", id=f"{resource}_last_failure_0", last_rc_change=now_s)
-    known = status_records.element_text("lrm_resource", last, id=resource)
-    lrm = status_records.element_text("lrm", status_records.element_text("lrm_resources", known), id=node)
-    return Operation(OpKind.MODIFY, "status", xml=status_records.element_text("node_state", lrm, id=node, uname=name))
-
-
-def _is_ahead(text: str, now_s: int) -> bool:
-    return text.isdecimal() and int(text) > now_s + AHEAD_S
-
-
-# ---- calm after return -----------------------------------------------------------------------------------------------
-
-
-CALM_S, CALM_S_MAX = 60, 1800
-"""At least and at most so long."""
-
-
-class CalmAfterReturn:
-    """Of one node. A manager that starts has no past."""
-
-    def __init__(self) -> None:
-        self._returned_us: int | None = None
-
-    def returned(self, now_us: int) -> int:
-        """It is back; for how many seconds it has to be calm now."""
-        before_us, self._returned_us = self._returned_us, now_us
-        whole_s = 0 if before_us is None else (now_us - before_us) // US_PER_S
-        return CALM_S if whole_s >= CALM_S_MAX else min(max(CALM_S, 2 * whole_s), CALM_S_MAX)

@@ -7,7 +7,7 @@ from node_rig import Rig, options
 
 from standfast.base.node_attributes import CALM_FROM, calm_from, calm_text
 from standfast.controller import cib_queries, status_records
-from standfast.controller.transition_driver import CALM_S
+from standfast.controller.status_records import CALM_S
 
 FORGETFUL = (
     '<primitive id="dummy" class="ocf" provider="heartbeat" type="Dummy"><meta_attributes id="d-m">'

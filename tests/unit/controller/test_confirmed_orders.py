@@ -13,7 +13,6 @@ from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller.node_effects import ToEngine
 from standfast.controller.node_orders import ConfirmedOrders
 from standfast.controller.outgoing_messages import OutgoingMessages
-from standfast.controller.pending_answers import JournalConfirmations, PendingAnswers
 from standfast.controller.present_managers import PresentManagers
 from standfast.engine.engine_contract import Quorum, View, ViewId
 
@@ -27,7 +26,7 @@ class Node:
     def __init__(self, sequencer: int = 1) -> None:
         self.managers = managers = PresentManagers(NodeId(2), names={NodeId(2): "n2"})
         machine = ReplicatedCib(NodeId(2), 7, None)
-        self.out = OutgoingMessages("n2", managers, PendingAnswers(), JournalConfirmations(managers, machine))
+        self.out = OutgoingMessages("n2", managers, machine)
         view = View(ViewId(5, NodeId(sequencer)), (NodeId(1), NodeId(2), NodeId(3)))
         managers.install(0, view, Quorum(quorate=True, votes=3, votes_needed=2, expected_votes=3, reason=""))
         self.orders = ConfirmedOrders(managers, self.out)

@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-from standfast.base.ids import US_PER_S
 from standfast.base.node_attributes import CALM_FROM, calm_from, calm_text
-from standfast.controller.transition_driver import CALM_S, CALM_S_MAX, CalmAfterReturn
+from standfast.controller.local_node import calm_s
+from standfast.controller.status_records import CALM_S, CALM_S_MAX
 
 
 def test_what_broke_after_a_time_has_to_be_whole_for_twice_as_long() -> None:
-    calm, now_s, waits_s = CalmAfterReturn(), 0, []
-    for whole_s in (0, 5, 45, 300, 1_000, 7_200, 10):
-        now_s += whole_s
-        waits_s.append(calm.returned(now_s * US_PER_S))
+    waits_s = [calm_s(whole_s) for whole_s in (0, 5, 45, 300, 1_000, 7_200, 10)]
     assert waits_s == [CALM_S, CALM_S, 90, 600, CALM_S_MAX, CALM_S, CALM_S]
 
 

@@ -6,10 +6,9 @@ from standfast.base.ids import NodeId
 from standfast.cib.apply_change import apply
 from standfast.cib.change_format import Change, Operation, OpKind, Origin
 from standfast.cib.cib_document import Cib
-from standfast.controller.controller import OpenstackUpdates
-from standfast.controller.present_managers import PresentManagers
+from standfast.controller.held_starts import OpenstackUpdates
+from standfast.controller.present_managers import Identity, PresentManagers
 from standfast.controller.status_records import properties
-from standfast.controller.tool_requests import Identity
 
 ORIGIN = Origin("root", "test", "n1", 0)
 STATE = Operation(OpKind.MODIFY, "status", xml='<node_state id="1" uname="n1"/>', allow_create=True)

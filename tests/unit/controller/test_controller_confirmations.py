@@ -14,7 +14,6 @@ from standfast.cib.journal import recover
 from standfast.controller import manager_messages
 from standfast.controller import node_effects as fx
 from standfast.controller.pending_answers import CONFIRM_US, Asker, PendingAnswers
-from standfast.history.entry_exchange import MANAGER_MESSAGE
 
 IN_NO_JOURNAL = "the change is in force, but no node could write it down: it is lost when they restart"
 ONE_SIDE = "the change is made on this side alone, which has no quorum"
@@ -177,26 +176,6 @@ def test_a_change_that_waits_while_the_view_changes_is_written_anew_and_then_con
         journal = recover(rig.host(name).disk)
         assert journal is not None
         assert journal.lineage == rig.seq, "nothing that others agreed on in between can win against it"
-
-
-def test_an_older_version_does_not_say_and_is_taken_as_before(monkeypatch: pytest.MonkeyPatch) -> None:
-    rig = cluster(2)
-    deliver = rig.deliver
-
-    def without_a_word(sender: NodeId, view_seq: int, payload: bytes) -> None:
-        if sender == 2 and payload[:1] == MANAGER_MESSAGE:
-            payload = MANAGER_MESSAGE + manager_messages.encode(
-                msgspec.structs.replace(manager_messages.decode(payload[1:]), holds=None)
-            )
-        deliver(sender, view_seq, payload)
-
-    monkeypatch.setattr(rig, "deliver", without_a_word)
-    rig.install(1, 2)
-    rig.run(2)
-    rig.host("n2").is_slow = True
-    asked = change(rig, "n1", "old")
-    rig.run(0.1)
-    assert (answer(rig, "n1", asked)["ok"], warned(answer(rig, "n1", asked))) == (True, [])
 
 
 def test_an_envelope_without_the_new_fields_is_read_and_one_with_them_by_older_versions() -> None:

@@ -7,8 +7,9 @@ from typing import Any
 import pytest
 from node_rig import DUMMY, Rig, served
 
-from standfast.controller.node_effects import Asked, HungUp
-from standfast.controller.tool_requests import PATIENCE_US, REQUESTS_MAX, EarlyRequests
+from standfast.base.ids import US_PER_S
+from standfast.controller.node_effects import HungUp
+from standfast.controller.tool_requests import PATIENCE_US, REQUESTS_MAX
 
 CREATE = [{"kind": "create", "scope": "resources", "xml": DUMMY}]
 
@@ -45,12 +46,14 @@ def test_who_has_gone_wants_nothing_any_more() -> None:
     assert "dummy" not in rig.where()
 
 
-def test_nobody_waits_for_ever_and_not_too_many_wait() -> None:
-    early = EarlyRequests()
-    requests = [Asked(number, 0, 0, {}) for number in range(REQUESTS_MAX + 1)]
-    assert [early.keep(number, request) for number, request in enumerate(requests)] == [True] * REQUESTS_MAX + [False]
-    early.check()
-    assert early.take(PATIENCE_US + 1, is_agreed=False) == requests[:2]
-    assert early.next_us == PATIENCE_US + 2
-    assert early.take(5, is_agreed=True) == requests[2:-1]
-    assert early.next_us is None
+def test_nobody_waits_for_ever_and_not_too_many_wait(monkeypatch: pytest.MonkeyPatch) -> None:
+    rig = joining()
+    monkeypatch.setattr(rig, "deliver", lambda *_: None)  # so the members never agree
+    numbers = []
+    for _ in range(REQUESTS_MAX + 1):
+        rig.ask("n1", "cib.apply", wait=False, operations=CREATE)
+        numbers.append(rig.requests)
+    rig.run(PATIENCE_US / US_PER_S - 1)
+    assert [len(answers(rig, number)) for number in numbers] == [0] * REQUESTS_MAX + [1]
+    rig.run(2)
+    assert {answers(rig, number)[0]["reports"][0]["code"] for number in numbers} == {"controller.no-view"}

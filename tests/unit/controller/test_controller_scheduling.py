@@ -18,7 +18,6 @@ from standfast.cib.cib_document import Cib, Version
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import node_effects as fx
 from standfast.controller.outgoing_messages import OutgoingMessages
-from standfast.controller.pending_answers import JournalConfirmations, PendingAnswers
 from standfast.controller.present_managers import PresentManagers, Release
 from standfast.controller.transition_driver import SchedulerRequests, losses
 from standfast.engine.engine_contract import Quorum, View, ViewId
@@ -118,9 +117,7 @@ class LogReport:
     def __init__(self) -> None:
         self.machine = Machine(Cib.parse(etree.tostring(settled(3, 9))))
         where = managers(1, (1, 2, 3), expected=3)
-        self.say = OutgoingMessages(
-            "node1", where, PendingAnswers(), JournalConfirmations(where, ReplicatedCib(where.local, 1, None))
-        )
+        self.say = OutgoingMessages("node1", where, ReplicatedCib(where.local, 1, None))
         self.scheduling = SchedulerRequests("node1", "test", where, self.machine, self.say)  # type: ignore[arg-type]
         self.number = 0
 

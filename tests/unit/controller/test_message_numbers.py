@@ -7,12 +7,11 @@ from test_controller_scheduling import managers
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller.node_effects import Now
 from standfast.controller.outgoing_messages import OutgoingMessages
-from standfast.controller.pending_answers import JournalConfirmations, PendingAnswers
 
 
 def started(at_us: int) -> OutgoingMessages:
     where = managers(1, (1, 2), expected=2)
-    made = OutgoingMessages("node1", where, PendingAnswers(), JournalConfirmations(where, ReplicatedCib(where.local, 1, None)))
+    made = OutgoingMessages("node1", where, ReplicatedCib(where.local, 1, None))
     made.now = Now(at_us, 0)
     return made
 
