@@ -123,8 +123,11 @@ RECOVERY = frozenset({"start", "stop", "promote", "demote", "monitor"})
 
 def recovered_primaries(graph: Graph) -> frozenset[Primary]:
     """Those that the plan demotes and promotes again in the same place."""
-    demoted = {(action.resource, action.node) for action in graph.actions if action.operation == "demote"}
-    return frozenset((action.resource, action.node) for action in graph.actions if action.operation == "promote") & demoted
+    return _places(graph, "demote") & _places(graph, "promote")
+
+
+def _places(graph: Graph, operation: str) -> frozenset[Primary]:
+    return frozenset((action.resource, action.node) for action in graph.actions if action.operation == operation)
 
 
 def beside_start(graph: Graph, start: Action, primaries: Collection[Primary]) -> tuple[Graph, set[int]] | None:
@@ -132,23 +135,35 @@ def beside_start(graph: Graph, start: Action, primaries: Collection[Primary]) ->
     holds up no recovery, or when the plan wants something else of it."""
     if start.operation != "start" or start.resource not in {resource for resource, _ in primaries}:
         return None
-    instances = [action for action in graph.actions if action.resource == start.resource]
-    here = {action.id: action.operation for action in instances if action.node == start.node}
-    pseudo = (action for action in graph.actions if action.kind is ActionKind.PSEUDO)
-    all_started = (action for action in pseudo if action.operation_key == f"{action.resource}_running_0")
-    clone = next((action.resource for action in all_started if here.keys() & action.inputs), "")
+    here = {action.id: action.operation for action in graph.actions if _is_instance(action, start)}
+    clone = next((action.resource for action in graph.actions if _is_all_started(action) and here.keys() & action.inputs), "")
     if "start" not in here.values() or not {"stop", "demote"}.isdisjoint(here.values()):
         return None
-    promotions = (action for action in instances if action.operation == "promote")
-    others = {action.id: "promote" for action in promotions if (action.resource, action.node) not in primaries}
+    others = {action.id: "promote" for action in graph.actions if _is_other_promotion(action, start.resource, primaries)}
     left_out = here | others
     changes = {action_id for action_id, operation in left_out.items() if operation in ("start", "promote")}
     waits = {action.id for action in _waiting_for(graph, changes, clone) if action.resource not in (clone, start.resource)}
     rest = [action for action in graph.actions if action.id not in left_out]
     if not any(action.resource == start.resource and action.operation in RECOVERY for action in rest):
         return None  # and agents are told of the start when it has ended
-    freed = (replace(action, inputs=tuple(needed for needed in action.inputs if needed not in left_out)) for action in rest)
-    return replace(graph, actions=tuple(freed)), waits
+    return replace(graph, actions=tuple(_without(action, left_out) for action in rest)), waits
+
+
+def _is_instance(action: Action, start: Action) -> bool:
+    return (action.resource, action.node) == (start.resource, start.node)
+
+
+def _is_all_started(action: Action) -> bool:
+    return action.kind is ActionKind.PSEUDO and action.operation_key == f"{action.resource}_running_0"
+
+
+def _is_other_promotion(action: Action, resource: str, primaries: Collection[Primary]) -> bool:
+    is_promotion = action.operation == "promote" and action.resource == resource
+    return is_promotion and (action.resource, action.node) not in primaries
+
+
+def _without(action: Action, left_out: Collection[int]) -> Action:
+    return replace(action, inputs=tuple(needed for needed in action.inputs if needed not in left_out))
 
 
 def _waiting_for(graph: Graph, ids: Iterable[int], clone: str) -> list[Action]:
