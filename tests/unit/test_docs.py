@@ -225,7 +225,7 @@ def test_numbers_in_the_text_are_those_of_the_code() -> None:
     times = Times()
     configuration = (ROOT / "docs/configuration.md").read_text()
     defaults = (ROOT / "docs/adr/0010-defaults.md").read_text()
-    detection = (ROOT / "docs/adr/0003-detection-and-the-pulse.md").read_text()
+    detection = (ROOT / "docs/adr/0003-detection-and-confirmation.md").read_text()
     address = (ROOT / "docs/adr/0004-leased-address.md").read_text()
     promised = (ROOT / "docs/failover-ip.md").read_text()
     for text in (configuration, defaults):

@@ -1,10 +1,7 @@
-"""What the engine tells the address keeper and the manager, and the bytes of it.
+"""What the engine tells the address keeper and the manager, and its bytes (framing: base/message_frames.py).
 
-All that the address keeper has to know of the cluster, in one record. Only the last one counts, and a lost one does no harm.
-
-Owns: which events of the cluster layer concern an address. Does not own: how `until_us` is confirmed (membership_lease.py).
-
-The messages between engine and manager on their private connection (framing: base/message_frames.py).
+The keeper gets all that it has to know of the cluster in one record. Only the last one counts, so a lost one does no harm. The
+manager gets the events of engine_contract.py, and sends its requests, on a connection of its own.
 """
 
 from __future__ import annotations
@@ -101,9 +98,6 @@ class MembershipSummary:
         has_changed = record != self.current
         self.current = record
         return has_changed
-
-
-# ---- engine manager protocol -----------------------------------------------------------------------------------------
 
 
 FRAME_BYTES_MAX = PAYLOAD_BYTES_MAX + 64 * 1024
