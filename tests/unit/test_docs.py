@@ -169,7 +169,7 @@ EXPECTED_ABSENT = {
     "docs/adr/0001-rooms.md": {"attributes/"},
     "docs/operations.md": {"/var/lib/standfast/dropped/", "/var/lib/standfast/engine/"},
     "README.md": {"dist/", "dist/standfast_*.deb"},  # what ./run package builds
-    "packaging/README.md": {"dist/", "build/hosts/base"},
+    "packaging/README.md": {"dist/", "build/hosts/base", "build/repository/"},
 }
 
 
