@@ -14,8 +14,7 @@ from faulty_api import FaultyApi
 from os_lab import PATIENCE_S, OpenStackLab, Session
 from test_openstack_cluster import prepare
 
-from standfast.base.effects import SetTimer, TimerFired
-from standfast.engine.engine_effects import ThirdVoteAnswer
+from standfast.base.effects import SetTimer, ThirdVoteAnswer, TimerFired
 from standfast.lab import engine_clusters, lab_network
 from standfast.lab.cluster_stacks import Standfast
 from standfast.lab.lab_network import wait_until

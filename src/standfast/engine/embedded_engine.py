@@ -10,7 +10,7 @@ from typing import Any
 
 from standfast.base.bounded_queue import Full
 from standfast.base.byte_reader import Malformed
-from standfast.base.effects import SetTimer, TimerFired
+from standfast.base.effects import SetTimer, ThirdVoteAnswer, TimerFired
 from standfast.base.ids import Entropy, NodeId, name_of
 from standfast.base.report import error, notice
 from standfast.engine.cluster_level import LEVEL_FILE, ClusterLevel
@@ -38,7 +38,6 @@ from standfast.engine.engine_effects import (
     OwnLinks,
     Requested,
     StepOutput,
-    ThirdVoteAnswer,
     in_packets,
 )
 from standfast.engine.engine_protocols import ConfirmedMembership

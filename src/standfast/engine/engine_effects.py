@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 from msgspec import Struct
 
 from standfast.base.dataclass import dataclass
-from standfast.base.effects import SetTimer, TimerFired
+from standfast.base.effects import SetTimer, ThirdVoteAnswer, TimerFired
 from standfast.base.ids import NodeId
 from standfast.base.releases import LOWEST
 from standfast.base.report import Report, Tell
@@ -166,18 +166,6 @@ class NodesFound(Struct, frozen=True):
 
 OperatorInput = OperatorCommand | ReloadAsked | FileRead | FilesWanted | FileFound | NodesFound
 """What operators want, and what is needed for it."""
-
-
-class ThirdVoteAnswer(Struct, frozen=True):
-    """The quorum device's vote: this node may act from `from_us` to `until_us` (0: not at all). `is_first`: nobody else can
-    have had the vote since the common view, so this node keeps what it runs before `from_us`, too. `is_lost`: the device has
-    decided against it, and is not merely silent."""
-
-    until_us: int
-    from_us: int
-    reason: str
-    is_first: bool = False
-    is_lost: bool = False
 
 
 class OwnLinks(Struct, frozen=True):

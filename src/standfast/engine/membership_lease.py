@@ -27,10 +27,11 @@ from collections import deque
 from collections.abc import Mapping, Sequence
 
 from standfast.base.assumptions import over_everywhere_us
+from standfast.base.effects import ThirdVoteAnswer
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.report import Report, warning
 from standfast.engine.engine_contract import Quorum, View, ViewId
-from standfast.engine.engine_effects import AskThirdVote, ReleaseThirdVote, StepOutput, ThirdVoteAnswer
+from standfast.engine.engine_effects import AskThirdVote, ReleaseThirdVote, StepOutput
 from standfast.engine.engine_settings import CONFIRMATIONS_PER_LEASE, Times
 from standfast.engine.packet_format import Heartbeat
 from standfast.engine.votequorum import VoteQuorum

@@ -26,11 +26,10 @@ from __future__ import annotations
 
 from standfast.base.assumptions import over_everywhere_us
 from standfast.base.dataclass import dataclass
-from standfast.base.effects import SetTimer, TimerFired
+from standfast.base.effects import SetTimer, ThirdVoteAnswer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.base.report import Tell, notice, warning
 from standfast.engine.engine_contract import DeviceStatus
-from standfast.engine.engine_effects import ThirdVoteAnswer
 from standfast.engine.qnetd_messages import LOWEST, Answer, Heuristics, Vote
 from standfast.engine.qnetd_session import Identity, Membership, Over, Session, Stage, is_common, vote_for
 

@@ -29,10 +29,9 @@ from enum import Enum, auto
 
 from standfast.base.assumptions import over_everywhere_us
 from standfast.base.dataclass import dataclass
-from standfast.base.effects import SetTimer, TimerFired
+from standfast.base.effects import SetTimer, ThirdVoteAnswer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.base.report import Tell, error, notice, warning
-from standfast.engine.engine_effects import ThirdVoteAnswer
 from standfast.openstack import neutron_api
 from standfast.openstack.neutron_api import Verdict, detail, verdict
 from standfast.openstack.openstack_effects import Call, Json, Replied, Reply, Request

@@ -9,9 +9,9 @@ import sys
 import time
 from collections.abc import Callable
 
-from standfast.base.effects import SetTimer, TimerFired
+from standfast.base.effects import SetTimer, ThirdVoteAnswer, TimerFired
 from standfast.base.report import Report, Tell, error
-from standfast.engine.engine_effects import AskThirdVote, ReleaseThirdVote, ThirdVoteAnswer
+from standfast.engine.engine_effects import AskThirdVote, ReleaseThirdVote
 from standfast.openstack.openstack_effects import Call, Fault, Identity, Replied, Reply, read_identity, read_reply, write_request
 from standfast.openstack.openstack_node import Identified, Identify
 from standfast.openstack.third_vote_lock import Arbiter, ArbiterInput, Asked, Together

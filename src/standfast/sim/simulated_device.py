@@ -13,11 +13,11 @@ from functools import partial
 
 from standfast.base.byte_reader import Reader, Writer
 from standfast.base.dataclass import dataclass
-from standfast.base.effects import SetTimer, TimerFired
+from standfast.base.effects import SetTimer, ThirdVoteAnswer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.report import Tell
 from standfast.engine import qnetd_client as qnetd
-from standfast.engine.engine_effects import AskThirdVote, ReleaseThirdVote, ThirdVoteAnswer
+from standfast.engine.engine_effects import AskThirdVote, ReleaseThirdVote
 from standfast.engine.qnetd_client import QnetdClient
 from standfast.engine.qnetd_messages import (
     HEADER_BYTES,

@@ -9,10 +9,10 @@ from tests.sim.world.checked_engines import CheckedEngines
 from tests.sim.world.engine_invariants import EngineInvariants
 from tests.sim.world.simulated_neutron import FakeCloud
 
-from standfast.base.effects import SetTimer, TimerFired
+from standfast.base.effects import SetTimer, ThirdVoteAnswer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.engine.engine_contract import MembershipConfirmed, Quorum, QuorumChanged, View, ViewInstalled
-from standfast.engine.engine_effects import AskThirdVote, EngineEffect, ReleaseThirdVote, ThirdVoteAnswer, ToClient
+from standfast.engine.engine_effects import AskThirdVote, EngineEffect, ReleaseThirdVote, ToClient
 from standfast.engine.quorum_settings import QuorumSettings
 from standfast.openstack.openstack_effects import Call, Fault, Replied, Reply
 from standfast.openstack.third_vote_lock import OWNER, Arbiter, ArbiterInput, Asked, Lock, Together

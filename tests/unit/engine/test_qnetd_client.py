@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from standfast.base.effects import TimerFired
+from standfast.base.effects import ThirdVoteAnswer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.report import Report, Tell
 from standfast.engine import qnetd_client as qnetd
-from standfast.engine.engine_effects import ThirdVoteAnswer
 from standfast.engine.qnetd_client import QnetdClient
 from standfast.engine.qnetd_messages import HIGHEST, Heuristics, Ring, TieBreaker
 from standfast.engine.qnetd_messages import LOWEST as LOWEST_NODE

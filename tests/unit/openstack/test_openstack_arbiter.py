@@ -10,10 +10,9 @@ import pytest
 from tests.repeats import repeats
 from tests.sim.world.simulated_neutron import FakeCloud
 
-from standfast.base.effects import SetTimer, TimerFired
+from standfast.base.effects import SetTimer, ThirdVoteAnswer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.base.report import Report, Tell
-from standfast.engine.engine_effects import ThirdVoteAnswer
 from standfast.openstack.openstack_effects import Call, Fault, Replied, Reply, Request
 from standfast.openstack.third_vote_lock import OWNER, Arbiter, ArbiterInput, Asked, Lock, LockState, Together
 

@@ -21,7 +21,7 @@ import msgspec
 
 from standfast.api.permissions import may_watch
 from standfast.base.byte_reader import Malformed
-from standfast.base.effects import SetTimer, TimerFired
+from standfast.base.effects import SetTimer, ThirdVoteAnswer, TimerFired
 from standfast.base.ids import NodeId
 from standfast.base.message_frames import FrameBuffer
 from standfast.base.report import Refused, Report, Tell, error, notice
@@ -55,7 +55,6 @@ from standfast.engine.engine_effects import (
     SendDatagram,
     SendPing,
     ShowFile,
-    ThirdVoteAnswer,
     ToClient,
     ToKeeper,
 )

@@ -24,11 +24,11 @@ from pathlib import Path
 from typing import Any
 
 from standfast.base.dataclass import dataclass
-from standfast.base.effects import SetTimer, TimerFired
+from standfast.base.effects import SetTimer, ThirdVoteAnswer, TimerFired
 from standfast.base.report import Refused, Report, Tell, error
 from standfast.engine import qnetd_client as qnetd
 from standfast.engine.engine_contract import DeviceStatus
-from standfast.engine.engine_effects import AskThirdVote, ReleaseThirdVote, ThirdVoteAnswer
+from standfast.engine.engine_effects import AskThirdVote, ReleaseThirdVote
 from standfast.engine.qnetd_client import QnetdClient
 from standfast.engine.qnetd_messages import Ring
 from standfast.engine.qnetd_session import Identity, Membership
