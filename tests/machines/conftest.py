@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
+import re
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
 
 import pytest
 from tests.machines import machines
 from tests.machines.client_view import LIFE, ClientView
+from tests.machines.holder_faults import Fault
 from tests.machines.machines import Machine, Machines
 
 ADDRESS = "172.16.0.100"
 PACKAGES = sorted((Path(__file__).parents[2] / "dist").glob("*.deb"))
-SERVICE = """primitive life systemd:life op monitor interval=10s
+SERVICE = """primitive life systemd:life op monitor interval=10s timeout=100s op start timeout=100s op stop timeout=100s
 colocation together inf: life ha-vip
 """
 PATIENT = """crm corosync set standfast.lease_ms 7000
@@ -27,6 +30,19 @@ SETTLED_S = 600.0
 """Emulated hosts are slow, and a host may have to boot."""
 
 
+def wait_until(what: str, is_so: Callable[[], object]) -> None:
+    """Seldom, because each question costs an emulated host a second."""
+    end_s = time.monotonic() + SETTLED_S
+    while not is_so():
+        if time.monotonic() > end_s:
+            raise TimeoutError(f"not after {SETTLED_S:.0f} s: {what}")
+        time.sleep(2)
+
+
+def are_online(asked: Machine) -> bool:
+    return "Online: [ test-node-1 test-node-2 ]" in asked.run("crm_mon -1", check=False)
+
+
 def make_cluster(hosts: Machines) -> None:
     """As the README has it."""
     first, *others = hosts.all()
@@ -34,8 +50,14 @@ def make_cluster(hosts: Machines) -> None:
     token = said.partition("<<<")[2].split()[0]
     for host in others:
         host.run(f"crm cluster join <<< {token}")
+
+
+def be_patient(hosts: Machines) -> None:
     if not machines.is_accelerated():
-        first.run(PATIENT)
+        hosts[1].run(f"set -e; {PATIENT}")
+        for host in hosts.all():  # for lease_ms
+            host.run("systemctl restart standfast-engine")
+            wait_until("both hosts are online", partial(are_online, host))
 
 
 def add_service(hosts: Machines) -> None:
@@ -43,6 +65,7 @@ def add_service(hosts: Machines) -> None:
     for host in hosts.all():
         host.run("cat > /etc/systemd/system/life.service; systemctl daemon-reload", stdin=LIFE.encode())
     hosts[1].run("crm configure load update -", stdin=SERVICE.encode())
+    wait_until("the service runs", lambda: re.search(r"life.*Started", hosts[1].run("crm_mon -1")))
 
 
 class Cluster:
@@ -66,6 +89,14 @@ class Cluster:
             time.sleep(3)
         return next(host for host in self.hosts.all() if host.name == holders[0])
 
+    def prepared_for(self, fault: Fault) -> Machine:
+        """The holder, once the hosts are set up as the fault needs them."""
+        if fault.before:
+            for host in self.hosts.all():
+                self.settle()
+                fault.before(host, self.other(host))
+        return self.settle()
+
     def report(self, since_s: float) -> str:
         """What the client saw since then: who was the holder, who ran the service, and for how long two did."""
         lines = []
@@ -77,10 +108,8 @@ class Cluster:
 
     def _settled(self) -> list[str]:
         holders, lives = self.view.holders.now(), self.view.lives.now()
-        names = " ".join(host.name for host in self.hosts.all())
         is_steady = len(holders) == 1 and [life.split()[0] for life in lives] == holders
-        is_online = is_steady and all(f"Online: [ {names} ]" in host.run("crm_mon -1", check=False) for host in self.hosts.all())
-        return holders if is_online else []
+        return holders if is_steady and all(are_online(host) for host in self.hosts.all()) else []
 
 
 @pytest.fixture(scope="module")
@@ -88,7 +117,7 @@ def cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
     """One for all tests of a file: after a fault the next one comes, as in life. The file says which SOFTWARE they need."""
     if why := machines.missing():
         pytest.skip(why)
-    with Machines(2, PACKAGES, getattr(request.module, "SOFTWARE", ()), (make_cluster, add_service)) as hosts:
+    with Machines(2, PACKAGES, getattr(request.module, "SOFTWARE", ()), (make_cluster, be_patient, add_service)) as hosts:
         made = Cluster(hosts)
         with made.view:
             yield made

@@ -232,6 +232,16 @@ class Machine:
         )
         self.qmp("device_add", **{"driver": "virtio-blk-pci", "drive": "shared", "bus": "shared-disk", "share-rw": True})
 
+    def snapshot(self, verb: str) -> None:
+        """`savevm` takes a snapshot of disk and memory, `loadvm` sets the machine back to it."""
+        if said := self.qmp("human-monitor-command", **{"command-line": f"{verb} only"}):
+            raise RuntimeError(f"{self.name}: {verb}: {said}")
+        self._hang_up()
+
+    def _hang_up(self) -> None:
+        """The shared SSH connection would wait for a machine that has forgotten it."""
+        subprocess.run(self.shell("-O", "exit"), stdin=subprocess.DEVNULL, capture_output=True, check=False)
+
     def power_off(self) -> None:
         """At once, without a word to it."""
         if self._process is not None:
@@ -260,7 +270,11 @@ class Machine:
 
     def boot_id(self) -> str:
         """Another one after each boot, "" while it can't be asked."""
-        return self.run("cat /proc/sys/kernel/random/boot_id", check=False, patience_s=BOOT_S).strip()
+        try:
+            return self.run("cat /proc/sys/kernel/random/boot_id", check=False, patience_s=15).strip()
+        except subprocess.TimeoutExpired:
+            self._hang_up()
+            return ""
 
     def run(self, command: str, *, check: bool = True, stdin: bytes = b"", patience_s: float = 600.0) -> str:
         """What a shell of root's printed there. Raises RuntimeError when it fails."""

@@ -1,40 +1,88 @@
-"""A kernel crashes on hosts that a shared disk and their watchdogs guard, as `crm cluster init sbd` sets them up."""
+"""A kernel crashes on hosts that a shared disk and their watchdogs guard: Standfast at its defaults, and Pacemaker beside it."""
 
 from __future__ import annotations
 
+import itertools
 import time
-from typing import TYPE_CHECKING
 
 import pytest
+from tests.machines import holder_faults, machines
+from tests.machines.conftest import ADDRESS, PACKAGES, Cluster, add_service, are_online, make_cluster, wait_until
+from tests.machines.machines import Machines
 
-if TYPE_CHECKING:
-    from tests.machines.conftest import Cluster
+pytestmark = [
+    pytest.mark.live,
+    pytest.mark.thorough,
+    pytest.mark.timeout(3600),
+    pytest.mark.skipif(bool(machines.missing()), reason=machines.missing()),
+]
+PACEMAKER = ("pacemaker", "corosync", "crmsh", "sbd", "fence-agents")
+COROSYNC_CONF = """totem {
+    version: 2
+    cluster_name: peer
+}
+quorum {
+    provider: corosync_votequorum
+    two_node: 1
+}
+nodelist {
+"""
+NODE = "    node {{\n        name: {0.name}\n        nodeid: {0.number}\n        ring0_addr: {0.address}\n    }}\n"
+LIKE_OURS = f"""primitive ha-vip IPaddr2 params ip={ADDRESS} cidr_netmask=24 op monitor interval=10s
+primitive stonith-sbd stonith:fence_sbd params devices=/dev/vdb pcmk_delay_base="test-node-1:3s"
+property stonith-enabled=true
+rsc_defaults resource-stickiness=1000
+"""
+"""The disk's timeouts and the head start are those of `crm cluster init sbd`; all other times are the defaults."""
 
-pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(3600)]
 
-
-def test_services_of_a_crashed_host_start_elsewhere(cluster: Cluster) -> None:
-    """Once on each host, since only the first one has a head start; the other host is never reset."""
-    cluster.settle()
-    disk = cluster.hosts.folder / "messages"
+def plug_in_a_disk(hosts: Machines) -> None:
+    disk = hosts.folder / "messages"
     disk.write_bytes(bytes(1 << 20))
-    for host in cluster.hosts.all():
+    for host in hosts.all():
         host.plug_in(disk)
-        host.run("echo i6300esb > /etc/modules-load.d/watchdog.conf; modprobe i6300esb")
-    for host in cluster.hosts.all():
-        print(host.run("exec 2>&1; crm cluster init sbd -s /dev/vdb -y"))
-    for _ in cluster.hosts.all():
-        lost = cluster.settle()
-        other = cluster.other(lost)
-        boots = other.boot_id(), lost.boot_id()
-        lost.run("(sleep 1; echo c > /proc/sysrq-trigger) >/dev/null 2>&1 &")
-        while not any(life.startswith(other.name) for life in cluster.view.lives.now()):
-            time.sleep(0.1)
-        ended_s = max(end for who, spans in cluster.view.lives.of.items() if who.startswith(lost.name) for _, end in spans)
-        begun_s = min(
-            begin for who, spans in cluster.view.lives.since(ended_s).items() if who.startswith(other.name) for begin, _ in spans
-        )
-        print(f"{lost.name} crashed: its service ran on {other.name} {begun_s - ended_s:.1f} s later")
-        lost.wait_for_boot(boots[1])
-        assert other.boot_id() == boots[0]
-        assert cluster.settle() is other
+        host.run("until [ -b /dev/vdb ]; do sleep 0.2; done")
+
+
+def crash_each_host(hosts: Machines) -> list[float]:
+    """The seconds for which the service was down. Only the first host has a head start. The other host is never reset."""
+    cluster, down_s = Cluster(hosts), []
+    with cluster.view as view:
+        for _ in hosts.all():
+            lost = cluster.settle()
+            other = cluster.other(lost)
+            boots, since_s = (other.boot_id(), lost.boot_id()), time.monotonic()
+            holder_faults.crash(lost)
+            lost.wait_for_boot(boots[1])
+            assert cluster.settle() is other
+            assert other.boot_id() == boots[0]
+            assert view.lives.together_s(since_s) == 0
+            spans = sorted(span for spans in view.lives.since(since_s).values() for span in spans)
+            down_s.append(max(later[0] - earlier[1] for earlier, later in itertools.pairwise(spans)))
+            print(f"{lost.name} crashed: no service for {down_s[-1]:.1f} s, no address for {view.longest_gap_s(since_s):.1f} s")
+            print(other.run("journalctl -o short-precise -n 400 | grep -iE 'fenc|sbd|life|lost|silent' | tail -40 | cut -c1-220"))
+    return down_s
+
+
+def test_the_address_and_the_service_of_a_crashed_host_start_elsewhere() -> None:
+    with Machines(2, PACKAGES, (), (make_cluster, add_service)) as hosts:
+        plug_in_a_disk(hosts)
+        for host in hosts.all():
+            print(host.run("exec 2>&1; crm cluster init sbd -s /dev/vdb -y"))
+        assert max(crash_each_host(hosts)) < 15
+
+
+def test_pacemaker_on_the_same_machines() -> None:
+    with Machines(2, (), PACEMAKER) as hosts:
+        plug_in_a_disk(hosts)
+        settings = COROSYNC_CONF + "".join(NODE.format(host) for host in hosts.all()) + "}\n"
+        hosts[1].run("sbd -d /dev/vdb -1 4 -4 8 create")
+        for host in hosts.all():
+            host.run("systemctl stop pacemaker corosync sbd; rm -f /var/lib/pacemaker/cib/*")
+            host.run("echo SBD_DEVICE=/dev/vdb >> /etc/default/sbd")
+            host.run("cat > /etc/corosync/corosync.conf", stdin=settings.encode())
+            host.run("systemctl enable sbd; systemctl start pacemaker")
+        wait_until("both hosts are online", lambda: are_online(hosts[1]))
+        hosts[1].run("crm -F configure load update -", stdin=LIKE_OURS.encode())
+        add_service(hosts)
+        crash_each_host(hosts)

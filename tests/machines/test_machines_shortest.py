@@ -6,13 +6,12 @@ import time
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.machines.holder_faults import BOTH_AFTER_A_PAUSE_S
 
 if TYPE_CHECKING:
     from tests.machines.conftest import Cluster
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(1800)]
-BOTH_AFTER_A_PAUSE_S = 4.15
-"""As docs/failover-ip.md has it."""
 
 
 def test_a_host_that_was_paused_leaves_address_and_service_to_the_one_that_took_over(cluster: Cluster) -> None:

@@ -1,0 +1,135 @@
+"""What goes wrong with the host that holds the address: the rows of "Fault by fault" in docs/failover-ip.md."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from tests.machines.machines import Machine
+
+SOFTWARE = ("postgresql", "mariadb-server", "network-manager", "sbd")
+"""One Debian for all tests that play these faults. `sbd` is not configured: it must not keep a cluster from starting."""
+BOTH_AFTER_A_PAUSE_S = 4.15
+"""The rest of a confirmation and a lease, which a machine whose clock stood still may use up if it hears no other node."""
+Step = Callable[[Machine, Machine], object]
+"""Done to the holder, given with the other host."""
+
+
+@dataclass(frozen=True)
+class Fault:
+    """`moves`: whether the address has to move; None if it may. `both_s`: for how long two hosts may answer for it."""
+
+    name: str
+    happens: Step
+    moves: bool | None
+    both_s: float = 0.0
+    before: Step | None = None
+    """Done to each host first."""
+
+
+def typed(*lines: str) -> Step:
+    """On the holder, one after the other. OTHER is the name of the other host, and OWN the holder's own address."""
+
+    def happens(holder: Machine, other: Machine) -> None:
+        for line in lines:
+            holder.run(line.replace("OTHER", other.name).replace("OWN", holder.address))
+
+    return happens
+
+
+def pause(seconds: float) -> Step:
+    """By the hypervisor, as for a snapshot or a migration: the host's clocks stand still, too."""
+
+    def happens(holder: Machine, _: Machine) -> None:
+        holder.qmp("stop")
+        time.sleep(seconds)
+        holder.qmp("cont")
+
+    return happens
+
+
+def restore_a_snapshot(holder: Machine, _: Machine) -> None:
+    """The host runs on for a while after a snapshot with its memory, and is then set back to it."""
+    holder.snapshot("savevm")
+    time.sleep(20)
+    holder.snapshot("loadvm")
+
+
+def pull_the_cable(holder: Machine, _: Machine) -> None:
+    holder.qmp("set_link", name="lan0", up=False)
+    time.sleep(10)
+    holder.qmp("set_link", name="lan0", up=True)
+
+
+def boots(cause: Callable[[Machine], object]) -> Step:
+    def happens(holder: Machine, _: Machine) -> None:
+        before = holder.boot_id()
+        cause(holder)
+        holder.wait_for_boot(before)
+
+    return happens
+
+
+def crash(host: Machine) -> None:
+    """The kernel panics in a second, and stays so until a watchdog resets the machine."""
+    host.run("(sleep 1; echo c > /proc/sysrq-trigger) >/dev/null 2>&1 &")
+
+
+def upgrade(holder: Machine, other: Machine) -> None:
+    """dpkg takes the same steps for a package of the same version as for a newer one, and restarts the same units."""
+    for host in (other, holder):
+        host.run("DEBIAN_FRONTEND=noninteractive apt-get -qq install --reinstall /root/packages/*.deb")
+
+
+_UNITS = "standfast-engine standfast standfast-keeper"
+_FROZEN = f"systemctl kill -s STOP {_UNITS}; sleep 10; systemctl kill -s CONT {_UNITS}"
+_WATCHDOG = typed(
+    "busctl set-property org.freedesktop.systemd1 /org/freedesktop/systemd1 org.freedesktop.systemd1.Manager"
+    " RuntimeWatchdogUSec t 20000000"
+)
+_OTHER_MANAGERS = (
+    "rm -f /etc/network/interfaces.d/lan /etc/systemd/network/lan.network; systemctl stop systemd-networkd{.socket,}"
+)
+_NETWORKD = typed(
+    _OTHER_MANAGERS,
+    "printf '%s\\n' [Match] Name=eth1 [Network] Address=OWN/24 > /etc/systemd/network/lan.network",
+    "systemctl enable --now systemd-networkd",
+)
+_NETWORK_MANAGER = typed(
+    _OTHER_MANAGERS,
+    "systemctl enable --now NetworkManager",
+    "nmcli connection add type ethernet con-name lan ifname eth1 ip4 OWN/24 ipv6.method link-local",
+    "nmcli connection up lan",
+)
+
+OF_STANDFAST = (
+    Fault("planned move", typed("crm --wait resource move ha-vip OTHER", "crm resource clear ha-vip"), moves=True),
+    Fault("standby", typed("crm --wait node standby", "crm node online"), moves=True),
+    Fault("clean stop", typed("crm cluster stop", "crm cluster start"), moves=True),
+    Fault(
+        "clean stop in maintenance",
+        typed("crm --wait maintenance on", "crm cluster stop", "crm cluster start", "crm --wait maintenance off"),
+        moves=False,
+    ),
+    Fault("all processes frozen", typed(_FROZEN), moves=True),
+    *(Fault(f"kill -9 of {name}", typed(f"pkill -KILL -x {name}"), moves=False) for name in ("sf-engine", "sf-keeper")),
+    Fault("kill -9 of sf-manager", typed("pkill -KILL -x sf-manager"), moves=None),  # emulated, its start may take over 5 s
+    Fault("engine hangs", typed("pkill -STOP -x sf-engine; sleep 10; pkill -CONT -x sf-engine || true"), moves=True),
+    Fault("manager hangs", typed("pkill -STOP -x sf-manager; sleep 40; pkill -CONT -x sf-manager || true"), moves=True),
+    Fault("disk full", typed("fallocate -l 9G /filler; sleep 15; rm /filler"), moves=False),
+    Fault("cable pulled", pull_the_cable, moves=True),
+)  # fmt: skip
+OF_THE_MACHINE = (
+    Fault("paused for 3 s", pause(3), moves=None, both_s=BOTH_AFTER_A_PAUSE_S),
+    *(Fault(f"paused for {seconds} s", pause(seconds), moves=True, both_s=BOTH_AFTER_A_PAUSE_S) for seconds in (10, 60)),
+    Fault("snapshot restored", restore_a_snapshot, moves=True, both_s=BOTH_AFTER_A_PAUSE_S),
+    Fault("power cut", boots(lambda host: host.qmp("system_reset")), moves=True),
+    Fault("reboot", boots(lambda host: host.run("systemctl reboot", check=False)), moves=True),
+    Fault("kernel crash", boots(crash), moves=True, before=_WATCHDOG),
+    Fault("upgrade by apt", upgrade, moves=False),
+    Fault("daemon-reexec", typed(*["systemctl daemon-reexec; sleep 2"] * 3), moves=False),
+    Fault("ifdown and ifup", typed("ifdown eth1; ifup eth1"), moves=None),
+    Fault("networkd", typed("systemctl restart systemd-networkd", "networkctl reconfigure eth1"), moves=None, before=_NETWORKD),
+    Fault("NetworkManager", typed("systemctl restart NetworkManager", "nmcli con up lan"), moves=None, before=_NETWORK_MANAGER),
+)  # fmt: skip
