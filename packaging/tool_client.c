@@ -6,7 +6,7 @@
  * process the tool in Python, with the same arguments: it says what is wrong. A call may so be carried out twice; the manager
  * answers none for which that would matter. */
 
-#define _GNU_SOURCE /* memfd_create, SCHED_RESET_ON_FORK */
+#define _GNU_SOURCE /* memfd_create, SCHED_RESET_ON_FORK, CPU_COUNT */
 #include <fcntl.h>
 #include <sched.h>
 #include <signal.h>
@@ -101,10 +101,12 @@ static void add_piped_cib(struct text *text, int kept) {
   add(text, "\"");
 }
 
-static void raise_priority(void) {
+static void raise_priority(void) { /* as answer_at_once in client/process_priority.py */
   struct sched_param normal = {0}, lowest = {1};
+  cpu_set_t processors;
+  int is_only_one = !sched_getaffinity(0, sizeof processors, &processors) && CPU_COUNT(&processors) == 1;
   if (getpriority(PRIO_PROCESS, 0) > 0 || setpriority(PRIO_PROCESS, 0, FOREMOST_NICE)) return;
-  if (getenv("OCF_RESOURCE_INSTANCE") || sched_setscheduler(0, SCHED_RR | SCHED_RESET_ON_FORK, &lowest))
+  if (is_only_one || getenv("OCF_RESOURCE_INSTANCE") || sched_setscheduler(0, SCHED_RR | SCHED_RESET_ON_FORK, &lowest))
     sched_setscheduler(0, SCHED_OTHER | SCHED_RESET_ON_FORK, &normal);
 }
 

@@ -33,6 +33,7 @@ def may_have_real_time() -> bool:
 
 
 @pytest.mark.skipif(not may_have_real_time(), reason="real-time priority is not allowed here")
+@pytest.mark.skipif(len(os.sched_getaffinity(0)) == 1, reason="needs two processors")
 def test_real_time_ends_after_half_a_second_of_work() -> None:
     done = subprocess.run([sys.executable, "-c", PROGRAM], capture_output=True, text=True, check=True, start_new_session=True)
     at_first, child, later, session = done.stdout.splitlines()
@@ -54,6 +55,13 @@ print(os.sched_getscheduler(0))
     environment = {**os.environ, "OCF_RESOURCE_INSTANCE": "db"}
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True, env=environment)
     assert int(done.stdout) & ~os.SCHED_RESET_ON_FORK == os.SCHED_OTHER
+
+
+@pytest.mark.skipif(not may_have_real_time(), reason="real-time priority is not allowed here")
+def test_a_command_does_not_take_the_only_processor_from_the_services() -> None:
+    program = f"import os; os.sched_setaffinity(0, [min(os.sched_getaffinity(0))]){PROGRAM}"
+    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True, start_new_session=True)
+    assert done.stdout.splitlines()[0] == f"{os.SCHED_OTHER} -15"
 
 
 LATE = """
