@@ -74,9 +74,9 @@ class Driver:
                 self.timer.cancel()
             self.timer = self.loop.call_later(max(0, effect.at_us - now_us()) / 1e6, self.give, TimerFired())
         elif isinstance(effect, NativeDone):
-            self.say("NativeDone", run=effect.run, rc=effect.rc, reason=effect.reason)
+            self.say("Done", run=effect.run, rc=effect.rc, reason=effect.reason)
         elif isinstance(effect, NativeChanged):
-            self.say("NativeChanged", rc=effect.rc, reason=effect.reason)
+            self.say("Changed", rc=effect.rc, reason=effect.reason)
         elif isinstance(effect, Tell):
             self.say("Tell", code=effect.report.code, text=effect.report.sentence())
 

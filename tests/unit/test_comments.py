@@ -11,7 +11,8 @@ ROOT = Path(__file__).parents[2]
 SOURCE = ROOT / "src" / "standfast"
 FOLDERS = ("src", "tests", "packaging", "docs")
 OTHERS = {
-    "DevTools", "EnvironmentFile", "InitVar", "MutationObserver", "RestartKillSignal", "RestartSec", "RestrictAddressFamilies",
+    "DevTools", "EnvironmentFile", "InitVar", "IntFlag", "MutationObserver", "RestartKillSignal", "RestartSec",
+    "RestrictAddressFamilies",
     "SysRq", "TigerBeetle", "TimeoutStopSec", "ValidationError", "api/etcdserverpb", "neutron/api/api_common.py",
     "nova/virt/netutils.py", "room/file.py", *dir(builtins),
 }  # fmt: skip
@@ -92,5 +93,5 @@ def test_comments_of_settings_and_scripts_name_what_exists() -> None:
 
 def test_former_names_are_found() -> None:
     former_class = "Former" + "Name"
-    former = f"see manager_loop.py, engine/effects.Adjusted, membership.Body; a {former_class}"
-    assert unknown(former) == ["manager_loop.py", "engine/effects", "membership.Body", former_class]
+    former = f"see manager_loop.py, engine/former.Adjusted, membership.Body; a {former_class}"
+    assert unknown(former) == ["manager_loop.py", "engine/former", "membership.Body", former_class]

@@ -84,7 +84,7 @@ PARAMS_SET: Final = 2048
 class Order:
     """Flags of a relation between two actions (Pacemaker: enum pcmk__action_relation_flags, with its names).
 
-    Plain integers, because an IntFlag is too slow for the innermost loops.
+    Plain integers, because enum.IntFlag is too slow for the innermost loops.
     """
 
     NONE: Final = 0

@@ -1,4 +1,4 @@
 """The simulator: a virtual clock, network, disk and kernel around the unchanged production code, seeded, in one thread.
 
-It holds what `standfast rehearse` needs; tests/sim/world adds the invariants. It and runtime/ never import each other.
+Owns what `standfast rehearse` needs; tests/sim/world adds the invariants. It and runtime/ never import each other.
 """

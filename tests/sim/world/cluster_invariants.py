@@ -3,7 +3,7 @@
 Owns: which host answers for the address as clients see it (S1), which one must keep it (S13), acknowledged changes (S5, S15),
 a host's own attributes (S19), services (S6, S8, S17), one coordinator (S7), refusals (S12), what an older release gets (S14), who
 writes a shared disk (S16), timers (S18), who fences (S20).
-Does not own: order, views, quorum and the pulse (sim/engine_invariants.py: S2, S3, S4).
+Does not own: order, views, quorum and the pulse (engine_invariants.py: S2, S3, S4).
 
 S1 is checked at the segment: two kernels that answer one client at the same time are an overlap, whatever the nodes' state is.
 Only those in docs/failover-ip.md are allowed, for the time given there (`_allowed_us`).

@@ -4,7 +4,7 @@ Owns: the result of each call (when it takes effect, what is answered), other us
 no write of ours changes what others wrote or takes the address from where it runs (simulated_neutron.py); one call a second and
 node; no node takes the address before the cloud has shown it as its port's (mode exclusive), or while it allows it for a lost
 node that has it (fenced).
-Does not own: the services' own rules (sim/simulated_neutron.py), what is asked (openstack/), who else works there.
+Does not own: the services' own rules (simulated_neutron.py), what is asked (openstack/), who else works there.
 It does not filter datagrams: what Neutron would drop is not dropped here.
 
 Who else works in the cloud: people who switch port security, use up the quota and reserve addresses, and those who type

@@ -1,7 +1,7 @@
 """A host's kernel (its interface, its addresses and their lifetimes) and the disk that holds the manager's journal.
 
 A leased address ends between 20 ms before and about 1.25 s after its lifetime, as measured on Linux
-(agents/ip/address_lease.py).
+(agents/ip/failover_ip.py).
 """
 
 from __future__ import annotations
