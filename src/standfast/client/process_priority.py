@@ -19,8 +19,8 @@ REAL_TIME_S = 0.5
 def answer_at_once() -> None:
     """For a command that somebody waits for: what `raise_priority` gives, and before that, for so long, real-time priority. So no
     load delays an answer, and a command with much to do, or one that runs in circles, does not hold up the host. What an agent
-    calls does without: hundreds at once, as when a node starts, would keep the processors from all other work. So does any command
-    on a host with one processor: it would stop the services, and the kernel's thread that receives heartbeats (ksoftirqd)."""
+    calls does without: hundreds at once, as when a node starts, would keep the processors from all other work. So does any
+    command on a host with one processor: it would stop the services, and the kernel's thread that receives packets."""
     if not raise_priority() or "OCF_RESOURCE_INSTANCE" in os.environ or len(os.sched_getaffinity(0)) == 1:
         return
     try:

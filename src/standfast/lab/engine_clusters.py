@@ -182,7 +182,7 @@ class Life:
 
     @property
     def pulse_us(self) -> int:
-        """The furthest pulse."""
+        """The furthest confirmation."""
         return max((e.until_us for _, e in self.events if isinstance(e, MembershipConfirmed)), default=0)
 
     def delivered(self) -> list[bytes]:

@@ -142,7 +142,7 @@ class CorosyncConnection(OtherEngineConnection[CorosyncInput, CorosyncEffect]):
         self._connection, self._is_rejoining = connection, False
         self._empty_wakes = 0
         what = f"connected to Corosync as node {connection.node}"
-        why = f"token {connection.token_ms} ms, consensus {connection.consensus_ms} ms; a pulse is good for {lease_ms} ms"
+        why = f"token {connection.token_ms} ms, consensus {connection.consensus_ms} ms; a confirmation is good for {lease_ms} ms"
         self._tell(notice("corosync.connected", what, why))
         if not connection.has_provider:
             remedy = "add provider: corosync_votequorum to quorum { } on all nodes and restart corosync"
