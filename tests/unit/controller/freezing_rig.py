@@ -15,6 +15,7 @@ from standfast.controller.manager_messages import Cancel, Execute, RunFencing, d
 from standfast.controller.outgoing_messages import FLUSH
 from standfast.engine.engine_contract import ClientAbsent, ClientEvent, MembershipConfirmed
 from standfast.history.entry_exchange import MANAGER_MESSAGE
+from standfast.sim.cluster.simulated_host import NetworkChange
 
 
 class FreezingRig(Rig):
@@ -22,7 +23,7 @@ class FreezingRig(Rig):
 
     frozen = ""
     freezes_at: type[Execute | Cancel | RunFencing] | None = None
-    missed: tuple[tuple[Host, fx.NodeInput | KeeperInput], ...] = ()
+    missed: tuple[tuple[Host, fx.NodeInput | KeeperInput | NetworkChange], ...] = ()
     unsent: tuple[tuple[NodeId, int, bytes], ...] = ()
 
     def step(self, host: Host, event: fx.NodeInput) -> None:
@@ -31,7 +32,7 @@ class FreezingRig(Rig):
         else:
             super().step(host, event)
 
-    def keep(self, host: Host, event: KeeperInput) -> None:
+    def keep(self, host: Host, event: KeeperInput | NetworkChange) -> None:
         if host.name == self.frozen:
             self.missed += ((host, event),)
         else:

@@ -1,30 +1,29 @@
-"""Several Nodes on an ideal cluster layer: one order, views by script, kernels and agents in memory, a clock that obeys.
+"""Several nodes on an ideal cluster layer: one order, views by script, agents by script, a clock that obeys.
 
-What the engine, the kernel and the agents would do is done here in the plainest way; the Nodes are the production ones.
+The hosts are the simulator's (standfast.sim.cluster): its processes, journal, scheduler, kernel and L2 segment perform the
+effects. Here they have no engine, and their processor, disk and scheduler take no time.
 """
 
 from __future__ import annotations
 
 import heapq
-from dataclasses import dataclass, field
+from dataclasses import replace
+from functools import partial
 from typing import Any
 
 import msgspec
-from lxml import etree
+from tests.sim.world.checked_host import CheckedScheduler, PlanCheck
 
-from standfast.address_keeper import AddressKeeper, KeeperEffect, KeeperInput, ManagerLost
+from standfast.address_keeper import KeeperEffect, KeeperInput
 from standfast.agents.ip import ip_effects as ip
 from standfast.api.api_protocol import EVENTS
-from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import NodeId
-from standfast.base.operations import AgentExited, EndAgent, NativeChanged, NativeDone, RunAgent
+from standfast.base.operations import AgentExited, EndAgent, RunAgent
 from standfast.base.releases import NEWEST
-from standfast.base.report import Tell
-from standfast.cib.journal import recover
+from standfast.base.report import Report
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import node_effects as fx
 from standfast.engine.engine_contract import (
-    Alive,
     Broadcast,
     ClientAbsent,
     ClientEvent,
@@ -40,52 +39,116 @@ from standfast.engine.engine_contract import (
 from standfast.engine.engine_protocols import MembershipSummary
 from standfast.node import Node, NodeSettings
 from standfast.scheduler.cib_follower import Follower
-from standfast.scheduler.plan import schedule, situation
+from standfast.sim.cluster.network_segment import FIRST_CLIENT, AddressClient, NetworkSegment
+from standfast.sim.cluster.simulated_host import NetworkChange, SimulatedHost, SimulatedKeeper
+from standfast.sim.cluster.simulated_kernel import DiskFault, HeldAddress, SimulatedDisk, SimulatedKernel
+from standfast.sim.cluster.simulated_processes import SimulatedScheduler
+from standfast.sim.seeded_random import SeededRandom
+from standfast.sim.simulated_engine import EngineHost
 
 SECOND = 1_000_000
 LEASE_US = 1_500_000
-KEEPER = "keeper"
-"""Its timer, among those of the manager's rooms."""
-
-LINK = ip.Interface("eth0", 2, b"\x02\x00\x00\x00\x00\x00", True, True)
-
-
-@dataclass
-class Host:
-    """One host's world: its kernel's addresses, its disk, its timers, what it has said to people."""
-
-    id: NodeId
-    name: str
-    node: Node
-    keeper: AddressKeeper = field(default_factory=lambda: AddressKeeper((), ()))
-    membership: MembershipSummary = field(default_factory=MembershipSummary)
-    addresses: dict[str, ip.PutAddress] = field(default_factory=dict)
-    carrier: bool = True
-    disk: bytes = b""
-    disk_works: bool = True
-    has_journal: bool = True
-    is_slow: bool = False  # what is stored is not on the disk before `disk_done`
-    storing: list[tuple[bytes, bool]] = field(default_factory=list)
-    held: list[fx.NodeEffect] = field(default_factory=list)
-    timers: dict[str, int] = field(default_factory=dict)
-    answers: dict[int, list[dict[str, Any]]] = field(default_factory=dict)
-    told: list[str] = field(default_factory=list)
-    kept: list[str] = field(default_factory=list)
-    stopped: fx.Stop | None = None
-    left: bool = False
-    follower: Follower = field(default_factory=Follower)
-    foreseen: tuple[bytes, ...] = ()
-    is_up: bool = True
-    ahead_s: int = 0  # its wall clock
-
-    def state(self) -> ip.NetworkState:
-        link = ip.Interface("eth0", 2, bytes([2, 0, 0, 0, 0, self.id]), True, self.carrier)
-        addresses = (ip.AddressSeen("eth0", f"172.16.0.{self.id}0", 24, "eth0", None, frozenset({"permanent"})),)
-        held = tuple(ip.AddressSeen("eth0", p.ip, p.prefix, "eth0", p.valid_s) for p in self.addresses.values())
-        return ip.NetworkState((link,), addresses + held, (ip.Route("172.16.0.0/24", "eth0", 0),))
-
-
+CONNECT_US = 100
+"""By then manager and keeper of a host have found each other."""
 CLIENT = ip.Neighbour("172.16.0.200", bytes.fromhex("0200000000c1"), 1)
+
+
+class QuickDisk(SimulatedDisk):
+    def latency_us(self) -> int:
+        return 0
+
+
+class Keeper(SimulatedKeeper):
+    """Its events and effects pass through `Rig.keep` and `Rig.touch_network`, where a test can step in."""
+
+    _manager: Host
+
+    def feed(self, event: KeeperInput | NetworkChange) -> None:
+        self._manager.rig.keep(self._manager, event)
+
+    def _perform_one(self, effect: KeeperEffect) -> None:
+        self._manager.rig.touch_network(self._manager, effect)
+
+
+class Host(SimulatedHost):
+    """Its events and effects pass through `Rig.step` and `Rig.touch`. It records what it has said to people."""
+
+    node: Node
+
+    def __init__(self, rig: Rig, node: NodeId) -> None:
+        super().__init__(rig, EngineHost(node, 0, is_attached=True))  # type: ignore[arg-type]  # a world without engines
+        self.rig, self.keeper, self.disk = rig, Keeper(self), QuickDisk(self.disk.chance)
+        self.processor.per_mille = 10**9
+        self.membership = MembershipSummary()
+        self.is_up = True
+        self.is_slow = False  # what is stored is not on the disk before `disk_done`
+        self.is_node_started = False
+        self.answers: dict[int, list[dict[str, Any]]] = {}
+        self.told: list[str] = []
+        self.stopped: fx.Stop | None = None
+        self.left = False
+        self.foreseen: tuple[bytes, ...] = ()
+
+    @property
+    def addresses(self) -> dict[str, HeldAddress]:
+        return self.kernel.held
+
+    @addresses.setter
+    def addresses(self, held: dict[str, HeldAddress]) -> None:
+        self.kernel.held = held
+
+    @property
+    def carrier(self) -> bool:
+        return self.kernel.carrier
+
+    @carrier.setter
+    def carrier(self, has_it: bool) -> None:
+        self.kernel.carrier = has_it
+
+    def feed(self, event: fx.NodeInput) -> None:
+        self.rig.step(self, event)
+
+    def tell(self, report: Report) -> None:
+        self.told.append(report.sentence())
+
+    def _new_node(self, settings: NodeSettings, cib: ReplicatedCib) -> Node:
+        return Node(replace(settings, cluster_name="test", admin_gid=990, is_node_started=self.is_node_started), cib)
+
+    def _new_scheduler(self) -> SimulatedScheduler:
+        return CheckedScheduler(self.rig.plans)
+
+    def _perform_one(self, effect: fx.NodeEffect) -> None:
+        self.rig.touch(self, effect)
+
+    def _speak(self, effect: fx.ToEngine | fx.Answer) -> None:
+        match effect:
+            case fx.ToEngine(Broadcast(payload)):
+                self.rig.broadcast(self.id, payload)
+            case fx.ToEngine(Leave()):
+                self.left = True
+            case fx.Answer(connection, message):
+                answer = msgspec.json.decode(msgspec.json.encode(message))
+                assert undocumented(answer) == []
+                self.answers.setdefault(connection, []).append(answer)
+
+    def _stored(self) -> None:
+        if not self.is_slow:
+            super()._stored()
+
+    def _try_disk(self) -> None:
+        """A disk stays broken until `Rig.mend_disk`."""
+
+
+class Segment(NetworkSegment):
+    """Every kernel knows one client. Nobody hears the silent hosts of the rig."""
+
+    _world: Rig  # type: ignore[assignment]
+
+    def passes(self, source: int, target: int) -> bool:
+        return self._world.silent.isdisjoint((f"n{source}", f"n{target}")) and super().passes(source, target)
+
+    def known(self, node: NodeId) -> tuple[ip.Neighbour, ...]:
+        return (CLIENT,)
 
 
 class Rig:
@@ -106,8 +169,12 @@ class Rig:
         self.running: set[tuple[str, str]] = set()  # (host, resource)
         self.hang: set[tuple[str, str]] = set()
         self.ran: list[str] = []
-        self.stranger: str = ""
         self.silent: set[str] = set()  # hosts that nobody hears, though their links are up
+        self.seed, self.wall_us, self.entropy = 1, self.wall_s * SECOND, SeededRandom(1, "entropy").bytes
+        self.plans = PlanCheck(every=1)
+        self._kernels: dict[NodeId, SimulatedKernel] = {}
+        self.segment = Segment(self, SeededRandom(1, "segment"), self._kernels, self._hears)  # type: ignore[arg-type]
+        self.segment.clients[FIRST_CLIENT] = AddressClient(FIRST_CLIENT)
         self.hosts = {NodeId(n): self.boot(NodeId(n)) for n in range(1, count + 1)}
         for host in self.hosts.values():
             self.begin(host)
@@ -116,28 +183,27 @@ class Rig:
     # ---- hosts and views -----------------------------------------------------------------------------------------
 
     def boot(self, node: NodeId, disk: bytes = b"", *, is_node_started: bool = False) -> Host:
-        self.tie += 1
-        name = f"n{node}"
-        level = self.levels.get(name, NEWEST)
-        boot = f"boot-{node}-{self.tie}"
-        settings = NodeSettings(node, name, boot, "test", 4, 990, is_node_started=is_node_started, newest_level=level)
-        machine = ReplicatedCib(node, self.tie, recover(disk) if disk else None, level)
-        return Host(node, name, Node(settings, machine), disk=disk)
+        host = Host(self, node)
+        host.disk.durable, host.is_node_started = disk, is_node_started
+        host.keeper.start()
+        host.start()
+        return host
 
     def begin(self, host: Host) -> None:
-        self.keep(host, ip.NetworkChanged(host.state()))
-        self.step(host, fx.KeeperConnected())
+        """The host is plugged in, in place of an earlier one."""
+        self._kernels[host.id] = host.kernel
+        self.run(CONNECT_US / SECOND)
 
     def restart_manager(self, name: str, *, is_node_started: bool = True) -> Host:
         """The manager dies and comes back; the address keeper keeps what it has, the engine its view."""
-        old = self.host(name)
-        self.keep(old, ManagerLost())
-        host = self.boot(old.id, old.disk, is_node_started=is_node_started)
-        host.addresses, host.keeper, host.membership = old.addresses, old.keeper, old.membership
-        self.hosts[old.id] = host
-        self.begin(host)
-        view, _ = self.view[old.id]
-        self.say(host, ViewInstalled(view, self.quorum(view.members)))
+        host = self.host(name)
+        host.disk.pending_writes.clear()
+        host.end()
+        host.is_node_started, host.is_up, host.is_slow = is_node_started, True, False
+        host.answers, host.told, host.stopped, host.left = {}, [], None, False
+        host.start()
+        view, _ = self.view[host.id]
+        self.at(CONNECT_US, partial(self.say, host, ViewInstalled(view, self.quorum(view.members))))
         self.settle()
         return host
 
@@ -165,6 +231,28 @@ class Rig:
         quorate = len(members) >= needed
         return Quorum(quorate, len(members), needed, len(self.hosts), f"{len(members)} of {len(self.hosts)} votes")
 
+    # ---- the world, as the simulator's hosts and segment ask for it --------------------------------------------------
+
+    def name_of(self, node: NodeId) -> str:
+        return f"n{node}"
+
+    def newest_level(self, node: NodeId) -> int:
+        return self.levels.get(f"n{node}", NEWEST)
+
+    def peers_of(self, node: NodeId) -> tuple[str, ...]:
+        return ()
+
+    def planning_us(self) -> int:
+        return 0
+
+    def manager_ended(self, node: NodeId, *, is_restart: bool) -> None:
+        """There is no engine that would notice."""
+
+    def _hears(self, node: NodeId, event: ip.IpInput) -> None:
+        host = self.hosts[node]
+        if not isinstance(event, ip.NeighbourHeard) or event.ip in host.kernel.watched:
+            self.keep(host, event)
+
     # ---- time ----------------------------------------------------------------------------------------------------
 
     @property
@@ -182,27 +270,22 @@ class Rig:
     def run(self, seconds: float) -> None:
         end_us = self.now_us + int(seconds * SECOND)
         for _ in range(200_000):
-            due = [(at_us, host.id, room) for host in self.hosts.values() if host.is_up for room, at_us in host.timers.items()]
-            timer = min(due, default=None)
-            first = self.heap[0][0] if self.heap else None
             pulse_us = self.pulsed_us + SECOND // 2
-            upcoming = min(t for t in (timer[0] if timer else None, first, pulse_us) if t is not None)
+            upcoming = min(self.heap[0][0], pulse_us) if self.heap else pulse_us
             if upcoming > end_us:
                 self.now_us = max(self.now_us, end_us)  # what happened may have taken longer
                 return
             self.now_us = max(self.now_us, upcoming)
-            if first is not None and first <= upcoming:
-                self.happen(heapq.heappop(self.heap)[2])
-            elif timer is not None and timer[0] <= upcoming:
-                host = self.hosts[timer[1]]
-                del host.timers[timer[2]]
-                if timer[2] == KEEPER:
-                    self.keep(host, TimerFired())
-                else:
-                    self.step(host, TimerFired(timer[2]))
+            if self.heap and self.heap[0][0] <= upcoming:
+                self.next()
             else:
                 self.pulse()
         raise AssertionError("the rig does not come to rest")
+
+    def next(self) -> None:
+        """The first thing in the heap: a function of the simulator's, or a tuple that a test can look into."""
+        what = heapq.heappop(self.heap)[2]
+        what() if callable(what) else self.happen(what)
 
     def pulse(self) -> None:
         self.pulsed_us = self.now_us
@@ -210,13 +293,6 @@ class Rig:
             host = self.hosts[member]
             if host.is_up and member in view.members:
                 self.say(host, MembershipConfirmed(self.now_us + LEASE_US))
-        self.expire()
-
-    def expire(self) -> None:
-        for host in self.hosts.values():
-            for address, put in list(host.addresses.items()):
-                if put.valid_s is not None and self.now_us > put.before_us + put.valid_s * SECOND and not host.is_up:
-                    del host.addresses[address]
 
     # ---- what the world does -------------------------------------------------------------------------------------
 
@@ -232,14 +308,7 @@ class Rig:
             case ("says", host_id, run, output):
                 self.step_agent(host_id, AgentExited(run, 0, output, b""))
             case ("net", host_id):
-                host = self.hosts[host_id]
-                self.keep(host, ip.NetworkChanged(host.state()))
-            case ("heard", host_id, event):
-                self.keep(self.hosts[host_id], event)
-            case ("keeper", host_id, request):
-                self.keep(self.hosts[host_id], request)
-            case ("answer", host_id, answer):
-                self.step(self.hosts[host_id], answer)
+                self.keep(self.hosts[host_id], NetworkChange())
             case ("absent", node):
                 gone = self.hosts[node]
                 if gone.membership.manager_is(absent=True):
@@ -247,6 +316,10 @@ class Rig:
                 for member in self.view[node][0].members:
                     if member != node:
                         self.step(self.hosts[member], fx.EngineSaid(ClientAbsent(self.view[member][0].id, 0, node)))
+
+    def broadcast(self, sender: NodeId, payload: bytes) -> None:
+        self.cast += 1
+        self.at(200, ("cast", sender, self.view[sender][0].id.seq if sender in self.view else 0, payload))
 
     def deliver(self, sender: NodeId, view_seq: int, payload: bytes) -> None:
         """To everybody in the sender's view of now: a message sent before a view change arrives after it."""
@@ -264,11 +337,10 @@ class Rig:
                 self.step(self.hosts[member], fx.EngineSaid(Stable(view.id, count)))
 
     def step(self, host: Host, event: fx.NodeInput) -> None:
-        if not host.is_up or host.stopped is not None:
-            return
-        self.perform(host, host.node.step(fx.Now(self.now.us, self.now.wall_s + host.ahead_s), event))
-        host.node.check()
-        self.look()
+        if host.is_up and host.stopped is None and self.hosts[host.id] is host:
+            SimulatedHost.feed(host, event)
+            host.node.check()
+            self.look()
 
     def step_agent(self, host_id: NodeId, event: AgentExited) -> None:
         """An agent's process has ended."""
@@ -280,25 +352,12 @@ class Rig:
             self.keep(host, host.membership.current)
         self.step(host, fx.EngineSaid(event))
 
-    def keep(self, host: Host, event: KeeperInput) -> None:
+    def keep(self, host: Host, event: KeeperInput | NetworkChange) -> None:
         """Something happens to the host's address keeper."""
-        if not host.is_up:
-            return
-        self.keeper_performs(host, host.keeper.step(self.now_us, event))
-        host.keeper.check(self.now_us)
-        self.look()
-
-    def keeper_performs(self, host: Host, effects: tuple[KeeperEffect, ...]) -> None:
-        for effect in effects:
-            match effect:
-                case SetTimer(at_us):
-                    host.timers[KEEPER] = at_us
-                case Tell(report):
-                    host.told.append(report.sentence())
-                case NativeDone() | NativeChanged():
-                    self.at(20, ("answer", host.id, effect))
-                case _:
-                    self.touch(host, effect)
+        if host.is_up and host.keeper.keeper is not None and self.hosts[host.id] is host:
+            SimulatedKeeper.feed(host.keeper, event)
+            host.keeper.keeper.check(self.now_us)
+            self.look()
 
     def look(self) -> None:
         holders = [h.name for h in self.hosts.values() if h.addresses and h.carrier]
@@ -309,114 +368,37 @@ class Rig:
 
     def mend_disk(self, name: str) -> None:
         host = self.host(name)
-        host.disk_works = host.has_journal = True
+        host.disk.disk_fault = DiskFault.NONE
+        host.disk.reopen()
         self.step(host, fx.DiskWorks())
-
-    def perform(self, host: Host, effects: tuple[fx.NodeEffect, ...]) -> None:
-        for at, effect in enumerate(effects):
-            match effect:
-                case fx.ToEngine() | fx.Answer(at_once=False) if host.storing:
-                    host.held.append(effect)
-                case fx.ToEngine(Broadcast(payload)):
-                    self.cast += 1
-                    seq = self.view[host.id][0].id.seq if host.id in self.view else 0
-                    self.at(200, ("cast", host.id, seq, payload))
-                case fx.ToEngine(Leave()):
-                    host.left = True
-                case fx.ToEngine(Alive()):
-                    pass
-                case fx.Store(data, rewrite):
-                    if not host.has_journal:
-                        continue
-                    if not host.disk_works:
-                        host.has_journal = False
-                        rest = effects[at + 1 :]
-                        held = tuple(e for e in rest if isinstance(e, fx.ToEngine | fx.Answer))
-                        self.perform(host, tuple(e for e in rest if e not in held))
-                        self.step(host, fx.DiskFailed("No space left on device", held))
-                        return
-                    if host.is_slow:
-                        host.storing.append((data, rewrite))
-                    else:
-                        host.disk = data if rewrite else host.disk + data
-                case fx.Keep(name, _):
-                    host.kept.append(name)
-                case fx.Answer(connection, message):
-                    answer = msgspec.json.decode(msgspec.json.encode(message))
-                    assert undocumented(answer) == []
-                    host.answers.setdefault(connection, []).append(answer)
-                case fx.Document(xml):
-                    host.follower.take(xml)
-                case fx.Follow(before, after, change):
-                    host.follower.follow(before, after, change)
-                case fx.PreparePlans(changes):
-                    host.foreseen = changes
-                    for change in changes:
-                        twin = Follower()
-                        twin.take(host.follower.xml())
-                        prepared = twin.suppose(change, self.wall_s)
-                        assert prepared is not None, "what is supposed does not fit the document"
-                        host.follower.put_aside(prepared)
-                case fx.AskPlan(number, wall_s, xml, only_situation=True):
-                    found = host.follower.situation(wall_s) if xml is None else situation(etree.fromstring(xml), wall_s)
-                    assert found is not None
-                    self.step(host, fx.PlanMade(number, None, only_situation=True, situation=msgspec.json.encode(found)))
-                case fx.AskPlan(number, wall_s, None, came_with=dict(came_with)) if first := host.follower.first_part(
-                    wall_s, 0, came_with
-                ):
-                    self.step(host, fx.PlanMade(number, first))
-                case fx.AskPlan(number, wall_s, None, keep):
-                    made = host.follower.plan(wall_s, tells=not keep)
-                    if made is not None:
-                        scratch = schedule(etree.fromstring(host.follower.xml()), wall_s)
-                        assert made.plan == (scratch.decision() if keep else scratch), "not the plan from scratch"
-                    self.step(host, fx.PlanMade(number, None if made is None else made.plan, lost=made is None))
-                case fx.AskPlan(number, wall_s, bytes(xml)):
-                    self.step(host, fx.PlanMade(number, schedule(etree.fromstring(xml), wall_s)))
-                case SetTimer(at_us, room):
-                    host.timers[room] = at_us
-                case Tell(report):
-                    host.told.append(report.sentence())
-                case fx.ToKeeper(request):
-                    self.at(20, ("keeper", host.id, request))
-                case fx.Stop():
-                    host.stopped = effect
-                case _:
-                    self.touch(host, effect)
 
     def disk_done(self, name: str) -> None:
         """The slow disk has written everything; what waited for it is said."""
         host = self.host(name)
-        for data, rewrite in host.storing:
-            host.disk = data if rewrite else host.disk + data
-        held, host.storing, host.held, host.is_slow = host.held, [], [], False
-        self.perform(host, tuple(held))
+        host.is_slow = False
+        for _ in list(host.disk.pending_writes):
+            host._stored()
+
+    def touch_network(self, host: Host, effect: KeeperEffect) -> None:
+        """An effect of the keeper. `ran` notes each address that comes or goes."""
+        if isinstance(effect, ip.PutAddress) and effect.ip not in host.addresses:
+            self.ran.append(f"{host.name} + {effect.ip}")
+        elif isinstance(effect, ip.DropAddress) and effect.ip in host.addresses:
+            self.ran.append(f"{host.name} - {effect.ip}")
+        SimulatedKeeper._perform_one(host.keeper, effect)
 
     def touch(self, host: Host, effect: Any) -> None:
+        """An effect of the manager. Agents answer as the test says; the simulator's host does the rest."""
         match effect:
-            case ip.PutAddress():
-                fresh = effect.ip not in host.addresses
-                host.addresses[effect.ip] = effect
-                if fresh:
-                    self.ran.append(f"{host.name} + {effect.ip}")
-                    self.at(100, ("net", host.id))
-            case ip.DropAddress(_, address, _):
-                if host.addresses.pop(address, None) is not None:
-                    self.ran.append(f"{host.name} - {address}")
-                self.at(100, ("net", host.id))
-            case ip.Look():
-                self.at(50, ("net", host.id))
-            case ip.Survey(interface, _, window_ms):
-                answered = (CLIENT.ip,) if host.carrier and host.name not in self.silent else ()
-                event = ip.Surveyed(interface, (CLIENT,), answered)
-                self.at(21_000 if answered else window_ms * 1000, ("heard", host.id, event))
-            case ip.Ask(interface, address, to):
-                for other in self.hosts.values():
-                    cut = not self.all_connected() and not {host.name, other.name}.isdisjoint(self.silent)
-                    if other is not host and address in other.addresses and other.carrier and host.carrier and not cut:
-                        self._reply(host, interface, address, bytes([2, 0, 0, 0, 0, other.id]), to)
-                if address == self.stranger:
-                    self._reply(host, interface, address, b"\xaa\0\0\0\0\1", to)
+            case fx.Stop():
+                host.stopped = effect
+            case fx.PreparePlans(changes):
+                host.foreseen = changes
+                for change in changes:
+                    twin = Follower()
+                    twin.take(host.scheduler.follower.xml())
+                    assert twin.imagine(change), "what is supposed does not fit the document"
+                SimulatedHost._perform_one(host, effect)
             case RunAgent(run, argv, _) if argv[-1] == "meta-data":
                 self.at(0, ("says", host.id, run, b"<resource-agent/>"))
             case RunAgent(run, argv, environment):
@@ -432,12 +414,7 @@ class Rig:
             case EndAgent(run, force):
                 self.at(1_000, ("agent", host.id, run, -9 if force else -15))
             case _:
-                pass
-
-    def _reply(self, host: Host, interface: str, address: str, mac: bytes, to: bytes) -> None:
-        """All are asked, or `to` alone, and then for an echo, too."""
-        for kind in ("reply", "echo") if to == mac else ("reply",) if not to else ():
-            self.at(150, ("heard", host.id, ip.NeighbourHeard(interface, address, mac, kind)))
+                SimulatedHost._perform_one(host, effect)
 
     # ---- what people do ------------------------------------------------------------------------------------------
 

@@ -48,27 +48,15 @@ class RemoteRig(Rig):
             host.node = Node(settings, ReplicatedCib(node, self.tie, recover(disk) if disk else None))
         return host
 
-    def happen(self, what: Any) -> None:
-        if callable(what):
-            what()
-        else:
-            super().happen(what)
-
-    def perform(self, host: Host, effects: tuple[fx.NodeEffect, ...]) -> None:
-        """Answers for commands on the remote host go back there."""
-        for effect in effects:
-            match effect:
-                case fx.Answer(connection, message) if connection < 0:
-                    reply = ToolAnswered(-connection, message)
-                    self.at(10, lambda reply=reply: self.step(host, reply))
-                case AskManager():
-                    question = remote_asked(effect, 990)
-                    self.at(10, lambda question=question: self.step(host, question))
-                case _:
-                    super().perform(host, (effect,))
-
     def touch(self, host: Host, effect: Any) -> None:
+        """Answers for commands on the remote host go back there."""
         match effect:
+            case fx.Answer(connection, message) if connection < 0:
+                reply = ToolAnswered(-connection, message)
+                self.at(10, lambda: self.step(host, reply))
+            case AskManager():
+                question = remote_asked(effect, 990)
+                self.at(10, lambda: self.step(host, question))
             case OpenLine(line, _, _, only_looks):
                 self.at(500, lambda: self.open(host, line, only_looks=only_looks))
             case WriteLine(line, records) if (host.name, line) in self.lines:

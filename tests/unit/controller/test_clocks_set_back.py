@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from node_rig import Rig, options
+from node_rig import SECOND, Rig, options
 
 from standfast.base.node_attributes import CALM_FROM, calm_from, calm_text
 from standfast.controller import cib_queries, status_records
@@ -28,7 +28,7 @@ def fail(rig: Rig) -> None:
 def test_a_service_that_failed_everywhere_starts_again_in_time(ahead: tuple[str, ...], is_set_right: bool) -> None:
     rig = Rig(2)
     for name in ahead:
-        rig.host(name).ahead_s = HOURS_S
+        rig.host(name).wall_us = (HOURS_S) * SECOND
     rig.configure("n1", "crm_config", options(stonith_enabled="false"))
     rig.configure("n1", "resources", FORGETFUL, "create")
     rig.run(2)
@@ -37,7 +37,7 @@ def test_a_service_that_failed_everywhere_starts_again_in_time(ahead: tuple[str,
     assert rig.running == set()
     if is_set_right:
         for name in ahead:
-            rig.host(name).ahead_s = 0
+            rig.host(name).wall_us = (0) * SECOND
     rig.run(100)
     assert rig.running
 

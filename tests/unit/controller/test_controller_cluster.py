@@ -14,6 +14,7 @@ from standfast.cib.journal import recover
 from standfast.controller.api_verbs import VERBS
 from standfast.engine.engine_contract import Quorum, View, ViewId, ViewInstalled
 from standfast.scheduler.plan import schedule
+from standfast.sim.cluster.simulated_kernel import DiskFault
 
 PREFER_N2 = '<rsc_location id="cli-prefer-vip" rsc="vip" role="Started" node="n2" score="INFINITY"/>'
 STANDBY = (
@@ -315,7 +316,7 @@ def test_the_last_one_of_two_keeps_its_failures_when_the_other_host_boots() -> N
     before = rig.ask("n1", "status")["situation"]["fail_counts"]
     assert [count["node"] for count in before] == ["n1"]
     rig.ran.clear()
-    rig.hosts[NodeId(2)] = rig.boot(NodeId(2), rig.host("n2").disk)
+    rig.hosts[NodeId(2)] = rig.boot(NodeId(2), rig.host("n2").disk.durable)
     rig.begin(rig.host("n2"))
     rig.agents["Dummy", "monitor"] = 7  # there it does not run
     rig.install(1, 2)
@@ -352,7 +353,7 @@ def test_an_agent_that_hangs_is_ended_and_its_failure_told() -> None:
 
 def test_an_address_that_a_stranger_has_is_not_taken() -> None:
     rig = Rig()
-    rig.stranger = "172.16.0.100"
+    rig.segment.stranger = "172.16.0.100"
     rig.configure("n1", "crm_config", options(stonith_enabled="false"))
     rig.configure("n1", "resources", VIP, "create")
     rig.run(40)
@@ -364,7 +365,7 @@ def test_an_address_that_a_stranger_has_is_not_taken() -> None:
 
 def test_a_node_whose_disk_fails_goes_on_and_everybody_can_see_it() -> None:
     rig = served()
-    rig.host("n1").disk_works = False
+    rig.host("n1").disk.disk_fault = DiskFault.FULL
     answer = rig.configure("n1", "constraints", PREFER_N2)
     rig.run(1)
     assert (answer["ok"], [each["code"] for each in answer["reports"]]) == (True, ["cib.unconfirmed"]), answer
@@ -375,14 +376,14 @@ def test_a_node_whose_disk_fails_goes_on_and_everybody_can_see_it() -> None:
     rig.mend_disk("n1")
     rig.run(1)
     assert rig.ask("n1", "status")["without_journal"] == rig.ask("n2", "status")["without_journal"] == {}
-    journal = recover(rig.host("n1").disk)
+    journal = recover(rig.host("n1").disk.durable)
     assert journal is not None
     assert journal.cib.configuration.find("constraints/rsc_location") is not None
 
 
 def test_a_restart_from_disk_keeps_the_configuration() -> None:
     rig = served()
-    disk = rig.host("n1").disk
+    disk = rig.host("n1").disk.durable
     fresh = Rig(1)
     fresh.host("n1").is_up = False
     host = fresh.boot(rig.host("n1").id, disk)
@@ -571,7 +572,7 @@ def test_a_duty_that_was_overtaken_by_somebody_coming_says_of_nobody_that_he_is_
         delays = [2 * SECOND]
 
         def at(delay_us: int, what: Any, *, slow: int = slow, delays: list[int] = delays, later: Any = later) -> None:
-            is_first = what[:2] == ("cast", slow) and bool(delays)
+            is_first = isinstance(what, tuple) and what[:2] == ("cast", slow) and bool(delays)
             later(delays.pop() if is_first else delay_us, what)
 
         monkeypatch.setattr(rig, "at", at)
@@ -619,7 +620,7 @@ def test_a_slow_member_is_waited_for_after_a_late_agreement() -> None:
     now = rig.at
 
     def late(delay_us: int, what: Any) -> None:
-        now(delay_us + (300_000 if what[:2] == ("cast", 1) else 0), what)
+        now(delay_us + (300_000 if isinstance(what, tuple) and what[:2] == ("cast", 1) else 0), what)
 
     rig.at = late  # type: ignore[method-assign]
     rig.at(0, ("absent", NodeId(2)))

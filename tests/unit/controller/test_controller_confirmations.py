@@ -14,6 +14,7 @@ from standfast.cib.journal import recover
 from standfast.controller import manager_messages
 from standfast.controller import node_effects as fx
 from standfast.controller.pending_answers import CONFIRM_US, Asker, PendingAnswers
+from standfast.sim.cluster.simulated_kernel import DiskFault
 
 IN_NO_JOURNAL = "the change is in force, but no node could write it down: it is lost when they restart"
 ONE_SIDE = "the change is made on this side alone, which has no quorum"
@@ -37,7 +38,7 @@ def warned(reply: dict[str, Any]) -> list[str]:
 
 def holding(rig: Rig, value: str) -> list[str]:
     """The nodes whose disks hold the change."""
-    found = {host.name: recover(host.disk) for host in rig.hosts.values() if host.disk}
+    found = {host.name: recover(host.disk.durable) for host in rig.hosts.values() if host.disk.durable}
     return [name for name, journal in found.items() if journal and f'value="{value}"'.encode() in journal.cib.xml()]
 
 
@@ -109,7 +110,7 @@ def test_a_status_waits_for_no_disk() -> None:
     rig.host("n1").is_slow = True
     asked = change(rig, "n1", "late")
     rig.run(0.1)
-    assert rig.host("n1").storing
+    assert rig.host("n1").disk.pending_writes
     assert rig.ask("n1", "status")["ok"]
     assert answer(rig, "n1", asked) == {}
     assert rig.ask("n1", "cib.query") == {}, "what is read is the base of further changes"
@@ -173,7 +174,7 @@ def test_a_change_that_waits_while_the_view_changes_is_written_anew_and_then_con
     rig.run(0.5)
     assert (answer(rig, "n1", asked)["ok"], warned(answer(rig, "n1", asked))) == (True, [])
     for name in ("n1", "n3"):
-        journal = recover(rig.host(name).disk)
+        journal = recover(rig.host(name).disk.durable)
         assert journal is not None
         assert journal.lineage == rig.seq, "nothing that others agreed on in between can win against it"
 
@@ -231,7 +232,7 @@ def test_newer_changes_wait_behind_the_oldest_that_no_journal_holds_and_none_lon
 def test_a_disk_that_fails_confirms_nothing(broken: str) -> None:
     """Neither the change during which it failed, nor a later one; nobody waits for it."""
     rig = cluster(2)
-    rig.host(broken).disk_works = False
+    rig.host(broken).disk.disk_fault = DiskFault.FULL
     for value in ("full", "still full"):
         asked = change(rig, "n1", value)
         rig.run(0.1)
@@ -248,7 +249,7 @@ def test_a_disk_that_fails_confirms_nothing(broken: str) -> None:
 def test_a_change_that_no_journal_holds_is_not_answered_as_made(nodes: int) -> None:
     rig = cluster(nodes)
     for host in rig.hosts.values():
-        host.disk_works = False
+        host.disk.disk_fault = DiskFault.FULL
     for value in ("lost", "lost as well"):
         asked = change(rig, "n1", value)
         rig.run(0.1)

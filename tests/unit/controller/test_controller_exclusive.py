@@ -19,11 +19,11 @@ class Owning(Watched):
 
     is_on: bool = False
 
-    def touch(self, host: Host, effect: Any) -> None:
+    def touch_network(self, host: Host, effect: Any) -> None:
         if self.is_on and isinstance(effect, ip.PutAddress) and effect.ip not in host.addresses:
             assert IP in self.owned_by(host.name), f"{host.name} has it up, and its port has it not"
             self.proven += 1
-        super().touch(host, effect)
+        super().touch_network(host, effect)
 
     def owned_by(self, name: str) -> list[str]:
         return [fixed["ip_address"] for fixed in self.cloud.ports[self.ports[name]]["fixed_ips"]]

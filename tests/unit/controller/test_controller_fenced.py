@@ -22,13 +22,13 @@ class Watched(CloudRig):
     gone: set[str]
     proven: int = 0
 
-    def touch(self, host: Host, effect: Any) -> None:
+    def touch_network(self, host: Host, effect: Any) -> None:
         if isinstance(effect, ip.PutAddress) and effect.ip not in host.addresses:
             for name in getattr(self, "gone", ()):
                 port = self.cloud.ports[self.ports[name]]
                 assert IP not in self.cloud.pairs(self.ports[name]) or port.get("admin_state_up") is False, name
                 self.proven += 1
-        super().touch(host, effect)
+        super().touch_network(host, effect)
 
     def kill(self, *numbers: int) -> None:
         """These hosts lose their power; the others agree on a view."""
@@ -140,7 +140,7 @@ def test_a_node_that_comes_back_has_its_pair_again() -> None:
     assert rig.pairs()[0] == ()
     rig.gone.clear()
     old = rig.hosts[NodeId(1)]
-    again = rig.boot(old.id, old.disk)
+    again = rig.boot(old.id, old.disk.durable)
     rig.hosts[old.id] = again
     rig.begin(again)
     rig.install(1, 2, 3)

@@ -80,7 +80,7 @@ class FencedRig(Rig):
     def start_again(self, name: str) -> None:
         """The host has booted."""
         old = self.host(name)
-        self.hosts[old.id] = self.boot(old.id, old.disk)
+        self.hosts[old.id] = self.boot(old.id, old.disk.durable)
         self.begin(self.hosts[old.id])
 
     def status(self, name: str) -> dict[str, Any]:
@@ -497,7 +497,7 @@ def test_an_orderly_departure_is_not_fenced() -> None:
 
 def test_a_node_that_was_never_seen_gets_time_to_start() -> None:
     rig = fenced()
-    disks = {node: host.disk for node, host in rig.hosts.items()}
+    disks = {node: host.disk.durable for node, host in rig.hosts.items()}
     for node in list(rig.hosts):
         rig.hosts[node] = rig.boot(node, disks[node])
         rig.begin(rig.hosts[node])

@@ -7,7 +7,6 @@ from typing import Any
 from node_rig import VIP, Host, Rig, options
 from tests.sim.world.simulated_neutron import FakeCloud
 
-from standfast.controller import node_effects as fx
 from standfast.openstack.openstack_effects import Call, Fault, Identity, Nic, Replied, Reply
 from standfast.openstack.openstack_node import Identified, Identify
 
@@ -25,10 +24,6 @@ class CloudRig(Rig):
         self.is_hung = False
         self.calls: list[tuple[int, str, str]] = []
         super().__init__(count)
-
-    def perform(self, host: Host, effects: tuple[fx.NodeEffect, ...]) -> None:
-        """Plans last: the planner is a process of its own, so what is said in the same step is said before its answer."""
-        super().perform(host, tuple(sorted(effects, key=lambda effect: isinstance(effect, fx.AskPlan))))
 
     def touch(self, host: Host, effect: Any) -> None:
         match effect:

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import heapq
-
 import pytest
 from freezing_rig import FreezingRemoteRig
 from lxml import etree
@@ -131,8 +129,8 @@ def test_a_failure_that_was_told_while_the_members_agree_is_not_lost(next_round:
     monkeypatch.setattr(rig, "settle", lambda: None)
     rig.install(1, 2)
     while is_on_its_way():
-        rig.now_us, _, what = heapq.heappop(rig.heap)
-        rig.happen(what)
+        rig.now_us = rig.heap[0][0]
+        rig.next()
     rig.now_us -= 1  # before the members have agreed
     if next_round == "a view":
         rig.install(1, 2)

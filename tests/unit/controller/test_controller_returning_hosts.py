@@ -142,7 +142,7 @@ def test_a_loss_is_no_meeting_where_the_cluster_layer_says_only_who_joined() -> 
 def refused() -> Rig:
     """Nobody could start the address: a stranger answers for it."""
     rig = Rig()
-    rig.stranger = "172.16.0.100"
+    rig.segment.stranger = "172.16.0.100"
     rig.configure("n1", "crm_config", options(stonith_enabled="false", no_quorum_policy="ignore"))
     rig.configure("n1", "resources", VIP, "create")
     rig.run(20)
@@ -157,7 +157,7 @@ def test_it_is_started_as_soon_as_the_stranger_is_gone() -> None:
     rig = refused()
     rig.run(60)
     assert rig.holders() == []
-    rig.stranger = ""
+    rig.segment.stranger = ""
     rig.run(3)
     assert len(rig.holders()) == 1
     rig.run(10)
@@ -169,11 +169,11 @@ def test_it_is_started_as_soon_as_the_stranger_is_gone() -> None:
 def test_a_stranger_that_comes_back_before_that_is_waited_for_again() -> None:
     rig = refused()
     for _ in range(3):
-        rig.stranger = ""
+        rig.segment.stranger = ""
         rig.run(0.5)
-        rig.stranger = "172.16.0.100"
+        rig.segment.stranger = "172.16.0.100"
         rig.run(20)
-    rig.stranger = ""
+    rig.segment.stranger = ""
     rig.run(3)
     assert len(rig.holders()) == 1
 
@@ -181,7 +181,7 @@ def test_a_stranger_that_comes_back_before_that_is_waited_for_again() -> None:
 def test_who_was_refused_may_take_over_once_the_cluster_has_the_address() -> None:
     """Else its first question would come after the holder's death, and cost seconds."""
     rig = refused()
-    rig.stranger = ""
+    rig.segment.stranger = ""
     rig.run(5)
     (holder,) = rig.holders()
     other = {"n1": "n2", "n2": "n1"}[holder]
@@ -195,7 +195,7 @@ def test_who_was_refused_may_take_over_once_the_cluster_has_the_address() -> Non
 
 def test_after_a_cleanup_nobody_asks_any_more() -> None:
     rig = refused()
-    rig.stranger = ""
+    rig.segment.stranger = ""
     rig.ask("n1", "resource.cleanup", resource="vip")
     rig.run(10)
     assert len(rig.holders()) == 1

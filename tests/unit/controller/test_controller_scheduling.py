@@ -37,10 +37,10 @@ def test_the_plan_for_a_lost_node_is_ready_before_it_is_lost(count: int, name: s
     rig.run(3)
     survivor = rig.host("n2" if name == "n1" else "n1")
     assert survivor.foreseen
-    ready = survivor.follower.ready
+    ready = survivor.scheduler.follower.ready
     fail(rig, name)
     rig.run(2)
-    assert survivor.follower.ready == ready + 1
+    assert survivor.scheduler.follower.ready == ready + 1
     assert len(rig.holders()) == 1
 
 
@@ -58,7 +58,7 @@ def test_what_came_otherwise_than_foreseen_is_planned() -> None:
     rig.host("n3").is_up = rig.host("n2").is_up = False
     rig.install(1)
     rig.run(2)
-    assert rig.host("n1").follower.ready == 0
+    assert rig.host("n1").scheduler.follower.ready == 0
 
 
 def test_only_who_would_coordinate_prepares() -> None:
@@ -79,7 +79,7 @@ def test_a_rested_cluster_prepares_once() -> None:
 
 def test_a_scheduler_without_the_document_is_sent_it_and_answers() -> None:
     rig = served(2)
-    rig.host("n1").follower.lose()
+    rig.host("n1").scheduler.follower.lose()
     stopped = '<meta_attributes id="m"><nvpair id="n" name="target-role" value="Stopped"/></meta_attributes>'
     rig.configure("n1", "resources", f'<primitive id="vip">{stopped}</primitive>')
     rig.run(2)

@@ -32,12 +32,12 @@ class AgreeingRig(Rig):
 
 def test_an_address_that_is_free_again_starts_though_the_members_were_agreeing() -> None:
     rig = AgreeingRig(2)
-    rig.stranger = "172.16.0.100"
+    rig.segment.stranger = "172.16.0.100"
     rig.configure("n1", "crm_config", options(stonith_enabled="false"))
     rig.configure("n1", "resources", VIP, "create")
     rig.run(20)
     assert rig.where() == {"vip": "Stopped"}
-    rig.agrees, rig.stranger = True, ""
+    rig.agrees, rig.segment.stranger = True, ""
     rig.run(4)
     rig.agrees = False
     rig.run(10)

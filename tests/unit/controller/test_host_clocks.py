@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from node_rig import Rig
+from node_rig import SECOND, Rig
 
 from standfast.compat.fault_reports import clocks_apart
 
@@ -20,10 +20,10 @@ def test_clocks_that_differ_are_told_until_they_are_set(level: int) -> None:
     rig.run(2)
     version = rig.ask("n1", "status")["version"]
     assert told(rig, "n1") == told(rig, "n2") == []
-    rig.host("n2").ahead_s = HOUR_S
+    rig.host("n2").wall_us = (HOUR_S) * SECOND
     rig.run(2)
     assert told(rig, "n1") == told(rig, "n2") == ["the clock of n2 is 1 h 0 min ahead of that of n1"]
-    rig.host("n2").ahead_s = 0
+    rig.host("n2").wall_us = (0) * SECOND
     rig.run(2)
     assert told(rig, "n1") == told(rig, "n2") == []
     assert rig.ask("n1", "status")["version"] == version, "nothing was changed for it"
@@ -31,7 +31,7 @@ def test_clocks_that_differ_are_told_until_they_are_set(level: int) -> None:
 
 def test_a_node_that_joins_with_another_time_is_told_of() -> None:
     rig = Rig(3)
-    rig.host("n1").ahead_s = -HOUR_S
+    rig.host("n1").wall_us = (-HOUR_S) * SECOND
     rig.install(1, 2)
     rig.install(1, 2, 3)
     rig.run(2)

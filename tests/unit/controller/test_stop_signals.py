@@ -42,7 +42,7 @@ def test_an_unmanaged_address_stays_up_however_often_its_node_is_told_to_stop(ti
     signal(rig, "n1", times, apart_s=apart_s)
     others_go_on(rig, "n1")
     assert rig.host("n1").stopped is not None
-    assert rig.host("n1").addresses["172.16.0.100"].valid_s is None, "nobody is left to renew it"
+    assert rig.host("n1").addresses["172.16.0.100"].seen.valid_s is None, "nobody is left to renew it"
     assert rig.ran == []
 
 
@@ -53,7 +53,7 @@ def test_an_unmanaged_address_stays_up_when_the_engine_ends_first() -> None:
     rig.step(rig.host("n1"), fx.EngineLost("it has left"))
     others_go_on(rig, "n1")
     assert rig.host("n1").stopped is not None
-    assert rig.host("n1").addresses["172.16.0.100"].valid_s is None
+    assert rig.host("n1").addresses["172.16.0.100"].seen.valid_s is None
     assert rig.ran == []
 
 
