@@ -31,6 +31,7 @@ VERBS: dict[str, Right] = {
     "fence.devices": Right.READ,
     "fence.history": Right.CHANGE,
     "history": Right.READ,
+    "history.add": Right.CHANGE,
     "node.figures": Right.READ,
     "node.forget": Right.CHANGE,
     "node.local": Right.READ,

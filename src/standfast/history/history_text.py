@@ -145,6 +145,39 @@ def _begun(node: str, facts: Facts) -> str:
     return f"the manager of {node} was started (release {facts['release']})"
 
 
+def probes_text(move: Facts) -> str:
+    """What the probes of a drill noticed of one move."""
+    said = []
+    for probe in move["probes"]:
+        if probe["silent_ms"] is None:
+            noticed = "not measured, it never answered"
+        elif probe["answers"]:
+            noticed = f"no answer for {duration(probe['silent_ms'])}" if probe["silent_ms"] else "always answered"
+        else:
+            noticed = f"still no answer after {duration(probe['silent_ms'])}"
+        said.append(f"{probe['probe']}: {noticed}")
+    return "; ".join(said) or "not measured: it has no failover IP, and no --probe was given"
+
+
+def _drill_move(node: str, facts: Facts) -> str:
+    way = f"{facts['service']} from {facts['from']} to {facts['to']}"
+    moved = f"drill moved {way}" if facts["arrived"] else f"drill did not get {way}"
+    return f"{moved}; seen from {node}, {probes_text(facts)}" if facts["probes"] else moved
+
+
+def drill_sentence(facts: Facts) -> str:
+    if facts["result"] == "refused":
+        return f"drill did not start: {facts['reason']}"
+    if facts["result"] != "passed":
+        away = [f"; {name} stays on {node}" if node else f"; {name} is not running" for name, node in facts["away"].items()]
+        back = "; everything is back where it was" if facts["moved"] and not away else ""
+        return f"drill ENDED EARLY: {facts['reason']}{''.join(away)}{back}"
+    longest_ms = facts["longest_ms"]
+    noticed = f"no answer for {duration(longest_ms)} at most" if longest_ms else "every question was answered"
+    seen = "no client was measured" if longest_ms is None else f"seen from {facts['seen_from']}, {noticed}"
+    return f"drill passed: {facts['moved']} moves, and everything is back where it was; {seen}"
+
+
 _SENTENCES: dict[str, Callable[[str, Facts], str]] = {
     "view": _view,
     "taken": _taken,
@@ -154,6 +187,8 @@ _SENTENCES: dict[str, Callable[[str, Facts], str]] = {
     "configuration": _configuration,
     "order": _order,
     "report": lambda node, facts: f"{node}: {facts['text']}",
+    "drill-move": _drill_move,
+    "drill": lambda _node, facts: drill_sentence(facts),
     "begun": _begun,
     "ended": lambda node, facts: f"the manager of {node} ended: {facts['reason']}",
 }

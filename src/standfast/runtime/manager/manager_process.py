@@ -9,7 +9,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 import signal
+import sys
 import time
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
@@ -28,6 +30,7 @@ from standfast.base.report import Report, Tell, error, warning
 from standfast.cib.journal import JOURNAL_BYTES_MAX, recover
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.client.sbd_host import look_for_watcher
+from standfast.compat.failover_drill import is_due
 from standfast.controller import node_effects as fx
 from standfast.controller import node_orders
 from standfast.engine.engine_contract import ClientEvent, Reported
@@ -57,6 +60,8 @@ WATCHER_LOOK_S = 5.0
 """How often it is looked whether an `sbd` runs on this host."""
 WATCHER_SOON_S = 0.5
 """The same before this node takes part: the others are to know it as soon as it does."""
+DRILL_LOOK_S, DRILL_RETRY_S = 10.0, 300.0
+"""How often the coordinator looks whether a drill is due, and how long it pauses after the command has failed."""
 JOURNAL = "journal"
 
 
@@ -86,7 +91,7 @@ class ManagerHost:
         """`cluster_layer` is the connection to it; `admin_gid` is the group that may use the local API beside root;
         `passes_on_membership`: the address keeper has no connection to the cluster layer."""
         self._node = node
-        self._state_dir = state_dir
+        self._run_dir, self._state_dir = run_dir, state_dir
         self._planner = planner
         self._runner = runner
         self._cluster_layer = cluster_layer
@@ -122,6 +127,7 @@ class ManagerHost:
             asyncio.create_task(self._keeper.serve(self._keeper_connected, self._keeper_answered), name="keeper"),
             asyncio.create_task(self._cluster_layer.serve(self._engine_said, self._engine_lost), name="engine"),
             asyncio.create_task(self._look_for_watcher(), name="watcher"),
+            asyncio.create_task(self._start_drills(), name="drills"),
         ]
 
         await asyncio.sleep(0)  # the scheduler's connection is open before anything asks for a plan
@@ -225,6 +231,32 @@ class ManagerHost:
             self._step(fx.WatcherSeen(seen.is_there, seen.resets_in_s if self._membership is None else 0))
             await asyncio.sleep(WATCHER_LOOK_S if self._node.controller.is_synced else WATCHER_SOON_S)
 
+    async def _start_drills(self) -> None:
+        """A drill is a process of its own, which leaves no memory behind and finds its way back if this one ends."""
+        controller = self._node.controller
+        command = (sys.executable, "-m", "standfast.shell.main", "drill", "--due")
+        folders = {"STANDFAST_RUN_DIR": str(self._run_dir), "STANDFAST_STATE_DIR": str(self._state_dir)}
+        nothing, pipe = asyncio.subprocess.DEVNULL, asyncio.subprocess.PIPE
+        while True:
+            await asyncio.sleep(DRILL_LOOK_S)
+            if not (
+                controller.is_synced and controller.managers.is_coordinator and is_due(controller.cib.root, int(time.time()))
+            ):
+                continue
+            try:
+                process = await asyncio.create_subprocess_exec(
+                    *command, stdin=nothing, stdout=nothing, stderr=pipe, env=os.environ | folders, start_new_session=True
+                )
+                said = (await process.communicate())[1].decode(errors="replace").strip()[-500:]
+                fault = (said or f"exit code {process.returncode}") if process.returncode else ""
+            except OSError as refused:
+                fault = str(refused)
+            if fault:
+                self._tell(
+                    warning("drill.failed", "the weekly drill, or the cleanup after one, failed", fault, "crm drill --plan")
+                )
+                await asyncio.sleep(DRILL_RETRY_S)
+
     def _engine_said(self, event: ClientEvent) -> None:
         if isinstance(event, Reported):
             self._history.reported(event.report)
@@ -263,7 +295,7 @@ class ManagerHost:
         self._step(fx.HungUp(caller.connection))
 
     def _asked(self, caller: Caller, request: Json) -> None:
-        if request["verb"] == "history":
+        if request["verb"] in ("history", "history.add"):
             self._history.answer(caller, request, self._api.send)
         elif request["verb"] == "node.figures":
             self._api.send(caller.connection, success(request, **self._figures()))

@@ -54,6 +54,10 @@ RUNS_MAX = 1000
 DEFAULT_LIMIT = 1000
 NO_FAILURES = (3, 7, 8, 190, 191)
 """Exit codes of a monitor: not running (3: of an init script), promoted, degraded. A probe has one of these on most nodes."""
+DRILL_FACTS = (
+    *("drill", "service", "with", "from", "to", "arrived", "took_ms", "probes"),
+    *("result", "reason", "began_s", "ended_s", "seen_from", "moved", "longest_ms", "away", "left_out"),
+)
 ORDERS = {
     "fence": "fence the node",
     "fence.confirm": "confirm that the node is down",
@@ -329,13 +333,18 @@ class HistoryRecorder:
     # ---- tools ---------------------------------------------------------------------------------------------------
 
     def answer(self, caller: Caller, request: Json, send: Callable[[int, Json], None]) -> None:
-        refusal = permissions.refusal("history", caller.uid, caller.gid, None)
+        """The verbs `history` and `history.add`."""
+        refusal = permissions.refusal(request["verb"], caller.uid, caller.gid, self._controller.identity.admin_gid)
         if is_restricted(self._controller.cib.root, access_rules.Caller(caller.user, caller.groups)):
             why = "with enable-acl only root and hacluster may read the record"
             refusal = error("cib.denied", "Permission denied", why, "ask an administrator")
 
         if refusal is not None:
             send(caller.connection, failure(request, refusal, exit_code=EXIT_PRIVILEGES))
+            return
+
+        if request["verb"] == "history.add":
+            send(caller.connection, self._add(request))
             return
 
         numbers = request.get("since_us", 0), request.get("until_us", 2**62), request.get("limit", DEFAULT_LIMIT)
@@ -353,6 +362,17 @@ class HistoryRecorder:
         reading = self._in_thread(self._store.between, since_us, until_us, min(limit, ENTRIES_MAX))
         missing = self._missing()
         reading.add_done_callback(lambda done: send(caller.connection, _reply(request, done, missing)))
+
+    def _add(self, request: Json) -> Json:
+        """What a drill has measured. Nobody may be watching it, so one that did not pass is also a warning in the log."""
+        kind, facts = request.get("kind"), request.get("facts")
+        if kind not in ("drill", "drill-move") or not isinstance(facts, dict):
+            return failure(request, warning("api.usage", "kind is drill or drill-move, and facts an object"), exit_code=64)
+        self._write(kind, {name: value for name, value in facts.items() if name in DRILL_FACTS})
+        if kind == "drill" and facts.get("result") != "passed":
+            why = visible(str(facts.get("reason")), 2000)
+            self._tell(warning("drill.not-passed", "a drill did not pass", why, "crm drill --last"))
+        return success(request)
 
     def _missing(self) -> Json:
         """Whose entries may not be here."""

@@ -191,7 +191,7 @@ def suppose_configuration(question: Question, configuration: etree._Element, wor
 
 def forecast(question: Question, supposed: Supposition) -> Forecast:
     """What would happen, from the present CIB until nothing is left to do after the supposition."""
-    plans, end, complete = _carry_out(question, supposed.root)
+    plans, end, complete = carry_out(question, supposed.root)
     was, becomes = question.unpack(), question.unpack(end)
     before, after = _places(was), _places(becomes)
     changes = [change for plan in plans for change in plan.changes]
@@ -208,7 +208,8 @@ def forecast(question: Question, supposed: Supposition) -> Forecast:
     )
 
 
-def _carry_out(question: Question, root: etree._Element) -> tuple[list[Plan], etree._Element, bool]:
+def carry_out(question: Question, root: etree._Element) -> tuple[list[Plan], etree._Element, bool]:
+    """The plans that follow from a CIB, the CIB after them, and whether nothing is left to do then."""
     plans: list[Plan] = []
     for _ in range(ROUNDS_MAX):
         plan = decide(question.unpack(root))

@@ -157,6 +157,19 @@ def _reports(nodes: list[_NodeRelease], level: int) -> Iterator[Report]:
 
 def health(session: CommandContext) -> bool:
     """Say what is wrong, with what to do about it; True when nothing is."""
+    wrong, reports = health_faults(session)
+    for finding in wrong:
+        session.output.write(f"WRONG: {finding.what} ({finding.remedy})")
+    session.output.say_all(reports)
+    if wrong or any(report.severity is Severity.ERROR for report in reports):
+        return False
+    online = sum(node["online"] for node in session.cluster.status()["situation"]["nodes"])
+    session.output.write(f"OK: {online} nodes online, quorum, no failures, no errors in the configuration")
+    return True
+
+
+def health_faults(session: CommandContext) -> tuple[list[Finding], tuple[Report, ...]]:
+    """What is wrong in the cluster, and the errors and warnings about this host and the configuration."""
     from standfast.api.status_json import situation_from_json
     from standfast.client.host_interfaces import own_link_faults
     from standfast.client.sbd_command import sbd_faults
@@ -169,8 +182,6 @@ def health(session: CommandContext) -> bool:
     device = engine.get("device")
     if device and device["fault"]:
         wrong.append(Finding(device_sentence(device), "start it there, before a node is lost: then its vote decides"))
-    for finding in wrong:
-        session.output.write(f"WRONG: {finding.what} ({finding.remedy})")
     configuration = session.cluster.configuration()
     reports = (
         *own_link_faults(),
@@ -179,12 +190,7 @@ def health(session: CommandContext) -> bool:
         *check(configuration, agents, is_two_node=is_two_node, is_watched=is_watched),
         *sbd_faults(configuration.root, has_third_vote=has_third_vote()),
     )
-    session.output.say_all(reports)
-    if wrong or any(report.severity is Severity.ERROR for report in reports):
-        return False
-    online = sum(node.online for node in situation.nodes)
-    session.output.write(f"OK: {online} nodes online, quorum, no failures, no errors in the configuration")
-    return True
+    return wrong, reports
 
 
 def state_disk_faults(folder: str = STATE_DIR) -> tuple[Report, ...]:

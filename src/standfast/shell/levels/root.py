@@ -8,6 +8,21 @@ from standfast.base.report import Refused, Report, Severity, error
 from standfast.shell.command_context import run_tool
 from standfast.shell.command_table import Call, Level, command, usage_refused, without_output
 
+_DRILL = """\
+drill [RSC...] [--probe ADDRESS:PORT,...] [-o json]
+drill [RSC...] --plan [-o json]
+drill [RSC...] --at "Sun 04:00"|never [--probe ADDRESS:PORT,...]
+drill --last [-o json]"""
+_DRILL_HELP = """\
+Each service is interrupted twice, one service after the other. A drill does not start while anything is wrong, or while the loss
+of a host would leave a service down. It goes back at the first doubt, and on Ctrl-C. It asks before it starts (crm -F: not).
+
+  --plan                 say what would move, or why no drill would start; nothing is touched
+  --probe ADDRESS:PORT   also connect to these ports from this host; failover IPs are pinged anyway
+  --at "Sun 04:00"       run it each week, once in the cluster; never: no longer
+  --last                 the report of the last drill, on whichever node it ran
+  -o json                the report or the plan for programs"""
+
 
 class RootLevel(Level):
     """The level that the shell starts on."""
@@ -36,7 +51,11 @@ class RootLevel(Level):
 
     @staticmethod
     def page(word: str, names: Sequence[str] = ()) -> str:
-        """`report` has more options than a line of usage can hold."""
+        """`report` and `drill` have more to say than a line of usage can hold."""
+        if word == "drill" and not names:
+            from standfast.shell.help_topics import command_help
+
+            return f"{command_help(RootLevel.table[word])}\n\n{_DRILL_HELP}"
         if word != "report" or names:
             return ""
         from standfast.shell.crmsh_options import REPORT_HELP
@@ -111,6 +130,18 @@ class RootLevel(Level):
                 words_said = f"Suppose the configuration of {name} is loaded (update):"
                 return why_and_what_if.what_if_configuration(self.session, configuration, words_said, is_json=is_json)
         raise usage_refused("what-if node NODE EVENT | what-if resource RSC fails [OPERATION] | what-if configure FILE")
+
+    @command(
+        _DRILL,
+        "move each service to another host and back, and measure what a client notices",
+        completes=("resource",),
+        destructive=True,
+    )
+    def do_drill(self, call: Call) -> bool:
+        """`--due` is for the manager, which calls it for the weekly one."""
+        from standfast.shell.drill_command import drill
+
+        return drill(self.session, call.words, _DRILL.replace("\n", ", or "))
 
     @command(
         "report [-f TIME] [-t TIME] [OPTIONS] [DEST]",

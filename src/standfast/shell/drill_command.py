@@ -1,0 +1,424 @@
+"""`crm drill`: looks at the cluster, asks its services as a client does, writes the constraints, and keeps the report.
+
+Does not own: what moves when, and when it turns back (compat/failover_drill.py).
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import select
+import signal
+import socket
+import struct
+import threading
+import time
+from collections import deque
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from ipaddress import ip_address
+from typing import TYPE_CHECKING, Any
+
+from lxml import etree
+
+from standfast.api.status_json import situation_from_json
+from standfast.base.durations import duration
+from standfast.base.exit_codes import EXIT_NO_SUCH, EXIT_OLD
+from standfast.base.report import Refused, Severity, error
+from standfast.client.daemon_connection import engine_status
+from standfast.client.history_source import read_history
+from standfast.client.local_files import chosen_file
+from standfast.compat import failover_drill as drills
+from standfast.compat.cluster_findings import findings
+from standfast.compat.crm.configuration import Configuration, top_of
+from standfast.compat.failover_drill import PASSED, PING, REFUSED, Asked, Constrain, Done, Drill, Moved, Seen, Trip
+from standfast.history.history_entries import shortened
+from standfast.history.history_text import drill_sentence, probes_text, table
+from standfast.shell.command_table import read_options, usage_refused, without_output
+from standfast.shell.editing.configuration_attributes import resource
+from standfast.shell.why_and_what_if import clock_of, question_of_now
+
+if TYPE_CHECKING:
+    from standfast.shell.command_context import CommandContext
+
+Json = dict[str, Any]
+
+LOOK_S = 0.2
+REST_S = 30.0
+"""How long a drill waits for a busy cluster before it refuses."""
+PING_S, CONNECT_S = 0.01, 0.05
+"""From one question of a probe to the next."""
+CONNECT_WITHIN_S = 0.2
+ASKED_MAX = 100_000
+PROBES_MAX = 8
+SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+
+
+def drill(session: CommandContext, typed: Sequence[str], usage: str) -> bool:
+    words, form = without_output(typed)
+    is_json = form == "json" or session.options.wants_json
+    first = next((place for place, word in enumerate(words) if word.startswith("-")), len(words))
+    given = read_options(usage, words[first:], ("--at", "--probe"), ("--plan", "--last", "--due"))
+    if len(given.keys() - {"--probe"}) > 1 or ({"--last", "--due"} & given.keys() and len(words) > 1):
+        raise usage_refused(usage)
+    if "--last" in given:
+        return _show(session, _last_report(session), is_json=is_json)
+    if "--due" in given:
+        return _run_due(session)
+
+    probes = _probes(given.get("--probe", ""))
+    services = _services(session, words[:first])
+    if "--at" in given:
+        return _schedule(session, given["--at"], services, probes)
+    if "--plan" in given:
+        return _show_plan(session, services, is_json=is_json)
+    if chosen_file():
+        raise Refused(error("drill.no-cluster", "a drill needs a running cluster, not a file or a draft", "", "crm drill --plan"))
+    report = _run(session, services, probes, asks=not session.options.is_forced)
+    return report is not None and _show(session, report, is_json=is_json) and report["result"] == PASSED
+
+
+def _services(session: CommandContext, names: Sequence[str]) -> list[str]:
+    """A member stands for its group or clone. Raises Refused (105)."""
+    configuration = session.cluster.configuration()
+    return list(dict.fromkeys(top_of(resource(configuration, name)).get("id", "") for name in names))
+
+
+def _probes(text: str) -> list[str]:
+    found = list(dict.fromkeys(filter(None, text.split(","))))
+    for probe in found:
+        try:
+            _endpoint(probe)
+        except ValueError:
+            remedy = "--probe 192.0.2.10:443,[2001:db8::10]:443"
+            raise Refused(error("drill.probe", f"{probe!r} is not an IP address and a port", "", remedy)) from None
+    if len(found) > PROBES_MAX:
+        raise Refused(error("drill.probe", f"a drill takes at most {PROBES_MAX} probes"))
+    return found
+
+
+# ---- before it starts ---------------------------------------------------------------------------------------------------
+
+
+def _obstacles(session: CommandContext, seen: Seen) -> list[str]:
+    """Why no drill may start now."""
+    from standfast.shell.hosts.all_nodes import health_faults
+
+    wrong, reports = health_faults(session)
+    found = [f"{each.what} ({each.remedy})" for each in wrong]
+    found += [report.sentence() for report in reports if report.severity is Severity.ERROR]
+    found += [f"{node.name} has only just come back" for node in seen.situation.nodes if node.calm_from_s]
+    if any(end_s > seen.question.now_s for end_s in drills.constraints_of(seen.question.root).values()):
+        found.append("another drill is under way")
+    if not seen.is_at_rest:
+        found.append("the cluster is still starting or stopping something")
+    return found or list(_losses(seen))
+
+
+def _losses(seen: Seen) -> Iterator[str]:
+    """What would stay down after the loss of a host."""
+    from standfast.scheduler.explain.what_if import forecast, suppose_node
+
+    for node in seen.situation.nodes:
+        lost = forecast(seen.question, suppose_node(seen.question, node.name, "down")).lost
+        yield from (f"if {node.name} is lost now, {sentence}" for sentence in lost)
+
+
+def _look(session: CommandContext, rest_s: float) -> tuple[Seen, Json]:
+    """The cluster, as soon as it is at rest or after that time, and its status. Raises Refused."""
+    is_at_rest = bool(chosen_file()) or session.cluster.wait(rest_s)
+    status = session.cluster.status()
+    situation = situation_from_json(status["situation"])
+    found = tuple(findings(status, situation, engine_status()))
+    return Seen(question_of_now(session), situation, found, is_at_rest), status
+
+
+def _show_plan(session: CommandContext, services: Sequence[str], *, is_json: bool) -> bool:
+    seen, _ = _look(session, 1.0)
+    obstacles = _obstacles(session, seen)
+    trips, left_out = ([], {}) if obstacles else drills.plan(seen.question, seen.situation, services)
+    weekly = drills.weekly_of(seen.question.root)
+    if is_json:
+        plain = [trip._asdict() for trip in trips]
+        session.write_json({"obstacles": obstacles, "trips": plain, "left_out": left_out, "weekly": weekly or None})
+    else:
+        lines = ["A drill would not start now:", *(f"  {each}" for each in obstacles)] if obstacles else _plan(trips, left_out)
+        session.output.write("\n".join([*lines, *([_weekly_sentence(weekly)] if weekly else [])]))
+    return bool(trips)
+
+
+def _plan(trips: Sequence[Trip], left_out: Mapping[str, str]) -> list[str]:
+    lines = ["Each of these is interrupted twice, in this order:" if trips else "There is no service that could be moved."]
+    for trip in trips:
+        others = ", ".join(name for name in trip.interrupted if name != trip.service)
+        way = f"from {trip.homes[trip.service]} to {trip.target} and back"
+        lines.append(f"  {trip.service}{f' (with {others})' if others else ''}: {way}")
+    return lines + _left_out(left_out)
+
+
+def _left_out(reasons: Mapping[str, str]) -> list[str]:
+    return [f"{name} is left out: {why}." for name, why in reasons.items()]
+
+
+# ---- while it runs ------------------------------------------------------------------------------------------------------
+
+
+def _run(session: CommandContext, services: Sequence[str], probes: Sequence[str], *, asks: bool) -> Json | None:
+    """The report, which is in the history by then. None if the person said no."""
+    seen, status = _look(session, REST_S)
+    report = _new_report(session, status)
+    obstacles = _obstacles(session, seen)
+    trips, report["left_out"] = ([], {}) if obstacles else drills.plan(seen.question, seen.situation, services)
+    if not trips:
+        return _ended(session, report, Done(REFUSED, "; ".join(obstacles) or "there is no service that could be moved", {}))
+    if asks:
+        session.output.progress("\n".join(_plan(trips, report["left_out"])))
+        if not session.output.agrees("Start the drill", "drill", "crm -F drill"):
+            return None
+        if obstacles := _obstacles(session, _look(session, REST_S)[0]):  # the answer may have taken hours
+            return _ended(session, report, Done(REFUSED, "; ".join(obstacles), {}))
+
+    machine = Drill(trips, seen.question.root, report["drill"], probes)
+    with _signals() as signals, contextlib.closing(Probes()) as client:
+        while True:
+            for effect in _step(session, machine, client, signals):
+                if isinstance(effect, Done):
+                    return _ended(session, report, effect)
+                report["moves"].append(effect.facts)
+                _record(session, "drill-move", {"drill": report["drill"], **effect.facts})
+                _tell(session, "  {service}: {from} -> {to}".format_map(effect.facts) + f": {probes_text(effect.facts)}")
+            time.sleep(LOOK_S)
+
+
+def _step(session: CommandContext, machine: Drill, client: Probes, signals: deque[int]) -> Iterator[Moved | Done]:
+    """One look at the cluster, and the change that follows from it."""
+    client.ask(machine.probes)
+    while signals:
+        _tell(session, "Going back. Interrupt once more to leave the services where they are.")
+        machine.step(time.monotonic(), drills.Interrupted(f"it was interrupted ({signal.Signals(signals.popleft()).name})"))
+    try:
+        seen, _ = _look(session, 1.0)
+        for effect in machine.step(time.monotonic(), seen._replace(asked=client.taken())):
+            if isinstance(effect, Constrain):
+                _constrain(session, seen.question.root, effect)
+            else:
+                yield effect
+    except Refused as refused:
+        if refused.exit_code != EXIT_OLD:  # otherwise the next look shows what has changed
+            effects = machine.step(time.monotonic(), drills.Failed(refused.reports[0].sentence()))
+            yield from (effect for effect in effects if isinstance(effect, Done))
+
+
+def _constrain(session: CommandContext, root: etree._Element, change: Constrain) -> None:
+    path = "/cib/configuration/constraints/rsc_location[@id='{}']"
+    operations = [{"kind": "delete", "xpath": path.format(name)} for name in change.removed]
+    operations += [{"kind": "create", "scope": "constraints", "xml": etree.tostring(each).decode()} for each in change.added]
+    session.cluster.apply(operations, _version(root))
+
+
+def _version(root: etree._Element) -> str:
+    return ".".join(root.get(part, "0") for part in ("admin_epoch", "epoch", "num_updates"))
+
+
+@contextlib.contextmanager
+def _signals() -> Iterator[deque[int]]:
+    """The signals that came: none of them ends the process in the middle of a move."""
+    came: deque[int] = deque(maxlen=2)
+    before = [signal.signal(number, lambda number, _frame: came.append(number)) for number in SIGNALS]
+    try:
+        yield came
+    finally:
+        for number, handler in zip(SIGNALS, before, strict=True):
+            signal.signal(number, handler)
+
+
+def _tell(session: CommandContext, line: str) -> None:
+    with contextlib.suppress(OSError):  # the way back does not depend on a terminal, which a move may have cut off
+        session.output.progress(line)
+
+
+class Probes:
+    """A client on this host: a thread for each probe asks until it is no longer wanted. Only the last ASKED_MAX are kept."""
+
+    def __init__(self) -> None:
+        self._asked: deque[Asked] = deque(maxlen=ASKED_MAX)
+        self._ends: dict[str, threading.Event] = {}
+
+    def ask(self, probes: Sequence[str]) -> None:
+        """These from now on."""
+        for probe in self._ends.keys() - {*probes}:
+            self._ends.pop(probe).set()
+        for probe in {*probes} - self._ends.keys():
+            self._ends[probe] = threading.Event()
+            threading.Thread(target=self._work, args=(probe, self._ends[probe]), daemon=True).start()
+
+    def taken(self) -> list[Asked]:
+        return [self._asked.popleft() for _ in range(len(self._asked))]
+
+    def close(self) -> None:
+        self.ask(())
+
+    def _work(self, probe: str, end: threading.Event) -> None:
+        is_ping = probe.startswith(PING)
+        with contextlib.suppress(OSError, ValueError), contextlib.ExitStack() as stack:  # without a socket it never answers
+            ask = _pinger(probe.removeprefix(PING), stack) if is_ping else lambda: _connects(probe)
+            while not end.is_set():
+                asked_s = time.monotonic()
+                self._asked.append(Asked(probe, asked_s, time.monotonic() if ask() else None))
+                end.wait(asked_s + (PING_S if is_ping else CONNECT_S) - time.monotonic())
+
+
+def _pinger(address: str, stack: contextlib.ExitStack) -> Callable[[], bool]:
+    """Sends an echo request (RFC 792, RFC 4443), and says whether any was answered meanwhile: the way may be longer than PING_S.
+    The socket is not connected, because its source would be the very address that moves."""
+    is_v4 = ip_address(address).version == 4
+    family, protocol = (socket.AF_INET, socket.IPPROTO_ICMP) if is_v4 else (socket.AF_INET6, socket.IPPROTO_ICMPV6)
+    line = stack.enter_context(socket.socket(family, socket.SOCK_RAW | socket.SOCK_NONBLOCK, protocol))
+    request, reply = (8, 0) if is_v4 else (128, 129)
+    name = os.urandom(4)
+    checksum = -(sum(struct.unpack("!HH", name)) + (request << 8)) % 0xFFFF  # for IPv6 the kernel writes its own
+
+    def ask() -> bool:
+        until_s, is_answered = time.monotonic() + PING_S, False
+        with contextlib.suppress(OSError):
+            line.sendto(struct.pack("!BBH", request, 0, checksum) + name, (address, 0))
+        while select.select([line], [], [], 0 if is_answered else max(0, until_s - time.monotonic()))[0]:
+            packet = line.recv(128)
+            message = packet[4 * (packet[0] & 0x0F) :] if is_v4 else packet  # raw(7): IPv4 comes with its header
+            is_answered |= message[:1] == bytes([reply]) and message[4:8] == name
+        return is_answered
+
+    return ask
+
+
+def _connects(probe: str) -> bool:
+    try:
+        socket.create_connection(_endpoint(probe), CONNECT_WITHIN_S).close()
+    except OSError:
+        return False
+    return True
+
+
+def _endpoint(probe: str) -> tuple[str, int]:
+    """Raises ValueError. A name is not taken: the time to look it up would count as the service's."""
+    address, _, port = probe.rpartition(":")
+    if not 0 < int(port) < 65536:
+        raise ValueError(port)
+    return str(ip_address(address.strip("[]"))), int(port)
+
+
+# ---- the report ---------------------------------------------------------------------------------------------------------
+
+
+def _new_report(session: CommandContext, status: Json) -> Json:
+    seen_from = status["local_node"]
+    return {"drill": os.urandom(3).hex(), "began_s": int(session.now_s()), "seen_from": seen_from, "moves": [], "left_out": {}}
+
+
+def _ended(session: CommandContext, report: Json, done: Done) -> Json:
+    """Complete the report, and write its line of the history."""
+    moves = report["moves"]
+    silences = [probe["silent_ms"] for move in moves for probe in move["probes"] if probe["silent_ms"] is not None]
+    report |= {"result": done.result, "reason": shortened(done.reason), "away": dict(done.away)}
+    report |= {"ended_s": int(session.now_s()), "moved": len(moves), "longest_ms": max(silences, default=None)}
+    _record(session, "drill", {name: value for name, value in report.items() if name != "moves"})
+    return report
+
+
+def _record(session: CommandContext, kind: str, facts: Json) -> None:
+    try:
+        session.cluster.call("history.add", kind=kind, facts=facts)
+    except Refused as refused:
+        _tell(session, f"WARNING: this is missing in the history: {refused.reports[0].sentence()}")
+
+
+def _last_report(session: CommandContext) -> Json:
+    entries = read_history(session.cluster.call)
+    last = next((entry.facts for entry in reversed(entries) if entry.kind == "drill"), None)
+    if last is None:
+        raise Refused(error("drill.none", "no drill is recorded", "", "crm drill --plan"), exit_code=EXIT_NO_SUCH)
+    moves = [entry.facts for entry in entries if entry.kind == "drill-move" and entry.facts.get("drill") == last["drill"]]
+    return {**last, "moves": [{name: value for name, value in move.items() if name != "drill"} for move in moves]}
+
+
+def _show(session: CommandContext, report: Json, *, is_json: bool) -> bool:
+    if is_json:
+        session.write_json(report)
+        return True
+    began, clock = time.strftime("%Y-%m-%d %H:%M:%S %Z", time.localtime(report["began_s"])), clock_of(report["began_s"])
+    lines = [f"Drill of {began}, until {clock(report['ended_s'])}, run on {report['seen_from']}", ""]
+    if report["moves"]:
+        rows = [("SERVICE", "FROM", "TO", "TOOK", "A CLIENT NOTICED")]
+        for move in report["moves"]:
+            took = duration(move["took_ms"]) if move["arrived"] else "did not arrive"
+            rows.append((", ".join([move["service"], *move["with"]]), move["from"], move["to"], took, probes_text(move)))
+        lines += [table(rows), ""]
+    if asked := [probe["probe"] for move in report["moves"] for probe in move["probes"]]:
+        ways = {
+            f"a ping every {PING_S * 1000:g} ms": any(probe.startswith(PING) for probe in asked),
+            f"a TCP connection every {CONNECT_S * 1000:g} ms": not all(probe.startswith(PING) for probe in asked),
+        }
+        lines.append(f"Measured from {report['seen_from']}, with {' and '.join(way for way, used in ways.items() if used)}.")
+    lines += _left_out(report["left_out"]) if isinstance(report["left_out"], dict) else []  # the history cuts long ones
+    session.output.write("\n".join([*lines, f"The {drill_sentence(report)}."]))
+    return True
+
+
+# ---- each week ----------------------------------------------------------------------------------------------------------
+
+
+def _schedule(session: CommandContext, at: str, services: Sequence[str], probes: Sequence[str]) -> bool:
+    weekly = {}
+    if at != "never":
+        weekly = {drills.AT: at, drills.NEXT: drills.next_time(at, int(session.now_s()))}
+        weekly |= {drills.SERVICES: ",".join(services), drills.PROBES: ",".join(probes)}
+    is_done = session.change(lambda configuration: _put_weekly(configuration, weekly))
+    session.output.write(_weekly_sentence(weekly) if weekly else "There is no weekly drill.")
+    return is_done
+
+
+def _weekly_sentence(weekly: Mapping[str, str]) -> str:
+    then = weekly.get(drills.NEXT, "").replace("T", " ")
+    return f"A drill of {weekly.get(drills.SERVICES) or 'all services'} runs every {weekly[drills.AT]}, next on {then}."
+
+
+def _put_weekly(configuration: Configuration, weekly: Mapping[str, str]) -> None:
+    section = configuration.section("crm_config")
+    section[:] = [each for each in section if each.get("id") != drills.WEEKLY]
+    if weekly:
+        pairs = etree.SubElement(section, "cluster_property_set", id=drills.WEEKLY)
+        for name, value in weekly.items():
+            if value:
+                etree.SubElement(pairs, "nvpair", id=f"{drills.WEEKLY}-{name}", name=name, value=value)
+
+
+def _run_due(session: CommandContext) -> bool:
+    """What the coordinator's manager calls. Only the caller whose change moves `drill-next` on runs the drill."""
+    root, now_s = session.cluster.cib(), int(session.now_s())
+    report = _new_report(session, session.cluster.status())
+    if run_out := tuple(name for name, end_s in drills.constraints_of(root).items() if end_s <= now_s):
+        _constrain(session, root, Constrain(run_out, ()))
+        report["drill"] = run_out[0].removeprefix(drills.PREFIX).partition("-")[0]
+        reason = "its process or its host was lost; its constraints ran out, and are removed"
+        _ended(session, report, Done(drills.ENDED, reason, {}))
+        return True
+
+    weekly = drills.weekly_of(root)
+    due_s = drills.due_s(weekly)
+    if not weekly or (due_s is not None and due_s > now_s):
+        return True
+    path = f"/cib/configuration/crm_config/cluster_property_set[@id='{drills.WEEKLY}']"
+    pairs = etree.Element("cluster_property_set", id=drills.WEEKLY)
+    name = next(iter(root.xpath(f"{path}/nvpair[@name='{drills.NEXT}']/@id")), f"{drills.WEEKLY}-{drills.NEXT}")  # type: ignore[arg-type]
+    etree.SubElement(pairs, "nvpair", id=str(name), name=drills.NEXT, value=drills.next_time(weekly[drills.AT], now_s))
+    session.cluster.apply([{"kind": "modify", "scope": "crm_config", "xml": etree.tostring(pairs).decode()}], _version(root))
+    if due_s is None:
+        return True
+    if now_s - due_s > drills.LATE_S:
+        _ended(session, report, Done(REFUSED, f"its time was {duration(1000 * (now_s - due_s))} ago", {}))
+        return True
+    try:
+        services = _services(session, list(filter(None, weekly.get(drills.SERVICES, "").split(","))))
+        _run(session, services, _probes(weekly.get(drills.PROBES, "")), asks=False)
+    except Refused as refused:
+        _ended(session, report, Done(REFUSED, refused.reports[0].sentence(), {}))
+    return True
