@@ -1,4 +1,4 @@
-"""Higher priority for the manager and its clients, which a host without a free processor would delay.
+"""Higher priority for the manager and its clients, which a host without a free processor would delay; the lowest for the proof.
 
 What a command does before it comes here is ordinary work: so this module imports next to nothing.
 """
@@ -50,6 +50,19 @@ def raise_priority() -> bool:
     return True
 
 
+def yield_to_all(name: str, processor_s_max: int) -> None:
+    """For work that nobody waits for: it runs on an otherwise idle processor, for so long at most, and is the first to be killed
+    when memory is short (sched(7), SCHED_IDLE; proc(5), oom_score_adj)."""
+    import resource
+
+    os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
+    resource.setrlimit(resource.RLIMIT_CPU, (processor_s_max, processor_s_max))
+    _write("/proc/self/oom_score_adj", "1000")
+    _write("/proc/self/comm", name)
+    if os.getsid(0) == os.getpid():
+        _write(SESSION_LEVEL, "19")
+
+
 def raise_session() -> None:
     """Raise the level of the session that this process leads, as each service of a host does.
 
@@ -57,10 +70,13 @@ def raise_session() -> None:
     autogroup). So beside twelve busy services the manager would get a thirteenth, whatever its priority. Agents have sessions of
     their own, with the normal level. One that a shell leads is left as it is: whoever types there does other work in it.
     """
-    if os.getsid(0) != os.getpid():
-        return
+    if os.getsid(0) == os.getpid():
+        _write(SESSION_LEVEL, str(FOREMOST_NICE))
+
+
+def _write(path: str, value: str) -> None:
     try:
-        with open(SESSION_LEVEL, "w", encoding="ascii") as level:
-            level.write(str(FOREMOST_NICE))
+        with open(path, "w", encoding="ascii") as setting:
+            setting.write(value)
     except OSError:  # a kernel without autogroups, or not root
         return

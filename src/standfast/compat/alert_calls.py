@@ -2,8 +2,8 @@
 (lib/pengine/rules_alerts.c, lib/lrmd/lrmd_alerts.c), so that agents written for it work unchanged.
 
 Every node reports node and fencing events; an operation is reported where it ran, except expected results of probes; changes
-of node attributes only where `<select_attributes>` asks for them. Owns: what is called. Does not own: calling it
-(runtime/manager/record_history.py).
+of node attributes only where `<select_attributes>` asks for them. The kind `proof` is ours: every node tells it to agents that
+get node events. Owns: what is called. Does not own: calling it (runtime/manager/record_history.py).
 """
 
 from __future__ import annotations
@@ -54,7 +54,8 @@ class Agent:
     def wants(self, event: Event) -> bool:
         """Whether it selects such an event."""
         is_named = not self.attributes or event.facts.get("attribute_name") in self.attributes
-        return event.kind in self.kinds and (event.kind != "attribute" or is_named)
+        kind = "node" if event.kind == "proof" else event.kind
+        return kind in self.kinds and (kind != "attribute" or is_named)
 
     def environment(self, event: Event, at_us: int, sequence: int) -> Environment:
         """The program's environment. `sequence` counts this node's calls, so that late ones can be put in order."""
@@ -128,6 +129,8 @@ def events_of(published: Mapping[str, object], root: etree._Element, local: str)
             delegate, client = (str(published.get(name) or "") for name in ("delegate", "client"))
             desc = f"Operation {task} of {node} by {delegate or '<no-one>'} for {client}@{local}: {word}"
             yield Event("fencing", {"node": node, "task": task, "desc": desc, "rc": rc})
+        case {"kind": "proof", "is_news": True, "text": str(text), "harms": int(harms)}:
+            yield Event("proof", {"node": local, "desc": text or "No service runs", "rc": str(int(harms > 0))})
         case {"kind": "action", "state": "done", "node": str(node), "resource": str(resource)}:
             # The alerts of a remote node are sent by the member that has the connection to it.
             if published.get("through", node) != local:
@@ -206,6 +209,8 @@ def sentence(environment: Mapping[str, str]) -> str:
             return f"node {fact.get('node')} is {'lost' if fact.get('desc') == 'lost' else 'a member of the cluster'}"
         case "fencing":
             return f"fencing: {fact.get('desc')}"
+        case "proof":
+            return str(fact.get("desc"))
         case "resource":
             interval = fact.get("interval", "0")
             every = f" (every {int(interval) / 1000:g} s)" if interval.isdecimal() and interval != "0" else ""

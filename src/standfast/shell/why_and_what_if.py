@@ -12,12 +12,14 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 from standfast.base.primitive_settings import fencing_devices
+from standfast.base.report import warning
 from standfast.client.local_files import chosen_file
 from standfast.shell.past_decisions import Decisions, parse, parse_time
 
 if TYPE_CHECKING:
     from lxml import etree
 
+    from standfast.compat.failure_proof import Proof, Split
     from standfast.scheduler.explain.explain_resource import Question
     from standfast.scheduler.explain.explanation import Explanation
     from standfast.scheduler.explain.what_if import Forecast, Supposition
@@ -25,6 +27,11 @@ if TYPE_CHECKING:
 
 
 Json = dict[str, Any]
+
+PROOF_S_MAX = 60.0
+COMMIT_PROOF_S_MAX = 3.0
+"""Of processor time. A person waits for the commit."""
+WORSE_MAX = 5
 
 
 def clock_of(now_s: int) -> Callable[[int], str]:
@@ -141,6 +148,47 @@ def what_if_configuration(session: CommandContext, configuration: etree._Element
 
     question = question_of_now(session)
     return _tell(session, question, suppose_configuration(question, configuration, words), is_json=is_json)
+
+
+def proof_of_now(session: CommandContext) -> Proof:
+    """What each single failure would do now. It is planned afresh; only the cluster layer's part is the manager's last one."""
+    from standfast.compat.failure_proof import prove
+
+    status, until_s = session.cluster.status(), time.process_time() + PROOF_S_MAX
+    return prove(question_of_now(session), _splits(status), status.get("fencing", ()), lambda: time.process_time() < until_s)
+
+
+def what_if_all(session: CommandContext, *, is_json: bool = False) -> bool:
+    proof = proof_of_now(session)
+    if is_json:
+        session.write_json({"text": proof.sentence(), **asdict(proof)})
+    else:
+        session.output.write("\n".join(proof.lines()))
+    return True
+
+
+def warn_if_worse(session: CommandContext, configuration: etree._Element) -> bool:
+    """Warn of failures that would do harm with another configuration and do none now; returns whether there are any."""
+    from standfast.compat.failure_proof import made_worse
+    from standfast.scheduler.explain.what_if import suppose_configuration
+
+    question, until_s = question_of_now(session), time.process_time() + COMMIT_PROOF_S_MAX
+    changed = suppose_configuration(question, configuration, "").root
+    worse, left_out = made_worse(question, changed, _splits(session.cluster.status()), lambda: time.process_time() < until_s)
+    for loss in worse[:WORSE_MAX]:
+        what = f"after this change, {loss.harm(when='')}"
+        session.output.say(warning("proof.worse", what, loss.why), "configure")
+    if len(worse) > WORSE_MAX:
+        session.output.info(f"{len(worse) - WORSE_MAX} more failures would do harm after this change")
+    if left_out:
+        session.output.info(f"{left_out} failures were not rehearsed for lack of time; after the commit: crm what-if all")
+    return bool(worse)
+
+
+def _splits(status: Json) -> tuple[Split, ...]:
+    from standfast.compat.failure_proof import splits_from_json
+
+    return splits_from_json((status.get("proof") or {}).get("splits", ()))
 
 
 def confirms_off(session: CommandContext, name: str) -> bool:

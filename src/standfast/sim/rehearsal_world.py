@@ -1,25 +1,33 @@
 """The user's cluster in the simulator, and what clients have of each service: when it was away, or active twice.
 
 A failover IP is where a kernel answers the client for it. Any other service is where its agent started it, on a machine that
-runs. Nothing real is touched.
+runs. Nothing real is touched. `splits_of` plays the cluster layer alone, for the continuous proof (compat/failure_proof.py).
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import replace
+
+from lxml import etree
 
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.report import Refused, error
 from standfast.cib.cib_document import Cib
+from standfast.compat.failure_proof import HOST, NETWORK, LayerState, Side, Split
+from standfast.config.cluster_config import ClusterConfig
+from standfast.engine.engine_contract import ClientEvent, LostNodes
 from standfast.engine.engine_effects import NodeConfig
 from standfast.engine.engine_settings import EngineConfig
+from standfast.engine.quorum_settings import QuorumSettings
+from standfast.sim.cluster import simulated_kernel
 from standfast.sim.cluster.cluster_world import ClusterWorld
 from standfast.sim.cluster.network_segment import FIRST_CLIENT
 from standfast.sim.cluster.simulated_host import Json, SimulatedHost
-from standfast.sim.cluster.simulated_kernel import NETWORK
-from standfast.sim.rehearsed_cluster import RehearsedCluster, Service
+from standfast.sim.rehearsed_cluster import RehearsedCluster, Service, rehearsed_cluster
 from standfast.sim.simulated_device import SimulatedDevice
+from standfast.sim.simulated_engine import EngineHost
 
 SEED = 1
 BOOT_US = 50 * US_PER_MS
@@ -40,7 +48,7 @@ class RehearsalWorld(ClusterWorld[SimulatedHost]):
         networks = dict.fromkeys(service.network for service in cluster.services if service.address)
         for machine in self.machines.values():
             machine.agents.agent_ms, machine.agents.changed = agent_ms, self.look
-            machine.kernel.networks = tuple(network for network in networks if network != NETWORK)
+            machine.kernel.networks = tuple(network for network in networks if network != simulated_kernel.NETWORK)
             machine.units = {service.unit: service.id for service in reversed(cluster.services)}
         addresses = [service.address for service in cluster.services if service.address]
         if cluster.has_device:
@@ -169,3 +177,104 @@ class ServiceRecord:
         self.doubled_since_us = now_us if self.doubled_since_us is not None else None
         if self.doubled_since_us is not None:
             self.twice = self.promoted if self.service.promoted_max else self.places
+
+
+STEP_US = 250 * US_PER_MS
+STEADY_US = 5 * US_PER_S
+"""By then a node that is lost may be fenced, and plans for the next loss are prepared."""
+_STAND_INS = """<cib><configuration><crm_config><cluster_property_set id="options">
+<nvpair id="fencing" name="stonith-enabled" value="false"/><nvpair id="policy" name="no-quorum-policy" value="stop"/>
+</cluster_property_set></crm_config><nodes/><resources>
+<primitive id="address" class="ocf" provider="heartbeat" type="IPaddr2"><instance_attributes id="parameters">
+<nvpair id="ip" name="ip" value="192.0.2.1"/><nvpair id="netmask" name="cidr_netmask" value="24"/></instance_attributes>
+</primitive><primitive id="service" class="ocf" provider="heartbeat" type="Dummy"/></resources><constraints>
+<rsc_location id="address-at" rsc="address" score="100"/><rsc_location id="service-at" rsc="service" score="100"/>
+</constraints></configuration></cib>"""
+
+
+def splits_of(config: ClusterConfig, quorum: QuorumSettings, state: LayerState) -> Iterator[Split]:
+    """The loss of each member, then of each link. A failover IP and a service that starts at once stand in for the user's
+    resources, so the cost does not grow with those. Raises Refused for what cannot be simulated."""
+    for name in state.members:
+        world = _LayerWorld(config, quorum, state, name)
+        yield world.lose_host(name)
+    for link in range(world.links):
+        if sum((name, link) not in state.pulled for name in state.members) > 1:  # otherwise it has failed already
+            yield _LayerWorld(config, quorum, state, state.members[0]).lose_link(link)
+
+
+class _LayerWorld(RehearsalWorld):
+    """A cluster at rest in the given state, with the stand-ins on `holder`. It takes one fault."""
+
+    def __init__(self, config: ClusterConfig, quorum: QuorumSettings, state: LayerState, holder: str) -> None:
+        root = etree.fromstring(_STAND_INS)
+        for element in root.iter("nodes", "nvpair", "rsc_location"):
+            if element.tag == "nodes":
+                element.extend(etree.Element("node", id=node, uname=name) for node, name in state.nodes)
+            elif element.tag == "rsc_location":
+                element.set("node", holder)
+            elif element.get("id") == "policy":
+                element.set("value", state.policy)
+        cluster = rehearsed_cluster(config, root, quorum)
+        times = replace(cluster.times, floor_ms=max(cluster.times.floor_ms, state.bound_ms))
+        super().__init__(replace(cluster, times=times), agent_ms=1)
+        self._nodes = {name: node for node, name in cluster.names.items()}
+        self._lost_us: dict[NodeId, int] = {}
+        self._rest_us = STEADY_US + 2 * times.bound_us_max + times.lease_us
+        self._rest_us += quorum.last_man_standing * quorum.last_man_standing_window_ms * US_PER_MS
+        if unknown := [name for name in state.members if name not in self._nodes]:
+            raise Refused(error("rehearse.nodes", f"{unknown[0]} is a member, but corosync.conf does not list it"))
+        self.begin()
+        self._enter(state)
+
+    def _enter(self, state: LayerState) -> None:
+        for name, link in state.pulled:
+            self._cut(self._nodes[name], link)
+        if self.device is not None and not state.has_third_vote:
+            self.device.stop()
+        for name in [name for name in self._nodes if name not in state.members]:
+            self.power_off(self._nodes[name])
+            self.run(self._rest_us)  # one at a time, as last_man_standing needs it
+        self.run(STEADY_US)
+        self.look()
+
+    def to_client(self, host: EngineHost, event: ClientEvent) -> None:
+        for node in event.nodes if isinstance(event, LostNodes) else ():
+            self._lost_us.setdefault(node, self.now_us)
+        super().to_client(host, event)
+
+    def lose_host(self, name: str) -> Split:
+        node, begun_us = self._nodes[name], self.now_us
+        was_holder = all(record.places == (name,) for record in self.records.values())
+        self._lost_us.clear()
+        self.count_from_now()
+        self.power_off(node)
+        while self.now_us < begun_us + self._rest_us:
+            self.run(STEP_US)
+            self.look()
+            if was_holder and node in self._lost_us and all(record.places for record in self.records.values()):
+                spans_us = (*(record.away_us for record in self.records.values()), self._lost_us[node] - begun_us)
+                return Split(HOST, name, self._sides(), *(us // US_PER_MS for us in spans_us))
+        return Split(HOST, name, self._sides())
+
+    def lose_link(self, link: int) -> Split:
+        for node in self.hosts:
+            self._cut(node, link)
+        self.run(self._rest_us)
+        return Split(NETWORK, str(link), self._sides())
+
+    def _cut(self, node: NodeId, link: int) -> None:
+        """Only the cluster's own traffic: clients still reach every node."""
+        for other in self.hosts:
+            if other != node:
+                self.network.cut(node, other, link)
+                self.network.cut(other, node, link)
+
+    def _sides(self) -> tuple[Side, ...]:
+        managers = [machine.node.controller.managers for machine in self.machines.values() if machine.node is not None]
+        sides = (
+            Side(tuple(map(self.name_of, each.view.members)), each.quorum.quorate)
+            for each in managers
+            if each.view is not None and each.quorum is not None
+        )
+        return tuple(dict.fromkeys(sides))

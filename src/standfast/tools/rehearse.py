@@ -7,7 +7,7 @@ import sys
 import time
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from standfast.base.exit_codes import EXIT_CANTCREAT, EXIT_DATA, EXIT_NO_INPUT, EXIT_USAGE
 from standfast.base.report import Refused, Report, error
@@ -17,13 +17,21 @@ from standfast.tools.tool_runner import run_tool, say
 if TYPE_CHECKING:
     from lxml import etree
 
+    from standfast.compat.failure_proof import LayerState, Split
+
 FILE_BYTES_MAX = 64 * 1024 * 1024
 WITHIN_S = 300
 AGENT_MS = 1000
 ALL = 1_000_000
+PROOF_NODES_MAX = 9
+"""The simulator's work grows with the cube of the nodes. More of them are counted as one vote each."""
+PLANS_S_MAX = 30.0
+PROOF_S_MAX = 120
+"""Both are processor time. The kernel ends a proof that takes longer."""
 
 HELP = """\
 usage: standfast rehearse [OPTIONS] COROSYNC_CONF CIB
+       standfast rehearse --proof COROSYNC_CONF
 
 Plays every single fault, and then every double fault, against the cluster that the two files describe: each node lost, frozen,
 paused, cut off, in standby, shut down, its processes killed; each link and cable cut, each pair deaf to each other; the monitor,
@@ -38,6 +46,8 @@ goes, how long clients are without it, where it stops for good and why, and wher
       --within=SECONDS        start no double fault after that time (300)
       --agent-ms=N            how long starts and stops take; failover IPs take what they take (1000)
       --names=ONE,TWO,...     names of the nodes, in the order of COROSYNC_CONF, where it has none
+      --proof                 what the manager runs for the line in crm status: rehearses the running cluster at idle
+                              priority, reads the last result on stdin and prints the new one; by hand, use crm what-if all
   -q, --quiet                 no progress on stderr
   -h, --help
 """
@@ -50,6 +60,7 @@ _OPTIONS = (
     option("within", "within", takes="value"),
     option("agent-ms", "agent-ms", takes="value"),
     option("names", "names", takes="value"),
+    option("proof", "proof"),
     option("quiet", "q", "quiet"),
     option("help", "h", "help"),
 )
@@ -64,6 +75,9 @@ def _work(argv: Sequence[str]) -> int:
     options = parse_options(argv, _OPTIONS)
     if "help" in options:
         say(HELP)
+        return 0
+    if "proof" in options and len(options.rest) == 1:
+        say(json.dumps(_proof(options.rest[0])) + "\n")
         return 0
     form = options.value("output-as", "text")
     if form not in ("text", "json") or len(options.rest) != 2:
@@ -96,6 +110,57 @@ def _work(argv: Sequence[str]) -> int:
     if "picture" in options:
         _write(options.value("picture"), page(found))
     return 0
+
+
+def _proof(path: str) -> dict[str, Any]:
+    """The next proof of the running cluster. The simulator, which costs the most, runs only if its inputs have changed."""
+    from standfast.client.process_priority import yield_to_all
+
+    yield_to_all("sf-proof", PROOF_S_MAX)
+
+    from hashlib import sha256
+
+    from lxml import etree
+
+    from standfast.client.daemon_connection import Connection, engine_status
+    from standfast.compat import failure_proof
+    from standfast.scheduler.explain.explain_resource import Question
+
+    try:
+        last = {} if sys.stdin.isatty() else dict(json.loads(sys.stdin.read() or "{}"))
+    except (ValueError, TypeError):
+        raise Refused(error("rehearse.usage", "stdin holds no earlier proof"), exit_code=EXIT_DATA) from None
+    with Connection("manager") as manager:  # neither verb asks the scheduler's process, so no plan waits
+        xml, fencings = manager.call("cib.query")["xml"], manager.call("fence.history")["records"]
+    now_s = int(time.time())
+    root = etree.fromstring(xml.encode(), etree.XMLParser(resolve_entities=False, no_network=True, huge_tree=True))
+    question = Question(root, now_s, utc_offset_s=time.localtime(now_s).tm_gmtoff)
+    state = failure_proof.layer_state(question, engine_status())
+    basis = sha256(_read(path) + repr(state).encode()).hexdigest()
+    splits = failure_proof.splits_from_json(last["splits"]) if last.get("basis") == basis else _splits(path, state)
+    until_s = time.process_time() + PLANS_S_MAX
+    proof = failure_proof.prove(question, splits, fencings, lambda: time.process_time() < until_s)
+    return {**proof.summary(), "splits": failure_proof.splits_to_json(splits), "basis": basis}
+
+
+def _splits(path: str, state: LayerState) -> tuple[Split, ...]:
+    """Corosync counts votes as the simulated engine does, but has other times. With etcd, every node that reaches it acts."""
+    if len(state.members) < 2:
+        return ()
+    from standfast.compat.failure_proof import HOST, Side, Split
+    from standfast.runtime.local_host import load_config
+
+    config = load_config(Path(path), awaits_names=True)
+    if config.own.engine == "etcd":
+        rests = {lost: tuple(name for name in state.members if name != lost) for lost in state.members}
+        return tuple(Split(HOST, lost, (Side(rest, is_quorate=True),)) for lost, rest in rests.items())
+    if len(config.nodelist) > PROOF_NODES_MAX:
+        return ()
+    from standfast.daemon import quorum_settings
+    from standfast.sim.rehearsal_world import splits_of
+
+    splits = splits_of(config, quorum_settings(config.quorum), state)
+    return tuple(split if config.own.engine == "embedded" else Split(split.kind, split.subject, split.sides) for split in splits)
 
 
 class _Progress:

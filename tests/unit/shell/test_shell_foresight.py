@@ -214,6 +214,25 @@ def test_commit_shows_the_plan_before_it_asks(monkeypatch: pytest.MonkeyPatch) -
     assert not [r for r in shell.manager.requests if r["verb"] == "cib.apply"]
 
 
+WORSE = "after this change, if node1 is lost, ha-vip and web stay down: node1 is offline; node2 is "
+
+
+@pytest.mark.parametrize(("commit", "question"), [("commit", "still want"), ("commit --plan", "want")])
+def test_a_commit_that_makes_the_next_failure_worse_asks_once(cib_file: Path, commit: str, question: str) -> None:
+    xml = cib_file.read_bytes()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.delenv("CIB_file")
+        shell = Shell(FakeManager(xml), answers=("n",))
+        good, _, err = shell.type("configure", "location never ha-vip -inf: node2", commit)
+        assert (good, shell.questions) == (False, [f"Do you {question} to commit (y/n)? "])
+        assert err.count(WORSE) == 1
+        assert not [request for request in shell.manager.requests if request["verb"] == "cib.apply"]
+
+        harmless = Shell(FakeManager(xml), answers=("n",))
+        assert harmless.type("configure", "location rather ha-vip 10: node2", "commit")[0]
+        assert not harmless.questions
+
+
 def test_a_plan_that_a_script_has_shown_is_not_committed_at_its_end(cib_file: Path) -> None:
     before = cib_file.read_bytes()
     change = "primitive other ocf:pacemaker:Dummy\ncommit --plan\n"

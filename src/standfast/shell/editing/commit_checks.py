@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 from standfast.base.agent_names import FAILOVER_IP
 from standfast.base.report import Refused, Report, error, warning
+from standfast.client.local_files import chosen_file
 from standfast.compat.crm.configuration_edit import stopped_with
 from standfast.compat.crm.grammar_tables import RESOURCE_KEYWORDS
 from standfast.shell.editing.configuration_attributes import put_meta_deep
@@ -113,6 +114,17 @@ def is_borne(session: CommandContext, edit: EditState) -> bool:
     ]
     session.output.say_all(said, "configure")
     return not (said and session.output.is_interactive) or session.output.ask("Do you still want to commit")
+
+
+def is_risk_accepted(session: CommandContext, edit: EditState) -> bool:
+    """Warn a person if the next failure would do more harm after the commit. Only the prompt asks: a whole command on the command
+    line is carried out, and scripts do not even wait for the rehearsal."""
+    if not session.output.is_interactive or chosen_file():
+        return True
+    from standfast.shell.why_and_what_if import warn_if_worse
+
+    is_worse = warn_if_worse(session, edit.now.configuration)
+    return not is_worse or session.is_one_line or session.output.ask("Do you still want to commit")
 
 
 def _required(location: etree._Element) -> Iterator[str]:

@@ -436,14 +436,15 @@ class ConfigureLevel(Level):
         is_forced = "force" in call.words or self.is_forced
         self._is_only_shown = False
         if "--plan" in call.words:
-            from standfast.shell.why_and_what_if import what_if_configuration
+            from standfast.shell.why_and_what_if import warn_if_worse, what_if_configuration
 
             what_if_configuration(self.session, self.edit.now.configuration, "When this is committed:")
+            warn_if_worse(self.session, self.edit.now.configuration)
             if not (is_forced or self.output.ask("Do you want to commit")):
                 self.output.info("nothing was committed")
                 self._is_only_shown = True
                 return False
-        return self._commit(is_forced=is_forced)
+        return self._commit(is_forced=is_forced, was_planned="--plan" in call.words)
 
     @command("refresh", "drop the changes and read the configuration anew")
     def do_refresh(self, _call: Call) -> bool:
@@ -494,7 +495,7 @@ class ConfigureLevel(Level):
         """A failed one-line command leaves nothing behind."""
         self.session.edit = None
 
-    def _commit(self, *, is_forced: bool) -> bool:
+    def _commit(self, *, is_forced: bool, was_planned: bool = False) -> bool:
         edit = self.edit
         output = self.output
         missing = edit.add_waiting()
@@ -508,6 +509,8 @@ class ConfigureLevel(Level):
             output.say(refusal, "configure.commit")
             return False
         if not (has_errors or is_forced or commit_checks.is_borne(self.session, edit)):
+            return False
+        if not (has_errors or is_forced or was_planned or commit_checks.is_risk_accepted(self.session, edit)):
             return False
         gone = commit_checks.undefined(edit)
         done = self.session.follow(lambda: edit.commit(self.cluster, is_forced=is_forced))

@@ -1,0 +1,199 @@
+"""The continuous proof: what it says of a cluster, and that the simulated cluster then does just that."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+from lxml import etree
+
+from standfast.compat.failure_proof import HOST, NETWORK, LayerState, Proof, Side, Split, layer_state, made_worse, prove
+from standfast.config.cluster_config import ClusterConfig
+from standfast.config.parse_corosync_conf import parse_config
+from standfast.daemon import quorum_settings
+from standfast.scheduler.explain.explain_resource import Question
+from standfast.scheduler.explain.what_if import carry_out
+from standfast.sim.cluster.cluster_world import WALL_S
+from standfast.sim.rehearsal_faults import Fault, FaultRun
+from standfast.sim.rehearsal_world import splits_of
+from standfast.sim.rehearsed_cluster import rehearsed_cluster
+from standfast.tools.rehearse import _crm
+
+IP = "primitive ip IPaddr2 params ip=10.0.0.100 cidr_netmask=24 op monitor interval=10s\n"
+WEB = "primitive web ocf:heartbeat:Dummy op monitor interval=10s\n"
+DB = """\
+primitive db ocf:pacemaker:Stateful op monitor interval=9s role=Promoted op monitor interval=10s role=Unpromoted
+clone dbs db meta promotable=true
+"""
+UNFENCED = "property stonith-enabled=false\n"
+DEVICE = "device {\nmodel: net\nnet {\nhost: 10.0.0.150\n}\n}"
+NAMES = ("alpha", "beta", "gamma")
+
+
+def conf(nodes: int = 2, quorum: str = "", links: int = 1) -> ClusterConfig:
+    text = "totem {\nversion: 2\ncluster_name: shop\n}\nnodelist {\n"
+    for number, name in enumerate(NAMES[:nodes], 1):
+        rings = "".join(f"ring{link}_addr: 10.{link}.0.{number}\n" for link in range(links))
+        text += f"node {{\nname: {name}\nnodeid: {number}\n{rings}}}\n"
+    return parse_config(
+        f"{text}}}\nquorum {{\nprovider: corosync_votequorum\n{quorum}\n}}\n".encode(), "corosync.conf", lambda *_: None
+    )
+
+
+def cluster(text: str, nodes: int = 2, **attributes: dict[str, str]) -> Question:
+    """At rest, all nodes online; `attributes` are those that agents have set, by node."""
+    root = _crm(("".join(f"node {n}: {name}\n" for n, name in enumerate(NAMES[:nodes], 1)) + text).encode(), "text")
+    root.attrib.update({"have-quorum": "1", "dc-uuid": "1"})
+    for number, name in enumerate(NAMES[:nodes], 1):
+        pairs = "".join(f'<nvpair id="{name}-{key}" name="{key}" value="{v}"/>' for key, v in attributes.get(name, {}).items())
+        state = f"""<node_state id="{number}" uname="{name}" in_ccm="true" crmd="online" join="member" expected="member">
+            <transient_attributes id="{number}"><instance_attributes id="s{number}">{pairs}</instance_attributes>
+            </transient_attributes></node_state>"""
+        next(root.iter("status")).append(etree.fromstring(state))
+    return Question(carry_out(Question(root, WALL_S), root)[1], WALL_S)
+
+
+def splits(config: ClusterConfig, question: Question, **changes: Any) -> tuple[Split, ...]:
+    return tuple(splits_of(config, quorum_settings(config.quorum), replace(layer_state(question, {}), **changes)))
+
+
+def proved(question: Question, found: tuple[Split, ...] = (), *fencings: dict[str, Any]) -> Proof:
+    return prove(question, found, fencings, lambda: True)
+
+
+def harms(proof: Proof) -> list[str]:
+    return [loss.harm() for loss in proof.harmful()]
+
+
+@pytest.fixture(scope="module")
+def pair() -> tuple[Split, ...]:
+    return splits(conf(quorum="two_node: 1"), cluster(UNFENCED))
+
+
+def test_an_address_costs_what_the_simulator_measures(pair: tuple[Split, ...]) -> None:
+    assert proved(cluster(IP + UNFENCED), pair).sentence() == "The loss of any one host costs 0.4 s"
+    patient = splits(conf(quorum="two_node: 1"), cluster(UNFENCED), bound_ms=900)
+    assert proved(cluster(IP + UNFENCED), patient).sentence() == "The loss of any one host costs 0.9 s"
+
+
+def test_without_a_rehearsal_no_time_is_told() -> None:
+    assert proved(cluster(IP + UNFENCED)).sentence() == "Every service survives the loss of any one host"
+    assert proved(cluster(UNFENCED)).sentence() == ""
+
+
+@pytest.mark.parametrize(
+    ("nodes", "quorum", "text"),
+    [
+        (2, "two_node: 1", IP + WEB + "primitive app ocf:heartbeat:Dummy\ngroup all ip web app\n"),
+        pytest.param(2, "", IP + WEB, marks=pytest.mark.thorough),
+        pytest.param(2, DEVICE, IP + DB, marks=pytest.mark.thorough),
+        pytest.param(2, "auto_tie_breaker: 1", IP + WEB, marks=pytest.mark.thorough),
+        pytest.param(3, "", IP + WEB + DB + "order o Mandatory: dbs:promote web:start\n", marks=pytest.mark.thorough),
+    ],
+)
+def test_the_whole_cluster_does_what_was_proved(nodes: int, quorum: str, text: str) -> None:
+    """The proof is of the state of a simulated cluster whose agents take 0.7 s; then each host really loses power there."""
+    config = conf(nodes, quorum)
+    whole = rehearsed_cluster(config, _crm((text + UNFENCED).encode(), "text"), quorum_settings(config.quorum))
+    cib = FaultRun(whole, 700)._world.survivor()
+    assert cib is not None
+    question = Question(cib.root, WALL_S + 60)
+    losses = [loss for loss in proved(question, splits(config, question)).losses if loss.kind == HOST]
+    assert [loss.subject for loss in losses] == list(NAMES[:nodes])
+    for loss in losses:
+        outcome = FaultRun(whole, 700).cause(Fault("power", (loss.subject,), ""))
+        assert outcome is not None
+        assert set(loss.resources) == {result.service for result in outcome.results if result.away_us is None}
+        if not loss.effect:
+            away_ms = max(result.away_us or 0 for result in outcome.results) / 1000
+            assert loss.cost_ms is not None
+            assert loss.cost_ms < away_ms + 150
+            assert loss.unmeasured or loss.cost_ms > away_ms - 150
+
+
+def test_a_replica_that_its_agent_does_not_trust(pair: tuple[Split, ...]) -> None:
+    proof = proved(cluster(DB + UNFENCED, alpha={"master-db": "10"}, beta={"master-db": "-INFINITY"}), pair)
+    assert proof.sentence() == (
+        "If alpha is lost now, db stays down: the agent of dbs does not trust the data on beta"
+        " (its promotion score there is negative) (crm what-if all)"
+    )
+
+
+def test_a_replica_that_is_behind() -> None:
+    proof = proved(cluster(DB + UNFENCED, alpha={"master-db": "10"}, beta={"master-db": "5", "db-follows": "0"}))
+    assert proof.harmful(HOST)[0].sentence() == "If alpha is lost now, db loses data: its replica on beta is behind"
+
+
+def test_a_failure_that_was_never_cleaned_up() -> None:
+    failed = {"fail-count-web#start_0": "INFINITY", "last-failure-web#start_0": str(WALL_S)}
+    assert harms(proved(cluster(WEB + UNFENCED, beta=failed))) == ["if alpha is lost now, web stays down"]
+
+
+@pytest.mark.parametrize(
+    ("text", "harm"),
+    [
+        (WEB, []),
+        ("primitive web ocf:heartbeat:Dummy\n", ["if web fails now, it stays down"]),
+        (WEB.replace("10s", "10s on-fail=block"), ["if web fails now, it stays down"]),
+        (WEB + "clone webs web meta globally-unique=true\n", []),
+        (WEB + "location never web -inf: beta\n", ["if alpha is lost now, web stays down"]),
+        (WEB.replace(" op ", " meta target-role=Stopped op ") + "location never web -inf: beta\n", []),
+    ],
+)
+def test_what_does_harm(text: str, harm: list[str]) -> None:
+    assert harms(proved(cluster(text + UNFENCED))) == harm
+
+
+def test_the_last_host() -> None:
+    said = "If alpha is lost now, ip stays down: no other host is online (crm what-if all)"
+    assert proved(cluster(IP + UNFENCED, nodes=1)).sentence() == said
+
+
+def test_fencing_needs_a_device_on_the_other_side_and_takes_what_it_took(pair: tuple[Split, ...]) -> None:
+    text = IP + 'primitive power stonith:fence_ipmilan params pcmk_host_list="alpha beta"\nlocation here ip 100: alpha\n'
+    assert proved(cluster(text), pair).lines()[0] == "The loss of alpha costs at least 3.4 s (not measured yet: fencing of alpha)"
+    done = {"target": "alpha", "phase": "success", "action": "reboot", "delegate": "beta", "began_s": 100, "completed_s": 107}
+    assert proved(cluster(text), pair, done).sentence() == "The loss of any one host costs 10.4 s"
+    for broken in (text + "location far power -inf: beta\n", text.replace("alpha beta", "beta")):
+        assert proved(cluster(broken), pair).harmful(HOST)[0].why.endswith("may use can fence alpha")
+
+
+@pytest.mark.thorough
+def test_a_split_brain_is_told_unless_a_second_link_works(pair: tuple[Split, ...]) -> None:
+    question = cluster(IP + WEB + UNFENCED)
+    assert harms(proved(question, pair)) == ["if link 0 between the hosts fails now, web runs twice"]
+    config = conf(quorum="two_node: 1", links=2)
+    assert harms(proved(question, splits(config, question))) == []
+    one_left = splits(config, question, pulled=(("beta", 0),))
+    assert harms(proved(question, one_left)) == ["if link 1 between the hosts fails now, web runs twice"]
+
+
+@pytest.mark.thorough
+def test_quorum_is_that_of_the_present_members_and_the_third_vote() -> None:
+    two_of_three = splits(conf(3), cluster(UNFENCED, 3), members=("alpha", "beta"))
+    assert [split.sides for split in two_of_three[:2]] == [(Side((name,), is_quorate=False),) for name in ("beta", "alpha")]
+    question = cluster(IP + UNFENCED)
+    without_vote = proved(question, splits(conf(quorum=DEVICE), question, has_third_vote=False))
+    assert [(loss.kind, "quorum" in loss.why) for loss in without_vote.harmful()] == [(HOST, True), (HOST, True), (NETWORK, True)]
+
+
+def test_the_engine_tells_links_and_its_bound() -> None:
+    peers = [{"node": node, "links": [["a", True], ["b", node == 1]], "bound_ms": 610} for node in (1, 2)]
+    state = layer_state(cluster(UNFENCED), {"local": 1, "peers": peers, "device": {"state": "Connect failed"}})
+    nodes = (("1", "alpha"), ("2", "beta"))
+    assert state == LayerState(nodes, ("alpha", "beta"), "stop", (("beta", 1),), has_third_vote=False, bound_ms=600)
+
+
+def test_only_new_harm_makes_a_change_worse() -> None:
+    pinned = WEB + UNFENCED + "location never web -inf: beta\n"
+    assert made_worse(cluster(pinned), cluster(pinned + IP).root, (), lambda: True) == ((), 0)
+    worse, _ = made_worse(cluster(pinned), cluster(pinned + IP + "colocation with inf: ip web\n").root, (), lambda: True)
+    assert [loss.resources for loss in worse] == [("web", "ip")]
+
+
+def test_what_there_was_no_time_for_is_not_called_harmless() -> None:
+    turns = iter([True])
+    proof = prove(cluster(IP + UNFENCED), (), (), lambda: next(turns, False))
+    assert proof.sentence() == "The cluster is too large to rehearse the loss of every host"
+    assert proof.lines()[-1] == "Not rehearsed for lack of time: beta, ip"
