@@ -107,13 +107,14 @@ class RootLevel(Level):
         return not any(report.severity is Severity.ERROR for report in reports)
 
     @command(
-        "what-if node NODE EVENT\nwhat-if resource RSC fails [OPERATION]\nwhat-if configure FILE",
+        "what-if node NODE EVENT\nwhat-if resource RSC fails [OPERATION]\nwhat-if configure FILE\nwhat-if all",
         "say what the cluster would do if something happened; nothing is touched",
         "whatif",
         completes=("what_if", "node"),
     )
     def do_what_if(self, call: Call) -> bool:
-        """EVENT: down (without a word), leaves, standby, online, maintenance, ready. OPERATION: monitor, start, stop, ..."""
+        """EVENT: down (without a word), leaves, standby, online, maintenance, ready. OPERATION: monitor, start, stop, ...
+        all: the loss of each host, each link and each service, a line each."""
         from standfast.shell import why_and_what_if
 
         words, form = without_output(call.words)
@@ -123,13 +124,15 @@ class RootLevel(Level):
                 return why_and_what_if.what_if_node(self.session, name, event, is_json=is_json)
             case ["resource", name, "fails" | "fail", *rest] if len(rest) < 2:
                 return why_and_what_if.what_if_resource(self.session, name, *(rest or ["monitor"]), is_json=is_json)
+            case ["all"]:
+                return why_and_what_if.what_if_all(self.session, is_json=is_json)
             case ["configure", name]:
                 from standfast.shell.editing.configuration_files import merged_file
 
                 configuration = merged_file(self.cluster.cib(), name, self.output)
                 words_said = f"Suppose the configuration of {name} is loaded (update):"
                 return why_and_what_if.what_if_configuration(self.session, configuration, words_said, is_json=is_json)
-        raise usage_refused("what-if node NODE EVENT | what-if resource RSC fails [OPERATION] | what-if configure FILE")
+        raise usage_refused("what-if node NODE EVENT | what-if resource RSC fails [OPERATION] | what-if configure FILE | what-if all")
 
     @command(
         _DRILL,
