@@ -168,8 +168,8 @@ def what_if_all(session: CommandContext, *, is_json: bool = False) -> bool:
 
 
 def warn_if_worse(session: CommandContext, configuration: etree._Element) -> bool:
-    """Warn of failures that would do harm with another configuration and do none now; returns whether there are any."""
-    from standfast.compat.failure_proof import made_worse
+    """Warn of failures that would do harm with another configuration and do none now; returns whether a host's loss is one."""
+    from standfast.compat.failure_proof import HOST, made_worse
     from standfast.scheduler.explain.what_if import suppose_configuration
 
     question, until_s = question_of_now(session), time.process_time() + COMMIT_PROOF_S_MAX
@@ -182,7 +182,7 @@ def warn_if_worse(session: CommandContext, configuration: etree._Element) -> boo
         session.output.info(f"{len(worse) - WORSE_MAX} more failures would do harm after this change")
     if left_out:
         session.output.info(f"{left_out} failures were not rehearsed for lack of time; after the commit: crm what-if all")
-    return bool(worse)
+    return any(loss.kind == HOST for loss in worse)
 
 
 def _splits(status: Json) -> tuple[Split, ...]:

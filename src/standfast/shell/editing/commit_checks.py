@@ -117,8 +117,8 @@ def is_borne(session: CommandContext, edit: EditState) -> bool:
 
 
 def is_risk_accepted(session: CommandContext, edit: EditState) -> bool:
-    """Warn a person if the next failure would do more harm after the commit. Only the prompt asks: a whole command on the command
-    line is carried out, and scripts do not even wait for the rehearsal."""
+    """Warn a person if the next failure would do more harm after the commit. Only the prompt asks, and only about the loss of a
+    host. A whole command on the command line is carried out, and scripts do not even wait for the rehearsal."""
     if not session.output.is_interactive or chosen_file():
         return True
     from standfast.shell.why_and_what_if import warn_if_worse

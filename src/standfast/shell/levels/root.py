@@ -132,7 +132,9 @@ class RootLevel(Level):
                 configuration = merged_file(self.cluster.cib(), name, self.output)
                 words_said = f"Suppose the configuration of {name} is loaded (update):"
                 return why_and_what_if.what_if_configuration(self.session, configuration, words_said, is_json=is_json)
-        raise usage_refused("what-if node NODE EVENT | what-if resource RSC fails [OPERATION] | what-if configure FILE | what-if all")
+        raise usage_refused(
+            "what-if node NODE EVENT | what-if resource RSC fails [OPERATION] | what-if configure FILE | what-if all"
+        )
 
     @command(
         _DRILL,
