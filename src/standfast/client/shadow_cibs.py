@@ -113,10 +113,11 @@ def delete(name: str) -> None:
 
 
 def commit(name: str, cluster: Cluster, client: str, *, whole: bool = False) -> None:
-    """Make the draft's configuration the cluster's; with `whole` also its status. Raises Refused as cib.apply does.
+    """Make the draft's configuration the cluster's. Raises Refused as cib.apply does.
 
     What others changed since the draft was made stays. Raises Refused (`crm.conflict`) where they changed the same objects. A
-    draft that was no copy of the cluster replaces everything."""
+    draft that was no copy of the cluster replaces everything. `whole` sends the document as it is, so it is refused after any
+    change by others. Only a CIB file takes the status from it: in a running cluster an old status would start services twice."""
     draft = read(name)
     try:
         with open(_base_path(name), encoding="utf-8") as stream:
@@ -125,14 +126,27 @@ def commit(name: str, cluster: Cluster, client: str, *, whole: bool = False) -> 
         base = ""
     arguments = {"client": client, "user": "root"}
     if whole:  # refused where it is older, as in the original
-        operations = [{"kind": "replace", "xml": draft}, {"kind": "replace", "scope": "status", "xml": draft}]
-        cluster.call("cib.apply", operations=operations, **arguments)
+        version = _unchanged_version(name, base, cluster) if base else ""
+        cluster.call("cib.apply", operations=[{"kind": "replace", "xml": draft}], base_version=version, **arguments)
     elif base:
         _merge(name, _configuration(base), _configuration(draft), cluster, arguments)
-        _put(_base_path(name), draft)
     else:
         operations = [{"kind": "replace", "scope": "configuration", "xml": draft}]
         cluster.call("cib.apply", operations=operations, force=True, **arguments)
+    if base:
+        _put(_base_path(name), draft)
+
+
+def _unchanged_version(name: str, base: str, cluster: Cluster) -> str:
+    """The version of the cluster's CIB. Raises Refused (103) if its configuration is not that of `base` any more."""
+    from lxml import etree
+
+    found = cluster.call("cib.query")
+    then, now = (etree.tostring(_configuration(xml).configuration, method="c14n") for xml in (base, found["xml"]))
+    if then != now:
+        what, why = f"the configuration has changed since {name} was made", "--all would overwrite these changes"
+        raise Refused(error("crm.conflict", what, why, f"crm_shadow --commit {name} --force keeps them"), exit_code=EXIT_OLD)
+    return str(found.get("version", ""))
 
 
 def _merge(name: str, before: Configuration, mine: Configuration, cluster: Cluster, arguments: dict[str, str]) -> None:

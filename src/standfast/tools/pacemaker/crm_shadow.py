@@ -40,7 +40,7 @@ COMMAND = Command(
         "Further options": (
             option("force", "f", "force", text="yes, I mean it"),
             option("batch", "b", "batch", text="start no shell, only say what to type"),
-            option("all", "a", "all", text="with --commit: the status section too"),
+            option("all", "a", "all", text="with --commit: the whole document; a running cluster keeps its own status"),
             option("schema", "v", "validate-with", value="SCHEMA", text="with --create-empty: of this schema"),
         ),
     },
