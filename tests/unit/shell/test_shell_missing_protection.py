@@ -103,3 +103,25 @@ def test_nothing_is_said_of_what_the_scripts_write(kind: str) -> None:
     shell = configured()
     assert shell.run("script", "run", kind, "id=svc", *given[kind])[0]
     assert told(shell.run("verify")[2]) == []
+
+
+@pytest.mark.parametrize(
+    ("lines", "said"),
+    [
+        ([f"primitive db {MYSQL} op start timeout=120s"], "120s"),
+        (["primitive db systemd:mariadb"], "20s"),
+        (["primitive db ocf:heartbeat:galera", "op_defaults timeout=10min"], "600s"),
+        (["primitive db systemd:mariadb.service", "op_defaults timeout=15min"], ""),
+        ([f"primitive db {MYSQL} op start timeout=900s"], ""),
+        (["primitive db systemd:postgresql"], ""),
+    ],
+)
+def test_a_start_timeout_that_cuts_off_the_recovery_of_mariadb_is_mentioned(lines: list[str], said: str) -> None:
+    shell = configured()
+    for line in lines:
+        assert shell.run("configure", *shlex.split(line))[0]
+    err = shell.run("verify")[2]
+    assert re.findall(r"WARNING: db: a start timeout of (\w+) may cut off", err) == ([said] if said else [])
+    if command := re.search(r"\(crm (configure set db\.start.*)\)", err):
+        assert shell.run(*command[1].split())[0]
+        assert "may cut off" not in shell.run("verify")[2]

@@ -11,7 +11,7 @@ import contextlib
 import copy
 import ipaddress
 import re
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from functools import cache
 
 from lxml import etree
@@ -85,7 +85,7 @@ class Facts:
         self.objects = configuration.objects()
         self.nodes = frozenset(name.lower() for name in (*configuration.node_names(), *self._remote_nodes()))
         self.tags = frozenset(item.ident for item in self.objects if item.keyword == "tag")
-        self.default_timeout_ms = self._default_timeout_ms()
+        self.default_timeout_ms = default_timeout_ms(self.objects)
         self.host_addresses = cache(host_addresses)
 
     def _remote_nodes(self) -> Iterator[str]:
@@ -96,13 +96,15 @@ class Facts:
             for pair in item.element.iterfind("meta_attributes/nvpair[@name='remote-node']"):
                 yield pair.get("value") or ""
 
-    def _default_timeout_ms(self) -> int:
-        for item in self.objects:
-            for pair in item.element.iterchildren("nvpair") if item.keyword == "op_defaults" else ():
-                found = span_ms(pair.get("value")) if pair.get("name") == "timeout" else None
-                if found:
-                    return found
-        return DEFAULT_TIMEOUT_MS
+
+def default_timeout_ms(objects: Iterable[Object]) -> int:
+    """Of an operation that has none of its own."""
+    for item in objects:
+        for pair in item.element.iterchildren("nvpair") if item.keyword == "op_defaults" else ():
+            found = span_ms(pair.get("value")) if pair.get("name") == "timeout" else None
+            if found:
+                return found
+    return DEFAULT_TIMEOUT_MS
 
 
 def check(

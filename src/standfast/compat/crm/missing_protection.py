@@ -1,6 +1,6 @@
 """Warnings about settings that protect data, which `crm script run` makes today and an older or hand-written configuration lacks.
 
-Pure. Each resource gets one warning, with the commands that add what is missing. A value that was set differently is left alone.
+Pure. Each warning has the commands that add what is missing. A value that was set differently is left alone.
 """
 
 from __future__ import annotations
@@ -12,17 +12,22 @@ from lxml import etree
 from standfast.base.cib_values import is_true
 from standfast.base.report import Report, warning
 from standfast.compat.crm.configuration import Configuration, Object, parent_of
-from standfast.compat.crm.configuration_check import exposed_disk, parameters_of, reduced
+from standfast.compat.crm.configuration_check import default_timeout_ms, exposed_disk, parameters_of, reduced, span_ms
 
 CHECK_LEVEL = "OCF_CHECK_LEVEL"
 
 _REPLICATES = ("async", "sync")
 """Values of rep_mode with which pgsql has replicas."""
+_MARIADB = ("ocf:mysql", "ocf:mariadb", "ocf:galera", "systemd:mariadb", "systemd:mysql")
+RECOVERY_S = 900
+"""What MariaDB's own unit of systemd allows for a start."""
 
 
 def missing_protection(configuration: Configuration) -> Iterator[Report]:
     for item in configuration.objects():
         element = reduced(configuration, item.element) if item.keyword == "primitive" else None
+        if element is not None and f"{element.get('class')}:{element.get('type', '').removesuffix('.service')}" in _MARIADB:
+            yield from _of_recovery(configuration, item, element)
         if element is None or (element.get("class"), element.get("provider")) != ("ocf", "heartbeat"):
             continue
         given, agent = parameters_of(element), element.get("type") or ""
@@ -34,6 +39,19 @@ def missing_protection(configuration: Configuration) -> Iterator[Report]:
                 yield from _of_clone(parent)
             if agent == "mysql":
                 yield from _of_mariadb(configuration, item, element, given)
+
+
+def _of_recovery(configuration: Configuration, item: Object, element: etree._Element) -> Iterator[Report]:
+    """The exception to the rule: every timeout below RECOVERY_S is reported, as guides copy the agent's 120 s."""
+    starts = element.findall("operations/op[@name='start']")
+    timeout_ms = (span_ms(starts[-1].get("timeout")) if starts else None) or default_timeout_ms(configuration.objects())
+    if timeout_ms < RECOVERY_S * 1000:
+        what = f"{item.ident}: a start timeout of {timeout_ms / 1000:g}s may cut off MariaDB's recovery after a crash"
+        why = f"the recovery is part of the start, and can take {RECOVERY_S // 60} minutes"
+        remedy = f"crm configure set {item.ident}.start.timeout {RECOVERY_S}s"
+        if item.element.find("operations/op[@name='start']") is None:
+            remedy = f"add op start timeout={RECOVERY_S}s: crm configure edit {item.ident}"
+        yield warning("crm.short-recovery", what, why, remedy)
 
 
 def _of_disk(configuration: Configuration, item: Object, element: etree._Element) -> Iterator[Report]:
