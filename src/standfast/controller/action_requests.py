@@ -39,7 +39,7 @@ class PreparedAction:
 def prepare(action: Action, key: TransitionKey, now_s: int, *, handover: bool, router: NodeId | None = None) -> PreparedAction:
     """How to carry out one action; `router` has the connection to the remote node that it is for. Raises Refused for an action
     that this release cannot carry out."""
-    if action.node and not action.node_id.isdigit():
+    if action.node and not action.node_id.isdecimal():
         return _prepare_remotely(action, key, now_s, router)
     node = node_of(action)
     match action.operation:
@@ -111,7 +111,7 @@ def _timeout_ms(action: Action, meta: dict[str, str]) -> int:
 
 def node_of(action: Action) -> NodeId:
     """The id of the action's node. Raises Refused for a node that is no cluster node."""
-    if not action.node_id.isdigit():
+    if not action.node_id.isdecimal():
         raise Refused(error("controller.no-such-node", f"{action.node or 'no node'} is not a cluster node of this release"))
     return NodeId(int(action.node_id))
 

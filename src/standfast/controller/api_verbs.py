@@ -11,6 +11,7 @@ from standfast.api.status_json import plan_to_json
 from standfast.base.ids import NodeId
 from standfast.base.report import Refused, error
 from standfast.base.unknown_names import no_such_node, no_such_resource
+from standfast.cib import element_lookup
 from standfast.cib.apply_change import query
 from standfast.cib.change_format import OPERATIONS_MAX, Operation, operation_of
 from standfast.cib.cib_document import Cib
@@ -113,10 +114,10 @@ def _shutdown(request: ApiRequest) -> None:
 def _forget_node(request: ApiRequest) -> None:
     name = request.text("node")
     found: list[NodeId | str] = [node for node, known in cib_queries.nodes(request.cib.root) if known == name]
-    found += [remote for remote in cib_queries.remote_nodes(request.cib.root) if remote == name]
+    names = element_lookup.nodes(request.cib.root)
+    found += [key for key in cib_queries.remote_nodes(request.cib.root) if name in (key, names[key])]
     if not found:
-        known = (*(each for _, each in cib_queries.nodes(request.cib.root)), *cib_queries.remote_nodes(request.cib.root))
-        raise no_such_node("cib.no-such-node", name, known)
+        raise no_such_node("cib.no-such-node", name, tuple(names.values()))
     if found[0] in request.managers.members:
         raise Refused(error("controller.node-active", f"{name} is in the cluster", "", "stop it there first"))
     if cib_queries.has_connection(request.cib.root, name):

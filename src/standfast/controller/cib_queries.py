@@ -39,12 +39,12 @@ def action_limits(root: Element) -> tuple[int, float]:
 
 def nodes(root: Element) -> tuple[tuple[NodeId, str], ...]:
     """(id, name) of every cluster node in the configuration; remote and guest nodes have ids of another kind."""
-    return tuple((NodeId(int(key)), name) for key, name in element_lookup.nodes(root).items() if key.isdigit())
+    return tuple((NodeId(int(key)), name) for key, name in element_lookup.nodes(root).items() if key.isdecimal())
 
 
 def remote_nodes(root: Element) -> tuple[str, ...]:
     """The remote and guest nodes that were ever reached: each is called as its id."""
-    return tuple(key for key in element_lookup.nodes(root) if not key.isdigit())
+    return tuple(key for key in element_lookup.nodes(root) if not key.isdecimal())
 
 
 def was_fenced(root: Element, remote_node: str) -> bool:
@@ -69,7 +69,7 @@ def is_offline(root: Element, node: NodeId, *, member: bool) -> bool:
 def online(root: Element) -> frozenset[NodeId]:
     """Whose manager takes part, as the status section has it."""
     states = root.iterfind("status/node_state[@crmd='online']")
-    return frozenset(NodeId(int(key)) for state in states if (key := state.get("id", "")).isdigit())
+    return frozenset(NodeId(int(key)) for state in states if (key := state.get("id", "")).isdecimal())
 
 
 def failed_stops(root: Element, node: NodeId) -> tuple[str, ...]:
@@ -135,7 +135,7 @@ def has_connection(root: Element, name: str) -> bool:
 def _connects(resource: Element, name: str) -> bool:
     own = resource.get("id", "")
     if resource.tag == "bundle":
-        return name.startswith(f"{own}-") and name[len(own) + 1 :].isdigit()
+        return name.startswith(f"{own}-") and name[len(own) + 1 :].isdecimal()
     if own == name:
         return agent_of(resource) == CONNECTION
     return any(pair.get("value") == name for pair in resource.iterfind("meta_attributes/nvpair[@name='remote-node']"))
@@ -160,7 +160,7 @@ def histories(root: Element) -> Iterator[tuple[NodeId | str, str, bool]]:
     """(node, resource, whether there is a failure in it) for each history in the status section."""
     for state in root.iterfind("status/node_state"):
         key = state.get("id", "")
-        node = NodeId(int(key)) if key.isdigit() else key
+        node = NodeId(int(key)) if key.isdecimal() else key
         counted = [
             pair.get("name", "").removeprefix("fail-count-").partition("#")[0]
             for pair in state.iterfind("transient_attributes/instance_attributes/nvpair")
@@ -187,7 +187,7 @@ def call_id_max(root: Element, node: NodeId | str) -> int:
     state = element_lookup.node_state(root, str(node))
     entries = state.iterfind("lrm/lrm_resources/lrm_resource/lrm_rsc_op") if state is not None else ()
     numbers = [entry.get("call-id", "0") for entry in entries]
-    return max((int(number) for number in numbers if number.isdigit()), default=0)
+    return max((int(number) for number in numbers if number.isdecimal()), default=0)
 
 
 class AddressNames:

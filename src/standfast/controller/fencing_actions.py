@@ -168,7 +168,7 @@ class FencingActions:
 
     def carry_out(self, action: Action, key: TransitionKey) -> tuple[Feedback, ...]:
         """The plan's action: it ends with the fencing."""
-        is_unseen = action.node_id.isdigit() and not cib_queries.expected(self._replica.cib.root, NodeId(int(action.node_id)))
+        is_unseen = action.node_id.isdecimal() and not cib_queries.expected(self._replica.cib.root, NodeId(int(action.node_id)))
         if self._deadtime_ends_us is not None and self._out.now.us < self._deadtime_ends_us and is_unseen:
             self._out.add(SetTimer(self._deadtime_ends_us, "fence-requests"))
             reason = f"{action.node} has not been seen yet, and may be starting: it is not fenced before {DEADTIME_US // 10**6} s"
@@ -186,7 +186,7 @@ class FencingActions:
             who,
             "pacemaker-controld",
             self._managers.name(self._managers.local),
-            delay_ms=int(delay) * 1000 if delay.isdigit() else 0,
+            delay_ms=int(delay) * 1000 if delay.isdecimal() else 0,
             may_lapse=meta.get("CRM_meta_stonith_action") != "on",
             start=self._managers.start_of(action.node),
         )
@@ -388,7 +388,7 @@ class FencingActions:
             self._failures[target] = count
         root = self._replica.cib.root
         text = cib_queries.option(root, "fencing-max-attempts", cib_queries.option(root, "stonith-max-attempts", ""))
-        most = int(text) if text.isdigit() and int(text) else ATTEMPTS_MAX
+        most = int(text) if text.isdecimal() and int(text) else ATTEMPTS_MAX
         again = not ended.is_final and count < most
         if count == most and not ended.is_final:
             what = f"{target} was not fenced in {count} attempts; it is tried once a minute from now on"

@@ -285,7 +285,7 @@ class FencingPatience:
 
     def obstacle(self, node: str, name: str) -> str:
         """Why `node` is not fenced now, or "". `told` says when that is over."""
-        said, key = self._said, NodeId(int(node)) if node.isdigit() else None
+        said, key = self._said, NodeId(int(node)) if node.isdecimal() else None
         if said is None or key is None or not self._is_missing(key) or (key in said.nodes and not said.cut_off):
             return ""
         self._awaited[key] = None

@@ -136,7 +136,7 @@ def fenced(node: str, name: str, *, member: bool) -> tuple[Operation, ...]:
     """A node was fenced: it is expected to be down, and nothing is remembered of it. Whether it is a `member` of the view is the
     cluster layer's to say, unless it is none already (Pacemaker's update_node_state_after_fencing)."""
     values = {**({} if member else {"in_ccm": "false", "crmd": "offline"}), "join": "down", "expected": "down"}
-    if not node.isdigit():  # a remote node, which no cluster layer has
+    if not node.isdecimal():  # a remote node, which no cluster layer has
         values = {"in_ccm": "false", "node_fenced": "1"}
     return state(node, name, **values), *_delete(f"{_state_path(node)}/lrm", f"{_state_path(node)}/transient_attributes")
 
@@ -277,7 +277,7 @@ def count_failure(
         fatal = option_value(root, "start-failure-is-fatal") == "true"
     operation = f"{note.resource}#{note.action}_{note.interval_ms}"
     old = cib_queries.transient_attribute(root, node, f"fail-count-{operation}") or "0"
-    count = "INFINITY" if fatal or not old.isdigit() else str(int(old) + 1)
+    count = "INFINITY" if fatal or not old.isdecimal() else str(int(old) + 1)
     when = attribute(node, name, f"{LAST_FAILURE}{operation}", str(now_s))
     return (when,) if is_ignored else (attribute(node, name, f"fail-count-{operation}", count), when)
 
@@ -440,7 +440,7 @@ def _lost(root: Element, managers: PresentManagers, known: Mapping[NodeId, str])
     taken = {*known.values(), *(managers.name(node) for node in members)}
     for found in root.iterfind("status/node_state[@expected='member']"):
         key, name = found.get("id", ""), found.get("uname", "")
-        if key.isdigit() and name and name not in taken and NodeId(int(key)) not in {*known, *members}:
+        if key.isdecimal() and name and name not in taken and NodeId(int(key)) not in {*known, *members}:
             yield _modify("nodes", element_text("node", id=int(key), uname=name))
 
 

@@ -277,7 +277,7 @@ def _node_info(reply: Json, wanted: str) -> Element:
 def _node_list(reply: Json) -> Element:
     nodes = etree.Element("nodes")
     for state in _parsed(reply).iter("node_state"):
-        if state.get("id", "").isdigit():
+        if state.get("id", "").isdecimal():
             word = "member" if state.get("in_ccm") == "true" else "lost"
             nodes.append(element("node", id=state.get("id", ""), uname=state.get("uname", ""), in_ccm=word))
     return nodes

@@ -97,7 +97,7 @@ def _values_at(text: str, path: str) -> list[str]:
     for step in steps:
         name, _, number = step.rstrip("]").partition("[")
         found = [inner for section in sections for inner in section.sections(name)]
-        sections = found if not number else found[int(number) :][:1] if number.isdigit() else []
+        sections = found if not number else found[int(number) :][:1] if number.isdecimal() else []
     return [item.value for section in sections for item in section.pairs() if item.key == key]
 
 
@@ -361,11 +361,11 @@ class LinkLevel(Level):
 
     def _names(self, text: str) -> list[_NodeName]:
         """Where corosync.conf has no names, the running cluster knows them."""
-        known: dict[int, str] = {}
+        known: dict[str, str] = {}
         with contextlib.suppress(Refused):
-            known = {int(node["id"]): str(node["name"]) for node in self.cluster.status()["situation"]["nodes"]}
+            known = {str(node["id"]): str(node["name"]) for node in self.cluster.status()["situation"]["nodes"]}
         nodes = parse_text(text).nodelist
-        return [_NodeName(node.id, node.name or known.get(node.id, str(node.id))) for node in nodes]
+        return [_NodeName(node.id, node.name or known.get(str(node.id), str(node.id))) for node in nodes]
 
     def _take_over(self, text: str) -> bool:
         return CorosyncLevel(self.session).take_over(text)

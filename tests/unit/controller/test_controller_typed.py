@@ -1,0 +1,68 @@
+"""What people type at a running cluster: an old draft with its status, and nodes whose id is no number."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+from node_rig import DUMMY, Rig
+
+from standfast.base.report import Refused
+from standfast.client import shadow_cibs
+
+
+class Manager:
+    """The local API of n1."""
+
+    def __init__(self, rig: Rig) -> None:
+        self.rig = rig
+
+    def call(self, verb: str, **arguments: Any) -> dict[str, Any]:
+        answer: dict[str, Any] = self.rig.ask("n1", verb, **arguments)
+        assert answer["ok"], answer
+        return answer
+
+    def create(self, scope: str, xml: str) -> None:
+        self.call("cib.apply", operations=[{"kind": "create", "scope": scope, "xml": xml}])
+        self.rig.run(2)
+
+
+@pytest.fixture
+def manager(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Manager:
+    """With a draft in which an option is set."""
+    monkeypatch.setenv("CIB_shadow_dir", str(tmp_path))
+    manager = Manager(Rig())
+    pair = '<nvpair id="no-fencing" name="stonith-enabled" value="false"/>'
+    manager.create("crm_config", f'<cluster_property_set id="typed">{pair}</cluster_property_set>')
+    manager.create("resources", DUMMY)
+    xml = shadow_cibs.copy_of(manager)
+    shadow_cibs.write("draft", xml, is_copy=True)
+    edited = xml.replace(pair, f'{pair}<nvpair id="drafted" name="batch-limit" value="9"/>').replace(' epoch="', ' epoch="10', 1)
+    shadow_cibs.write("draft", edited, replace=True)
+    return manager
+
+
+def test_a_whole_draft_does_not_bring_back_its_status(manager: Manager) -> None:
+    since = '<transient_attributes id="2"><instance_attributes id="status-2"><nvpair id="since" name="pingd" value="7"/>'
+    xml = f'<node_state id="2">{since}</instance_attributes></transient_attributes></node_state>'
+    manager.call("cib.apply", operations=[{"kind": "modify", "scope": "status", "xml": xml}])
+    shadow_cibs.commit("draft", manager, "crm_shadow", whole=True)
+    manager.rig.run(2)
+    now = shadow_cibs.copy_of(manager)
+    assert ('id="drafted"' in now, 'id="since"' in now) == (True, True)
+
+
+def test_a_whole_draft_does_not_overwrite_newer_changes(manager: Manager) -> None:
+    manager.create("resources", DUMMY.replace('"dummy', '"newer'))
+    with pytest.raises(Refused, match="the configuration has changed since draft was made"):
+        shadow_cibs.commit("draft", manager, "crm_shadow", whole=True)
+
+
+@pytest.mark.parametrize("key", ["old", "6b0a7c1e-uuid", "²"])
+def test_a_node_whose_id_is_no_number_is_shown_and_deleted_by_its_name(manager: Manager, key: str) -> None:
+    manager.create("nodes", f'<node id="{key}" uname="old"/>')
+    assert "old" in [node["name"] for node in manager.call("status")["situation"]["nodes"]]
+    assert [node["node"] for node in manager.call("releases")["nodes"]] == ["n1", "n2"]
+    manager.call("node.forget", node="old")
+    assert 'uname="old"' not in shadow_cibs.copy_of(manager)
