@@ -30,9 +30,10 @@ _TIME = re.compile(r"^Timeout \((\w+)\)\s*: (\d+)", re.MULTILINE)
 _UUID = re.compile(r"^UUID\s*: (\S+)", re.MULTILINE)
 
 
-def _read_disks(paths: Sequence[str]) -> tuple[Disk, ...]:
-    """The times of each disk, or why there are none. Raises Refused where there is no `sbd`."""
-    return tuple(_read(path) for path in paths)
+def read_disks(paths: Sequence[str]) -> tuple[Disk, ...]:
+    """The times of each disk, or why there are none. A user who may not read a disk is not told that it cannot be read. Raises
+    Refused where there is no `sbd`."""
+    return tuple(Disk(path) if os.path.exists(path) and not os.access(path, os.R_OK | os.W_OK) else _read(path) for path in paths)
 
 
 def read_header(path: str) -> tuple[dict[str, int], str]:
@@ -92,10 +93,7 @@ def sbd_faults(root: Element, *, has_third_vote: bool) -> tuple[Report, ...]:
 
     try:
         settings = read_settings()
-        paths = disks_in_use(root, settings)
-        # Who may not read the disks does not hear that they cannot be read.
-        hidden = [path for path in paths if os.path.exists(path) and not os.access(path, os.R_OK | os.W_OK)]
-        disks = (*_read_disks([path for path in paths if path not in hidden]), *(Disk(path) for path in hidden))
+        disks = read_disks(disks_in_use(root, settings))
     except Refused as refused:
         return refused.reports
     return check_times(root, settings, disks, has_third_vote=has_third_vote, real_path=os.path.realpath)

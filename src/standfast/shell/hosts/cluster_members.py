@@ -361,9 +361,24 @@ LEAVE_S_MAX = 15.0
 
 def remove(session: CommandContext, names: Sequence[str], *, is_agreed: bool) -> bool:
     """One after the other. `is_agreed`: nothing is asked. What is wrong with one of them is found before anything stops."""
-    for name in names:
+    listed = [name for name in names if not _is_half_removed(session, name)]
+    for name in listed:
         _without(session, name)
-    return all(_remove(session, name, is_agreed=is_agreed) for name in names)
+    for name in dict.fromkeys(names):
+        if name not in listed:
+            _forget(session, name)
+    return all(_remove(session, name, is_agreed=is_agreed) for name in listed)
+
+
+def _is_half_removed(session: CommandContext, name: str) -> bool:
+    """Whether the CIB still has a node that the nodelist has lost: the command broke off between the two."""
+    config = parse_text(corosync_conf())
+    listed = {word for node in config.nodelist for word in (node.name, str(node.id))}
+    with contextlib.suppress(Refused):
+        for node in session.cluster.status()["situation"]["nodes"]:
+            if node["name"] == name and node["kind"] == "member":
+                return config.own.engine == "embedded" and listed.isdisjoint((name, str(node["id"])))
+    return False
 
 
 def _without(session: CommandContext, name: str) -> tuple[NodeConfig, str, str]:
@@ -393,10 +408,14 @@ def _remove(session: CommandContext, name: str, *, is_agreed: bool) -> bool:
             return False
         _let_leave(node.id, name)
     replace_everywhere(session, after)
+    _forget(session, name)
+    return True
+
+
+def _forget(session: CommandContext, name: str) -> None:
     session.cluster.call("node.forget", node=name)
     session.output.write(f"{name} is no node of this cluster any more.")
     session.output.info(f"the disk of {name} still holds the cluster's key: crm cluster rotate-key begin makes another one")
-    return True
 
 
 def _is_member(node: int) -> bool:

@@ -24,11 +24,13 @@ from lxml import etree
 
 from standfast.base.agent_names import DISKS, PLUGIN_DISKS
 from standfast.base.cib_values import is_true
-from standfast.base.report import Refused, Report, error, notice
+from standfast.base.report import Refused, Report, error, notice, warning
 from standfast.client import sbd_command
+from standfast.client.daemon_connection import engine_status
 from standfast.client.local_files import STATE_DIR
 from standfast.client.sbd_disk import is_in_use
 from standfast.client.sbd_host import OURS, THEIRS, is_watched, read_settings
+from standfast.compat.corosync_text import casts_vote
 from standfast.compat.crm import configuration_edit
 from standfast.compat.crm.configuration import Configuration
 from standfast.compat.sbd_times import AUTOMATIC, DEFAULT_TIMEOUT_S, devices_of, fencing_s, options_of, unguarded
@@ -171,6 +173,30 @@ def delete_devices(session: CommandContext, edit: EditState) -> None:
     """Those that write to SBD's disks, with all that names them."""
     names = [device.id for device in devices_of(edit.now.root)]
     session.output.say_all(edit.replace(configuration_edit.delete(edit.now, names)))
+
+
+def reset_by_stop(leaving: Sequence[str]) -> Report | None:
+    """The warning if the hosts that stay would be reset once the named ones, or else this one, have left. With its disks lost, a
+    host lives only while its partition has a majority (sbd/watcher.py); `two_node` makes none."""
+    status = engine_status()
+    if not status or not is_watched():
+        return None
+    members = [peer for peer in status["peers"] if peer["member"]]
+    staying = [peer for peer in members if (peer["name"] not in leaving if leaving else peer["node"] != status["local"])]
+    votes = sum(peer["votes"] for peer in staying) + casts_vote(status)
+    if len(staying) in (0, len(members)) or 2 * votes > status["quorum"]["expected_votes"]:
+        return None
+    try:
+        disks = sbd_command.read_disks(read_settings().devices)
+    except Refused:
+        return None  # no reason to keep anybody from stopping
+    lost = [disk.path for disk in disks if disk.fault]
+    if 2 * len(lost) <= len(disks):
+        return None
+    names = " and ".join(peer["name"] or f"node {peer['node']}" for peer in staying)
+    why = f"SBD cannot read {' and '.join(lost)}, and without its disk a host is reset as soon as it has no majority"
+    remedy = "first replace the disk (docs/sbd.md); crm cluster health sbd has to end with OK"
+    return warning("sbd.reset-by-stop", f"{names} will be reset", why, remedy)
 
 
 def check_disks(disks: Sequence[str]) -> None:

@@ -131,7 +131,17 @@ class ClusterLevel(Level):
         if not (is_there or is_engine_running() or is_node_running(Path(RUN_DIR))):
             self.output.info("The cluster stack already stopped on this node")
             return True
-        return self._act("stop", _units()[::-1])
+        return self._may_leave(()) and self._act("stop", _units()[::-1])
+
+    def _may_leave(self, names: Sequence[str]) -> bool:
+        """Warn if a stop of these nodes, or else of this one, resets the others. Only a person is asked: a script carries on."""
+        from standfast.shell.hosts.sbd_setup import reset_by_stop
+
+        risk = reset_by_stop(names)
+        if risk is None:
+            return True
+        self.output.say(risk)
+        return self.is_forced or not self.output.is_interactive or self.output.ask("Stop anyway")
 
     def _elsewhere(self, verb: str, call: Call) -> bool:
         from standfast.shell.hosts.all_nodes import ALL, NOW, carry_out
@@ -140,6 +150,10 @@ class ClusterLevel(Level):
         names = [word for word in call.words if not word.startswith("-")]
         if any(word not in takes for word in call.words if word.startswith("-")) or bool(names) is (ALL in call.words):
             raise usage_refused(self.table[verb].usage)
+        stops_some = bool(names) and (verb == "stop" or (verb == "disable" and NOW in call.words))
+        leaving = names if stops_some else names[:1]  # restarts go one by one
+        if (stops_some or verb == "restart") and not self._may_leave(leaving):
+            return False
         return carry_out(self.session, verb, call.words)
 
     @staticmethod
@@ -279,7 +293,7 @@ class ClusterLevel(Level):
     def do_wait_for_startup(self, call: Call) -> bool:
         """For scripts; gives up after SECONDS (60)."""
         seconds = call.words[0] if call.words else "60"
-        if len(call.words) > 1 or not seconds.isdigit() or not 0 < int(seconds) <= WAIT_S_MAX:
+        if len(call.words) > 1 or not seconds.isdecimal() or not 0 < int(seconds) <= WAIT_S_MAX:
             raise usage_refused("wait-for-startup [SECONDS]", f"{' '.join(call.words)!r} is not a number of seconds")
         until = time.monotonic() + int(seconds)
         while time.monotonic() < until:

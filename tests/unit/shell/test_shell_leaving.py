@@ -1,0 +1,122 @@
+"""Nodes that leave: `crm cluster remove` typed again, and `crm cluster stop` while the disks of SBD are lost."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import pytest
+
+from standfast.base.report import Refused, error
+from standfast.client import sbd_command
+from standfast.shell.hosts import all_nodes, cluster_members, node_services, sbd_setup
+from standfast.shell.levels import cluster as level_cluster
+from standfast.shell.levels import corosync as level_corosync
+
+if TYPE_CHECKING:
+    from tests.unit.shell.shell_rig import EMPTY, FakeManager, Json, Shell
+else:
+    from shell_rig import EMPTY, FakeManager, Json, Shell
+
+NODES = "".join(f"node {{\nring0_addr: 192.0.2.{n}\nnodeid: {2886729728 + 10 * n}\n}}\n" for n in (1, 2))
+
+
+@pytest.fixture
+def conf(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """Without names: only the CIB has them."""
+    path = tmp_path / "corosync.conf"
+    path.write_text(f"totem {{\nversion: 2\ncluster_name: test\n}}\nnodelist {{\n{NODES}}}\n")
+    monkeypatch.setattr(level_corosync, "CONFIG_FILE", str(path))
+    monkeypatch.setattr("standfast.client.daemon_connection.RUN_DIR", str(tmp_path))
+    return path
+
+
+def test_a_removal_that_broke_off_after_the_nodelist_is_finished(conf: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(cluster_members, "_is_member", lambda _node: False)
+    monkeypatch.setattr(cluster_members, "replace_everywhere", lambda _session, text: conf.write_text(text))
+    shell = Shell()
+    shell.manager.refusals["node.forget"] = Refused(error("client.lost", "the manager has ended"))
+    assert not shell.run("cluster", "remove", "test-node-2")[0]
+    assert "192.0.2.2" not in conf.read_text()
+
+    shell.manager.refusals.clear()
+    shell.manager.requests.clear()
+    assert "the nodelist has no node typo" in shell.run("cluster", "remove", "test-node-2", "typo")[2]
+    assert shell.run("cluster", "remove", "test-node-2")[:2] == (True, "test-node-2 is no node of this cluster any more.\n")
+    assert [request["node"] for request in shell.manager.requests if request["verb"] == "node.forget"] == ["test-node-2"]
+
+
+@pytest.mark.parametrize("words", ["show", "update 0 test-node-2=192.0.2.9", "add test-node-1=10.0.0.1 test-node-2=10.0.0.2"])
+def test_links_are_changed_beside_a_node_whose_id_is_no_number(conf: Path, words: str) -> None:
+    shell = Shell(FakeManager(EMPTY.replace(b"</nodes>", b'<node id="far" uname="far" type="remote"/></nodes>')))
+    good, _, err = shell.run("corosync", "link", *words.split())
+    assert good, err
+    assert "Node 2886729748: test-node-2\t" in shell.run("corosync", "link", "show")[1]
+
+
+class Hosts:
+    """Members n1 (this host) to nN under SBD, and what was stopped."""
+
+    def __init__(self, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.members, self.expected_votes = 2, 2
+        self.device: Json | None = None
+        self.settings = folder / "sbd"
+        self.settings.write_text("SBD_DEVICE=/dev/lost\n")
+        self.stopped: list[object] = []
+        monkeypatch.setattr("standfast.client.sbd_host.FILES", (str(self.settings),))
+        monkeypatch.setattr(sbd_command, "read_header", self.read_header)
+        monkeypatch.setattr(sbd_setup, "is_watched", lambda: True)
+        monkeypatch.setattr(sbd_setup, "engine_status", self.status)
+        monkeypatch.setattr(node_services, "has_systemd", lambda: True)
+        monkeypatch.setattr(level_cluster, "change_unit", lambda *call: self.stopped.append(call))
+        monkeypatch.setattr(all_nodes, "carry_out", lambda _session, *call: self.stopped.append(call) or True)
+
+    def read_header(self, path: str) -> tuple[dict[str, int], str]:
+        if "lost" in path:
+            raise Refused(error("sbd.failed", f"sbd -d {path} dump failed", "it cannot be read"))
+        return {"watchdog": 5, "msgwait": 10}, "uuid"
+
+    def status(self) -> Json:
+        peers = [{"node": n, "name": f"n{n}", "member": True, "votes": 1} for n in range(1, self.members + 1)]
+        view, quorum = {"members": [peer["node"] for peer in peers]}, {"expected_votes": self.expected_votes}
+        return {"local": 1, "peers": peers, "view": view, "quorum": quorum, "device": self.device}
+
+
+@pytest.fixture
+def hosts(conf: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Hosts:
+    return Hosts(tmp_path, monkeypatch)
+
+
+@pytest.mark.parametrize(
+    ("words", "reset"),
+    [("stop", "n2"), ("restart", "n2"), ("stop n2", "n1"), ("restart --all", "n2"), ("disable --now n1", "n2")],
+)
+def test_a_stop_that_resets_the_other_host_is_warned_of(hosts: Hosts, words: str, reset: str) -> None:
+    good, _, err = Shell(answers=("n",)).run("cluster", *words.split())
+    assert (good, hosts.stopped) == (False, [])
+    assert f"WARNING: {reset} will be reset: SBD cannot read /dev/lost" in err
+
+    good, _, err = Shell().run("cluster", *words.split())
+    assert (good, bool(hosts.stopped), "will be reset" in err) == (True, True, True), "a script is not held up"
+
+
+@pytest.mark.parametrize(
+    ("disks", "members", "expected_votes", "vote", "is_reset"),
+    [
+        ("/dev/a", 2, 2, "", False),
+        ("/dev/a;/dev/lost", 2, 2, "", False),
+        ("/dev/a;/dev/b;/dev/lost", 2, 2, "", False),
+        ("/dev/a;/dev/lost1;/dev/lost2", 2, 2, "", True),
+        ("/dev/lost", 3, 3, "", False),
+        ("/dev/lost", 2, 3, "", True),
+        ("/dev/lost", 2, 3, "ACK", False),
+        ("/dev/lost", 1, 2, "", False),
+    ],
+)
+def test_enough_disks_or_a_majority_keep_the_others_up(
+    hosts: Hosts, disks: str, members: int, expected_votes: int, vote: str, is_reset: bool
+) -> None:
+    hosts.settings.write_text(f'SBD_DEVICE="{disks}"\n')
+    hosts.members, hosts.expected_votes, hosts.device = members, expected_votes, {"vote": vote} if vote else None
+    assert ("will be reset" in Shell().run("cluster", "stop")[2]) is is_reset
+    assert "will be reset" not in Shell().run("cluster", "stop", "--all")[2]
