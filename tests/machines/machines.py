@@ -191,7 +191,7 @@ class Machine:
         options = {
             "machine": "q35",
             "accel": "kvm" if is_accelerated() else "tcg,thread=multi",
-            "cpu": "max,la57=off",
+            "cpu": "host" if is_accelerated() else "qemu64",
             "m": str(MEMORY_MIB),
             "kernel": str(self._system / "vmlinuz"),
             "initrd": str(self._system / "initrd"),
@@ -333,8 +333,12 @@ def enter(folder: Path, *command: str) -> list[str]:
 
 
 _MAC = "52:54:00:00:00:"
-_QUICKER = "mitigations=off nokaslr audit=0 apparmor=0 tsc=reliable no_timer_check rcupdate.rcu_expedited=1 random.trust_cpu=on"
-"""An emulated kernel boots with three quarters of the work."""
+_QUICKER = (
+    "mitigations=off nokaslr audit=0 apparmor=0 tsc=reliable no_timer_check rcupdate.rcu_expedited=1 random.trust_cpu=on"
+    " norandmaps init_on_alloc=0 transparent_hugepage=never clearcpuid=rep_good"
+)
+"""Less to emulate. Above all, QEMU translates a program anew for each address at which it is loaded, and `rep` byte by byte:
+with the second line, a small program starts in 20 ms instead of 100."""
 _ENDING_WITH_US = ("setpriv", "--pdeathsig", "KILL")
 _OWN_SETTINGS = """hostname {name}; echo {name} > /etc/hostname
 printf '%s\\n' 'auto eth1' 'iface eth1 inet static' ' address {address}/24' > /etc/network/interfaces.d/lan
