@@ -75,7 +75,8 @@ class Times:
     """Pause between heartbeats: one and a half fit into the silence that makes suspect, at least."""
 
     probe_us: int = field(init=False)
-    """Pause between probes of a suspect."""
+    """Pause between probes of a suspect. It grows with the floor, up to that between heartbeats: a host that was paused finds all
+    probes waiting and answers each, and on a host that needs a higher floor that takes long enough to be lost again."""
 
     lease_us: int = field(init=False)
     """How far a confirmation reaches beyond the instant that was confirmed."""
@@ -99,7 +100,7 @@ class Times:
             "bound_us_min": bound_us_min,
             "suspect_us": suspect_us,
             "heartbeat_us": heartbeat_us,
-            "probe_us": min(self.probe_ms * US_PER_MS, bound_us_min // 12),
+            "probe_us": min(max(self.probe_ms * US_PER_MS, bound_us_min // 15), bound_us_min // 12, heartbeat_us),
             "lease_us": lease_us,
         }
         for name, value in derived.items():

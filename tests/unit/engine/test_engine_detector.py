@@ -385,3 +385,13 @@ def test_a_node_that_comes_and_goes_is_told_of_and_not_all_the_time() -> None:
     assert [n for n, _, _ in unsteady] == [7, 13]
     assert unsteady[0][1] == "p is heard again, and is a member in 4 to 10 s"
     assert unsteady[0][2] == "it was lost 7 times, each time soon after it had come back"
+
+
+@pytest.mark.parametrize("floor_ms", [375, 1_000, 3_000])
+def test_a_paused_host_finds_few_probes_waiting_whatever_the_floor(floor_ms: int) -> None:
+    d = detector(floor_ms=floor_ms, token_ms=4_000, lease_ms=7_000)
+    now_us, probes = alive_until(d, 20_000), 0
+    while d.hears:
+        now_us = max(now_us, d.next_us)
+        probes += sum(is_probe for _, is_probe in d.due(now_us))
+    assert 7 <= probes <= 24
