@@ -25,6 +25,9 @@ SUSPENDED: Final = "is suspended on this node"
 IN_USE: Final = " is in use by "
 """In the exit reason of a failover IP that was not started because another host has it (agents/ip/keeper_requests.py)."""
 
+ALSO_CLAIMED: Final = "also claimed by "
+"""How the exit reason of a monitor begins that finds a failover IP up, while another host answers for it too."""
+
 NO_CONNECTION: Final = ("no connection to ", "no answer from the remote host ")
 """How the exit reason of a connection to a remote node begins that failed."""
 _ANOTHER_KEY: Final = 2

@@ -83,6 +83,9 @@ def _shortened(text: str) -> str:
     return text if len(text) <= CHARS_MAX else text[: CHARS_MAX - 3] + "..."
 
 
+DISK_FULL = "#disk-full"
+"""The folder of a node's state while its disk is full, so that the other nodes can say it too."""
+
 CALM_FROM = "#calm-from"
 """SECOND/EPOCH: a node that came back gets no service back before that second (since 1970), unless the configuration has another
 epoch by then. A change after the return (`crm resource move`) means the cluster as it is now. Older releases ignore this."""

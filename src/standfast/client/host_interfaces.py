@@ -8,6 +8,7 @@ import json
 import os
 import socket
 import subprocess
+import time
 from collections.abc import Collection
 
 from standfast.base.report import Refused, Report
@@ -17,6 +18,10 @@ from standfast.config.nodelist import HostAddress, Interface, is_name, link_faul
 from standfast.config.parse_corosync_conf import parse_config
 
 PATIENCE_S = 5.0
+LISTEN_S = 2.0
+"""An engine greets the nodes that it misses several times in this time."""
+_MAGIC = b"Sf"
+"""How an engine's datagrams begin (engine/links/encryption.py)."""
 _NO_NETWORK = {"LOOPBACK", "NOARP"}
 
 
@@ -102,3 +107,40 @@ def own_link_faults(config: ClusterConfig | None = None) -> tuple[Report, ...]:
         return ()
     own = [address for address in listed_addresses(config) if has_address(address)]
     return link_faults(config, own, host_interfaces(), os.uname().nodename)
+
+
+def ports_sent_to(hosts: Collection[str]) -> dict[str, int]:
+    """The UDP port of this host that the engine at each of these addresses sends to, whether or not anybody listens there. It
+    sends nothing itself: a raw socket gets a copy of what the firewall lets in (raw(7)). That takes root."""
+    found: dict[str, int] = {}
+    is_v6 = any(":" in host for host in hosts)
+    until_s = time.monotonic() + LISTEN_S
+    with (
+        contextlib.suppress(OSError),  # the time is over, or this user may not
+        socket.socket(socket.AF_INET6 if is_v6 else socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_UDP) as sock,
+    ):
+        while len(found) < len(hosts) and (left_s := until_s - time.monotonic()) > 0:
+            sock.settimeout(left_s)
+            packet, (host, *_) = sock.recvfrom(128)
+            datagram = packet if is_v6 else packet[4 * (packet[0] & 0xF) :]  # only IPv4 comes with its header
+            if host in hosts and datagram[8:].startswith(_MAGIC):
+                found.setdefault(host, int.from_bytes(datagram[2:4]))
+    return found
+
+
+def firewall_openings(port: int) -> tuple[str, ...]:
+    """The commands that let a UDP port in, if an input chain of this host drops by default and no rule names the port."""
+    try:
+        done = subprocess.run(["nft", "-j", "list", "ruleset"], check=True, capture_output=True, timeout=PATIENCE_S)  # noqa: S607
+        ruleset = json.loads(done.stdout)["nftables"]
+    except (OSError, ValueError, LookupError, subprocess.SubprocessError):
+        return ()
+    if any(str(port) in (text := json.dumps(each["rule"]["expr"])) and '"accept"' in text for each in ruleset if "rule" in each):
+        return ()
+    chains = [each["chain"] for each in ruleset if "chain" in each]
+    if any(chain["table"] == "firewalld" for chain in chains):
+        return (f"firewall-cmd --add-port={port}/udp", f"firewall-cmd --permanent --add-port={port}/udp")
+    closed = [chain for chain in chains if (chain.get("hook"), chain.get("policy")) == ("input", "drop")]
+    if closed and any(chain["name"].startswith("ufw-") for chain in chains):
+        return (f"ufw allow {port}/udp",)
+    return tuple(f"nft insert rule {each['family']} {each['table']} {each['name']} udp dport {port} accept" for each in closed)

@@ -1,4 +1,4 @@
-"""The files of this host that hold secrets of resources, in cibsecret's format and place.
+"""The files of this host that hold secrets: the cluster's key, and those of resources in cibsecret's format and place.
 
 A parameter whose value is `lrm://` in the CIB, where every member can read it, has its value in
 /var/lib/pacemaker/lrm/secrets/RESOURCE/PARAMETER, and the MD5 of the value in PARAMETER.sign: a file that does not fit it was
@@ -13,9 +13,22 @@ import hmac
 import os
 from pathlib import Path
 
+from standfast.config.authkey_check import KEY_BYTES_MAX, check_authkey, unreadable_authkey
+
 MARK = "lrm://"
 FOLDER = Path("/var/lib/pacemaker/lrm/secrets")
 SECRET_BYTES_MAX = 64 * 1024
+
+
+def load_key(path: Path) -> bytes:
+    """Read the cluster's key and check that it may be trusted. Raises Refused with the remedy."""
+    try:
+        handle = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+    except OSError as fault:
+        raise unreadable_authkey(str(path), fault.strerror or "", missing=isinstance(fault, FileNotFoundError)) from None
+    with open(handle, "rb") as file:
+        status = os.fstat(file.fileno())
+        return check_authkey(file.read(KEY_BYTES_MAX + 1), status.st_mode, status.st_uid, os.geteuid(), str(path))
 
 
 class SecretMissing(Exception):

@@ -10,7 +10,7 @@ from typing import Any
 
 from msgspec import Struct
 
-from standfast.agents.check.health_checks import Answered, AskService
+from standfast.agents.check.health_checks import Answered, AskService, SetAttribute
 from standfast.agents.ip.ip_effects import KeeperAnswer, KeeperRequest
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.operations import AgentExited, EndAgent, RunAgent
@@ -116,7 +116,8 @@ class Terminate(Struct, frozen=True):
 
 FromHelper = AgentExited | KeeperAnswer | KeeperConnected | Answered | Replied | Identified | FromLine | ToolAnswered
 """Answers of agents, the address keeper, checked services, the cloud and remote hosts."""
-Disk = DiskFailed | DiskWorks
+Disk = DiskFailed | DiskWorks | SetAttribute
+"""SetAttribute: it is full, or no longer (node_attributes.DISK_FULL)."""
 NodeInput = EngineSaid | EngineLost | Asked | HungUp | FromHelper | WatcherSeen | PlanMade | Disk | TimerFired | Terminate
 
 # ---- effects --------------------------------------------------------------------------------------------------------

@@ -279,6 +279,8 @@ class EngineStatus:
     faults: tuple[NetworkFault, ...] = ()
     cut_off: str = ""
     """Why this host reaches nobody, whatever the others do (LostNodes)."""
+    notices: tuple[NetworkFault, ...] = ()
+    """What is no fault of the network, but may tell why a node is away: its port is closed, for example."""
 
 
 class ConfirmedBy(StrEnum):

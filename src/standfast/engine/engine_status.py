@@ -67,7 +67,8 @@ def status_of(
         counters=counters,
         cmap=tuple(sorted((*config.cmap, *_cmap(config, peers, quorum)))),
         level=links.levels.needed,
-        faults=faults,
+        faults=tuple(fault for fault in faults if fault.severity != Severity.NOTICE),
+        notices=tuple(fault for fault in faults if fault.severity == Severity.NOTICE),
         cut_off=cut_off,
     )
 
@@ -192,13 +193,12 @@ class NetworkFaults:
         self._next_us: int | None = None
 
     def shown(self, now_us: int) -> tuple[NetworkFault, ...]:
-        """What somebody should look at; a notice is only worth its line in the log."""
+        """All that lasts, by peer and link."""
         found = []
         for key, report in sorted(self.current.items(), key=lambda item: (item[0][1:], item[0][0])):
-            if report.severity is not Severity.NOTICE:
-                lasts_ms = (now_us - self._since_us[key]) // US_PER_MS
-                texts = report.severity.value, report.what, report.why, report.remedy
-                found.append(NetworkFault(key[1], key[2], key[0], *texts, lasts_ms))
+            lasts_ms = (now_us - self._since_us[key]) // US_PER_MS
+            texts = report.severity.value, report.what, report.why, report.remedy
+            found.append(NetworkFault(key[1], key[2], key[0], *texts, lasts_ms))
         return tuple(found)
 
     def kernel_answered(self, now_us: int, event: KernelAnswer, listed: ListedNodes, detector: Detector) -> None:

@@ -521,7 +521,7 @@ class Executor:
 
     def _tell_result(self, job: Job, outcome: Outcome, began_s: int, exec_ms: int = 0, queue_ms: int = 0) -> None:
         changed_s = time_of_change_s(job, began_s, self._wall_s)
-        job.told, job.changed_s = (outcome.status, outcome.rc), changed_s
+        job.told, job.told_reason, job.changed_s = (outcome.status, outcome.rc), outcome.reason, changed_s
         how, times = (outcome.status, outcome.rc, outcome.reason), (began_s, changed_s, exec_ms, queue_ms)
         self._out.append(Result(job.request, job.call_id, *how, *times, self._agents.of(job.request)))
 

@@ -48,6 +48,7 @@ class Job:
     order: int
     due_us: int
     told: tuple[OpStatus, int] | None = None
+    told_reason: str = ""
     changed_s: int | None = None
     unanswered_us: int | None = None
     """Since when the question has had no answer (operation_turns.py)."""

@@ -17,6 +17,7 @@ probe that stays unanswered is in controller/node_orders.py.
 
 from __future__ import annotations
 
+from standfast.base.agent_names import ALSO_CLAIMED
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.base.operations import AgentClass, AgentExited, Fault, OpStatus, Rc, Request
@@ -83,10 +84,12 @@ ABOUT_TO_DEMOTE = {("notify_type", "pre"), ("notify_operation", "demote")}
 
 def is_news(job: Job, outcome: Outcome) -> bool:
     """The first result is reported, and then each one that differs from the last report; but for one that comes between the
-    word of a demotion and the demotion itself. If that does not follow, the next one is reported."""
+    word of a demotion and the demotion itself. If that does not follow, the next one is reported. That another host claims a
+    failover IP, or no longer does, is news although the monitor succeeds."""
     is_demoted_early = job.is_to_be_demoted and (outcome.status, outcome.rc) == (OpStatus.DONE, Rc.OK)
     job.is_to_be_demoted = False
-    return job.told != (outcome.status, outcome.rc) and not is_demoted_early
+    is_claim_new = job.told_reason.startswith(ALSO_CLAIMED) != outcome.reason.startswith(ALSO_CLAIMED)
+    return (job.told != (outcome.status, outcome.rc) or is_claim_new) and not is_demoted_early
 
 
 def expect_demotion(queue: OperationQueue, request: Request) -> None:

@@ -16,7 +16,6 @@ from standfast.base.exit_codes import EXIT_CONFIG
 from standfast.base.report import Refused, Report, Severity, error, warning
 from standfast.client.host_interfaces import has_address, own_address, resolve
 from standfast.client.local_files import CONFIG_FILE
-from standfast.config.authkey_check import KEY_BYTES_MAX, check_authkey, unreadable_authkey
 from standfast.config.cluster_config import FILE_BYTES_MAX, ClusterConfig
 from standfast.config.nodelist import listed_addresses, local_node
 from standfast.config.parse_corosync_conf import parse_config
@@ -58,17 +57,6 @@ def group_id(name: str) -> int | None:
         return grp.getgrnam(name).gr_gid
     except KeyError:
         return None
-
-
-def load_key(path: Path) -> bytes:
-    """Read the cluster's key and check that it may be trusted. Raises Refused with the remedy."""
-    try:
-        handle = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-    except OSError as fault:
-        raise unreadable_authkey(str(path), fault.strerror or "", missing=isinstance(fault, FileNotFoundError)) from None
-    with open(handle, "rb") as file:
-        status = os.fstat(file.fileno())
-        return check_authkey(file.read(KEY_BYTES_MAX + 1), status.st_mode, status.st_uid, os.geteuid(), str(path))
 
 
 def protect(process: str, *, real_time: bool, may_leave_cgroup: bool = True) -> tuple[Report, ...]:

@@ -10,6 +10,7 @@ from dataclasses import replace
 
 from standfast.base.cib_values import parse_score
 from standfast.base.cluster_status import Ban, FailCount, NodeStatus, OperationStatus, ResourceStatus, Situation
+from standfast.base.node_attributes import DISK_FULL
 from standfast.scheduler.actions.action_table import find_all
 from standfast.scheduler.actions.current_locations import current_node, is_active
 from standfast.scheduler.actions.operation_settings import rsc_params
@@ -124,7 +125,7 @@ def _expected(cluster: Cluster, node: Node) -> tuple[tuple[str, str], ...]:
 
 def _is_shown(attribute: str) -> bool:
     """Names with a hash are internal to the scheduler, except those that status commands show."""
-    return not attribute.startswith("#") or attribute.startswith(("#health", "#feature-set"))
+    return not attribute.startswith("#") or attribute.startswith(("#health", "#feature-set", DISK_FULL))
 
 
 def health_of(cluster: Cluster, node: Node) -> str:

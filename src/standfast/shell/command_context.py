@@ -67,6 +67,8 @@ class CommandContext:
         """Whether the level one stands on was entered for the command under way alone."""
         self.is_whole_run = False
         """Whether the command under way came with the command line of `crm`, which ends after it."""
+        self.verdict = 0
+        """The exit code of a command that has its own, for monitoring (doctor.py)."""
         self.supposed: SupposedStatus | None = None
         """The status that somebody changed to see what would follow."""
 

@@ -1,7 +1,7 @@
 """`crm`: the command line. Options, then one command, a file of commands, standard input, or a prompt.
 
 Owns: options and the way in. Imports nothing that a one-shot command does not need: `crm status` has to be quick.
-Exit: 0 when all went well, 1 when not, 102 when the cluster does not run here.
+Exit: 0 when all went well, 1 when not, 102 when the cluster does not run here; `crm doctor` has those of monitoring plugins.
 """
 
 from __future__ import annotations
@@ -181,4 +181,4 @@ def _run_text(session: Session, words: list[str], name: str, *, is_strict: bool)
 def _exit_code(session: Session, is_good: bool) -> int:
     if is_good:
         return 0
-    return EXIT_DISCONNECTED if session.exit_code == EXIT_DISCONNECTED else 1
+    return EXIT_DISCONNECTED if session.exit_code == EXIT_DISCONNECTED else session.verdict or 1

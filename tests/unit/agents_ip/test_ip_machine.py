@@ -78,7 +78,7 @@ def test_handover_takes_at_once() -> None:
     rig.run(10 * MS)
     rig.operate("start", handover=True)
     rig.run(5 * MS)
-    assert rig.log == ["10: ask", "10: put 172.16.0.100/32 on eth0", "10: announce", "10: done 0"]
+    assert rig.log == ["10: put 172.16.0.100/32 on eth0", "10: announce", "10: done 0", "10: ask"]
 
 
 def test_a_second_start_finds_it_held() -> None:
@@ -368,6 +368,20 @@ def test_a_holder_that_answers_one_question_in_eight_is_one() -> None:
     assert not rig.is_up
     rig.run(210 * MS)
     assert rig.done[run].rc == 0, "and seven more in a row have no answer: it has gone"
+
+
+def test_a_stranger_is_named_after_a_handover_for_as_long_as_it_answers() -> None:
+    rig = Rig()
+    rig.stranger_until = 200 * S
+    rig.run(10 * MS)
+    rig.operate("start", handover=True)
+    said = []
+    for _ in range(30):
+        rig.run(10 * S)
+        run = rig.operate("monitor")
+        said.append(rig.done[run].reason)
+    assert set(said[:20]) == {"also claimed by 02:00:00:00:00:ff"}
+    assert (said[-1], rig.is_up) == ("", True)
 
 
 def test_a_claim_is_defended_once_and_reported_if_it_goes_on() -> None:

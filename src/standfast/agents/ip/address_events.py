@@ -277,6 +277,10 @@ def _taking_network_changed(one: FailoverIp, m: Moment, _event: IpInput) -> None
         one.lose(m, f"{what}: the kernel found that (duplicate address detection)")
         return
     one.confirmed(m)
+    interface = interface_of(one.place.interface, m.network)
+    if one.is_sure and interface is not None and speaks_ethernet(interface):
+        # A handover did not probe. Ask now and not before, because an answer counts only once the address is held.
+        one.emit(Ask(one.place.interface, one.place.ip))
 
 
 def _taking_timer(one: FailoverIp, m: Moment, _event: TimerFired) -> None:

@@ -32,7 +32,7 @@ from standfast.agents.ip.ip_effects import (
 )
 from standfast.agents.ip.ipaddr2_parameters import Parameters, only_ip, parse
 from standfast.agents.ip.isolation_check import IsolationCheck, Moment
-from standfast.base.agent_names import SUSPENDED
+from standfast.base.agent_names import ALSO_CLAIMED, SUSPENDED
 from standfast.base.bounded_queue import Bounded
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S
@@ -74,8 +74,6 @@ def _start(one: FailoverIp, m: Moment, op: Operate, wanted: Parameters, place: P
     is_sure = op.handover or not speaks_ethernet(interface)
     until_us = m.now_us + max(MARGIN_US, min(EVIDENCE_WAIT_US, op.timeout_ms * US_PER_MS - MARGIN_US))
     one.begin_asking(op.parameters, wanted, place, until_us=until_us, is_sure=is_sure, is_here=is_here)
-    if op.handover and speaks_ethernet(interface):
-        one.emit(Ask(place.interface, place.ip))  # a holder that should be gone would answer; see conflict_detection.py
     ask(one, m)
 
 
@@ -108,8 +106,9 @@ def _monitor(one: FailoverIp, m: Moment, op: Operate, wanted: Parameters) -> Non
     elif one.phase is Phase.HELD and not op.probe:
         if one.announcements is not None and one.wanted.arp_count_refresh:
             one.announcements = one.announcements.refreshed(one.wanted.arp_count_refresh)
-        rival = one.conflicts.rival(m.now_us)
-        one.emit(Look(), NativeDone(op.run, Rc.OK, f"also claimed by {mac_text(rival)}" if rival else ""))
+        if rival := one.conflicts.rival(m.now_us):
+            one.emit(Ask(one.place.interface, one.place.ip, rival))  # it is named for as long as it answers
+        one.emit(Look(), NativeDone(op.run, Rc.OK, f"{ALSO_CLAIMED}{mac_text(rival)}" if rival else ""))
     elif one.phase is Phase.HELD or (here and (op.probe or one.phase is Phase.ADOPTED)):
         one.emit(NativeDone(op.run, Rc.OK, ""))
     elif here and one.phase is Phase.STOPPED and not one.reason and m.is_entitled:

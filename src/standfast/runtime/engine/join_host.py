@@ -15,13 +15,13 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 
 from standfast.base.report import Refused, Report, Tell, error, notice
+from standfast.client.secret_files import load_key
 from standfast.config.authkey_check import KEY_BYTES_DEFAULT
 from standfast.config.corosync_conf_edit import replaced_node, with_node
 from standfast.engine.links.encryption import AuthKey, KeyRing
 from standfast.joining.join_exchange import Admit, Admitted, JoinInput, JoinServer, Received, Save, SendTo
 from standfast.joining.join_messages import JoinPackage
 from standfast.joining.join_token import INVITE, TTL_S, Address, Invitations
-from standfast.runtime import local_host
 from standfast.runtime.api_server import Caller, Json, failure, success
 from standfast.runtime.engine.corosync_conf_reload import ConfigSource, ReloadOutcome, Tasks
 from standfast.runtime.journal_file import read_file, write_file
@@ -180,8 +180,8 @@ class KeyFiles:
 
     def ring(self) -> KeyRing:
         """The keys in the files. Raises Refused when one cannot be trusted."""
-        key = AuthKey(local_host.load_key(self.path))
-        return KeyRing(key, AuthKey(local_host.load_key(self.next)), is_moving=True) if self.next.exists() else KeyRing(key)
+        key = AuthKey(load_key(self.path))
+        return KeyRing(key, AuthKey(load_key(self.next)), is_moving=True) if self.next.exists() else KeyRing(key)
 
     def begin(self) -> bool:
         """Make the next key unless there is one (copied from another node); True when it was made. Raises Refused."""
@@ -195,7 +195,7 @@ class KeyFiles:
 
     def finish(self) -> None:
         """The next key becomes the key. Raises Refused."""
-        local_host.load_key(self.next)
+        load_key(self.next)
         try:
             self.next.rename(self.path)
             folder = os.open(self.path.parent, os.O_RDONLY | os.O_DIRECTORY)

@@ -83,7 +83,7 @@ def unpromoted(ask: Asking, rsc: Resource) -> list[Cause]:
         element = ask.cluster.ids[source]
         parent = element.getparent()
         name = (parent.get("id") if element.tag == "rule" and parent is not None else "") or source
-        what = f"{name} keeps {clone.id} from being promoted on {listed(sorted(nodes))}"
+        what = f"{name} keeps {clone.id} from being promoted on {listed(sorted(nodes))}{_unknown_nodes(ask, element)}"
         edit = suggested_changes.without(name)
         found.append(Cause(UNPROMOTED, what, source=name, remedy=f"crm configure delete {name}", edit=edit))
     barred = {name for nodes in against.values() for name in nodes}
@@ -263,7 +263,7 @@ def _constraint(ask: Asking, rsc: Resource, node: Node, reason: Reason) -> Cause
     parent = element.getparent()
     holder = parent if element.tag == "rule" and parent is not None else element
     name = holder.get("id") or ""
-    rule = _rule_text(element, node) if element.tag == "rule" else ""
+    rule = (_unknown_nodes(ask, element) or _rule_text(element, node)) if element.tag == "rule" else ""
     verb = "banned (-INFINITY)" if reason.points <= -INFINITY else f"disliked ({score_text(reason.points)})"
     since = ask.since(name)
     what = f"is {verb} by {name}{rule}" + (f" since {ask.clock(since)}" if since is not None else "")
@@ -272,6 +272,14 @@ def _constraint(ask: Asking, rsc: Resource, node: Node, reason: Reason) -> Cause
     else:
         remedy = f"crm configure delete {name}"
     return Cause("why.banned", what, node.name, name, remedy, edit=suggested_changes.without(name))
+
+
+def _unknown_nodes(ask: Asking, rule: etree._Element) -> str:
+    """` (it allows only db-1, and no node has that name)`: a host was renamed or removed, and the rule stayed."""
+    only = [each.get("value") or "" for each in rule.iterfind("expression[@attribute='#uname'][@operation='ne']")]
+    if not only or any(ask.cluster.find_node(name) is not None for name in only):
+        return ""
+    return f" (it allows only {listed(only, 'or')}, and no node has that name)"
 
 
 def _rule_text(rule: etree._Element, node: Node) -> str:

@@ -415,7 +415,7 @@ def _blamed(ask: Asking, causes: list[Cause], rsc: Resource) -> list[Cause]:
     return list(found.values())
 
 
-_FAILURES = ("why.failed", BLOCKED, "why.on-fail")
+FAILURES = ("why.failed", BLOCKED, "why.on-fail")
 """A clean-up only forgets these: what made the operation fail may still be there."""
 
 
@@ -448,7 +448,7 @@ class _Trials:
             result = self._result(suggested_changes.both(*found), explanation) if found else ""
             is_enough |= result.startswith(f"{self._name} would") and "still" not in result
             if not is_placed or (result and result != self._words(explanation, explanation.target)):
-                is_retry = any(cause.code in _FAILURES for cause in group)
+                is_retry = any(cause.code in FAILURES for cause in group)
                 if is_retry and " would move to " in result:  # away from where it runs well
                     result += ", and be down if it fails there again: repair it there first"
                 elif is_retry and " would start on " in result:

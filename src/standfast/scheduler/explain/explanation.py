@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import field, replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from standfast.base.cib_values import INFINITY
 from standfast.base.dataclass import dataclass
@@ -82,6 +82,28 @@ class Cure:
 
     command: str
     result: str
+
+
+class Advice(NamedTuple):
+    """What to do about a fault. `first` is what no command does; `commands` work as typed, in this order. `outcome` is what the
+    scheduler expects of them, and `interrupts` names the running resources that they stop, move or restart."""
+
+    first: str = ""
+    commands: tuple[str, ...] = ()
+    outcome: str = ""
+    interrupts: tuple[str, ...] = ()
+
+    @property
+    def warning(self) -> str:
+        """The outage that following it costs; "" for none."""
+        names = listed(self.interrupts) if len(self.interrupts) <= SHORT_MAX else f"{len(self.interrupts)} services"
+        risk = ", for longer if the cause is still there" if self.first else ""
+        return f"this interrupts {names}{risk}" if names else ""
+
+    def sentence(self) -> str:
+        """On one line, for the status and the page."""
+        steps = ", then: ".join(filter(None, (self.first, "; ".join(self.commands))))
+        return f"{steps}. Note that {self.warning}" if self.interrupts else steps
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 
 from lxml import etree
 
 from standfast.scheduler.explain.explanation import Edit
-from standfast.scheduler.injected_events import child, ticket_state
+from standfast.scheduler.injected_events import child, node_down, ticket_state
 from standfast.scheduler.unpack.fail_counts import base_name
 
 
@@ -31,15 +31,18 @@ def without(element_id: str) -> Edit:
     return apply
 
 
-def forgotten(resource: str, node: str = "") -> Edit:
-    """`crm resource cleanup`: failures and the history of a resource are gone, on one node or on all."""
+def forgotten(resource: str, node: str = "", running: Collection[str] = ()) -> Edit:
+    """`crm resource cleanup`: failures and the history of a resource are gone, on one node or on all. On the nodes where it is
+    `running` well, the probe that follows finds it again, so only the failures go."""
     name = base_name(resource)
 
     def apply(root: etree._Element) -> None:
         for state in root.iter("node_state"):
             if node in ("", state.get("uname")):
                 for history in [h for h in state.iter("lrm_resource") if base_name(h.get("id") or "") == name]:
-                    _remove(history)
+                    failures = [entry for entry in history if (entry.get("id") or "").endswith("_last_failure_0")]
+                    for element in failures if state.get("uname") in running else [history]:
+                        _remove(element)
                 for pair in [p for p in state.iter("nvpair") if _is_failure(p.get("name") or "", name)]:
                     _remove(pair)
 
@@ -116,6 +119,15 @@ def without_node_attributes(node: str, names: Iterable[str]) -> Edit:
         for owner in [o for o in owners if o.get("uname") == node]:
             for pair in [p for p in owner.iter("nvpair") if p.get("name") in wanted]:
                 _remove(pair)
+
+    return apply
+
+
+def node_off(name: str) -> Edit:
+    """`crm node clearstate`."""
+
+    def apply(root: etree._Element) -> None:
+        node_down(root, name)
 
     return apply
 
