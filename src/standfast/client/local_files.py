@@ -13,6 +13,7 @@ RUN_DIR = os.environ.get("STANDFAST_RUN_DIR", "/run/standfast")
 WAITING_FILE = "waiting"
 """In RUN_DIR while a daemon waits for its address: the report that says why, as JSON."""
 STATE_DIR = os.environ.get("STANDFAST_STATE_DIR", "/var/lib/standfast")
+FREE_BYTES_MIN = 1 << 20
 
 
 CIB_FILE = "CIB_file"
@@ -20,6 +21,15 @@ CIB_SHADOW = "CIB_shadow"
 SHADOW_FOLDER = "CIB_shadow_dir"
 SYSTEM_FOLDER = "/var/lib/pacemaker/cib"
 """Where the drafts of root and hacluster are, in Pacemaker's place, where other shells look for them too."""
+
+
+def is_full(folder: str) -> bool:
+    """Whether the disk under a folder has less than FREE_BYTES_MIN left; False if there is no such folder."""
+    try:
+        found = os.statvfs(folder)
+    except OSError:
+        return False
+    return found.f_bavail * found.f_frsize < FREE_BYTES_MIN
 
 
 def chosen_file() -> str:

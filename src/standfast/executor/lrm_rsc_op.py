@@ -19,7 +19,7 @@ from __future__ import annotations
 
 import re
 
-from standfast.base.agent_names import CHECK
+from standfast.base.agent_names import ALSO_CLAIMED, CHECK
 from standfast.base.byte_reader import Malformed
 from standfast.base.dataclass import dataclass
 from standfast.base.operations import AgentClass, OpStatus, Rc, Request
@@ -110,7 +110,8 @@ def entries(result: Result, node: str, metadata: AgentMetadata | None = None) ->
     if result.request.action in UNRECORDED or result.status is OpStatus.CANCELLED:
         return ()
     ids = _ids(result)
-    reason = result.reason if ids[0].endswith("_last_failure_0") or is_full(result) else ""
+    has_remark = is_full(result) or result.reason.startswith(ALSO_CLAIMED)
+    reason = result.reason if ids[0].endswith("_last_failure_0") or has_remark else ""
     shared = (*_attributes(result, node, reason), *_digests(result.request, metadata))
     return tuple(Entry((("id", name), *shared)) for name in ids)
 

@@ -19,16 +19,18 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 
-from standfast.agents.check.health_checks import AskService
+from standfast.agents.check.health_checks import AskService, SetAttribute
 from standfast.agents.ip.ip_effects import LateRenewals
 from standfast.api.permissions import may_watch
 from standfast.base.durations import DurationCounts
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import NodeId
+from standfast.base.node_attributes import DISK_FULL
 from standfast.base.operations import EndAgent, RunAgent
 from standfast.base.report import Report, Tell, error, warning
 from standfast.cib.journal import JOURNAL_BYTES_MAX, recover
 from standfast.cib.replicated_cib import ReplicatedCib
+from standfast.client.local_files import is_full
 from standfast.client.sbd_host import look_for_watcher
 from standfast.compat.failover_drill import is_due
 from standfast.controller import node_effects as fx
@@ -62,6 +64,7 @@ WATCHER_SOON_S = 0.5
 """The same before this node takes part: the others are to know it as soon as it does."""
 DRILL_LOOK_S, DRILL_RETRY_S = 10.0, 300.0
 """How often the coordinator looks whether a drill is due, and how long it pauses after the command has failed."""
+DISK_LOOK_S = 5.0
 JOURNAL = "journal"
 
 
@@ -127,6 +130,7 @@ class ManagerHost:
             asyncio.create_task(self._keeper.serve(self._keeper_connected, self._keeper_answered), name="keeper"),
             asyncio.create_task(self._cluster_layer.serve(self._engine_said, self._engine_lost), name="engine"),
             asyncio.create_task(self._look_for_watcher(), name="watcher"),
+            asyncio.create_task(self._look_at_disk(), name="disk"),
             asyncio.create_task(self._start_drills(), name="drills"),
         ]
 
@@ -223,6 +227,15 @@ class ManagerHost:
             self._tell(error("manager.not-kept", f"cannot keep {folder / name}", str(fault)))
 
     # ---- connections ---------------------------------------------------------------------------------------------
+
+    async def _look_at_disk(self) -> None:
+        """Tell the other nodes of a full disk: this node's log may have no room for it. A disk may hang, hence a thread."""
+        folder, was_full = str(self._state_dir), None
+        while True:
+            await asyncio.sleep(DISK_LOOK_S)
+            if (is_now := await asyncio.to_thread(is_full, folder)) != was_full:
+                self._step(SetAttribute(DISK_FULL, folder if is_now else ""))
+            was_full = is_now
 
     async def _look_for_watcher(self) -> None:
         while True:

@@ -84,7 +84,16 @@ class Advisor:
     def about_node(self, name: str, state: str, command: str) -> Advice:
         """What the command does that ends a node's `standby` or `maintenance`; without a name, that of the whole cluster."""
         edit = suggested_changes.node_attribute(name, state, "false") if name else suggested_changes.option(state, "false")
-        return self._try([_Step(Effort.COMMAND, Advice(commands=(command,)), edit)])[0]
+        advice = self._try([_Step(Effort.COMMAND, Advice(commands=(command,)), edit)])[0]
+        unseen = "; whatever died meanwhile is recovered, which may restart or move its group"
+        return advice._replace(outcome=advice.outcome + unseen) if advice.outcome and state != "standby" else advice
+
+    def about_lost_nodes(self) -> tuple[str, Advice]:
+        """Why nodes that are lost have not been fenced, and how to go on without that."""
+        if self._cluster.have_fencing:
+            return "", self._try([self._without_fencing(None)])[0]
+        why = "fencing is on (stonith-enabled=true) and no fencing device is configured"
+        return why, self._try([self._without_fencing(suggested_changes.option("stonith-enabled", "false"))])[0]
 
     def is_kept_off(self, name: str, node: str) -> bool:
         """Whether the configuration keeps a resource off a node, so that it need not be installed there."""
@@ -115,16 +124,8 @@ class Advisor:
 
     def _offer(self, cause: Cause) -> Iterator[_Step]:
         node = self._cluster.find_node(cause.node) if cause.node else None
-        lost = [each.name for each in self._cluster.nodes if each.unclean]
         if cause.code in ("why.no-fence-device", "why.unclean"):
-            first = f"make sure that {listed(lost)} is powered off, or its services will run twice" if lost else ""
-            commands = [f"crm node clearstate {name}" for name in lost]
-            edits = [suggested_changes.node_off(name) for name in lost]
-            if cause.edit is not None:
-                first = f"{first}; " * bool(first) + "add a fencing device (crm ra list stonith), or decide to do without"
-                commands.append("crm configure property stonith-enabled=false")
-                edits.append(cause.edit)
-            yield _Step(Effort.BY_HAND, Advice(first, tuple(commands)), suggested_changes.both(*edits))
+            yield self._without_fencing(cause.edit)
         elif cause.code == "why.offline" and node is not None and not node.is_remote:
             advice = Advice(f"make sure that {node.name} is up", (f"crm cluster start {node.name}",))
             yield _Step(Effort.ANOTHER_HOST, advice, lambda root: self._bring_up(root, node.name))
@@ -138,6 +139,18 @@ class Advisor:
             yield _Step(effort, Advice(commands=(cause.remedy,)), cause.edit)
         elif cause.code != "why.offline" or node is not None:
             yield _Step(Effort.BY_HAND, Advice(cause.remedy), cause.edit)
+
+    def _without_fencing(self, switch_off: Edit | None) -> _Step:
+        """A person vouches for the lost nodes. `switch_off` is the edit for stonith-enabled=false, if there is no device."""
+        lost = [each.name for each in self._cluster.nodes if each.unclean and not each.online]
+        first = [f"make sure that {name} is powered off, or its services will run twice" for name in lost]
+        commands = [f"crm node clearstate {name}" for name in lost]
+        edits = [suggested_changes.node_off(name) for name in lost]
+        if switch_off is not None:
+            first.append("add a fencing device (crm ra list stonith), or decide to do without")
+            commands.append("crm configure property stonith-enabled=false")
+            edits.append(switch_off)
+        return _Step(Effort.BY_HAND, Advice("; ".join(first), tuple(commands)), suggested_changes.both(*edits))
 
     def _attributes_in(self, constraint: str) -> list[str]:
         """The node attributes that a constraint asks for, except the built-in ones such as #uname."""
@@ -169,7 +182,9 @@ class Advisor:
         entry, nodes = failures[-1].entry, listed(sorted({failure.node.name for failure in failures}))
         reason, nic = entry.exit_reason or "", parameters_of(rsc.xml).get("nic")
         if IN_USE in reason:
-            advice = Advice("give the other host another address, or switch it off; the service then starts by itself")
+            first = "give the other host another address, or switch it off; the service then starts by itself"
+            # Its group follows it to whichever node is the first to find the address free.
+            advice = Advice(first, interrupts=tuple(leaf.id for leaf in primitives(rsc.top()) if leaf.active_nodes))
         elif entry.task == "stop":
             advice = Advice(f"stop {rsc.xml_id} by hand on {failures[-1].node.name}, or remove what keeps it busy", (cleanup,))
         elif entry.status == TIMEOUT:
@@ -220,7 +235,10 @@ class Advisor:
         copy = deepcopy(self._question.root)
         suggested_changes.both(*(step.edit for step in steps if step.edit is not None))(copy)
         changes = forecast(self._question, Supposition((), copy)).steps
-        stopped = tuple(change.resource for change in changes if _interrupts(change))
+        known = [name for each in key for name in each.interrupts]
+        lost = {node.name for node in self._cluster.nodes if not node.online}
+        serving = [change for change in changes if not lost.issuperset(change.before)]
+        stopped = tuple(dict.fromkeys([*known, *(change.resource for change in serving if _interrupts(change, lost))]))
         self._tried[key] = advice._replace(outcome=_outcome(changes), interrupts=stopped), changes
         return self._tried[key]
 
@@ -241,9 +259,9 @@ def _predicate(change: ResourceForecast) -> str:
     return change.sentence.removeprefix(f"{change.resource} ").partition(" (")[0]
 
 
-def _interrupts(change: ResourceForecast) -> bool:
+def _interrupts(change: ResourceForecast, lost: set[str]) -> bool:
     """Whether something that serves now stops or is demoted, even for a moment."""
-    is_gone = not set(change.before) <= set(change.after)
+    is_gone = not set(change.before) <= {*change.after, *lost}
     return is_gone or any(word in _predicate(change) for word in ("restarted", "recovered", "unpromoted", "again"))
 
 
