@@ -265,6 +265,8 @@ class Drill:
         self._heard: set[str] = set()
         self._silent_since_s: dict[str, float] = {}
         self._silent_s: dict[str, float] = {}
+        self._asked_s: dict[str, float] = {}
+        self._pause_s: dict[str, float] = {}
 
     @property
     def probes(self) -> tuple[str, ...]:
@@ -339,6 +341,7 @@ class Drill:
             self._wanted = ()
         if phase is _Phase.THERE:
             self._silent_s.clear()
+            self._pause_s.clear()
         self._is_written &= phase is _Phase.BEFORE
         self._phase, self._began_s = phase, now_s
         self._rests_since_s = self._well_since_s = None
@@ -395,8 +398,11 @@ class Drill:
         return [etree.tostring(each) for each in found if not each.get("id", "").startswith(PREFIX + self._mark)]
 
     def _listen(self, asked: Iterable[Asked]) -> None:
-        """A silence lasts from the first question without an answer to the next answer."""
+        """A silence lasts from the first question without an answer to the next answer. One that is shorter than the longest
+        pause between two questions may be missed: on a busy host a probe waits for the processor, too."""
         for probe, asked_s, answered_s in asked:
+            self._pause_s[probe] = max(self._pause_s.get(probe, 0.0), asked_s - self._asked_s.get(probe, asked_s))
+            self._asked_s[probe] = asked_s
             if answered_s is not None:
                 self._heard.add(probe)
                 silent_s = answered_s - self._silent_since_s.pop(probe, answered_s)
@@ -412,7 +418,8 @@ class Drill:
             if is_silent:
                 self._silent_since_s[probe] = now_s
             silent_ms = round(1000 * silent_s) if probe in self._heard else None
-            probes.append({"probe": probe, "silent_ms": silent_ms, "answers": probe in self._heard and not is_silent})
+            pause_ms, answers = round(1000 * self._pause_s.pop(probe, 0.0)), probe in self._heard and not is_silent
+            probes.append({"probe": probe, "silent_ms": silent_ms, "answers": answers, "pause_ms": pause_ms})
         assert self._began_s is not None
         took_ms = round(1000 * ((now_s if self._well_since_s is None else self._well_since_s) - self._began_s))
         others = [name for name in trip.interrupted if name != trip.service]

@@ -15,7 +15,7 @@ lost: they start from the clock. Kinds and their facts (all optional for a reade
 | report | code, severity, text, resource? (whose address is given up) |
 | begun | release, id: the node's number, by which others name it until they have seen its name |
 | ended | reason |
-| drill-move | drill, service, with [service], from, to, arrived, took_ms, probes [{probe, silent_ms?, answers}] |
+| drill-move | drill, service, with [service], from, to, arrived, took_ms, probes [{probe, silent_ms?, answers, pause_ms}] |
 | drill | drill, result, reason, began_s, ended_s, seen_from, moved, longest_ms?, away {service: node}, left_out {service: why} |
 
 `on` is the remote node where that was; the entry is that of the member with the connection to it.

@@ -358,6 +358,8 @@ def _show(session: CommandContext, report: Json, *, is_json: bool) -> bool:
             f"a TCP connection every {CONNECT_S * 1000:g} ms": not all(probe.startswith(PING) for probe in asked),
         }
         lines.append(f"Measured from {report['seen_from']}, with {' and '.join(way for way, used in ways.items() if used)}.")
+        pause_ms = max(probe["pause_ms"] for move in report["moves"] for probe in move["probes"])
+        lines.append(f"The longest pause between two questions was {duration(pause_ms)}: a shorter outage may have been missed.")
     lines += _left_out(report["left_out"]) if isinstance(report["left_out"], dict) else []  # the history cuts long ones
     session.output.write("\n".join([*lines, f"The {drill_sentence(report)}."]))
     return True
@@ -408,7 +410,7 @@ def _run_due(session: CommandContext) -> bool:
         return True
     path = f"/cib/configuration/crm_config/cluster_property_set[@id='{drills.WEEKLY}']"
     pairs = etree.Element("cluster_property_set", id=drills.WEEKLY)
-    name = next(iter(root.xpath(f"{path}/nvpair[@name='{drills.NEXT}']/@id")), f"{drills.WEEKLY}-{drills.NEXT}")  # type: ignore[arg-type]
+    name = next(iter(root.xpath(f"{path}/nvpair[@name='{drills.NEXT}']/@id")), f"{drills.WEEKLY}-{drills.NEXT}")
     etree.SubElement(pairs, "nvpair", id=str(name), name=drills.NEXT, value=drills.next_time(weekly[drills.AT], now_s))
     session.cluster.apply([{"kind": "modify", "scope": "crm_config", "xml": etree.tostring(pairs).decode()}], _version(root))
     if due_s is None:

@@ -1,0 +1,281 @@
+"""`crm drill` in virtual time: the real scheduler carries out what the drill asks for, and a client asks where the address is."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from copy import deepcopy
+from datetime import datetime
+from typing import TYPE_CHECKING, Any
+from zoneinfo import ZoneInfo
+
+import pytest
+from lxml import etree
+
+from standfast.base.report import Refused
+from standfast.compat import failover_drill as drills
+from standfast.compat.cluster_findings import Finding, findings
+from standfast.compat.failover_drill import Asked, Constrain, Done, Drill, Failed, Interrupted, Moved, Seen
+from standfast.compat.move_constraints import Placement
+from standfast.scheduler import injected_events
+from standfast.scheduler.current_status import situation_of
+from standfast.scheduler.explain.explain_resource import Question
+from standfast.scheduler.explain.what_if import carry_out
+
+if TYPE_CHECKING:
+    from tests.unit.shell.shell_rig import NOW_S, Shell
+else:
+    from shell_rig import NOW_S, Shell
+
+ONE, TWO = "test-node-1", "test-node-2"
+BASE = f"""primitive ip IPaddr2 params ip=192.0.2.10
+property stonith-enabled=false no-quorum-policy=ignore
+rsc_defaults resource-stickiness=100
+location ip-home ip 50: {ONE}
+"""
+MANY = """primitive web Dummy
+primitive app Dummy
+primitive mail Dummy
+primitive pinned Dummy
+primitive cache Dummy
+primitive off Dummy meta target-role=Stopped
+clone caches cache
+colocation web-with-ip inf: web ip
+colocation app-with-ip inf: app ip
+location only-one pinned -inf: test-node-2
+"""
+PING = "ping 192.0.2.10"
+
+
+class World:
+    """A second passes from one look to the next. What the cluster has to do takes one of them, in which the address is down."""
+
+    def __init__(self, more: str = "") -> None:
+        shell = Shell()
+        is_good, _, said = shell.file(BASE + more + "commit\n", "configure")
+        assert is_good, said
+        self.now_s = 0
+        self.root = deepcopy(shell.manager.tree())
+        self.root.attrib.update({"have-quorum": "1", "dc-uuid": "2886729738"})
+        self.settle()
+        self.homes = self.places()
+        self.reached = {ONE, TWO}
+        self.wrong: list[Finding] = []
+        self.moves: list[dict[str, Any]] = []
+        self.changes: list[Constrain] = []
+        self.trips, self.left_out = drills.plan(self.question(), situation_of(self.question().unpack()))
+        self.drill = Drill(self.trips, self.root, "abc")
+
+    def question(self) -> Question:
+        return Question(self.root, NOW_S + self.now_s)
+
+    def places(self) -> dict[str, str]:
+        return drills.places(situation_of(self.question().unpack()))
+
+    def settle(self) -> None:
+        self.root = carry_out(self.question(), self.root)[1]
+        self.is_busy = False
+
+    def add(self, *constraints: etree._Element) -> None:
+        next(self.root.iter("constraints")).extend(deepcopy(constraints))
+        self.is_busy = True
+
+    def look(self) -> Done | None:
+        self.now_s += 1
+        before, was_busy = self.places()["ip"], self.is_busy
+        if was_busy:
+            self.settle()
+        answers = self.places()["ip"] == before and before in self.reached
+        situation = situation_of(self.question().unpack())
+        wrong = [*findings({"quorate": True}, situation), *self.wrong]
+        asked = [Asked(PING, self.now_s, self.now_s if answers else None)]
+        for effect in self.drill.step(self.now_s, Seen(self.question(), situation, wrong, not was_busy, asked)):
+            if isinstance(effect, Done):
+                return effect
+            if isinstance(effect, Moved):
+                self.moves.append(effect.facts)
+                continue
+            self.changes.append(effect)
+            section = next(self.root.iter("constraints"))
+            section[:] = [each for each in section if each.get("id") not in effect.removed]
+            self.add(*effect.added)
+        self.drill.check()
+        return None
+
+    def until(self, condition: Callable[[], object]) -> None:
+        while not condition():
+            assert self.look() is None
+
+    def until_away(self) -> None:
+        self.until(lambda: self.places()["ip"] == TWO)
+
+    def end(self) -> Done:
+        while (done := self.look()) is None:
+            assert self.now_s < 600
+        assert not [name for name in drills.constraints_of(self.root) if "-abc-" in name]
+        self.settle()
+        return done
+
+
+def test_each_service_goes_once_and_those_that_interrupt_least_go_first() -> None:
+    world = World(MANY)
+    assert [(trip.service, trip.interrupted) for trip in world.trips] == [("mail", ("mail",)), ("ip", ("ip", "web", "app"))]
+    assert world.left_out == {
+        "pinned": "no other node may run it",
+        "off": "it is stopped",
+        "caches": "it does not run on one host alone",
+    }
+    assert world.end() == Done("passed", "", {})
+    assert world.places() == world.homes
+    assert [(move["service"], move["arrived"]) for move in world.moves] == [("mail", True)] * 2 + [("ip", True)] * 2
+    assert [move["probes"] for move in world.moves[:2]] == [[], []]
+    assert [(probe["probe"], probe["silent_ms"]) for move in world.moves for probe in move["probes"]] == [(PING, 1000)] * 2
+    assert all(change.added for change in world.changes[:-1]), "no second drill can start between two moves"
+
+
+def test_a_primary_goes_with_its_address_and_not_back_to_a_replica_that_lacks_data() -> None:
+    more = f"""primitive db Dummy
+clone dbs db meta promotable=true
+colocation ip-with-db inf: ip dbs:Promoted
+node 2886729738: {ONE} attributes master-db=10
+node 2886729748: {TWO} attributes master-db=10
+"""
+    world = World(more)
+    assert [dict(trip.homes) for trip in world.trips] == [{"ip": ONE, "dbs": ONE}]
+    assert world.end().result == "passed"
+
+    world = World(more)
+    world.until_away()
+    world.wrong = [Finding(f"{ONE} lacks data of dbs", "", "dbs")]
+    done = world.end()
+    assert (done.result, done.away) == ("ended", {"ip": TWO, "dbs": TWO})
+    assert done.reason.startswith(f"{ONE} lacks data of dbs after ")
+
+
+def test_ctrl_c_goes_back_and_sends_nothing_else_away() -> None:
+    world = World("primitive a Dummy\nprimitive b Dummy\ngroup ab a b\n")
+    world.until_away()
+    world.drill.step(world.now_s, Interrupted("Ctrl-C"))
+    assert world.end() == Done("ended", "Ctrl-C", {})
+    assert (world.places(), [move["service"] for move in world.moves]) == (world.homes, ["ip", "ip"])
+
+
+def test_a_second_ctrl_c_only_removes_the_constraint() -> None:
+    world = World()
+    world.until_away()
+    for _ in range(2):
+        world.drill.step(world.now_s, Interrupted("Ctrl-C"))
+    assert world.end() == Done("ended", "Ctrl-C", {"ip": TWO})
+
+
+def test_nothing_moves_if_something_goes_wrong_before_the_first_move() -> None:
+    world = World()
+    world.wrong = [Finding("link 1 is down", "")]
+    assert (world.end(), world.changes) == (Done("refused", "link 1 is down", {}), [])
+
+
+def test_nothing_moves_if_a_named_port_does_not_answer() -> None:
+    world = World()
+    world.drill = Drill(world.trips, world.root, "abc", ["192.0.2.10:80"])
+    assert (world.end(), world.changes) == (Done("refused", "192.0.2.10:80 gets no answer", {}), [])
+
+
+def test_of_two_drills_the_slower_one_moves_nothing() -> None:
+    world = World()
+    world.until(lambda: world.changes)
+    world.drill, world.changes = Drill(world.trips, World().root, "other"), []
+    while (done := world.look()) is None:
+        pass
+    assert (done.result, world.changes) == ("refused", [])
+
+
+def test_it_goes_back_if_clients_do_not_reach_the_new_host() -> None:
+    world = World()
+    world.reached = {ONE}
+    assert world.end() == Done("ended", f"{PING} gets no answer", {})
+    there, back = (move["probes"][0] for move in world.moves)
+    assert (there["answers"], back["answers"]) == (False, True)
+    assert 10_000 <= there["silent_ms"] + back["silent_ms"] <= 14_000
+
+
+def test_an_address_that_never_answered_is_not_measured() -> None:
+    world = World()
+    world.reached = set()
+    assert world.end().result == "passed"
+    assert [move["probes"][0]["silent_ms"] for move in world.moves] == [None, None]
+
+
+@pytest.mark.parametrize(("lost", "away"), [(ONE, {"ip": TWO}), (TWO, {})])
+def test_the_service_survives_the_loss_of_either_host(lost: str, away: dict[str, str]) -> None:
+    world = World()
+    world.until_away()
+    injected_events.node_down(world.root, lost)
+    world.is_busy = True
+    assert world.end() == Done("ended", f"node {lost} is offline", away)
+
+
+def test_an_administrators_move_ends_the_drill_and_stands() -> None:
+    world = World()
+    world.until_away()
+    world.add(*Placement("ip", TWO).constraints())
+    assert world.end() == Done("ended", "somebody else changed resources or constraints", {"ip": TWO})
+    assert world.root.find("configuration/constraints/*[@id='cli-prefer-ip']") is not None
+
+
+def test_the_constraint_of_a_drill_that_dies_runs_out_and_is_found() -> None:
+    world = World("location firmly ip 500: test-node-1\n")
+    world.until_away()
+    assert world.drill.step(world.now_s + 1, Failed("no manager")) == ()
+    assert world.drill.step(world.now_s + 31, Failed("no manager")) == (Done("ended", "no manager", {"ip": TWO}),)
+    (end_s,) = drills.constraints_of(world.root).values()
+    assert end_s - NOW_S < 300
+    assert (drills.is_due(world.root, end_s - 1), drills.is_due(world.root, end_s)) == (False, True)
+    world.now_s = end_s - NOW_S
+    world.settle()
+    assert world.places()["ip"] == ONE
+
+
+@pytest.mark.parametrize(
+    ("now", "then"),
+    [
+        ("2026-10-20T12:00:00+02:00", "2026-10-25T04:00:00+01:00"),  # summer time ends in that night
+        ("2026-11-01T03:59:59+01:00", "2026-11-01T04:00:00+01:00"),
+        ("2026-11-01T04:00:00+01:00", "2026-11-08T04:00:00+01:00"),
+    ],
+)
+def test_the_next_sunday(now: str, then: str) -> None:
+    assert drills.next_time("Sun 04:00", int(datetime.fromisoformat(now).timestamp()), ZoneInfo("Europe/Berlin")) == then
+    assert drills.due_s({"drill-at": "sunday 4:00", "drill-next": then}) == datetime.fromisoformat(then).timestamp()
+    assert drills.due_s({"drill-at": "Mon 04:00", "drill-next": then}) is None
+
+
+@pytest.mark.parametrize("at", ["", "Sun", "04:00", "Sun 24:00", "Sunny 04:00", "S 04:00"])
+def test_what_is_no_day_and_time(at: str) -> None:
+    with pytest.raises(Refused):
+        drills.next_time(at, NOW_S)
+
+
+def test_a_weekly_drill_is_taken_once_and_not_hours_late() -> None:
+    shell = Shell()
+    shell.manager.verb_history_add = lambda _request: {}  # type: ignore[attr-defined]
+    assert shell.run("drill", "--at", "Sun 04:00")[1].startswith("A drill of all services runs every Sun 04:00, next on ")
+    due_s = drills.due_s(drills.weekly_of(shell.manager.tree()))
+    assert due_s is not None
+    assert (drills.is_due(shell.manager.tree(), due_s - 1), drills.is_due(shell.manager.tree(), due_s)) == (False, True)
+
+    shell.session.now_s = lambda: due_s + 7200
+    assert [shell.run("drill", "--due")[0] for _ in range(2)] == [True, True]
+    (entry,) = (request["facts"] for request in shell.manager.requests if request["verb"] == "history.add")
+    assert (entry["result"], entry["reason"]) == ("refused", "its time was 2 h 0 min ago")
+    assert not drills.is_due(shell.manager.tree(), due_s + 6 * 86_400)
+
+    assert shell.run("drill", "--at", "never")[1] == "There is no weekly drill.\n"
+    assert drills.weekly_of(shell.manager.tree()) == {}
+
+
+@pytest.mark.parametrize(
+    "words", [("--probe", "web:80"), ("--probe", "192.0.2.1"), ("--plan", "--last"), ("nothing",), ("--at",)]
+)
+def test_wrong_words_change_nothing(words: tuple[str, ...]) -> None:
+    shell = Shell()
+    assert shell.run("drill", *words)[0] is False
+    assert all(request["verb"] != "cib.apply" for request in shell.manager.requests)
