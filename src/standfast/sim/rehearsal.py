@@ -1,18 +1,37 @@
 """A rehearsal: single faults, then as many double faults as there is time for. Its report comes as text, as plain values for
 JSON, and as one self-contained page of HTML without scripts.
+
+A replay rehearses the one fault that the history has recorded.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from dataclasses import asdict, field
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import asdict, field, replace
 from html import escape
 from typing import Any
 
+from lxml import etree
+
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, US_PER_S
+from standfast.base.report import Refused, error
+from standfast.compat.failover_drill import PREFIX
+from standfast.compat.move_constraints import BAN, PREFER, Placement
+from standfast.history.failover_list import Failover, ServedWhere, story
+from standfast.history.history_entries import CHECKED, FAILED, HEALED, LOST, PARTED, Entry
+from standfast.history.history_text import table
 from standfast.scheduler.explain.explanation import listed
-from standfast.sim.rehearsal_faults import Fault, FaultOutcome, FaultRun, ServiceOutcome, faults_of, pairs_of
+from standfast.sim.rehearsal_faults import (
+    FROZEN_US,
+    NODE_WORDS,
+    Fault,
+    FaultOutcome,
+    FaultRun,
+    ServiceOutcome,
+    faults_of,
+    pairs_of,
+)
 from standfast.sim.rehearsed_cluster import RehearsedCluster
 
 Progress = Callable[[str, int, int], bool]
@@ -308,3 +327,153 @@ def _field(one: str, other: str, outcome: FaultOutcome | None) -> str:
     lines = [f"{one}; then {other}"]
     lines += [f"{f.service}: {_way_text(f)}, away {_away_text(f)} {f.why}" for f in outcome.results if f.is_touched]
     return f'<td class="{_kind_of(outcome.results)}" title="{escape(chr(10).join(lines))}"></td>'
+
+
+# ---- a recorded failover, once more -------------------------------------------------------------------------------------
+
+AGENT_MS = 1000
+"""What a start is taken to last if the history has none near the failover."""
+
+
+@dataclass(frozen=True, slots=True)
+class Recorded:
+    """What the history says of a failover: where each primitive was, which nodes were members, and how long a start and a fencing
+    took (0: there was none). `fault` is concluded from it, for the reason `basis`; None is a planned move."""
+
+    failover: Failover
+    places: Mapping[str, str]
+    members: tuple[str, ...]
+    fault: Fault | None
+    basis: str
+    agent_ms: int
+    fencing_ms: int
+
+
+def recorded(entries: Sequence[Entry], failover: Failover) -> Recorded:
+    """From the entries of all nodes, oldest first."""
+    own = (entry for entry in entries if (entry.node, entry.number) == (failover.entry.node, failover.entry.number))
+    takeover = next(own, failover.entry)
+    began_us = takeover.at_us - int(takeover.facts.get("unserved_ms", 0) * US_PER_MS)  # as it was measured, before any correction
+    before = [entry for entry in entries if entry.at_us < began_us]
+    places = {name: next(iter(each.on)) for name, each in ServedWhere(before).resources.items() if len(each.on) == 1}
+    places[failover.resource] = failover.source
+    views = [entry for entry in before if entry.kind == "view" and entry.node == failover.target]
+    members = (*views[-1].facts.get("members", ()), failover.source, failover.target) if views else ()
+
+    around = story(entries, failover)
+    starts = [dict(entry.facts.get("phases", ())) for entry in around if entry.kind == "taken" and "address" not in entry.facts]
+    agent_ms = max((round(phases["served"]) for phases in starts if "served" in phases), default=AGENT_MS)
+    fenced = [entry for entry in around if entry.kind == "fencing" and entry.facts.get("node") == failover.source]
+    done_us = next((entry.at_us for entry in fenced if entry.facts.get("state") == "success"), 0)
+    fencing_ms = (done_us - fenced[0].at_us) // US_PER_MS if done_us else 0
+    return Recorded(failover, places, members, *_fault_of(entries, failover), max(1, agent_ms), fencing_ms)
+
+
+def _fault_of(entries: Sequence[Entry], failover: Failover) -> tuple[Fault | None, str]:
+    """The others cannot tell why a node fell silent. Its own next entry can."""
+    source, target, name = failover.source, failover.target, failover.resource
+    addresses = [entry.facts for entry in ServedWhere(story(entries, failover)).entries if entry.facts.get("address")]
+    is_cut_off = any(facts.get("cause") == LOST and facts.get("from") == source for facts in addresses)  # from clients, too
+    if failover.cause == HEALED or (failover.cause == PARTED and not is_cut_off):
+        return Fault("pair", (source, target), f"{source} and {target} do not hear each other"), "both kept running"
+    if failover.cause == FAILED:
+        fault = Fault("monitor", (name,), f"{name} dies")
+        if source != target:
+            fault = Fault("start", (name,), f"{name} dies, and does not start again on {source}")
+        return fault, "the record counts from when that was noticed, the replay from when it happened"
+    if failover.cause not in (LOST, PARTED):
+        return None, "the time that the check took to fail is not played" if failover.cause == CHECKED else "it was planned"
+
+    cut = Fault("isolate", (source,), NODE_WORDS["isolate"].format(source)), "it kept running, and lost the others"
+    own = (entry for entry in entries if entry.node == source and entry.at_us > failover.began_us)
+    sign = next((entry for entry in own if entry.kind in ("view", "begun")), None)
+    if failover.cause == PARTED:
+        return cut
+    if sign is None or sign.kind == "begun":
+        basis = "it was started again afterwards" if sign else "it has not been heard since, so this is a guess"
+        return Fault("power", (source,), NODE_WORDS["power"].format(source)), basis
+    lost_us = failover.began_us + int(dict(failover.entry.facts.get("phases", ())).get("noticed", 0) * US_PER_MS)
+    if sign.at_us < lost_us + US_PER_S:
+        return cut
+    lasting_us = min(sign.at_us - failover.began_us, 3 * FROZEN_US)
+    fault = Fault("freeze", (source,), f"{source} stands still for {_time_text(lasting_us)}", lasting_us)
+    return fault, f"it noticed nothing for {_time_text(sign.at_us - failover.began_us)}, and was not restarted"
+
+
+def replay(cluster: RehearsedCluster, record: Recorded) -> FaultOutcome:
+    """The recorded fault in this cluster, with the services where they were. Raises Refused if it cannot get them there."""
+    failover, names = record.failover, cluster.names.values()
+    missing = [node for node in (failover.source, failover.target) if node not in names]
+    if missing or all(service.id != failover.resource for service in cluster.services):
+        what = f"{missing[0]} is not in corosync.conf" if missing else f"{failover.resource} is no longer configured"
+        raise Refused(error("replay.unknown", what, "so this failover cannot be played"))
+
+    pinned = _placed(cluster, record.places)
+    for lets_go in (True, False):  # without stickiness the services stay only as long as they are held
+        play = FaultRun(replace(cluster, configuration=pinned), record.agent_ms)
+        steps = [Fault("leave", (node,), "") for node in names if record.members and node not in record.members]
+        steps += [Fault("configure", (_placed(cluster, {}),), "")] if lets_go else []
+        ready = [play.before, *map(play.cause, steps)][-1]
+        if ready is not None and failover.source in ready.of(failover.resource).after:
+            break
+    else:
+        what = f"the simulated cluster does not run {failover.resource} on {failover.source} to begin with"
+        raise Refused(error("replay.not-placed", what, "" if ready is None else ready.of(failover.resource).why))
+
+    if record.fault is None and failover.source == failover.target:
+        raise Refused(
+            error("replay.restart", f"{failover.resource} was stopped and started by hand", "there is no fault to play")
+        )
+    fault = record.fault or Fault("configure", (_placed(cluster, {failover.resource: failover.target}),), "")
+    outcome = play.cause(fault)
+    assert outcome is not None
+    return play.mend(fault, outcome)
+
+
+def _placed(cluster: RehearsedCluster, places: Mapping[str, str]) -> str:
+    """The configuration with these moves in the place of all moves, bans and standbys: it may be from after the failover."""
+    configuration = etree.fromstring(cluster.configuration)
+    constraints = next(configuration.iter("constraints"))
+    constraints[:] = [each for each in constraints if not each.get("id", "").startswith((PREFER, BAN, PREFIX))]
+    for pair in configuration.iterfind("nodes/node/instance_attributes/nvpair[@name='standby']"):
+        pair.set("value", "off")
+    for service in cluster.services:
+        if service.copies_max and service.id in places:
+            constraints.extend(Placement(service.id, places[service.id]).constraints())
+    return etree.tostring(configuration, encoding="unicode")
+
+
+def replay_text(record: Recorded, plays: Mapping[str, FaultOutcome]) -> str:
+    """`plays` by their names; the first is the failover as it was, the second the one with a change."""
+    failover = record.failover
+    way = f"stays on {failover.target}" if failover.source == failover.target else f"{failover.source} -> {failover.target}"
+    rows = [("", "SERVICE", "GOES", "AWAY", "TWO HOLDERS")]
+    rows.append(("recorded", failover.resource, way, _time_text(int(failover.unserved_ms * US_PER_MS)), ""))
+    touched = dict.fromkeys(each.service for outcome in plays.values() for each in outcome.results if each.is_touched)
+    whys = []
+    for name, outcome in plays.items():
+        for number, result in enumerate(map(outcome.of, {failover.resource: None, **touched})):
+            rows.append(("" if number else name, result.service, _way_text(result), _away_text(result), _doubled_text(result)))
+            whys += [f"{name}: {result.why}"] if result.why and result.before else []
+
+    words = record.fault.words if record.fault else f"{failover.resource} is moved to {failover.target}"
+    said = [f"{name.capitalize()}, {_noticed(outcome, failover.resource)}." for name, outcome in plays.items()]
+    first = next(iter(plays.values())).of(failover.resource)
+    if failover.cause not in (PARTED, HEALED) and failover.target not in first.after:
+        said.append(f"The replay differs from the record, where {failover.target} took over: do not rely on it.")
+    return "\n".join([f"Played as: {words} ({record.basis}).", "", table(rows), "", *whys, *said])
+
+
+def _noticed(outcome: FaultOutcome, service: str) -> str:
+    result, twice = outcome.of(service), [each.service for each in outcome.results if each.twice]
+    if result.away_us is None:
+        away = f"are without {result.service} until {'the network is repaired' if result.is_back else 'somebody steps in'}"
+    else:
+        away = f"are without {result.service} for {_time_text(result.away_us)}" if result.away_us else f"keep {result.service}"
+    return f"clients {away}" + (f", and two nodes hold {listed(twice)} at once (split brain)" if twice else "")
+
+
+def replay_plain(record: Recorded, plays: Mapping[str, FaultOutcome]) -> dict[str, Any]:
+    """For JSON, with times as in `plain`."""
+    fault = {"fault": record.fault.key if record.fault else "move", "basis": record.basis}
+    return {"recorded": record.failover.as_json(), **fault, "plays": [{"name": n, **_plain(o)} for n, o in plays.items()]}

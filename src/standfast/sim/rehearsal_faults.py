@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import replace
+from functools import partial
 from itertools import combinations, product
 
 from standfast.base.dataclass import dataclass
@@ -39,7 +40,8 @@ WIRES = ("isolate", "switch", "cable", "pair")
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """One fault. `kind` and `what` (node names, a link, a service) define it; `lasting_us` is how long it takes."""
+    """One fault. `kind` and `what` (node names, a link, a service; for `configure` a new configuration) define it;
+    `lasting_us` is how long it takes."""
 
     kind: str
     what: tuple[str, ...]
@@ -111,21 +113,23 @@ def _cause(world: RehearsalWorld, fault: Fault) -> bool:
         case "monitor" | "start" | "stop":
             if not _break(world, fault, nodes):
                 return False
+        case "configure":
+            _configure(world, fault.what[0])
         case _:
-            _node(world, fault.kind, nodes[fault.what[0]])
+            _node(world, fault, nodes[fault.what[0]])
     world.look()
     return True
 
 
-def _node(world: RehearsalWorld, kind: str, node: NodeId) -> None:
-    match kind:
+def _node(world: RehearsalWorld, fault: Fault, node: NodeId) -> None:
+    match fault.kind:
         case "power":
             world.power_off(node)
         case "isolate":
             _isolate(world, node)
         case "freeze" | "paused":
             world.freeze(node)
-            world.at(FROZEN_US, lambda: world.thaw(node, clock_stood=kind == "paused"))
+            world.at(fault.lasting_us, lambda: world.thaw(node, clock_stood=fault.kind == "paused"))
         case "manager":
             world.kill_manager(node)
         case "engine":
@@ -136,6 +140,12 @@ def _node(world: RehearsalWorld, kind: str, node: NodeId) -> None:
             world.standby(node)
         case "leave":
             world.stop(node)
+
+
+def _configure(world: RehearsalWorld, configuration: str) -> None:
+    change = {"kind": "replace", "scope": "configuration", "xml": configuration}
+    machine = next(machine for machine in world.machines.values() if machine.is_running)
+    machine.ask(lambda _answer: None, "cib.apply", {"operations": [change], "client": "people"})
 
 
 def _isolate(world: RehearsalWorld, node: NodeId) -> None:
@@ -251,6 +261,9 @@ class FaultRun:
     def __init__(self, cluster: RehearsedCluster, agent_ms: int) -> None:
         """Bring the cluster up; `before` is what runs where then."""
         self._world = RehearsalWorld(cluster, agent_ms)
+        self._cut_off: set[str] = set()
+        for machine in self._world.machines.values() if cluster.fencing_ms else ():
+            machine.agents.fencing_ms, machine.agents.power_off_node = cluster.fencing_ms, partial(self._fence, machine.name)
         self._world.begin()
         self.before = self._outcome({service.id: ((), ()) for service in cluster.services}, rests=self._rest(0))
 
@@ -261,7 +274,16 @@ class FaultRun:
         world.count_from_now()
         if not _cause(world, fault):
             return None
-        return self._outcome(before, rests=self._rest(fault.lasting_us))
+        if fault.kind == "isolate":
+            self._cut_off.add(fault.what[0])
+        return self._outcome(before, rests=self._rest(fault.lasting_us + world.cluster.fencing_ms * US_PER_MS))
+
+    def _fence(self, by: str, target: str) -> bool:
+        """A node that is cut off from everybody does not reach the power switch. A fenced node stays off."""
+        if by in self._cut_off:
+            return False
+        self._world.power_off(next(node for node, name in self._world.cluster.names.items() if name == target))
+        return True
 
     def mend(self, fault: Fault, outcome: FaultOutcome) -> FaultOutcome:
         """The outcome with the effect of mended links: nodes that went on apart meet again. No fault can follow."""
@@ -271,6 +293,7 @@ class FaultRun:
         world.count_from_now()
         if world.device is not None:
             world.device.cuts.clear()
+        self._cut_off.clear()
         world.network.cuts.clear()
         world.segment.cuts.clear()
         world.look()

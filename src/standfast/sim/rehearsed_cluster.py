@@ -15,11 +15,14 @@ from standfast.base.agent_names import FAILOVER_IP
 from standfast.base.cib_values import is_true
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import NodeId
+from standfast.base.primitive_settings import fencing_devices
 from standfast.base.report import Refused, error
 from standfast.compat.crm.configuration_check import fence_race
 from standfast.config.cluster_config import ClusterConfig
 from standfast.engine.engine_settings import Times
 from standfast.engine.quorum_settings import QuorumSettings, votes_of_device
+from standfast.scheduler.cluster_options import option_value
+from standfast.sim.cluster.simulated_processes import POWER_SWITCH
 
 NODES_MAX = 16
 SERVICES_MAX = 500
@@ -44,7 +47,8 @@ class Service:
 
 @dataclass(frozen=True, slots=True)
 class RehearsedCluster:
-    """The cluster as it is simulated. `names` by the world's node id; `shared`: clients use the network of link 0."""
+    """The cluster as it is simulated. `names` by the world's node id; `shared`: clients use the network of link 0. With
+    `fencing_ms` there is a power switch that takes so long."""
 
     names: dict[NodeId, str]
     votes: dict[NodeId, int]
@@ -56,6 +60,7 @@ class RehearsedCluster:
     services: tuple[Service, ...]
     configuration: str
     notes: tuple[str, ...]
+    fencing_ms: int = 0
 
     @property
     def has_device(self) -> bool:
@@ -108,6 +113,50 @@ def rehearsed_cluster(
         configuration=etree.tostring(configuration, encoding="unicode"),
         notes=tuple(notes),
     )
+
+
+def with_third_vote(cluster: RehearsedCluster) -> RehearsedCluster:
+    """As docs/third-vote.md sets it up. Raises Refused."""
+    if cluster.has_device or len(cluster.names) != 2:
+        what = "this cluster has a third vote already" if cluster.has_device else "a third vote is for two nodes only"
+        raise Refused(error("rehearse.third-vote", what))
+    configuration = etree.fromstring(cluster.configuration)
+    _set_option(configuration, "no-quorum-policy", "stop")
+    quorum = replace(cluster.quorum, device_votes=1, two_node=False, expected_votes=0)
+    return replace(cluster, quorum=quorum, policy="stop", configuration=etree.tostring(configuration, encoding="unicode"))
+
+
+def is_fencing(cluster: RehearsedCluster) -> bool:
+    return option_value(etree.fromstring(cluster.configuration), "fencing-enabled") == "true"
+
+
+def with_fencing(cluster: RehearsedCluster, fencing_ms: int) -> RehearsedCluster:
+    """With one power switch for all nodes, in the place of the configured devices."""
+    configuration = etree.fromstring(cluster.configuration)
+    devices = {device.get("id") for device in fencing_devices(configuration)}
+    for element in (*configuration.iterfind("resources/*"), *configuration.iterfind("constraints/*")):
+        inside = {each.get("id") for each in element.iter("primitive")}
+        if inside and inside <= devices:
+            devices.add(element.get("id"))
+        if not devices.isdisjoint(map(element.get, ("id", "rsc", "with-rsc", "first", "then"))):
+            next(element.iterancestors()).remove(element)
+    etree.strip_elements(configuration, "fencing-topology")
+    switch = etree.SubElement(next(configuration.iter("resources")), "primitive", {"id": POWER_SWITCH, "class": "stonith"})
+    switch.set("type", POWER_SWITCH)
+    pairs = etree.SubElement(switch, "instance_attributes", id=f"{POWER_SWITCH}-parameters")
+    etree.SubElement(pairs, "nvpair", id=f"{POWER_SWITCH}-hosts", name="pcmk_host_list", value=" ".join(cluster.names.values()))
+    for name in ("stonith-enabled", "fencing-enabled"):
+        _set_option(configuration, name, "true")
+    for name in ("stonith-watchdog-timeout", "fencing-watchdog-timeout"):
+        _set_option(configuration, name, "0")
+    return replace(cluster, fencing_ms=fencing_ms, configuration=etree.tostring(configuration, encoding="unicode"))
+
+
+def _set_option(configuration: etree._Element, name: str, value: str) -> None:
+    for pair in configuration.findall(f"crm_config/*/nvpair[@name='{name}']"):
+        next(pair.iterancestors()).remove(pair)
+    pairs = etree.SubElement(next(configuration.iter("crm_config")), "cluster_property_set", id=f"rehearsed-{name}-set")
+    etree.SubElement(pairs, "nvpair", id=f"rehearsed-{name}", name=name, value=value)
 
 
 def _services(configuration: etree._Element) -> tuple[Service, ...]:

@@ -5,22 +5,26 @@ Without a command it tells the last events. Works also where the cluster does no
 
 from __future__ import annotations
 
+import contextlib
 import re
 from collections.abc import Callable, Sequence
 from datetime import datetime
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from standfast.base.ids import US_PER_S
 from standfast.base.report import Refused, Report, error
 from standfast.base.unknown_names import NODE, RESOURCE, did_you_mean
 from standfast.client.history_source import Record, read_record
-from standfast.history.failover_list import failovers, find, story, unserved
+from standfast.history.failover_list import Failover, failovers, find, story, unserved
 from standfast.history.history_entries import Entry
 from standfast.history.history_text import events_text, failover_text, failovers_text, sentence, told_once, unserved_text
 from standfast.shell import past_decisions
-from standfast.shell.command_table import Arity, Call, Command, Level, command, usage_refused, without_output
+from standfast.shell.command_table import Arity, Call, Command, Level, command, read_options, usage_refused, without_output
 from standfast.shell.past_decisions import difference, parse_time, transitions_text
 from standfast.shell.why_and_what_if import clock_of
+
+if TYPE_CHECKING:
+    from lxml import etree
 
 _TRANSITION = (
     "transition [PE] [nograph] [v...] [scores] [utilization] [actions]\ntransition log [PE]\ntransition save [PE [DRAFT]]"
@@ -90,16 +94,51 @@ class HistoryLevel(Level):
         if len(words) > 1:
             raise usage_refused(self.table["show"].usage)
         entries = self._entries(is_json=is_json)
-        chosen = find(failovers(entries), words[0] if words else "1")
-        if chosen is None:
-            what = f"there is no failover {words[0]}" if words else "no failover is recorded"
-            raise Refused(error("shell.no-failover", what, "", "crm history failovers"), exit_code=105)
+        chosen = _chosen(entries, words)
         around = told_once(story(entries, chosen))
         if is_json:
             self.session.write_json({**chosen.as_json(), "timeline": [_as_json(entry) for entry in around]})
         else:
             self.output.write(failover_text(chosen, around, self._clock()))
         return True
+
+    @command(
+        "replay [NR] [--with third-vote|fencing[=TIME]|timeout=TIME|token=TIME|monitor=TIME] [-o json]",
+        "play a failover again in the simulator, as it was and with one thing changed; nothing is touched",
+        completes=("replay",),
+    )
+    def do_replay(self, call: Call) -> bool:
+        """With the configuration of that time if this node kept a decision of it, and with today's corosync.conf."""
+        from standfast.shell.levels.corosync import corosync_conf
+        from standfast.tools.rehearse import replay_failover
+
+        words, form = without_output(call.words)
+        is_json = form == "json" or self.session.options.wants_json
+        number = [word for word in words[:1] if not word.startswith("-")]
+        if sum(word.startswith("--with") for word in words) > 1:
+            raise usage_refused(self.table["replay"].usage, "one thing is changed at a time")
+        change = read_options(self.table["replay"].usage, words[len(number) :], ("--with",)).get("--with", "")
+        entries = self._entries(is_json=is_json)
+        chosen = _chosen(entries, number)
+        root, origin = self._document_at(entries, chosen)
+        text, plain = replay_failover(corosync_conf(), root, entries, chosen, change)
+        if is_json:
+            self.session.write_json({**plain, "configuration": origin})
+        else:
+            head = f"{self._clock()(chosen.entry.at_us)}  {sentence(chosen.entry)}"
+            self.output.write(f"{head}\n{text}\nSimulated with {origin}, and today's corosync.conf.")
+        return True
+
+    def _document_at(self, entries: Sequence[Entry], failover: Failover) -> tuple[etree._Element, str]:
+        """The CIB for a replay, and where it is from. A kept decision counts unless a change came before the takeover."""
+        changes_us = [entry.at_us for entry in entries if entry.kind == "configuration"]
+        last_s = max((at_us for at_us in changes_us if at_us <= failover.entry.at_us), default=0) // US_PER_S
+        with contextlib.suppress(Refused, OSError):
+            path, kept = past_decisions.Decisions().at(failover.entry.at_us // US_PER_S + 1)
+            if path.stat().st_mtime >= last_s:
+                return past_decisions.parse(kept, str(path)), f"the configuration of that time ({path.stem})"
+        is_changed = any(at_us > failover.entry.at_us for at_us in changes_us)
+        return self.cluster.cib(), "today's configuration" + (", which was changed since" if is_changed else "")
 
     @command("resource RSC... [--since TIME] [-o json]", "what happened to resources", completes=("resource",))
     def do_resource(self, call: Call) -> bool:
@@ -307,6 +346,15 @@ class HistoryLevel(Level):
         else:
             self.output.info("nothing is recorded" + (" since then" if since_us else ""))
         return True
+
+
+def _chosen(entries: Sequence[Entry], words: Sequence[str]) -> Failover:
+    """The failover that a word names, by default the last. Raises Refused (105)."""
+    chosen = find(failovers(entries), words[0] if words else "1")
+    if chosen is None:
+        what = f"there is no failover {words[0]}" if words else "no failover is recorded"
+        raise Refused(error("shell.no-failover", what, "", "crm history failovers"), exit_code=105)
+    return chosen
 
 
 def _missing(record: Record) -> str:

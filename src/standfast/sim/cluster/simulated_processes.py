@@ -70,6 +70,11 @@ class ProcessorShare:
 
 NOT_RUNNING, PROMOTED = 7, 8  # OCF_NOT_RUNNING, OCF_RUNNING_MASTER
 CHANGES = ("start", "stop", "promote", "demote")
+POWER_SWITCH = "fence_simulated"
+POWER_SWITCH_METADATA = (
+    b'<resource-agent><parameters><parameter name="plug"/></parameters>'
+    b'<actions><action name="off"/><action name="reboot"/><action name="monitor"/></actions></resource-agent>'
+)
 
 
 @dataclass(slots=True)
@@ -84,7 +89,8 @@ class AgentProcess:
 
 class SimulatedAgents:
     """One host's services and their agents. A start, stop, promotion or demotion takes `agent_ms`. `exited` gets the result of
-    a process, with the life of the manager that started it. `failing` names (service, action) that fail from now on."""
+    a process, with the life of the manager that started it. `failing` names (service, action) that fail from now on. With
+    `power_off_node` fence agents work: after `fencing_ms` they call it with the node's name, and it says whether that is off."""
 
     def __init__(self, at: Callable[[int, Callable[[], None]], None], exited: Callable[[int, AgentExited], None]) -> None:
         self._at, self._exited = at, exited
@@ -94,10 +100,28 @@ class SimulatedAgents:
         self.processes: dict[tuple[int, int], AgentProcess] = {}
         self.failing: set[tuple[str, str]] = set()
         self.changed: Callable[[], None] = lambda: None
+        self.fencing_ms = 0
+        self.power_off_node: Callable[[str], bool] | None = None
 
     def run(self, life: int, effect: RunAgent) -> None:
+        if self.power_off_node is not None and effect.argv[0].endswith(POWER_SWITCH):
+            self._fence(life, effect, self.power_off_node)
+            return
         resource = dict(effect.environment).get("OCF_RESOURCE_INSTANCE", "")
         self.begin(AgentProcess(effect.run, life, resource, effect.argv[-1]))
+
+    def _fence(self, life: int, effect: RunAgent, power_off_node: Callable[[str], bool]) -> None:
+        given = dict(line.split("=", 1) for line in effect.stdin.decode().splitlines() if "=" in line)
+        action = given.get("action", "")
+        is_fencing = action in ("off", "reboot")
+        self.processes[life, effect.run] = AgentProcess(effect.run, life, POWER_SWITCH, action)
+
+        def finish() -> None:
+            if (life, effect.run) in self.processes:  # otherwise the other host was faster
+                is_done = not is_fencing or power_off_node(given["plug"])
+                self._exit(life, effect.run, int(not is_done), POWER_SWITCH_METADATA if action == "metadata" else b"")
+
+        self._at((self.fencing_ms if is_fencing else 10) * US_PER_MS, finish)
 
     def begin(self, process: AgentProcess) -> None:
         self.processes[process.life, process.run] = process

@@ -1,0 +1,87 @@
+"""`crm history replay`: which fault the record is taken for, and what one change makes of it."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from standfast.base.report import Refused
+from standfast.history.failover_list import failovers
+from standfast.history.history_entries import Entry
+from standfast.lab.engine_clusters import COROSYNC_CONF, CRM
+from standfast.sim.rehearsal import recorded
+from standfast.tools.rehearse import _cib, replay_failover
+
+ONE, TWO = "test-node-1", "test-node-2"
+CONFIGURATION = f"node 2886729738: {ONE}\nnode 2886729748: {TWO}\n{CRM}"
+IP = {"resource": "ha-vip", "address": "172.16.0.100"}
+
+
+def entry(node: str, at_s: float, kind: str, **facts: Any) -> Entry:
+    return Entry(node, int(at_s * 1e6), int(at_s * 1e6), kind, facts)
+
+
+def alone(node: str, at_s: float) -> Entry:
+    return entry(node, at_s, "view", members=[node], joined=[], left=[ONE if node == TWO else TWO], quorate=True)
+
+
+def history(cause: str, *more: Entry) -> list[Entry]:
+    """The second node had the address, which a cluster that starts gives to the first."""
+    facts = {**IP, "from": TWO, "cause": cause, "unserved_ms": 400.0, "phases": [["noticed", 375.0], ["served", 25.0]]}
+    found = [entry(TWO, 10, "taken", **IP, cause="started"), entry(ONE, 100.4, "taken", **facts), *more]
+    return sorted(found, key=lambda each: each.at_us)
+
+
+CUT_OFF = history("node-lost", alone(ONE, 100.38), alone(TWO, 100.39), entry(TWO, 100.5, "released", resource="ha-vip"))
+PARTED = history("node-lost", alone(ONE, 100.38), alone(TWO, 100.39))
+DEAD = history("node-lost", alone(ONE, 100.38), entry(TWO, 300, "begun"))
+
+
+def played(entries: list[Entry], change: str) -> tuple[str, list[dict[str, Any]]]:
+    root = _cib(CONFIGURATION.encode(), "cib.crm")
+    text, plain = replay_failover(COROSYNC_CONF, root, entries, failovers(entries)[-1], change)
+    return text, [next(iter(play["services"]), {}) for play in plain["plays"]]
+
+
+@pytest.mark.parametrize(
+    ("entries", "key"),
+    [
+        (CUT_OFF, f"isolate:{TWO}"),
+        (PARTED, f"pair:{TWO}:{ONE}"),
+        (DEAD, f"power:{TWO}"),
+        (history("node-lost", alone(ONE, 100.38), alone(TWO, 112)), f"freeze:{TWO}"),
+        (history("failed"), "start:ha-vip"),
+    ],
+)
+def test_the_lost_nodes_own_entries_say_what_happened(entries: list[Entry], key: str) -> None:
+    fault = recorded(entries, failovers(entries)[-1]).fault
+    assert fault is not None
+    assert fault.key == key
+
+
+@pytest.mark.parametrize(("change", "least_s", "most_s"), [("timeout=3s", 2.8, 4), ("fencing=8s", 8, 10)])
+def test_what_waiting_costs(change: str, least_s: float, most_s: float) -> None:
+    _, (was, changed) = played(DEAD, change)
+    assert (was["before"], was["after"], changed["after"]) == ((TWO,), (ONE,), (ONE,))
+    assert 0.2e6 < was["away_us"] < 0.6e6
+    assert least_s * 1e6 < changed["away_us"] < most_s * 1e6
+
+
+@pytest.mark.parametrize("change", ["third-vote", "fencing"])
+def test_what_ends_a_split_brain(change: str) -> None:
+    text, (was, changed) = played(PARTED, change)
+    assert was["twice"] == (ONE, TWO)
+    assert not changed.get("twice")
+    assert text.count("split brain") == 1
+
+
+def test_a_planned_move() -> None:
+    _, (was,) = played(history("moved"), "")
+    assert (was["before"], was["after"], was["away_us"] < 100_000) == ((TWO,), (ONE,), True)
+
+
+@pytest.mark.parametrize("change", ["luck", "timeout", "timeout=0", "timeout=soon", "timeout=2h", "third-vote=1s"])
+def test_what_is_no_change(change: str) -> None:
+    with pytest.raises(Refused, match="no change that can be played"):
+        played(DEAD, change)
