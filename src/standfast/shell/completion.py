@@ -44,6 +44,7 @@ _FIXED: dict[str, Iterable[str]] = {
     "ticket_verb": ("grant", "revoke", "standby", "activate", "show", "time", "delete"),
     "preference": PREFERENCES,
     "on_off": ("on", "off"),
+    "replay": ("--with", "third-vote", "fencing", "timeout=", "token=", "monitor="),
     "what_if": ("node", "resource", "configure", "all"),
     "attribute_verb": ("set", "delete", "show"),
     "secret_verb": ("set", "stash", "unstash", "delete", "show", "check"),

@@ -31,11 +31,12 @@ from standfast.compat import failover_drill as drills
 from standfast.compat.cluster_findings import findings
 from standfast.compat.crm.configuration import Configuration, top_of
 from standfast.compat.failover_drill import PASSED, PING, REFUSED, Asked, Constrain, Done, Drill, Moved, Seen, Trip
+from standfast.compat.failure_proof import HOST
 from standfast.history.history_entries import shortened
 from standfast.history.history_text import drill_sentence, probes_text, table
 from standfast.shell.command_table import read_options, usage_refused, without_output
 from standfast.shell.editing.configuration_attributes import resource
-from standfast.shell.why_and_what_if import clock_of, question_of_now
+from standfast.shell.why_and_what_if import clock_of, proof_of_now, question_of_now
 
 if TYPE_CHECKING:
     from standfast.shell.command_context import CommandContext
@@ -111,16 +112,11 @@ def _obstacles(session: CommandContext, seen: Seen) -> list[str]:
         found.append("another drill is under way")
     if not seen.is_at_rest:
         found.append("the cluster is still starting or stopping something")
-    return found or list(_losses(seen))
-
-
-def _losses(seen: Seen) -> Iterator[str]:
-    """What would stay down after the loss of a host."""
-    from standfast.scheduler.explain.what_if import forecast, suppose_node
-
-    for node in seen.situation.nodes:
-        lost = forecast(seen.question, suppose_node(seen.question, node.name, "down")).lost
-        yield from (f"if {node.name} is lost now, {sentence}" for sentence in lost)
+    if found:
+        return found
+    proof = proof_of_now(session)
+    unknown = [f"there was no time to rehearse the loss of {name}" for kind, name in proof.left_out if kind == HOST]
+    return [loss.sentence() for loss in proof.harmful(HOST)] + unknown
 
 
 def _look(session: CommandContext, rest_s: float) -> tuple[Seen, Json]:
@@ -259,6 +255,8 @@ class Probes:
 
     def _work(self, probe: str, end: threading.Event) -> None:
         is_ping = probe.startswith(PING)
+        with contextlib.suppress(OSError):  # a new thread is ordinary work, which a busy host would keep waiting
+            os.setpriority(os.PRIO_PROCESS, 0, os.getpriority(os.PRIO_PROCESS, os.getpid()))
         with contextlib.suppress(OSError, ValueError), contextlib.ExitStack() as stack:  # without a socket it never answers
             ask = _pinger(probe.removeprefix(PING), stack) if is_ping else lambda: _connects(probe)
             while not end.is_set():

@@ -6,6 +6,7 @@ Without a command it tells the last events. Works also where the cluster does no
 from __future__ import annotations
 
 import contextlib
+import os
 import re
 from collections.abc import Callable, Sequence
 from datetime import datetime
@@ -121,7 +122,11 @@ class HistoryLevel(Level):
         entries = self._entries(is_json=is_json)
         chosen = _chosen(entries, number)
         root, origin = self._document_at(entries, chosen)
-        text, plain = replay_failover(corosync_conf(), root, entries, chosen, change)
+        with contextlib.ExitStack() as afterwards:
+            if (nice := os.getpriority(os.PRIO_PROCESS, 0)) < 0:  # seconds of computing must not come before the services
+                os.setpriority(os.PRIO_PROCESS, 0, 0)
+                afterwards.callback(os.setpriority, os.PRIO_PROCESS, 0, nice)
+            text, plain = replay_failover(corosync_conf(), root, entries, chosen, change)
         if is_json:
             self.session.write_json({**plain, "configuration": origin})
         else:
