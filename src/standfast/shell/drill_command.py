@@ -23,6 +23,7 @@ from lxml import etree
 from standfast.api.status_json import situation_from_json
 from standfast.base.durations import duration
 from standfast.base.exit_codes import EXIT_NO_SUCH, EXIT_OLD
+from standfast.base.ids import US_PER_S
 from standfast.base.report import Refused, Severity, error
 from standfast.client.daemon_connection import engine_status
 from standfast.client.history_source import read_history
@@ -391,15 +392,23 @@ def _put_weekly(configuration: Configuration, weekly: Mapping[str, str]) -> None
                 etree.SubElement(pairs, "nvpair", id=f"{drills.WEEKLY}-{name}", name=name, value=value)
 
 
+def _clean_up(session: CommandContext, root: etree._Element, run_out: tuple[str, ...], report: Json) -> None:
+    """After a drill that died. Its first change of the configuration says where and when it ran."""
+    _constrain(session, root, Constrain(run_out, ()))
+    report["drill"] = mark = run_out[0].removeprefix(drills.PREFIX).partition("-")[0]
+    changes = (entry for entry in read_history(session.cluster.call) if entry.kind == "configuration")
+    if first := next((entry for entry in changes if drills.PREFIX + mark in str(entry.facts.get("changes"))), None):
+        report |= {"began_s": first.at_us // US_PER_S, "seen_from": first.node}
+    reason = "its process or its host was lost; its constraints ran out, and are removed"
+    _ended(session, report, Done(drills.ENDED, reason, {}))
+
+
 def _run_due(session: CommandContext) -> bool:
     """What the coordinator's manager calls. Only the caller whose change moves `drill-next` on runs the drill."""
     root, now_s = session.cluster.cib(), int(session.now_s())
     report = _new_report(session, session.cluster.status())
     if run_out := tuple(name for name, end_s in drills.constraints_of(root).items() if end_s <= now_s):
-        _constrain(session, root, Constrain(run_out, ()))
-        report["drill"] = run_out[0].removeprefix(drills.PREFIX).partition("-")[0]
-        reason = "its process or its host was lost; its constraints ran out, and are removed"
-        _ended(session, report, Done(drills.ENDED, reason, {}))
+        _clean_up(session, root, run_out, report)
         return True
 
     weekly = drills.weekly_of(root)
