@@ -137,7 +137,7 @@ class SystemdLab(Lab):
     def _host(self, name: str, address: str) -> Host:
         host = SystemdHost(name, address)
         self._open.append(host)
-        self._plug(host, address)
+        self._wire(host, 0, address)
         return host
 
 
