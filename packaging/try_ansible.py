@@ -1,7 +1,7 @@
 """The Ansible role and the apt repository on bare hosts with a real systemd and sshd: `./run package --try` calls this.
 
-The lab's client serves the repository and runs ansible-playbook with the example inventory. Ends with 1 when a step fails. Needs what
-try_packages.py needs, and ansible-core, ssh and gpg.
+The lab's client serves the repository and runs ansible-playbook with the example inventory. Ends with 1 when a step fails.
+Needs what try_packages.py needs, and ansible-core, ssh and gpg.
 """
 
 from __future__ import annotations
@@ -94,7 +94,7 @@ class Playbook:
         return ""
 
     def _state(self) -> str:
-        line = f"cibadmin -Q | grep -o ' epoch=\"[0-9]*\"'; cat {engine_clusters.CONF_PATH}; pgrep -x 'sf-(manager|engine|keeper)'"
+        line = f"cibadmin -Q | grep -o ' epoch=\"[0-9]*\"'; cat {engine_clusters.CONF_PATH}; pgrep 'sf-(manager|engine)'"
         return "".join([*(host.type(line) for host in self.hosts), *self.lab.holders()])
 
     def _expect(self, words: tuple[str, ...], results: Mapping[str, str], text: str = "") -> str:

@@ -134,11 +134,11 @@ def test_a_failover_and_a_move_are_seen_by_two_people(player: Player, browser: c
     second.wait(f"Started on {here}", f"moved to {here} by hand")
     move_ms = screen_ms(player, second, other)
     first.go_to("test-cluster")
-    first.wait("Last failovers", "ha-vip (172.16.0.100) was moved from")
+    first.wait("Recent failovers", "ha-vip (172.16.0.100) was moved from")
     first.screenshot(PICTURES / "light.png")
     dark = browser.tab(height=640, dark=True)
     dark.open(link(player, "1"))
-    dark.wait("Last failovers")
+    dark.wait("Recent failovers")
     dark.screenshot(PICTURES / "dark.png")
     print(f"on the screen after {failover_ms:.0f} ms (failover), {move_ms:.0f} ms (move)")
     assert browser.problems == []
@@ -175,7 +175,7 @@ def test_a_user_sees_and_does_what_the_access_rules_let_him(player: Player) -> N
     assert status == 200
     assert "<span>watcher</span>" in html
     assert "172.16.0.100" in html
-    assert "Last failovers" not in html
+    assert "Recent failovers" not in html
     token = html.partition('name="token" value="')[2].partition('"')[0]
     status, _, html = ask("/do", cookie, token=token, action="standby", node="test-node-1")
     assert (status, "Permission denied" in html) == (409, True), html

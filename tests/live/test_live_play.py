@@ -58,6 +58,10 @@ def test_faults_by_name_from_another_terminal(player: Player) -> None:
     assert "sf-manager" not in player.type("on", "2", "ps -eo comm")[1]
     player.type("heal")
     player.wait("both are back", lambda: "[ test-node-1 test-node-2 ]" in player.type("on", "1", "crm_mon -1")[1], BACK_S)
+    assert player.type("on", "2", "crm cluster stop")[0] == 0
+    player.wait("the other host serves", lambda: " 172.16.0.100/24 " in player.type("on", "1", "ip -o addr")[1], BACK_S)
+    assert player.type("on", "2", "crm cluster start")[0] == 0
+    player.wait("both are back", lambda: "[ test-node-1 test-node-2 ]" in player.type("on", "1", "crm_mon -1")[1], BACK_S)
     code, text = player.type("cut", "7")
     assert (code, "1 (test-node-1), 2 (test-node-2)" in text) == (64, True)
     assert player.type("end")[0] == 0

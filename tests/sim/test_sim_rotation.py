@@ -9,6 +9,7 @@ from tests.repeats import repeats
 from tests.sim.world.checked_engines import CheckedEngines
 
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
+from standfast.base.report import Tell
 from standfast.engine.engine_contract import ViewInstalled
 from standfast.engine.engine_effects import EngineEffect, KeysReloaded, ToClient
 from standfast.engine.links.encryption import AuthKey, KeyRing
@@ -29,6 +30,8 @@ class Rotating(CheckedEngines):
         self.listeners.append(
             lambda _, __, e: self.views.append(e) if isinstance(e, ToClient) and isinstance(e.event, ViewInstalled) else None
         )
+        self.logged: list[str] = []
+        self.listeners.append(lambda _, __, e: self.logged.append(e.report.code) if isinstance(e, Tell) else None)
         for node in NODES:
             self.start(node)
         self.run(US_PER_S)
@@ -75,6 +78,7 @@ def test_half_done_it_stands_and_says_who_is_missing() -> None:
     world.run(120 * US_PER_S)
     assert world.views == []
     assert world.lacking(NodeId(1)) == world.lacking(NodeId(3)) == ("node2",)
+    assert "links.other-key" not in world.logged, "node 2 is asked with a key that it lacks, and that is no fault"
 
 
 @pytest.mark.thorough

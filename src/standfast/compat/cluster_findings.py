@@ -12,7 +12,14 @@ from standfast.base.cluster_status import OperationStatus, ResourceStatus, Situa
 from standfast.base.report import Refused
 from standfast.compat.date_text import ctime_text
 from standfast.compat.exit_codes import execution_text, ocf_text
-from standfast.compat.fault_reports import SET_THEM, clocks_apart, fault_reports, faults_of, journal_reports
+from standfast.compat.fault_reports import (
+    SET_THEM,
+    WITHOUT_QUORUM,
+    clocks_apart,
+    fault_reports,
+    faults_of,
+    journal_reports,
+)
 from standfast.compat.status_text_resources import flags, is_disabled, is_promotable, leaves, suspended_on
 from standfast.scheduler.explain.explanation import listed
 
@@ -73,6 +80,44 @@ def _lacks(top: ResourceStatus) -> Iterator[Lack]:
                 yield Lack(each.id, UNLED, each.id)
             elif most.isdecimal() and len(set(promoted)) > int(most):
                 yield Lack(each.id, f"is promoted on {listed(promoted)} at once", each.id)
+
+
+def headline(status: Mapping[str, Any], situation: Situation, problems: int) -> str:
+    """The first line of the page and of `crm status`: whether everything is served. `problems` is the number of findings."""
+    here, found = str(status["local_node"]), lacks(situation)
+    if down := [lack.resource for lack in found if lack.what == NOWHERE]:
+        place = f" on {here}, which is alone" if is_alone(status, situation) else ""
+        return f"{_subject(down)} not running{place}"
+    services = [each for top in situation.resources for each in (top.children if top.kind == "group" else (top,))]
+    if suspended := [each.id for each in services if any(suspended_on(leaf.id, situation) for leaf in leaves([each]))]:
+        return f"{here} is cut off, and does not serve {listed(suspended)}"
+    if found:
+        return listed([f"{lack.resource} {lack.what}" for lack in found[:NAMED_MAX]])
+    if off := held_back(situation):
+        word = "held back" if any(leaf.nodes for leaf in leaves(off)) else "stopped"
+        runs = f"{_subject([each.id for each in off])} {word} by an administrator"
+    else:
+        runs = "All services are running" if services else "No services are configured"
+    return f"{runs}; {problems} {'problem needs' if problems == 1 else 'problems need'} attention" if problems else runs
+
+
+def _subject(names: Sequence[str]) -> str:
+    if len(names) > NAMED_MAX:
+        return f"{len(names)} services are"
+    return f"{listed(names)} {'is' if len(names) == 1 else 'are'}"
+
+
+def held_back(situation: Situation) -> list[ResourceStatus]:
+    """The resources that their own target role keeps stopped or unpromoted. A stopped group stands for its members."""
+    tops = situation.resources
+    found = (each for top in tops for each in (top.children if top.kind == "group" and not is_disabled(top) else (top,)))
+    return [each for each in found if any(map(is_disabled, (each, *leaves([each]))))]
+
+
+def is_alone(status: Mapping[str, Any], situation: Situation) -> bool:
+    """Whether this node knows nothing new about the others: it is no member, or the only one left."""
+    others = [node for node in situation.nodes if node.kind == "member" and node.name != status["local_node"]]
+    return status["local_state"] != "active" or (bool(others) and not any(node.online for node in others))
 
 
 def lacking(
@@ -179,14 +224,14 @@ def findings(
     """What does not run, the network, quorum, nodes, failures, changes that gave way. `status` is the reply to that verb,
     `situation` a part of it; `cib` gets the CIB, for the causes."""
     yield from lacking(status, situation, cib)
-    reports = (*journal_reports(status), *fault_reports(engine, {node.id: node.name for node in situation.nodes}))
+    policy = dict(situation.options).get("no-quorum-policy", "")
+    reports = (*journal_reports(status), *fault_reports(engine, {node.id: node.name for node in situation.nodes}, policy))
     yield from (Finding(f"{each.what}: {each.why}" if each.why else each.what, each.remedy) for each in reports)
     if not status["quorate"] and all(each.code != "quorum.none" for each in reports):
-        policy = dict(situation.options).get("no-quorum-policy", "")
-        goes_on = f"; services go on all the same (no-quorum-policy={policy})" if policy == "ignore" else ""
-        yield Finding(f"no quorum{goes_on}", "bring back the nodes that are missing; crm corosync status quorum counts the votes")
+        what = WITHOUT_QUORUM if policy == "ignore" else "no quorum"
+        yield Finding(what, "bring back the missing nodes; crm corosync status quorum counts the votes")
     if fault := str((engine or {}).get("cut_off") or ""):
-        yield Finding(_cut_off_sentence(fault), "look at the cable of this host, and at its switch")
+        yield Finding(_cut_off_sentence(fault), "check this host's cable and switch")
     too_old = [str(fault["node"]) for fault in faults_of(engine) if fault["code"] == "links.old-release"]
     yield from _nodes(situation, returning(engine), too_old)
     yield from (Finding(sentence, SET_THEM) for sentence in clocks_apart(status))
@@ -195,24 +240,24 @@ def findings(
     for each in status.get("conflicts", ()):
         from standfast.cib.merge_conflicts import KEEP  # with lxml, which `crm status` has no use for
 
-        remedy = f"{each['remedy']}; {KEEP} {each['id']} leaves it so"
+        remedy = f"{each['remedy']}; {KEEP} {each['id']} keeps it as it is"
         yield Finding(f"changed on both sides while the nodes were apart: {each['text']}", remedy)
 
 
 def _nodes(situation: Situation, back_in_s: Mapping[str, int], too_old: Collection[str]) -> Iterator[Finding]:
     for node in situation.nodes:
         if node.unclean:
-            remedy = "look at the host; crm node clearstate when it is surely off"
+            remedy = "check the host; once you are sure that it is off: crm node clearstate"
             yield Finding(f"node {node.name} is lost and not fenced yet", remedy, node=node.name)
         elif not node.online and node.id in back_in_s:
-            remedy = f"wait; should it go on: cable, switch port, or crm history node {node.name}"
+            remedy = f"wait; if it keeps flapping, check cable and switch port, and see crm history node {node.name}"
             yield Finding(_returning_sentence(node.name, back_in_s[node.id]), remedy, node=node.name)
         elif not node.online and node.id in too_old:
             remedy = "install the other nodes' release there, and start it again"
             yield Finding(f"node {node.name} is offline: its release is too old", remedy, node=node.name)
         elif not node.online:
             verb = "start pacemaker_remote (or standfast-remote)" if node.kind == "remote" else "crm cluster start"
-            remedy = f"is the host on, and its cable in? Then {verb} there"
+            remedy = f"check that the host is on and plugged in, then {verb} there"
             if node.launcher:
                 remedy = f"it runs inside {node.launcher}: crm resource why {node.launcher}"
             yield Finding(f"node {node.name} is offline", remedy, node=node.name)
@@ -231,14 +276,12 @@ def _resources(situation: Situation) -> Iterator[Finding]:
             place = (failure.resource, failure.node)
             if place not in suspended and failure.node in suspended_on(failure.resource, situation):
                 suspended.add(place)
-                remedy = (
-                    f"look at cable, switch port, VLAN and firewall of {failure.node}: it comes back by itself when they work"
-                )
+                remedy = f"check cable, switch port, VLAN and firewall of {failure.node}; it recovers by itself once they work"
                 what = f"{failure.node} does not serve {failure.resource}: {failure.exit_reason}"
                 yield Finding(what, remedy, failure.resource, failure.node)
             continue
         if said := node_attributes.check_failure_on(failure.exit_reason or "", failure.node):
-            remedy = f"see to it on {failure.node}: this goes when the check succeeds"
+            remedy = f"fix it on {failure.node}; this clears when the check succeeds"
             yield Finding(said, remedy, failure.resource, failure.node, failure.last_rc_change_s)
             continue
         failed.setdefault((failure.resource, failure.task, _result(failure)), []).append(failure)
@@ -271,8 +314,8 @@ def _result(failure: OperationStatus) -> str:
 
 FOLLOWS = "-follows"
 """How the attribute ends by which MariaDB's agent says whether its replica is up to date (1) or behind, or has stopped (0)."""
-LOOK = "if it stays so: mysql -e 'show slave status\\G' there says why (docs/databases.md, MariaDB)"
-WAIT = "wait a minute; if it stays so, copy the data there anew (PostgreSQL: docs/databases.md)"
+LOOK = "if this persists: mysql -e 'show slave status\\G' there says why (docs/databases.md, MariaDB)"
+WAIT = "wait a minute; if this persists, copy the data there again (PostgreSQL: docs/databases.md)"
 
 
 def _bad_replicas(situation: Situation) -> Iterator[Finding]:
@@ -291,7 +334,7 @@ def _bad_replicas(situation: Situation) -> Iterator[Finding]:
             yield Finding(f"{nodes} could not take {clone.id} over: its agent does not trust the data there", WAIT, clone.id)
         behind = [node for each, node in waiting if scores.get(node, {}).get(_name(each) + FOLLOWS) == "0"]
         if behind:
-            yield Finding(f"{listed(sorted(behind))} lacks data of {clone.id}: it is behind, or gets none", LOOK, clone.id)
+            yield Finding(f"{listed(sorted(behind))} lacks data of {clone.id}: replication lags or has stopped", LOOK, clone.id)
 
 
 def _score(instance: ResourceStatus, attributes: dict[str, str]) -> str:

@@ -24,6 +24,8 @@ LONG_S = 10
 PENDING = -1
 """The status of an operation that has not ended."""
 
+WITHOUT_QUORUM = "services keep running without quorum, because no-quorum-policy is ignore"
+
 Engine = Mapping[str, Any] | None
 Fault = Mapping[str, Any]
 
@@ -39,12 +41,20 @@ def node_names(status: Mapping[str, Any]) -> dict[str, str]:
     return {str(node["id"]): str(node["name"]) for node in status["situation"]["nodes"]}
 
 
-def fault_reports(engine: Engine, nodes: Mapping[str, str]) -> tuple[Report, ...]:
-    """The same for people. `nodes` are the cluster's names by id."""
+def quorum_policy(status: Mapping[str, Any]) -> str:
+    """The option no-quorum-policy, from the same reply."""
+    return str(dict(status["situation"]["options"]).get("no-quorum-policy", ""))
+
+
+def fault_reports(engine: Engine, nodes: Mapping[str, str], policy: str = "") -> tuple[Report, ...]:
+    """The engine's faults for people. `nodes` are the cluster's names by id, `policy` is its no-quorum-policy."""
     faults = faults_of(engine)
     names = {_called(peer): nodes.get(str(peer["node"]), "") for peer in (engine or {}).get("peers", ())}
     known = {called: name for called, name in names.items() if called and name and name != called}
     shown = [_named(each, known) for each in faults[:SHOWN_MAX]]
+    if policy == "ignore":  # the engine's own text is for someone whose services have stopped
+        harmless = Report("quorum.none", Severity.INFO, WITHOUT_QUORUM, "", "to have a spare node again, start the missing ones")
+        shown = [harmless if each.code == harmless.code else each for each in shown]
     if len(faults) > SHOWN_MAX:
         more = f"{len(faults) - SHOWN_MAX} more faults between the nodes"
         shown.append(Report("links.more", Severity.WARNING, more, "", "corosync-cfgtool -s shows all links"))
@@ -58,8 +68,8 @@ def journal_reports(status: Mapping[str, Any]) -> tuple[Report, ...]:
             "cib.no-journal",
             Severity.ERROR,
             f"{node} cannot write the configuration to its disk",
-            f"{reason}: " * bool(reason) + "it forgets what is changed from now on when it restarts",
-            f"mend the disk of {node} (dmesg, df /var/lib/standfast): it writes again by itself",
+            f"{reason}: " * bool(reason) + "it will forget all further changes when it restarts",
+            f"repair the disk of {node} (dmesg, df /var/lib/standfast); writing resumes by itself",
         )
         for node, reason in status.get("without_journal", {}).items()
     )

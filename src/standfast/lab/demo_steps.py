@@ -105,7 +105,7 @@ class Demonstration:
         self._token = said.split()[-1]
         self._served("")
         first_s = self.rig.probe.first_answer_s(start_s)
-        step.detail = f"served {first_s or 0:.1f} s after the command was typed"
+        step.detail = f"the first answer came {first_s or 0:.1f} s after the command was typed"
 
     def _join(self, step: DemoStep) -> None:
         start_s = time.monotonic()
@@ -114,7 +114,7 @@ class Demonstration:
         host.type("crm cluster join", stdin=self._token)
         self.states[host.name] = "up"
         wait_until("both nodes online", self.rig.stack.is_settled, BACK_S)
-        step.detail = f"both online after {time.monotonic() - start_s:.1f} s"
+        step.detail = f"joining took {time.monotonic() - start_s:.1f} s; the first host kept serving"
         self._measure(step, start_s)
 
     def _start(self, step: DemoStep) -> None:
@@ -136,7 +136,7 @@ class Demonstration:
         self._type(step, self._hosts()[0], f"crm configure load update {engine_clusters.CRM_PATH}")
         self._served("")
         first_s = self.rig.probe.first_answer_s(start_s)
-        step.detail = f"served {first_s:.1f} s after the command was typed" if first_s is not None else ""
+        step.detail = f"the first answer came {first_s:.1f} s after the command was typed" if first_s is not None else ""
 
     def _cut(self, step: DemoStep) -> None:
         host = self._active()
@@ -148,7 +148,8 @@ class Demonstration:
         self._measure(step, start_s)
         wait_until("the lost host's kernel drops the address", lambda: host.name not in self.rig.watch.holders(), BACK_S)
         lost_s = self.rig.watch.lost_s(host.name, start_s)
-        step.detail = f"the lost host dropped the address after {((lost_s or start_s) - start_s) * 1000:.0f} ms" + step.detail
+        lost_ms = ((lost_s or start_s) - start_s) * 1000
+        step.detail = f"it dropped the address after {lost_ms:.0f} ms; the other host waited for heartbeats{step.detail}"
 
     def _heal(self, step: DemoStep) -> None:
         host = next(host for host in self._hosts() if self.states[host.name] == "cut off")
@@ -177,7 +178,9 @@ class Demonstration:
         back_s = self.rig.probe.first_answer_s(start_s, not_from=host.name)
         self._measure(step, start_s)
         two_s = self.rig.watch.two_holders_s(start_s)
-        step.detail = f"the other host serves after {back_s or 0:.1f} s; both held the address for {two_s:g} s" + step.detail
+        step.detail += f"; both hosts held the address for {two_s:g} s" if two_s else ""
+        answered_s = max(0.0, (back_s or 0) - (step.outage_s or 0))
+        step.detail = f"its kernel kept answering for {answered_s:.1f} s, then dropped the address{step.detail}"
         step.is_ok = step.is_ok and not two_s
 
     def _thaw(self, step: DemoStep) -> None:

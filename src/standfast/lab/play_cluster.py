@@ -18,7 +18,7 @@ from standfast.base.exit_codes import EXIT_DISCONNECTED, EXIT_USAGE
 from standfast.base.report import Refused, error
 from standfast.lab import engine_clusters
 from standfast.lab.cluster_stacks import Standfast
-from standfast.lab.lab_network import Lab, wait_until
+from standfast.lab.lab_network import Host, Lab, wait_until
 
 NODES_MAX = 9
 FOLDER_VARIABLE = "STANDFAST_PLAY_DIR"
@@ -27,7 +27,6 @@ END_S = 20.0
 HOST_FLAGS, SWITCH_FLAGS = ("-n", "-m", "-u", "-p"), ("-n",)
 PAGE_FLAGS = ("-m", "-u", "-p")
 """A host's page is served in the network of this machine, where the browser is; its daemons are reached by files."""
-LOG = "/var/log/standfast-node.out"
 PAGE_S = 20.0
 
 
@@ -41,7 +40,7 @@ def folder() -> Path:
 
 
 class PlayStack(Standfast):
-    """The sample configuration for any number of hosts. Two of them go on alone as in the sample; more need a majority."""
+    """The sample configuration for any number of hosts. Only a pair ignores quorum, as the sample does."""
 
     def prepare(self) -> None:
         """The files of lab/engine_clusters.py, with all hosts in the nodelist."""
@@ -49,12 +48,16 @@ class PlayStack(Standfast):
         head, _, rest = engine_clusters.COROSYNC_CONF.partition("nodelist {")
         nodes = "".join(f"  node {{\n    ring0_addr: {host.address}\n  }}\n" for host in self.lab.hosts.values())
         conf = f"{head}nodelist {{\n{nodes}}}\nquorum {{{rest.partition('quorum {')[2]}"
-        crm = engine_clusters.CRM
+        crm = engine_clusters.CRM.replace("cidr_netmask=32", "cidr_netmask=24")  # as in the README
         if len(self.lab.hosts) > len(engine_clusters.NAMES):
             crm = crm.replace("no-quorum-policy=ignore", "no-quorum-policy=stop")
         for host in self.lab.hosts.values():
             host.write(engine_clusters.CONF_PATH, conf.encode())
             host.write(engine_clusters.CRM_PATH, crm.encode())
+
+    def boot_host(self, host: Host) -> None:
+        """As a user does, so that `crm cluster stop` works there."""
+        host.type("crm cluster start")
 
 
 def describe(lab: Lab, path: str) -> str:
@@ -84,7 +87,7 @@ class PlayCluster:
             outer = int((place / "maker.pid").read_text())
             os.kill(outer, 0)
         except (OSError, ValueError) as fault:
-            what = "no cluster to play with runs here"
+            what = "no practice cluster is running"
             raise Refused(
                 error("play.none", what, "", "start one in another terminal: standfast play"), exit_code=EXIT_DISCONNECTED
             ) from fault
@@ -116,11 +119,10 @@ class PlayCluster:
         self._type(word, "kill -KILL -1")
 
     def heal(self, word: str = "") -> None:
-        """Plug it in, let it go on, start what is dead; all hosts when none is named."""
+        """Plug it in, thaw it, restart its cluster; all hosts when none is named."""
         for name in [self._host(word)[0]] if word else [name for name, _ in self.hosts]:
             self._port(name, "up")
-            start = f"pgrep -x sf-manager >/dev/null || setsid standfast node >>{LOG} 2>&1 </dev/null &"
-            self._type(name, f"kill -CONT -1 2>/dev/null; {start}")
+            self._type(name, "kill -CONT -1 2>/dev/null; pgrep -x sf-manager >/dev/null || crm cluster start")
             self.serve_page(name)
 
     def serve_page(self, word: str) -> None:

@@ -15,7 +15,15 @@ from standfast.client.daemon_connection import engine_status
 from standfast.client.local_files import chosen_file
 from standfast.client.own_links import faults_behind
 from standfast.compat import status_text
-from standfast.compat.fault_reports import SET_THEM, clocks_apart, fault_reports, journal_reports, node_names, taking_long
+from standfast.compat.fault_reports import (
+    SET_THEM,
+    clocks_apart,
+    fault_reports,
+    journal_reports,
+    node_names,
+    quorum_policy,
+    taking_long,
+)
 from standfast.compat.status_text_parts import ALL, View
 from standfast.shell.command_table import without, without_output
 from standfast.shell.shell_output import coloured_status
@@ -64,6 +72,7 @@ _LETTERS = {
     "as-xml": "xml",
     "--as-xml": "xml",
 }
+_WITHOUT_HEADERS = {"quiet", "noheaders"}
 WORDS = (*_VIEWS, "simple", "xml", "watch")
 
 
@@ -77,14 +86,15 @@ def show_status(session: CommandContext, words: Sequence[str]) -> bool:
         wanted, form = [word for word in wanted if word != "xml"], "xml"
     render = _renderer(wanted, form)
     if not form and wanted != ["simple"]:
-        render = _with_engine(session, render)
+        render = _with_engine(session, render, has_headline=session.output.out.isatty() and not {*wanted} & _WITHOUT_HEADERS)
     if watches:
         return _watch(session, render)
     status = session.cluster.status()
     text, is_good = render(status)
     session.output.write(_coloured(session, text, form))
     engine = engine_status()
-    session.output.say_all((*journal_reports(status), *faults_behind(status, engine), *fault_reports(engine, node_names(status))))
+    faults = fault_reports(engine, node_names(status), quorum_policy(status))
+    session.output.say_all((*journal_reports(status), *faults_behind(status, engine), *faults))
     return is_good
 
 
@@ -126,12 +136,12 @@ def _renderer(wanted: Sequence[str], form: str) -> Render:
     return lambda reply: (status_text.render(reply, view), True)
 
 
-def _with_engine(session: CommandContext, render: Render) -> Render:
+def _with_engine(session: CommandContext, render: Render, *, has_headline: bool) -> Render:
     """The same with what this node's engine knows: its quorum device, and nodes that are on their way back. (`crm_mon` has the
-    original's lines.)"""
+    original's lines.) The headline is for a terminal only: scripts rely on the first lines."""
 
     def summary(reply: Json) -> tuple[str, bool]:
-        from standfast.compat.cluster_findings import lacking, remarks
+        from standfast.compat.cluster_findings import findings, headline, lacking, remarks
         from standfast.compat.corosync_text import device_sentence
 
         engine, situation = engine_status(), situation_from_json(reply["situation"])
@@ -139,7 +149,10 @@ def _with_engine(session: CommandContext, render: Render) -> Render:
         said = [f"{each.what} ({each.remedy})" for each in lacking(reply, situation, session.cluster.cib)]
         said += [f"{each} ({SET_THEM})" for each in clocks_apart(reply)]
         said += [*remarks(situation, engine), *taking_long(reply, situation)]
-        return render({**reply, "remarks": said, **({"device": device_sentence(device)} if device else {})})
+        text, is_good = render({**reply, "remarks": said, **({"device": device_sentence(device)} if device else {})})
+        if has_headline:
+            text = f"{headline(reply, situation, len([*findings(reply, situation, engine)]))}\n\n{text}"
+        return text, is_good
 
     return summary
 

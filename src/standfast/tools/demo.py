@@ -16,8 +16,10 @@ from collections.abc import Iterator, Sequence
 from enum import Enum
 from typing import Any
 
-from rich.console import Console, Group
+from rich.console import Console, Group, RenderableType
+from rich.constrain import Constrain
 from rich.live import Live
+from rich.padding import Padding
 from rich.panel import Panel
 from rich.table import Table
 from rich.text import Text
@@ -31,6 +33,7 @@ from standfast.lab.namespaces import enter_user_namespace
 from standfast.lab.openstack_servers import Project
 from standfast.lab.outage_measurements import Rig
 
+COLUMNS = 80
 LANE_S = 6.0
 CELL_S = 0.1
 FRAMES_PER_S = 8
@@ -88,7 +91,7 @@ def _play(options: argparse.Namespace) -> int:
         elif is_live:
             console.print(fitting_summary(demonstration, console))
         else:
-            Console(width=110).print(summary(demonstration))
+            Console(width=COLUMNS).print(summary(demonstration, Details.RESULT))  # the commands are in the lines above
 
     return 0 if is_ok else EXIT_ERROR
 
@@ -174,7 +177,7 @@ def _steps(demonstration: Demonstration) -> Table:
     return table
 
 
-def fitting_summary(demonstration: Demonstration, console: Console) -> Table:
+def fitting_summary(demonstration: Demonstration, console: Console) -> Group:
     """The summary with as much of it as this terminal shows at once, the prompt below included."""
     for details in Details:
         table = summary(demonstration, details)
@@ -184,41 +187,38 @@ def fitting_summary(demonstration: Demonstration, console: Console) -> Table:
 
 
 class Details(Enum):
-    """What the summary says of a step beside its result."""
+    """What the summary says below a step."""
 
-    ALL = "what was typed, and what came of it in a column of its own"
-    BELOW = "what came of it, in a line of its own"
-    NONE = "nothing"
+    ALL = "what was typed, and what came of it"
+    RESULT = "what came of it"
+    NONE = "nothing, unless it failed"
 
 
-def summary(demonstration: Demonstration, details: Details = Details.ALL) -> Table:
-    """All steps, with what was typed and what came of it."""
-    table = Table(
-        title="What the client saw", title_justify="left", title_style="bold", header_style="dim", box=None, pad_edge=False
-    )
-    table.add_column("", width=1)
-    table.add_column("what happened", ratio=5)
-    table.add_column("outage", justify="right", no_wrap=True)
-    table.add_column("served by", no_wrap=True)
-    if details is Details.ALL:
-        table.add_column("besides", ratio=4)
+def summary(demonstration: Demonstration, details: Details = Details.ALL) -> Group:
+    """All steps in COLUMNS columns. Details have lines of their own, as wide as the table."""
+    rows: list[RenderableType] = [
+        _row(Text(), Text("What the client saw", "bold"), Text("longest gap", "dim"), Text("served by", "dim"))
+    ]
     for step in demonstration.steps:
-        what = Text(step.title)
-        detail = Text(step.detail.removeprefix("; "), style="" if step.is_ok else "red")
-        if details is Details.ALL:
-            for host, line in step.typed[:1]:
-                what.append(f"\n{typed(host, line)}", style="dim")
-        elif detail and (details is Details.BELOW or not step.is_ok):
-            what = Text("\n").join((what, detail))
-        outage = "" if step.outage_s is None else shown(step.outage_s)
-        served_by = Text(step.holder, style=_colour(demonstration, step.holder))
-        besides = [detail] if details is Details.ALL else []
-        table.add_row(_mark(step), what, Text(outage, style="bold"), served_by, *besides)
+        outage = Text("" if step.outage_s is None else shown(step.outage_s), "bold")
+        rows.append(_row(_mark(step), Text(step.title), outage, Text(step.holder, _colour(demonstration, step.holder))))
+        commands = step.typed[:1] if details is Details.ALL else []
+        below = [Text(typed(host, line), "dim", no_wrap=True, overflow="ellipsis") for host, line in commands]
+        if step.detail and (details is not Details.NONE or not step.is_ok):
+            below.append(Text(step.detail.removeprefix("; "), "dim" if step.is_ok else "red"))
+        rows += [Constrain(Padding(text, (0, 0, 0, 4), expand=False), COLUMNS) for text in below]
+    seen = Text("yes", "red") if demonstration.saw_two_holders else "never"
+    return Group(*rows, Text.assemble("Did the client ever see two holders? ", seen))
 
-    seen = "[red]yes[/red]" if demonstration.saw_two_holders else "never"
-    table.caption = f"Did the client ever see two holders? {seen}"
-    table.caption_justify = "left"
-    return table
+
+def _row(mark: Text, title: Text, gap: Text, holder: Text) -> RenderableType:
+    row = Table.grid(padding=(0, 1), expand=True)
+    row.add_column(width=1)
+    row.add_column(ratio=1)
+    row.add_column(justify="right", width=11)
+    row.add_column(width=12, no_wrap=True)
+    row.add_row(mark, title, gap, Text.assemble(" ", holder))
+    return Constrain(row, COLUMNS)
 
 
 def typed(host: str, line: str) -> str:

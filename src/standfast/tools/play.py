@@ -24,21 +24,21 @@ HELP = """\
 usage: standfast play [NODES]            2 to 9 hosts (default 2) on this machine, with a failover IP; ends with Ctrl-C or `quit`
        standfast play on N [COMMAND...]  a shell on host N (or `client`), or one command there
        standfast play cut N              pull the cable of host N
-       standfast play freeze N           every process on host N stands still
-       standfast play kill N             every process on host N dies at once
-       standfast play heal [N]           all cables in, everything goes on, what is dead is started
-       standfast play end                all of it is gone
+       standfast play freeze N           freeze every process on host N
+       standfast play kill N             kill every process on host N
+       standfast play heal [N]           plug all cables in, thaw frozen hosts, restart stopped ones
+       standfast play end                remove the hosts
 
-All but the first work from any terminal of the same user; without `standfast play`, at the prompt of the first.
+Type the other commands in any terminal of the same user, or without `standfast play` at the prompt of the first.
 """
 INSIDE = "inside"
 """Behind the number of hosts when the command has started itself again in a user namespace."""
 BEGIN = """
 The failover IP 172.16.0.100 is on {holder}. Try here, or in another terminal with `standfast play` in front:
   on 1 crm status     cut 1     freeze 2     kill 1     heal     on 2 ip addr     on client ping 172.16.0.100
-`on 1` alone is a shell on host 1; `quit` ends it all.
+`on 1` alone is a shell on host 1; `quit` removes the hosts.
 In a browser: {page}
-(The link is good once. `on 1 crm web open` prints another, `on 2 crm web open` that of host 2.)
+(The link works once. `on 1 crm web open` prints another, `on 2 crm web open` that of host 2.)
 """
 
 
@@ -56,7 +56,8 @@ def _work(words: Sequence[str]) -> int:
     nodes, is_inside = int(words[0]) if words else 2, words[1:] == [INSIDE]
     if (len(words) > 1 and not is_inside) or not 2 <= nodes <= NODES_MAX:
         raise Refused(
-            error("play.usage", f"2 to {NODES_MAX} hosts can be had", "", "standfast play --help"), exit_code=EXIT_USAGE
+            error("play.usage", f"the number of hosts must be 2 to {NODES_MAX}", "", "standfast play --help"),
+            exit_code=EXIT_USAGE,
         )
     if not is_inside:
         _take_folder()
@@ -79,7 +80,7 @@ def act(words: Sequence[str]) -> int:
         case [fault, host] if fault in FAULTS:
             FAULTS[fault](PlayCluster.find(), host)
         case _:
-            what = f"that is not understood: {' '.join(words)}"
+            what = f"unknown command: {' '.join(words)}"
             raise Refused(error("play.usage", what, "", "standfast play --help"), exit_code=EXIT_USAGE)
     return 0
 
@@ -110,7 +111,9 @@ def _take_folder() -> None:
     """Where other terminals find the cluster. Raises Refused."""
     place = folder()
     if _runs():
-        raise Refused(error("play.twice", "a cluster to play with runs already", "", "standfast play on 1"), exit_code=EXIT_USAGE)
+        raise Refused(
+            error("play.twice", "a practice cluster is already running", "", "standfast play on 1"), exit_code=EXIT_USAGE
+        )
     try:
         if FOLDER_VARIABLE not in os.environ:
             shutil.rmtree(place, ignore_errors=True)

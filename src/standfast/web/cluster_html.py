@@ -8,10 +8,26 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from standfast.base.dataclass import dataclass
+from standfast.base.durations import duration
+from standfast.base.ids import US_PER_S
 from standfast.base.report import Refused
 from standfast.compat.cluster_findings import Finding
-from standfast.history.history_text import CAUSES, not_served
-from standfast.web.cluster_view import BAD, GOOD, TONES, ClusterView, NodeView, ServiceView, Stopped, Trouble
+from standfast.history.failover_list import Failover
+from standfast.history.history_entries import MOVED
+from standfast.history.history_text import CAUSES, outage
+from standfast.scheduler.explain.explanation import listed
+from standfast.web.cluster_view import (
+    BAD,
+    FAILOVERS_MAX,
+    GOOD,
+    TONES,
+    AddressView,
+    ClusterView,
+    NodeView,
+    ServiceView,
+    Stopped,
+    Trouble,
+)
 from standfast.web.page_frame import (
     MARKS,
     Action,
@@ -36,6 +52,12 @@ COLUMNS = ("services", "failovers"), ("nodes", "events")
 STARTED_MAX, TROUBLES_MAX = 3, 10
 """So many have a button of their own; so many are not folded."""
 
+ADDRESSES_MAX = 3
+"""So many failover IPs are shown in large type and on the timeline; the list of services has all."""
+WINDOWS = ((600, "10 minutes", "5 minutes"), (7200, "2 hours", "1 hour"), (86_400, "24 hours", "12 hours"))
+"""Seconds that the timeline covers, in words, and half of that. A short one keeps the failovers of a new cluster apart."""
+MARKS_MAX, COLOURS = 200, 6
+
 MANY = 15
 """With more lines than this the list has a search, and what runs as it should is folded."""
 
@@ -45,6 +67,7 @@ def sections(view: ClusterView, searched: str = "") -> dict[str, Html]:
     return {
         "state": _state(view),
         "troubles": _troubles(view),
+        "timeline": _timeline(view),
         "services": _service_list(view.services, searched),
         "nodes": _nodes(view),
         "failovers": _failovers(view),
@@ -61,7 +84,7 @@ def columns(view: ClusterView, searched: str = "") -> Html:
     """The parts as the page has them: two columns below the state, where there is room."""
     parts = sections(view) | {"services": _services_part(view.services, searched)}
     left, right = (element("div", *(parts[name] for name in names), class_="column") for names in COLUMNS)
-    return joined([parts["state"], parts["troubles"], left, right])
+    return joined([parts["state"], parts["troubles"], parts["timeline"], left, right])
 
 
 def node_link(name: str) -> Html:
@@ -70,11 +93,74 @@ def node_link(name: str) -> Html:
 
 def _state(view: ClusterView) -> Html:
     apart = element("p", view.apart, class_="notice") if view.apart else None
-    told = aside(f"As {view.here} knows it, {view.as_of}.")
+    told = aside(f"As seen by {view.here} at {view.as_of}")
     head = element("h1", state(view.headline, view.tone))
     # Where something is wrong, that comes first: what is stopped on purpose has its buttons in the list of services.
     purpose = _also_stopped(view.stopped) if view.tone == BAD else _stopped(view.stopped)
-    return element("section", head, apart, purpose, told, id="state", data_title=title(view))
+    more = len(view.addresses) - ADDRESSES_MAX
+    holders = [_holder(each, view.now_us) for each in view.addresses[:ADDRESSES_MAX]]
+    others = aside(f"{more} more {'address is' if more == 1 else 'addresses are'} listed under Services.") if more > 0 else None
+    return element("section", *holders, others, head, apart, purpose, told, id="state", data_title=title(view))
+
+
+def _holder(ip: AddressView, now_us: int) -> Html:
+    """Which node holds the address, and for how long."""
+    where = element("strong", listed(ip.holders) or "down", class_=BAD if ip.tone == BAD else None)
+    age = element("span", f"for {_age((now_us - ip.since_us) // US_PER_S)}", class_="age") if ip.since_us else None
+    name = element("a", ip.address, href=address("resource", ip.id))
+    return element("p", name, " is on " if ip.holders else " has been " if age else " is ", where, " ", age, class_="holder")
+
+
+def _age(seconds: int) -> str:
+    """No finer than the page is refreshed (live_view.py)."""
+    days, hours, minutes = seconds // 86_400, seconds // 3600, seconds // 60
+    if days >= 2:
+        return f"{days} days"
+    return f"{hours} h {minutes % 60} min" if hours > 0 else f"{minutes} min" if minutes > 0 else "less than a minute"
+
+
+def _timeline(view: ClusterView) -> Html:
+    """A lane for each address, coloured by its holder, with a mark for each failover; a last lane for all other resources."""
+    known_s = (view.now_us - view.recorded_from_us) / US_PER_S
+    span_s, whole, half = next((window for window in WINDOWS if known_s <= window[0]), WINDOWS[-1])
+    from_us = view.now_us - span_s * US_PER_S
+
+    def percent(at_us: int) -> float:
+        return min(100.0, max(0.0, 100 * (at_us - from_us) / (span_s * US_PER_S)))
+
+    colours = {node.name: f"node{number % COLOURS}" for number, node in enumerate(view.nodes)}
+    recent = [(when, each) for when, each in view.failovers if each.entry.at_us >= from_us]
+    lanes: dict[str, list[Html]] = {}
+    shown, served = {ip.id: ip.address for ip in view.addresses[:ADDRESSES_MAX]}, set()
+    for ip in view.addresses[:ADDRESSES_MAX]:
+        lane = lanes.setdefault(ip.address, [])
+        for span in (span for span in ip.spans if span.until_us > from_us):
+            left, right = percent(span.from_us), percent(span.until_us)
+            place = {"x": f"{left:.2f}%", "width": f"{max(0.0, right - left):.2f}%", "y": "30%", "height": "70%"}
+            lane.append(element("rect", element("title", span.node), class_=colours.get(span.node), **place))
+            served.add(span.node)
+    for when, failover in recent[:MARKS_MAX]:
+        lane = lanes.setdefault(shown.get(failover.resource, "other services"), [])
+        lane.append(_mark(when, failover, percent(failover.entry.at_us)))
+    if not view.has_record or not lanes:
+        return element("section", id="timeline", hidden=True)
+
+    rows = [joined([element("span", name), element("svg", *parts, class_="lane")]) for name, parts in lanes.items()]
+    axis = element("div", *(element("span", text) for text in (f"{whole} ago", f"{half} ago", "now")), class_="axis")
+    keys = [element("span", name, class_=f"key {colour}") for name, colour in colours.items() if name in served]
+    count = f"{len(recent) or 'no'} failover{'s' * (len(recent) != 1)}"
+    legend = element("p", *keys, element("span", "▼ unplanned"), element("span", "▽ planned"), class_="legend")
+    return section("timeline", f"Last {whole}: {count}", element("div", *rows, axis, class_="lanes"), legend)
+
+
+def _mark(when: str, failover: Failover, percent: float) -> Html:
+    """Not in the order of the Tab key: the table of failovers has the same links."""
+    cause, x = CAUSES.get(failover.cause, failover.cause), f"{percent:.2f}%"
+    said = f"{when} {failover.resource}: {failover.source} → {failover.target} ({cause}), {outage(failover.unserved_ms)}"
+    line = element("line", x1=x, x2=x, y1="30%", y2="100%")
+    sign = element("text", "▽" if failover.cause == MOVED else "▼", x=x, y="28%")
+    kind = "planned" if failover.cause == MOVED else "unplanned"
+    return element("a", element("title", said), line, sign, href=address("failover", failover.id), class_=kind, tabindex="-1")
 
 
 def _stopped(found: Sequence[Stopped]) -> Html | None:
@@ -85,10 +171,10 @@ def _stopped(found: Sequence[Stopped]) -> Html | None:
     for each in found[:STARTED_MAX]:
         start = Action("start", each.id)
         by = f" ({each.by})" if each.by else ""
-        what = f" is {each.state} on purpose{by}, until somebody starts it: "
+        what = f" is {each.state} by an administrator{by}. To start it: "
         lines.append(element("li", element("span", resource_link(each.id), what, command(start.command)), " ", to_preview(start)))
     more = len(found) - STARTED_MAX
-    lines += [element("li", f"{more} more: they are marked below.")] if more > 0 else []
+    lines += [element("li", f"{more} more are marked below.")] if more > 0 else []
     return element("ul", *lines, class_="purpose")
 
 
@@ -97,16 +183,14 @@ def _also_stopped(found: Sequence[Stopped]) -> Html | None:
         return None
     names = joined(joined([", " if number else "", resource_link(each.id)]) for number, each in enumerate(found[:STARTED_MAX]))
     more = f" and {len(found) - STARTED_MAX} more" if len(found) > STARTED_MAX else ""
-    return aside("Stopped on purpose: ", names, more)
+    return aside("Stopped by an administrator: ", names, more)
 
 
 def unknown_state(refused: Refused) -> Html:
     """In the place of the state while the manager does not tell it: the rest of the page is old then."""
     report = refused.reports[0]
-    head = element("h1", state("The state is not known: what is shown is old", BAD))
-    return element(
-        "section", head, element("p", report.sentence()), id="state", data_title=f"{MARKS[BAD]} The state is not known"
-    )
+    head = element("h1", state("The state is unknown: this page is stale", BAD))
+    return element("section", head, element("p", report.sentence()), id="state", data_title=f"{MARKS[BAD]} The state is unknown")
 
 
 def _troubles(view: ClusterView) -> Html:
@@ -139,13 +223,13 @@ def _ways(finding: Finding) -> Iterator[Html]:
 
 
 def _nodes(view: ClusterView) -> Html:
-    rows = table(("Name", "State", "Runs", "Links"), map(_node, view.nodes))
+    rows = table(("Name", "State", "Resources", "Links"), map(_node, view.nodes))
     whole = None if view.in_maintenance else ways(to_preview(Action("maintain-all")))
     return section("nodes", "Nodes", rows, whole)
 
 
 def _node(node: NodeView) -> tuple[Content, ...]:
-    links = joined(_links(node)) if node.links else "not known"
+    links = joined(_links(node)) if node.links else "unknown"
     return node_link(node.name), state(node.state, node.tone), str(node.running), links
 
 
@@ -153,7 +237,7 @@ def _links(node: NodeView) -> Iterator[Content]:
     for number, (end, is_up) in enumerate(node.links):
         yield element("br") if number else None
         if node.is_here:
-            yield f"{end} · this page"
+            yield f"{end} · this node"
         elif is_up:
             yield f"{end} · {node.round_trip_ms:g} ms"
         else:
@@ -164,24 +248,24 @@ def _failovers(view: ClusterView) -> Html:
     if not view.has_record:
         return element("section", id="failovers", hidden=True)
     if not view.failovers:
-        return section("failovers", "Last failovers", aside("None is recorded."))
+        return section("failovers", "Recent failovers", aside("No failover has been recorded."))
     rows = [
         (
             element("a", when, href=address("failover", failover.id)),
             failover.resource,
             CAUSES.get(failover.cause, failover.cause),
-            not_served(failover.unserved_ms),
+            duration(failover.unserved_ms) if failover.unserved_ms else "none",
             f"{failover.source} → {failover.target}",
         )
-        for when, failover in view.failovers
+        for when, failover in view.failovers[:FAILOVERS_MAX]
     ]
-    return section("failovers", "Last failovers", table(("When", "What", "Cause", "Not served", "From, to"), rows))
+    return section("failovers", "Recent failovers", table(("Time", "Resource", "Cause", "Outage", "Moved"), rows))
 
 
 def _events(view: ClusterView) -> Html:
     if not view.events:
         return element("section", id="events", hidden=True)
-    return section("events", "What happened last", event_list(view.events))
+    return section("events", "Recent events", event_list(view.events))
 
 
 @dataclass(frozen=True, slots=True)
@@ -219,7 +303,7 @@ def actions_of(service: ServiceView) -> Iterator[Action]:
 
 
 def _services_part(services: Sequence[ServiceView], searched: str = "") -> Html:
-    """Heading, search and list. The stream of events replaces the list alone, so that nobody is interrupted while he types."""
+    """Heading, search and list. The stream of events replaces the list alone, so that nobody is interrupted while typing."""
     search = _search(searched) if len(services) > MANY or searched else None
     add = element("p", button_link("Add a resource or constraint …", "/configure"))
     return element("section", element("h2", "Services"), search, _service_list(services, searched), add, class_="services")
@@ -232,15 +316,15 @@ def _service_list(services: Sequence[ServiceView], searched: str = "") -> Html:
     lines = _lines(services)
     if word := searched.strip().lower():
         found = [line for each in lines if (line := each.matching(word)) is not None]
-        none = None if found else element("p", f"Nothing has {searched!r} in its line.")
+        none = None if found else element("p", f"No service matches {searched!r}.")
         return element("div", none, _list(found, is_open=True), id="services")
     if len(services) <= MANY:
         return element("div", _list(lines, is_open=True), id="services")
 
     bad = sorted((line for line in lines if line.tone != GOOD), key=lambda line: -TONES.index(line.tone))
     good = [line for line in lines if line.tone == GOOD]
-    calm = f"{len(good)} {'runs as it' if len(good) == 1 else 'run as they'} should"
-    more = _folded("more", f"{len(bad) - MANY} more that need a look", bad[MANY:])
+    calm = f"{len(good)} running normally"
+    more = _folded("more", f"{len(bad) - MANY} more need attention", bad[MANY:])
     return element("div", _list(bad[:MANY]), more, _folded("calm", calm, good), id="services")
 
 
@@ -298,7 +382,7 @@ def _service_ways(service: ServiceView) -> Html:
     offered = [action for action in actions_of(service) if not (service.should_run and action.name == "stop")]
     links = [to_preview(action, short[action.name], described=action.label) for action in offered]
     if service.should_run:
-        why = f"Why does {service.id} not run?"
+        why = f"Why is {service.id} not running?"
         links.append(element("a", "Why?", href=address("resource", service.id), class_="button", aria_label=why))
     return element("span", *links, class_="ways")
 

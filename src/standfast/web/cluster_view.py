@@ -13,12 +13,12 @@ from typing import TYPE_CHECKING, Any
 from standfast.api.status_json import situation_from_json
 from standfast.base.cluster_status import NodeStatus, ResourceStatus, Situation, node_state
 from standfast.base.dataclass import dataclass
-from standfast.base.ids import US_PER_S
-from standfast.compat.cluster_findings import NAMED_MAX, NOWHERE, Finding, findings, lacks, returning
+from standfast.base.ids import US_PER_MS, US_PER_S
+from standfast.compat.cluster_findings import NOWHERE, Finding, findings, headline, is_alone, lacks, returning
 from standfast.compat.move_constraints import placed
-from standfast.compat.status_text_parts import cluster_option, count_text, sorted_nodes
+from standfast.compat.status_text_parts import cluster_option, sorted_nodes
 from standfast.compat.status_text_resources import flags, is_disabled, is_fully_active, is_partly_active, leaves, suspended_on
-from standfast.history.failover_list import Failover, failovers
+from standfast.history.failover_list import Failover, Served, ServedWhere, failovers
 from standfast.history.history_observer import addresses_of
 from standfast.history.history_text import Clock, sentence, told_once, with_names
 from standfast.scheduler.explain.explanation import listed
@@ -31,6 +31,7 @@ if TYPE_CHECKING:
 
 Json = Mapping[str, Any]
 FAILOVERS_MAX, EVENTS_MAX = 8, 10
+DAY_US = 86_400 * US_PER_S
 
 GOOD, OFF, NOTE, BAD = "good", "off", "note", "bad"
 """How a state is marked, from the best to the worst; its words say the same. OFF: so because somebody wants it."""
@@ -71,12 +72,35 @@ class Stopped:
 
 
 @dataclass(frozen=True, slots=True)
+class Span:
+    """A time during which one node served an address."""
+
+    node: str
+    from_us: int
+    until_us: int
+
+
+@dataclass(frozen=True, slots=True)
+class AddressView:
+    """A failover IP. `since_us` is when `holders` got it, or when it was last served if there are none; 0 if that is unknown."""
+
+    id: str
+    address: str
+    holders: tuple[str, ...]
+    tone: str
+    since_us: int
+    spans: tuple[Span, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class ClusterView:
     """All that the first page shows. `apart` says why what is shown of other nodes may be old, "" while this node hears them."""
 
     cluster: str
     here: str
+    now_us: int
     as_of: str
+    addresses: tuple[AddressView, ...]
     headline: str
     tone: str
     apart: str
@@ -85,6 +109,8 @@ class ClusterView:
     services: tuple[ServiceView, ...]
     nodes: tuple[NodeView, ...]
     failovers: tuple[tuple[str, Failover], ...]
+    """(when, failover), the newest first: all of the last day, and at least FAILOVERS_MAX."""
+    recorded_from_us: int
     events: tuple[tuple[str, str], ...]
     """(when, sentence), the newest first."""
     in_maintenance: bool
@@ -110,47 +136,65 @@ def view_of(sources: Sources, clock: Clock) -> ClusterView:
     found = [*findings(status, situation, sources.engine, lambda: sources.cib)]
     troubles = tuple(Trouble(finding, clock(finding.at_s * US_PER_S) if finding.at_s else "") for finding in found)
     entries = sources.entries or ()
-    apart = _apart(status, situation, sources.engine)
+    record, now_us = ServedWhere(entries), int(status["now_s"]) * US_PER_S
+    now_us = max(now_us, *(entry.at_us for entry in entries[-1:]), 0)  # the status has whole seconds
+    recent = [item for item in reversed(failovers(record)) if item.number <= FAILOVERS_MAX or item.entry.at_us > now_us - DAY_US]
     return ClusterView(
         cluster=cluster_option(situation, "cluster-name") or str((sources.engine or {}).get("cluster_name", "")),
         here=str(status["local_node"]),
-        as_of=clock(int(status["now_s"]) * US_PER_S),
-        headline=_headline(services, len(found), str(status["local_node"]), is_alone=bool(apart)),
+        now_us=now_us,
+        as_of=clock(now_us),
+        addresses=tuple(_addresses(services, situation, sources.cib, record, now_us)),
+        headline=headline(status, situation, len(found)),
         tone=_tone(services, has_troubles=bool(found)),
-        apart=apart,
+        apart=_apart(status, situation, sources.engine) if is_alone(status, situation) else "",
         stopped=_stopped(services, entries, clock),
         troubles=troubles,
         services=services,
         nodes=tuple(_node(node, status, sources.engine) for node in sorted_nodes(situation)),
-        failovers=tuple((clock(item.entry.at_us), item) for item in failovers(entries)[: -FAILOVERS_MAX - 1 : -1]),
+        failovers=tuple((clock(item.entry.at_us), item) for item in recent),
+        recorded_from_us=entries[0].at_us if entries else now_us,
         events=tuple((clock(entry.at_us), sentence(entry)) for entry in told_once(entries)[: -EVENTS_MAX - 1 : -1]),
         in_maintenance=cluster_option(situation, "maintenance-mode") == "true",
         has_record=sources.entries is not None,
     )
 
 
-def _headline(services: Sequence[ServiceView], found: int, here: str, *, is_alone: bool) -> str:
-    """What somebody wants to know who was woken up: whether everything is served."""
-    down = [service.id for service in services if service.should_run]
-    if down:
-        place = f" on {here}, which is alone" if is_alone else ""
-        return f"{_named(down)} {'does' if len(down) == 1 else 'do'} not run{place}"
-    suspended = [service.id for service in services if service.is_suspended]
-    if suspended:
-        return f"{here} is cut off, and does not serve {listed(suspended)}"
-    if wrong := [f"{service.id} {service.wrong_role}" for service in services if service.wrong_role]:
-        return listed(wrong[:NAMED_MAX])
-    off = [service for service in services if service.is_held_back]
-    if off:
-        word = "held back" if any(service.nodes for service in off) else "stopped"
-        runs = f"{_named([service.id for service in off])} {'is' if len(off) == 1 else 'are'} {word} on purpose"
-    else:
-        runs = "All services are running" if services else "No services are configured"
-    return f"{runs}; {count_text(found, 'problem')} to look into" if found else runs
+def _addresses(
+    services: Sequence[ServiceView], situation: Situation, root: etree._Element, record: ServedWhere, now_us: int
+) -> Iterator[AddressView]:
+    """Each failover IP; those that should be served and are not come first."""
+    addresses = addresses_of(root)
+    starts = {(op.resource, op.node): op.last_rc_change_s for op in situation.operations if op.task == "start" and not op.rc}
+    for service in sorted((each for each in services if each.id in addresses), key=lambda each: each.tone != BAD):
+        holders = () if service.is_suspended else service.nodes
+        spans = _spans(record, service.id, now_us)
+        ended = record.resources.get(service.id, Served()).ended
+        if not holders:
+            since_us = ended.at_us if ended is not None else 0
+            spans = [replace(span, until_us=min(span.until_us, since_us or now_us)) for span in spans]
+        elif spans and spans[-1].node in holders and spans[-1].until_us == now_us:
+            since_us = spans[-1].from_us
+        else:  # the start is older than the entries that were read, or this user may read none
+            since_us = starts.get((service.id, holders[0]), 0) * US_PER_S
+            spans += [Span(holders[0], since_us, now_us)] if since_us else []
+        tone = service.tone if len(holders) < 2 else BAD
+        yield AddressView(service.id, addresses[service.id], holders, tone, since_us, tuple(spans))
 
 
-def _named(names: Sequence[str]) -> str:
-    return listed(names) if len(names) <= NAMED_MAX else f"{len(names)} services"
+def _spans(record: ServedWhere, resource: str, now_us: int) -> list[Span]:
+    """Which node served the resource when, oldest first."""
+    spans: list[Span] = []
+    for entry in record.entries:
+        if entry.facts.get("resource") != resource or entry.kind not in ("taken", "released"):
+            continue
+        node, gap_ms = str(entry.facts.get("on", entry.node)), entry.facts.get("unserved_ms")
+        if spans and (entry.kind == "taken" or spans[-1].node == node):
+            ended_us = entry.at_us - (int(gap_ms * US_PER_MS) if isinstance(gap_ms, int | float) else 0)
+            spans[-1] = replace(spans[-1], until_us=min(spans[-1].until_us, ended_us))
+        if entry.kind == "taken":
+            spans.append(Span(node, entry.at_us, now_us))
+    return spans
 
 
 def _tone(services: Sequence[ServiceView], *, has_troubles: bool) -> str:
@@ -175,17 +219,15 @@ def _apart(status: Json, situation: Situation, engine: Json | None) -> str:
     """Why this node's word on the others may be old."""
     here = str(status["local_node"])
     if status["local_state"] != "active":
-        return f"{here} does not take part in the cluster now: what is shown is the last that it knew."
+        return f"{here} is not in the cluster right now. This page shows the last state that it knew."
     others = [node for node in situation.nodes if node.kind == "member" and node.name != here]
-    if not others or any(node.online for node in others):
-        return ""
     back = [node.name for node in others if node.id in _heard(engine)]
     if back:
         return f"{here} hears {listed(back)} again, and does not know yet what runs there."
     reason = str(status["quorum_reason"])
     reason = with_names(reason, {node.id: node.name for node in situation.nodes})
     why = f" ({reason})" if reason and not status["quorate"] else ""
-    return f"{here} hears no other node{why}. They are down, or {here} is cut off, and does not know what they do."
+    return f"{here} hears no other node{why}. Either they are down, or {here} is cut off and cannot see what they are doing."
 
 
 def _heard(engine: Json | None) -> set[str]:
@@ -260,7 +302,7 @@ def _services(top: ResourceStatus, situation: Situation, configured: Configured)
     yield ServiceView(
         top.id,
         "group",
-        f"{state} on purpose" if is_off and not nodes else state,
+        f"{state} by an administrator" if is_off and not nodes else state,
         max((member.tone for member in members), key=TONES.index, default=GOOD),
         nodes,
         held=configured.held.get(top.id, ""),
@@ -325,7 +367,7 @@ def _state(resource: ResourceStatus, marks: Sequence[str], *, is_off: bool) -> s
         nodes = tuple(dict.fromkeys(node for leaf in found if leaf.role == role for node in leaf.nodes))
         if nodes:
             parts.append(role + _on(nodes))
-    stopped = "Stopped on purpose" if is_off else "Stopped"
+    stopped = "Stopped by an administrator" if is_off else "Stopped"
     return ", ".join(parts or [stopped]) + (f" ({', '.join(marks)})" if marks else "")
 
 
@@ -351,6 +393,6 @@ def _held(root: etree._Element) -> dict[str, str]:
     """What `crm resource move` and `ban` have left, by resource (compat/move_constraints.py)."""
     found: dict[str, str] = {}
     for item in placed(root.find("configuration/constraints")):
-        resource, text = item.resource, f"{'moved to' if item.is_move else 'kept off'} {item.node} by hand"
+        resource, text = item.resource, f"{'moved to' if item.is_move else 'banned from'} {item.node} by hand"
         found[resource] = f"{found[resource]}; {text}" if resource in found else text
     return found

@@ -40,8 +40,18 @@ if TYPE_CHECKING:
     from standfast.web.crm_commands import Committed
 
 
-NODE_EVENTS = {"down": "it is lost without a word", "leaves": "it leaves in good order"}
+NODE_EVENTS = {"down": "it crashes", "leaves": "it shuts down cleanly"}
 """What one may ask of a node on the page; the rest are actions, whose previews say the same."""
+
+WITHOUT_FAILOVER = {
+    "maintain-all": "There is no failover during maintenance. Services and addresses keep running where they are, but nothing "
+    "monitors them. If a node or a service fails, it stays down until you type: crm maintenance off",
+    "maintain-node": "The services and addresses on {node} keep running, but nothing monitors them. They can still fail over "
+    "if {node} itself is lost. If only a service fails, it stays down until you type: crm node ready {node}",
+    "maintain": "There is no failover of {resource} during maintenance. It keeps running where it is, but nothing monitors it. "
+    "If it or its node fails, it stays down until you type: crm maintenance off {resource}",
+}
+"""What a forecast does not show: nothing moves now, and nothing will when it should."""
 
 EXAMPLES = (
     "primitive vip2 IPaddr2 ip=192.0.2.10 op monitor interval=10s",
@@ -74,9 +84,9 @@ def resource_page(
     parts = [
         element("section", element("h1", name), *now),
         section("why", "Why", *map(_reason, reasons)),
-        section("actions", "What to do", ways(*map(to_preview, (*own, *moves, *others)))),
+        section("actions", "Actions", ways(*map(to_preview, (*own, *moves, *others)))),
         section("if", "What would happen", asked, _forecast_part(supposed) if supposed is not None else None),
-        section("past", "What happened to it", event_list(past)) if past else None,
+        section("past", "Recent events", event_list(past)) if past else None,
     ]
     return joined(parts)
 
@@ -116,8 +126,8 @@ def node_page(view: ClusterView, name: str, supposed: Forecast | None) -> Html:
     asked = [button_link(f"What if {words}?", f"{address('node', name, event=key)}#if") for key, words in NODE_EVENTS.items()]
     parts = [
         element("section", element("h1", name), *(element("p", state(node.state, node.tone)) for node in found)),
-        section("runs", "What runs there", element("p", names if runs else "Nothing.")),
-        section("actions", "What to do", ways(*map(to_preview, actions))),
+        section("runs", "Running on this node", element("p", names if runs else "Nothing.")),
+        section("actions", "Actions", ways(*map(to_preview, actions))),
         section("if", "What would happen", ways(*asked), _forecast_part(supposed) if supposed is not None else None),
     ]
     return joined(parts)
@@ -137,10 +147,10 @@ def failover_page(failover: Failover, story: Sequence[Entry], clock: Clock) -> H
     head = element("h1", f"{f'{failover.resource} {failover.address}'.strip()}: {outage(failover.unserved_ms)}")
     parts = [
         element("section", head, element("p", f"{clock(failover.entry.at_us)} · {sentence(failover.entry)}")),
-        section("phases", "Where the time went", _bar(phases), table(("Phase", "Took", "What"), rows), measured)
+        section("phases", "Where the time went", _bar(phases), table(("Phase", "Duration", "Meaning"), rows), measured)
         if rows
         else None,
-        section("story", "What all nodes saw around it", event_list((clock(entry.at_us), sentence(entry)) for entry in story)),
+        section("story", "Events on all nodes", event_list((clock(entry.at_us), sentence(entry)) for entry in story)),
     ]
     return joined(parts)
 
@@ -161,14 +171,15 @@ def preview_page(action: Action, visitor: Visitor, plan: Forecast) -> Html:
     """What an action will do, and the button that does it."""
     ends = {"move": ("cleared", "clear"), "stop": ("started", "start")}.get(action.name)
     stays = f"This stays until it is {ends[0]}: crm resource {ends[1]} {action.resource}" if ends else ""
+    stays = WITHOUT_FAILOVER.get(action.name, stays).format(resource=action.resource, node=action.node)
     return element(
         "section",
         element("h1", action.label),
-        element("p", "The same as ", command(action.command)),
+        element("p", "Equivalent command: ", command(action.command)),
         element("h2", "What will happen"),
         _forecast_part(plan),
         element("p", state(stays, NOTE)) if stays else None,
-        ways(confirm(action, visitor), element("a", "Leave it", href="/", class_="button quiet")),
+        ways(confirm(action, visitor), element("a", "Cancel", href="/", class_="button quiet")),
     )
 
 
@@ -179,7 +190,7 @@ def done_page(action: Action, said: str, *, is_good: bool) -> Html:
         element("h1", state("Done" if is_good else "That did not work", "good" if is_good else BAD)),
         element("p", command(action.command)),
         element("pre", said) if said else None,
-        element("p", button_link("The cluster", "/"), " ", target),
+        element("p", button_link("Back to the cluster", "/"), " ", target),
     )
 
 
@@ -206,7 +217,7 @@ def log_in_page(note: str = "") -> Html:
 
 
 def refusal_page(refused: Refused) -> Html:
-    return element("section", _reports_part(refused), element("p", button_link("The cluster", "/")))
+    return element("section", _reports_part(refused), element("p", button_link("Back to the cluster", "/")))
 
 
 def _reports_part(refused: Refused) -> Html:
@@ -223,10 +234,10 @@ def form_page(visitor: Visitor, text: str = "", refused: Refused | None = None, 
     examples = [element("li", command(line)) for line in EXAMPLES]
     return element(
         "section",
-        *((element("h2", "Committed last"), element("pre", last.text), _undo_button(visitor, last)) if last is not None else ()),
+        *((element("h2", "Last commit"), element("pre", last.text), _undo_button(visitor, last)) if last is not None else ()),
         element("h1", "Add a resource or constraint"),
         _reports_part(refused) if refused is not None else None,
-        element("p", "As after ", command("crm configure"), ", one on a line. First you see what would happen."),
+        element("p", "Use the syntax of ", command("crm configure"), ", one definition per line. You get a preview first."),
         form(
             visitor,
             "/configure",
@@ -242,7 +253,7 @@ def form_page(visitor: Visitor, text: str = "", refused: Refused | None = None, 
 def typed_preview(visitor: Visitor, text: str, plan: Forecast, said: str) -> Html:
     """What would come of it, and the button that commits it."""
     commit = element("button", "Commit", name="step", value="commit")
-    edit = element("button", "Change it", name="step", value="edit", class_="quiet")
+    edit = element("button", "Edit", name="step", value="edit", class_="quiet")
     return element(
         "section",
         element("h1", "Add this?"),
@@ -265,17 +276,17 @@ def typed_done(visitor: Visitor, committed: Committed, said: str) -> Html:
         element("h1", state("Done", GOOD)),
         element("pre", committed.text),
         element("pre", said) if said else None,
-        ways(button_link("The cluster", "/"), _undo_button(visitor, committed)),
+        ways(button_link("Back to the cluster", "/"), _undo_button(visitor, committed)),
     )
 
 
 def undone(committed: Committed) -> Html:
     return element(
         "section",
-        element("h1", state("Taken back", GOOD)),
+        element("h1", state("Undone", GOOD)),
         element("pre", committed.text),
-        element("p", "The configuration is as it was before; what has started is stopped."),
-        element("p", button_link("The cluster", "/")),
+        element("p", "The configuration is as it was before. Resources that the commit started are being stopped."),
+        element("p", button_link("Back to the cluster", "/")),
     )
 
 

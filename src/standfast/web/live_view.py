@@ -39,6 +39,8 @@ GATHER_S, GATHER_S_MAX = 0.03, 2.0
 """Events come in bursts: so long the first waits for the others."""
 SETTLE_S, LINKS_S, POLL_S = 1.0, 5.0, 2.0
 """The record has its entry a moment after the event: the state is asked for once more."""
+AGE_S = 60.0
+"""Ages and the timeline change without an event: they are drawn again this often."""
 ALIVE_S = 15.0
 """A browser that hears nothing for longer than this says so (page.js)."""
 LISTENERS_MAX = 8
@@ -70,7 +72,7 @@ class UserConnection:
         except TimeoutError:
             what = f"no answer to {verb} within {CALL_S_MAX:g} s"
             why = "the daemon is busy or hung; whether the request took effect is unknown"
-            raise Refused(error("web.timeout", what, why, "look before repeating it"), exit_code=EXIT_TIMEOUT) from None
+            raise Refused(error("web.timeout", what, why, "check before you repeat it"), exit_code=EXIT_TIMEOUT) from None
         finally:
             self._calls.pop(number, None)
 
@@ -152,7 +154,7 @@ class ThreadConnection:
 
 
 def _hung_up() -> Refused:
-    what = "the cluster's manager on this node has ended or was started again"
+    what = "the cluster's manager on this node has stopped or restarted"
     remedy = "log in again: crm web open, on a node where the cluster runs"
     return Refused(error("web.hung-up", what, "", remedy), exit_code=EXIT_DISCONNECTED)
 
@@ -180,8 +182,8 @@ class ClusterReader:
         try:
             view = view_of(Sources(status, cib, engine, entries if self._may_read_record else None), self.clock)
         except Malformed as bad:
-            what = "the manager's answer is not understood"
-            remedy = "is standfast-web of the same release? systemctl restart it"
+            what = "the manager's answer cannot be parsed"
+            remedy = "standfast-web may be of another release: systemctl restart standfast-web"
             raise Refused(error("web.status", what, str(bad), remedy)) from bad
         self.cluster = view.cluster
         return view
@@ -252,7 +254,7 @@ def gather_s(took_s: float) -> float:
 
 class LiveView:
     """The first page as it changes, for the browsers of one user. Nothing is asked while nobody listens, and between events only
-    the links are. A user whom the ACLs restrict gets no events, so his state is polled every POLL_S."""
+    the links are, and the state once a minute. A user whom the ACLs restrict gets no events, and polls every POLL_S."""
 
     def __init__(self, reader: ClusterReader) -> None:
         self._reader = reader
@@ -300,13 +302,14 @@ class LiveView:
                 self._has_events = True
             except Refused:
                 self._has_events = False
-        is_settled = False
+        is_settled, begun_s = False, 0.0
         self._changed.set()
         while self._listeners and not self._reader.manager.ended.is_set():
             pause_s = POLL_S if not self._has_events else LINKS_S if is_settled else SETTLE_S
             has_changed = await self._event_within(pause_s)
             links = links_of(await self._reader.engine_status())
-            if is_settled and self._has_events and not has_changed and links == self._links:
+            is_fresh = time.monotonic() - begun_s < AGE_S
+            if is_settled and is_fresh and self._has_events and not has_changed and links == self._links:
                 continue
             is_settled, self._links = not has_changed, links
             begun_s = time.monotonic()

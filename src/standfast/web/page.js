@@ -20,7 +20,7 @@ addEventListener("click", (event) => {
   if (fold) folds.set(fold.id, !fold.open);
 });
 
-// As service_html.py searches, while somebody types.
+// As cluster_html.py searches, while somebody types.
 function search() {
   const field = document.getElementById("find");
   const list = document.getElementById("services");
@@ -57,7 +57,7 @@ function put(id, html) {
 
 function listen() {
   const since = () => new Date().toLocaleTimeString();
-  const gone = (at) => lost(`No connection to this node since ${at}: what is shown is old. The page of another node may know more.`);
+  const gone = (at) => lost(`No connection to this node since ${at}: this page is stale. Try the page of another node.`);
   const source = new EventSource("/events");
   let timer;
   const heard = () => {
@@ -77,7 +77,7 @@ function listen() {
   source.addEventListener("ended", () => {
     source.close();
     clearTimeout(timer);
-    lost("The cluster's manager on this node has ended or was started again: what is shown is old. Log in again with crm web open.");
+    lost("The cluster's manager on this node has stopped or restarted: this page is stale. Log in again with crm web open.");
   });
   heard();
 }

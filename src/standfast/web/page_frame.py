@@ -66,7 +66,7 @@ def page(title: str, visitor: Visitor, *content: Content, is_live: bool = False)
     name = element("a", visitor.cluster or "Standfast", href="/", class_="name")
     body = element(
         "body",
-        element("a", "To the content", href="#content", class_="skip"),
+        element("a", "Skip to content", href="#content", class_="skip"),
         element("header", name, who),
         element("p", id="connection", class_="connection", role="status", hidden=True),
         element("main", *content, id="content", data_live=is_live),
@@ -184,8 +184,8 @@ def action_of(fields: Mapping[str, str]) -> Action:
     resource, node = (fields.get(field, "") if word in needed else "" for field, word in (("resource", "RSC"), ("node", "NODE")))
     for word, given in (("RSC", resource), ("NODE", node)):
         if word in needed and not _NAME.match(given):
-            what = f"{given!r} is no name of a resource or node"
-            raise Refused(error("web.name", what, "", "go back, and choose one of the page"))
+            what = f"{given!r} is not a valid resource or node name"
+            raise Refused(error("web.name", what, "", "go back and choose one on the page"))
     return Action(name, resource, node)
 
 

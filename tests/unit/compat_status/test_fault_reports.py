@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from standfast.base.report import Severity
 from standfast.compat.fault_reports import fault_reports
 from standfast.engine.votequorum import lack_of_quorum
 
@@ -43,3 +44,12 @@ def test_an_address_stays_where_it_means_a_place(code: str, what: str, remedy: s
 def test_a_node_that_the_cluster_does_not_know_keeps_what_the_engine_calls_it() -> None:
     fault = {"code": "quorum.none", "severity": "warning", "what": "no 172.16.0.20", "why": "", "remedy": "", "lasts_ms": 0}
     assert fault_reports({"peers": PEERS, "faults": [fault]}, {})[0].what == "no 172.16.0.20"
+
+
+def test_a_takeover_that_ignores_quorum_does_not_read_like_a_failure() -> None:
+    lack = lack_of_quorum("1 of 2 votes, 2 needed", ("two",), 1, waits_for_all=False)
+    fault = {"code": lack.code, "severity": "warning", "what": lack.what, "why": lack.why, "remedy": lack.remedy, "lasts_ms": 0}
+    (report,) = fault_reports({"peers": PEERS, "faults": [fault]}, NODES, "ignore")
+    assert report.severity is Severity.INFO
+    assert report.sentence().startswith("services keep running without quorum")
+    assert "corosync-quorumtool" not in report.sentence()

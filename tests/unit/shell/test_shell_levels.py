@@ -249,6 +249,19 @@ def test_no_lifetimes(text: str) -> None:
             move_constraints.end_of_lifetime(text, 1_795_000_000, may_be_date=True)
 
 
+def test_status_begins_with_the_headline_at_a_terminal_only(monkeypatch: pytest.MonkeyPatch) -> None:
+    shell = Shell()
+    shell.file(SESSION, "configure")
+    shell.session.has_ended = False
+    piped = shell.run("status")[1]
+    assert piped.startswith("Status of pacemakerd")
+    monkeypatch.setattr(shell.out, "isatty", lambda: True)
+    assert shell.run("status")[1] == f"All services are running\n\n{piped}"
+    assert shell.run("status", "simple")[1].startswith("CLUSTER OK")
+    shell.run("resource", "stop", "ha-vip")
+    assert shell.run("status")[1].startswith("ha-vip is stopped by an administrator\n")
+
+
 def test_status_words() -> None:
     shell = Shell()
     shell.file(SESSION, "configure")

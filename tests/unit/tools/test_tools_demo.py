@@ -15,8 +15,8 @@ ONE, TWO = "test-node-1", "test-node-2"
 DETAILS = (
     "both online after 0.5 s",
     "served 0.3 s after the command was typed",
-    "the lost host dropped the address after 24 ms",
-    "the other host serves after 1.2 s; both held the address for 0 s",
+    "it dropped the address after 24 ms; the other host waited for heartbeats",
+    "its kernel kept answering for 1.2 s, then dropped the address",
     "test-node-1 has 172.16.0.100; 0 answers in 3 s, the switch has dropped 1497 packets: the address is dead",
 )
 
@@ -45,12 +45,15 @@ def test_the_last_table_fits_the_terminal(kind: type[Demonstration], columns: in
         console.print(fitting_summary(demonstration, console))
     lines = shown.get().splitlines()
     assert len(lines) < rows, "the prompt needs a line, too"
-    assert lines[0].startswith("What the client saw")
+    assert lines[0].split() == ["What", "the", "client", "saw", "longest", "gap", "served", "by"]
+    assert max(map(len, lines)) <= 80
+    if kind is Demonstration:
+        assert all(step.title in shown.get() and step.detail in shown.get() for step in demonstration.steps[:8]), "nothing wraps"
     assert lines[-1].startswith("Did the client ever see two holders? never")
     text = " ".join(shown.get().split())
     assert text.count("464 ms") == len(demonstration.steps)
     assert DETAILS[0] in text or kind is OpenStackDemonstration, "what came of each step is told in 24 rows"
-    assert ("load update" in text) == (rows == 60)
+    assert ("load update" in text) == (rows == 60 or (rows == 30 and kind is Demonstration))
 
 
 def test_why_a_step_failed_is_said_on_the_smallest_screen() -> None:

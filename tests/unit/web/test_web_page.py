@@ -82,7 +82,7 @@ def test_a_change_reaches_a_browser_that_listens(page: PageRig) -> None:
 def test_what_another_node_recorded_during_a_cut_appears_when_it_comes(page: PageRig) -> None:
     page.cluster.on_their_way = ["node-2"]
     stream = events(page)
-    assert "None is recorded" in next(news for news in stream if news)["failovers"]
+    assert "No failover has been recorded" in next(news for news in stream if news)["failovers"]
     time.sleep(2.5 * SETTLE_S)  # nothing else changes any more
     facts: dict[str, Any] = {"resource": "ha-vip", "from": "node-1", "cause": "node-lost", "unserved_ms": 430.0}
     page.cluster.entries.append(entry("taken", int(time.time() * 1e6), **facts))
@@ -104,7 +104,7 @@ def test_an_address_that_is_suspended_is_not_shown_as_served(page: PageRig) -> N
     text = words(page.ask("GET", "/")[2])
     assert "node-1 is cut off, and does not serve ha-vip" in text
     assert "Not served on node-1: suspended" in text
-    assert "look at cable, switch port, VLAN and firewall of node-1" in text
+    assert "check cable, switch port, VLAN and firewall of node-1" in text
 
 
 def test_a_node_that_hears_no_other_says_so(page: PageRig) -> None:
@@ -113,7 +113,7 @@ def test_a_node_that_hears_no_other_says_so(page: PageRig) -> None:
     page.call(page.cluster.lose, "node-2")
     text = words(page.ask("GET", "/")[2])
     assert "node-1 hears no other node (1 of 2 votes: quorate only with node-2)" in text
-    assert "does not know what they do" in text
+    assert "cannot see what they are doing" in text
     page.cluster.silent = set()
     text = words(page.ask("GET", "/")[2])
     assert "node-1 hears node-2 again, and does not know yet what runs there" in text
@@ -269,7 +269,7 @@ def test_the_end_of_the_manager_is_told(page: PageRig) -> None:
     answer = stream.getresponse()
     page.do(page.cluster.stop())
     assert b"event: ended" in answer.read()
-    assert "has ended or was started again" in page.ask("GET", "/")[2]
+    assert "has stopped or restarted" in page.ask("GET", "/")[2]
 
 
 def test_a_manager_that_does_not_tell_is_told(page: PageRig) -> None:
@@ -277,7 +277,7 @@ def test_a_manager_that_does_not_tell_is_told(page: PageRig) -> None:
     next(news for news in stream if news)
     page.cluster.denied = {"status"}
     page.call(page.cluster.tell, "cib")
-    assert "The state is not known: what is shown is old" in next(news["state"] for news in stream if "state" in news)
+    assert "The state is unknown: this page is stale" in next(news["state"] for news in stream if "state" in news)
     page.cluster.denied = set()
     assert "All services are running" in next(news["state"] for news in stream if "state" in news)  # asked again without an event
 
@@ -349,7 +349,7 @@ def test_what_somebody_has_stopped_is_not_missing(page: PageRig) -> None:
     meta = '<meta_attributes id="m"><nvpair id="m1" name="target-role" value="Stopped"/></meta_attributes>'
     page.call(page.cluster.change, "//group", meta)
     text = words(page.ask("GET", "/")[2])
-    assert "shop is stopped on purpose, until somebody starts it: crm resource start shop Start shop …" in text
+    assert "shop is stopped by an administrator. To start it: crm resource start shop Start shop …" in text
     assert "All services are running" not in text
-    assert "db ocf:heartbeat:Dummy ◯ Stopped on purpose" in text
-    assert "shop group ◯ Stopped on purpose Start … ha-vip" not in text
+    assert "db ocf:heartbeat:Dummy ◯ Stopped by an administrator" in text
+    assert "shop group ◯ Stopped by an administrator Start … ha-vip" not in text

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import time
 from typing import TYPE_CHECKING, Any
+from urllib.parse import parse_qsl
 
 import pytest
 
@@ -26,7 +27,7 @@ def stop(page: PageRig, name: str) -> None:
 
 def services(page: PageRig, query: str = "") -> str:
     html = page.ask("GET", f"/{query}")[2]
-    return html[html.index("<h2>Services") : html.index("<h2>Last failovers")]
+    return html[html.index("<h2>Services") : html.index("<h2>Recent failovers")]
 
 
 def add_groups(page: PageRig, count: int) -> None:
@@ -46,17 +47,15 @@ def test_an_address_that_is_stopped_on_purpose_is_the_headline(page: PageRig) ->
     facts: dict[str, Any] = {"user": "alice", "client": "crm", "changes": ["ha-vip: target-role=Stopped"]}
     page.cluster.entries.append(entry("configuration", int(time.time() * 1e6), **facts))
     html = page.ask("GET", "/")[2]
-    assert re.search(r'<h1><span class="state off">.*ha-vip is stopped on purpose</span></h1>', html)
-    assert re.search(
-        r"ha-vip is stopped on purpose \(alice, .*\), until somebody starts it: crm resource start ha-vip", words(html)
-    )
+    assert re.search(r'<h1><span class="state off">.*ha-vip is stopped by an administrator</span></h1>', html)
+    assert re.search(r"ha-vip is stopped by an administrator \(alice, .*\). To start it: crm resource start ha-vip", words(html))
     assert "All services are running" not in html
 
 
 def test_members_after_a_stopped_one_are_no_outage(page: PageRig) -> None:
     stop(page, "db")
     text = words(page.ask("GET", "/")[2])
-    assert "◯ db is stopped on purpose" in text
+    assert "◯ db is stopped by an administrator" in text
     assert "web ocf:heartbeat:Dummy ◯ Stopped with db" in text
     assert "does not run" not in text
     assert "Needs attention" not in text
@@ -74,7 +73,7 @@ def test_a_resource_is_stopped_and_started_where_it_is_shown(page: PageRig, acti
     token = re.search(r'name="token" value="([^"]*)"', html)
     assert token
     assert page.ask("POST", "/do", token=token[1], action=action, resource="ha-vip")[0] == 200
-    assert ("Stopped on purpose" in services(page)) == (action == "stop")
+    assert ("Stopped by an administrator" in services(page)) == (action == "stop")
 
 
 def test_a_move_is_cleared_where_it_is_shown(page: PageRig) -> None:
@@ -87,7 +86,7 @@ def test_a_move_is_cleared_where_it_is_shown(page: PageRig) -> None:
 
 @pytest.mark.parametrize(
     ("role", "headline"),
-    [("Started", "■ pgs has no promoted instance"), ("Unpromoted", "◯ pgs is held back on purpose")],
+    [("Started", "■ pgs has no promoted instance"), ("Unpromoted", "◯ pgs is held back by an administrator")],
 )
 def test_a_database_without_a_promoted_instance_is_no_calm(page: PageRig, role: str, headline: str) -> None:
     """The agent of this cluster without one gives no node a score for promotion."""
@@ -116,7 +115,7 @@ def test_a_long_list_begins_with_what_needs_attention(page: PageRig) -> None:
     html = services(page)
     first, folded = html.split('<details id="calm"')
     assert "mail-5" in first
-    assert "9 run as they should" in words(folded)
+    assert "9 running normally" in words(folded)
     assert folded.startswith(' class="rest"><summary>'), "what is well is folded"
     assert "mail-4" in folded
 
@@ -127,7 +126,7 @@ def test_a_long_list_begins_with_what_needs_attention(page: PageRig) -> None:
         ("MAIL-3", ("post-3", "mail-3"), ("disk-3", "ha-vip")),
         ("172.16", ("ha-vip",), ("post-3",)),
         ("post-3", ("disk-3", "mail-3"), ("post-4",)),
-        ("<b>", ("Nothing has &#x27;&lt;b&gt;&#x27; in its line",), ("post-3", "<b>")),
+        ("<b>", ("No service matches &#x27;&lt;b&gt;&#x27;",), ("post-3", "<b>")),
     ],
 )
 def test_the_search_works_without_a_script(page: PageRig, word: str, found: tuple[str, ...], hidden: tuple[str, ...]) -> None:
@@ -141,7 +140,62 @@ def test_a_cut_in_which_the_old_node_went_on_is_no_outage_of_0_ms(page: PageRig)
     facts: dict[str, Any] = {"resource": "ha-vip", "from": "node-1", "cause": "parted", "unserved_ms": 0.0}
     page.cluster.entries.append(entry("taken", int(time.time() * 1e6), **facts))
     html = page.ask("GET", "/")[2]
-    assert "cut in two served all along" in words(html)
+    assert "cut in two none" in words(html)
     link = re.search(r'href="(/failover/[^"]+)"', html)
     assert link
     assert "ha-vip: served all along" in words(page.ask("GET", link[1])[2])
+
+
+# ---- who holds the address, and since when --------------------------------------------------------------------------------
+
+
+def section_of(html: str, ident: str) -> str:
+    return html[html.index(f'<section id="{ident}"') :].partition("</section>")[0]
+
+
+def test_the_page_begins_with_the_holder_and_draws_the_last_day(page: PageRig) -> None:
+    hour_us = 3_600_000_000
+    now_us = int(time.time()) * 1_000_000
+    moves = [(30, "node-1", "node-2", "moved"), (18, "node-2", "node-1", "moved"), (6, "node-1", "node-2", "node-lost")]
+    for hours, node, source, cause in moves:
+        facts = {"resource": "ha-vip", "address": "172.16.0.100", "from": source, "cause": cause, "unserved_ms": 430.0}
+        page.cluster.entries.append(entry("taken", now_us - hours * hour_us, node, **facts))
+    html = page.ask("GET", "/")[2]
+    assert "172.16.0.100 is on node-1 for 6 h 0 min ● All services are running" in words(section_of(html, "state"))
+    timeline = section_of(html, "timeline")
+    assert "Last 24 hours: 2 failovers" in timeline
+    spans = re.findall(r'<rect class="(\w+)" x="([\d.]+)%" width="([\d.]+)%"', timeline)
+    assert [(colour, round(float(x)), round(float(width))) for colour, x, width in spans] == [
+        ("node0", 0, 25),
+        ("node1", 25, 50),
+        ("node0", 75, 25),
+    ]
+    assert re.findall(r'href="/failover/([\w-]+):', timeline) == ["node-1", "node-2"]
+
+
+def test_without_a_record_the_start_operation_tells_since_when(page: PageRig) -> None:
+    page.cluster.denied.add("history")
+    html = page.ask("GET", "/")[2]
+    assert "172.16.0.100 is on node-1 for less than a minute" in words(html)
+    assert '<section id="timeline" hidden>' in html
+
+
+def test_an_address_that_is_down_says_for_how_long(page: PageRig) -> None:
+    now_us = int(time.time()) * 1_000_000
+    page.cluster.entries.append(entry("taken", now_us - 540_000_000, "node-1", resource="ha-vip", address="172.16.0.100"))
+    page.cluster.entries.append(entry("released", now_us - 300_000_000, "node-1", resource="ha-vip"))
+    stop(page, "ha-vip")
+    html = page.ask("GET", "/")[2]
+    assert "172.16.0.100 has been down for 5 min" in words(html)
+    (width,) = re.findall(r'<rect [^>]*width="([\d.]+)%"', html)
+    assert round(float(width)) == 40, "four of ten minutes"
+
+
+@pytest.mark.parametrize("query", ["action=maintain-all", "action=maintain-node&node=node-1", "action=maintain&resource=ha-vip"])
+def test_the_preview_of_maintenance_says_what_becomes_of_failover_and_is_right(page: PageRig, query: str) -> None:
+    html = page.ask("GET", f"/preview?{query}")[2]
+    is_node = "node=" in query
+    assert ("They can still fail over" if is_node else "There is no failover") in html
+    token = html.partition('name="token" value="')[2].partition('"')[0]
+    assert page.ask("POST", "/do", token=token, **dict(parse_qsl(query)))[0] == 200
+    assert ("ha-vip moves" in page.ask("GET", "/node/node-1?event=down")[2]) is is_node

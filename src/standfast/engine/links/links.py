@@ -438,8 +438,9 @@ class Links:
 
     def _handshake_came(self, now_us: int, p: PeerLinks, head: Head, source: Address, datagram: bytes) -> Inbound:
         key = next((key for key in self._keys if key.fingerprint == head.name), None)
-        if key is None:
-            return self._rejected(now_us, RejectReason.OTHER_KEY, source)
+        if key is None:  # a peer that we hear under our key also asks with its next one, until we have that too (KeyRing)
+            is_heard = p.session is not None and p.known(head.boot) is p.session and not p.is_silent(now_us)
+            return self._rejected(now_us, RejectReason.STALE if is_heard else RejectReason.OTHER_KEY, source)
         if not p.handshake_rate.takes(now_us):  # before the key is derived, which costs more than all else
             return self._rejected(now_us, RejectReason.FLOOD, source, f"{HANDSHAKES_PER_S} a second")
 

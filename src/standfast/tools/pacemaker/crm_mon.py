@@ -289,9 +289,9 @@ def _network_faults(status: Mapping[str, Any]) -> tuple[Report, ...]:
     if chosen_file() or (status["quorate"] and all(node["online"] for node in status["situation"]["nodes"])):
         return ()
     from standfast.client.daemon_connection import engine_status
-    from standfast.compat.fault_reports import fault_reports, node_names
+    from standfast.compat.fault_reports import fault_reports, node_names, quorum_policy
 
-    return fault_reports(engine_status(), node_names(status))
+    return fault_reports(engine_status(), node_names(status), quorum_policy(status))
 
 
 def put(text: str, path: str, *, clear: bool = False) -> None:
