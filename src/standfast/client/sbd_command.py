@@ -27,6 +27,7 @@ PLACES = "/usr/sbin:/usr/bin:/sbin:/bin"
 """Beside PATH, which of ordinary users has no sbin."""
 TIME_OPTIONS: Mapping[str, str] = {"watchdog": "-1", "allocate": "-2", "loop": "-3", "msgwait": "-4"}
 _TIME = re.compile(r"^Timeout \((\w+)\)\s*: (\d+)", re.MULTILINE)
+_SLOT = re.compile(r"^\d+\t(\S+)", re.MULTILINE)
 _UUID = re.compile(r"^UUID\s*: (\S+)", re.MULTILINE)
 
 
@@ -40,6 +41,11 @@ def read_header(path: str) -> tuple[dict[str, int], str]:
     """The times by name (watchdog, allocate, loop, msgwait), and the UUID. Raises Refused where the disk has none."""
     out = _run(("-d", path, "dump"), READ_S)
     return {name: int(seconds) for name, seconds in _TIME.findall(out)}, next(iter(_UUID.findall(out)), "")
+
+
+def mailbox_owners(path: str) -> set[str]:
+    """The nodes that have a mailbox on the disk, in lower case: a watcher takes one when it first starts. Raises Refused."""
+    return {name.lower() for name in _SLOT.findall(_run(("-d", path, "list"), READ_S))}
 
 
 def create_disk(path: str, times: Mapping[str, int]) -> None:
@@ -61,7 +67,7 @@ def _read(path: str) -> Disk:
 def _reason(err: str) -> str:
     """In its own words, where it has any but that it failed."""
     said = [text for text in err.splitlines() if text and not text.startswith(("sbd failed", "=="))]
-    return said[-1] if said else "it cannot be read" if "unreadable" in err else "there is no header of SBD on it"
+    return said[-1] if said else "it cannot be read" if "unreadable" in err else "it has no SBD header"
 
 
 def _run(words: Sequence[str], patience_s: float) -> str:
@@ -69,7 +75,7 @@ def _run(words: Sequence[str], patience_s: float) -> str:
     program = shutil.which("sbd") or shutil.which("sbd", path=PLACES)
     if program is None:
         remedy = "apt-get install sbd, on every node"
-        raise Refused(error("sbd.not-installed", "the command sbd is not here", "", remedy), exit_code=EXIT_NOT_INSTALLED)
+        raise Refused(error("sbd.not-installed", "the command sbd is not installed", "", remedy), exit_code=EXIT_NOT_INSTALLED)
     streams = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
     process = subprocess.Popen([program, *words], text=True, errors="replace", **streams)  # type: ignore[call-overload]
     line = f"sbd {' '.join(words)}"

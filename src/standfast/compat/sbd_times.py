@@ -115,14 +115,19 @@ def check_times(
     )
 
 
+def self_resetting(root: Element) -> set[str]:
+    """The nodes that have reported that their watchdog resets them when they are lost."""
+    nodes = root.iterfind(".//nodes/node")
+    return {node.get("uname") or "" for node in nodes if any(pair.get("name") == ATTRIBUTE for pair in node.iter("nvpair"))}
+
+
 def unguarded(root: Element, *, has_third_vote: bool) -> Iterator[Report]:
     """Why stonith-watchdog-timeout cannot fence: nodes that no watchdog resets, or two that have only each other. Pacemaker does
     not start on such nodes."""
     nodes = [node for node in root.iterfind(".//nodes/node") if node.get("type", "member") in ("member", "normal")]
     if not watchdog_timeout_s(root, SbdSettings()) or option_value(root, "fencing-enabled") == "false":
         return
-    bare = [node.get("uname") or "" for node in nodes if not any(pair.get("name") == ATTRIBUTE for pair in node.iter("nvpair"))]
-    if bare:
+    if bare := [name for node in nodes if (name := node.get("uname") or "") not in self_resetting(root)]:
         what = f"stonith-watchdog-timeout does not fence {', '.join(bare)}: no watchdog resets a host there that is lost"
         why = "that takes Standfast's own sbd, without a disk; ClusterLabs' sbd hears nothing from this cluster"
         yield error("sbd.unguarded", what, why, "crm cluster init sbd -S; where the package sbd is installed, remove it first")

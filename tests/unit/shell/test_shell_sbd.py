@@ -50,6 +50,8 @@ class World:
         monkeypatch.setattr("standfast.client.sbd_host.FILES", (str(self.file),))
         monkeypatch.setattr(sbd_command, "read_header", self.read_header)
         monkeypatch.setattr(sbd_command, "create_disk", self.create)
+        self.mailboxes: set[str] = set()
+        monkeypatch.setattr(sbd_command, "mailbox_owners", lambda _path: self.mailboxes)
         monkeypatch.setattr(sbd_setup, "STATE_DIR", str(folder))
         monkeypatch.setattr(sbd_setup, "check_disks", lambda _disks: None)
         monkeypatch.setattr(sbd_setup, "run_everywhere", self.run)
@@ -128,6 +130,27 @@ def test_a_disk_that_others_use_stays_as_it_is_and_the_device_too(guarded: World
     assert not [line for line in guarded.done if line.startswith("create")]
     assert len(list(guarded.root.iterfind(".//primitive"))) == 1
     assert guarded.option("stonith-timeout") == "144"
+
+
+@pytest.mark.parametrize("is_set_up", [False, True])
+def test_without_ssh_only_a_host_that_lacks_sbd_is_warned_of(world: World, *, is_set_up: bool) -> None:
+    world.unreachable, world.mailboxes = "test-node-2", {"test-node-2"} if is_set_up else set()
+    good, _, err = world.shell.run("cluster", "init", "sbd", "-s", A, "-y")
+    assert good, err
+    assert ("WARNING: test-node-2 cannot be reached by ssh, so sbd is not set up" in err) is not is_set_up
+    assert ("sbd has been set up there already" in err) is is_set_up
+
+
+def test_a_host_that_joins_is_told_how_to_get_sbd(world: World) -> None:
+    assert sbd_setup.missing_on_new_host(world.root, "three") is None
+    assert world.shell.run("cluster", "init", "sbd", "-s", A, "-y")[0]
+    told = sbd_setup.missing_on_new_host(world.root, "three")
+    assert told is not None
+    assert told.remedy == f"type on three: crm cluster init sbd -s {A}"
+    world.file.write_text("")  # as on the new host itself
+    told = sbd_setup.missing_on_new_host(world.root, "three")
+    assert told is not None
+    assert "init sbd -s DISK (SBD_DEVICE in /etc/default/sbd of another node" in told.remedy
 
 
 def test_nothing_is_wiped_without_a_yes(world: World) -> None:

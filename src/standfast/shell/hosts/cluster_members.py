@@ -22,6 +22,7 @@ from pathlib import Path
 from standfast.base.report import Refused, error
 from standfast.client.daemon_connection import Connection
 from standfast.client.local_files import CONFIG_FILE, STATE_DIR
+from standfast.client.sbd_host import is_watched
 from standfast.compat.crm.configuration_check import split_brain
 from standfast.config.cluster_config import KEYFILE, PORT_FIRST, NodeConfig
 from standfast.config.corosync_conf_edit import REMOVED, find_node, without_node
@@ -223,7 +224,16 @@ def _takes_part(session: CommandContext) -> bool:
     nodes = [str(node["name"]) for node in session.cluster.status()["situation"]["nodes"] if node["online"]]
     session.output.write(f"{host_name()} takes part. Online: {', '.join(sorted(nodes))}.")
     _warn_of_split_brain(session)
+    if not is_watched():
+        _warn_of_missing_sbd(session, host_name())
     return True
+
+
+def _warn_of_missing_sbd(session: CommandContext, name: str) -> None:
+    from standfast.shell.hosts.sbd_setup import missing_on_new_host
+
+    if missing := missing_on_new_host(session.cluster.configuration().root, name):
+        session.output.say(missing)
 
 
 def _warn_of_split_brain(session: CommandContext) -> None:
@@ -331,6 +341,8 @@ def add_hosts(session: CommandContext, hosts: Sequence[str]) -> bool:
         else:
             session.output.write(f"{host} has joined.")
             _warn_of_split_brain(session)  # what was said there is not shown here
+            if "crm cluster init sbd" in done.err:
+                _warn_of_missing_sbd(session, host)
     return are_in
 
 

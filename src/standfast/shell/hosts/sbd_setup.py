@@ -33,7 +33,16 @@ from standfast.client.sbd_host import OURS, THEIRS, is_watched, read_settings
 from standfast.compat.corosync_text import casts_vote
 from standfast.compat.crm import configuration_edit
 from standfast.compat.crm.configuration import Configuration
-from standfast.compat.sbd_times import AUTOMATIC, DEFAULT_TIMEOUT_S, devices_of, fencing_s, options_of, unguarded
+from standfast.compat.sbd_times import (
+    AUTOMATIC,
+    DEFAULT_TIMEOUT_S,
+    devices_of,
+    fencing_s,
+    options_of,
+    self_resetting,
+    unguarded,
+    watchdog_timeout_s,
+)
 from standfast.config.service_defaults import DEVICES_MAX, read_environment, set_variable
 from standfast.shell.command_context import CommandContext
 from standfast.shell.editing.configuration_attributes import PARAM, get, put, put_property, remove, resource
@@ -155,7 +164,7 @@ def _guard(session: CommandContext, disks: Sequence[str], watchdog: str) -> None
     lost = [done.node for done in everywhere(hosts, "true") if done.code]
     hosts = Hosts(tuple(name for name in hosts.names if name not in lost), hosts.local)
     if lost:
-        session.output.warn(f"{', '.join(lost)} cannot be reached by ssh, and is not guarded", "type the same command there")
+        _report_unreachable(session, lost, disks)
     values = {"SBD_DEVICE": ";".join(disks), **({"SBD_WATCHDOG_DEV": watchdog} if watchdog.startswith("/") else {})}
     driver = watchdog if watchdog and not watchdog.startswith("/") else SOFTWARE_WATCHDOG
     check_watchdog(hosts, watchdog)
@@ -167,6 +176,33 @@ def _guard(session: CommandContext, disks: Sequence[str], watchdog: str) -> None
     change_disks(session, hosts, values, ExitStack())  # no watcher went by anything else: there is nothing to go back to
     refuse_failed(everywhere(hosts, start_script(driver)), "sbd was not started everywhere")
     session.output.write(f"sbd runs with the cluster on {', '.join(hosts.names)}.")
+
+
+def _report_unreachable(session: CommandContext, names: Sequence[str], disks: Sequence[str]) -> None:
+    """Without ssh the command is typed on each host in turn. The disks, or the CIB, tell where that has been done."""
+    if disks:
+        done = set.intersection(*map(sbd_command.mailbox_owners, disks))
+    else:
+        done = {name.lower() for name in self_resetting(session.cluster.configuration().root)}
+    for name in names:
+        if name.lower() in done:
+            session.output.info(f"{name} cannot be reached by ssh, but sbd has been set up there already")
+        else:
+            session.output.warn(f"{name} cannot be reached by ssh, so sbd is not set up there yet", "type the same command there")
+
+
+def missing_on_new_host(root: etree._Element, name: str) -> Report | None:
+    """The warning for a host that has joined without a watcher; None if the cluster does not fence by SBD."""
+    if devices := devices_of(root):
+        disks = devices[0].disks or read_settings().devices or ("DISK",)
+        options = " ".join(f"-s {path}" for path in disks)
+        options += " (SBD_DEVICE in /etc/default/sbd of another node names the disk)" if disks == ("DISK",) else ""
+    elif watchdog_timeout_s(root, read_settings()):
+        options = "-S"
+    else:
+        return None
+    what = f"{name} cannot be fenced yet: the cluster uses SBD, and sbd does not run there"
+    return warning("sbd.unguarded", what, "", f"type on {name}: crm cluster init sbd {options}")
 
 
 def delete_devices(session: CommandContext, edit: EditState) -> None:
