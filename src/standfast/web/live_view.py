@@ -83,7 +83,7 @@ class UserConnection:
         try:
             await answered
         except Refused:
-            del self._followers[number]
+            self._followers.pop(number, None)  # gone already if the daemon has hung up
             raise
 
     def close(self) -> None:

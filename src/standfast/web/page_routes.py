@@ -78,7 +78,7 @@ class PageRoutes:
         if session is None or session.access.has_ended:
             if request.path == "/events":
                 return Response(403, "Log in first\n", PLAIN)
-            note = "" if session is None else "The cluster's manager on this node has ended or was started again."
+            note = "" if session is None else "The cluster's manager on this node has stopped or restarted."
             return Response(200 if request.path == "/" else 403, page("Log in", Visitor(), detail_html.log_in_page(note)))
 
         visitor = Visitor(session.access.user, session.token, session.access.reader.cluster)
