@@ -326,7 +326,8 @@ class _Rehearsal:
                 whys.setdefault(LOSES_DATA, f"its replica on {stale[0]} is behind")
         effect, names = next(((effect, names) for effect, names in found.items() if names), ("", []))
         if effect == DOWN:
-            whys[DOWN] = endings[0].obstacle or in_short(endings[0].question, names[:1])[names[0]][0]
+            why = endings[0].obstacle or in_short(endings[0].question, names[:1])[names[0]][0]
+            whys[DOWN] = "; ".join(clause for clause in why.split("; ") if clause != f"{fault.subject} is offline")
         return replace(fault, effect=effect, resources=tuple(names), why=whys.get(effect, ""))
 
     def _is_doubled(self, name: str, sides: int, promoted: int) -> bool:

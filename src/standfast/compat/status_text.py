@@ -71,6 +71,15 @@ def render(status: Mapping[str, Any], view: View = FULL, date: Date = ctime_text
     return lines + "\n" if lines else ""
 
 
+def proof_line(status: Mapping[str, Any]) -> str:
+    """What the next failure would do, by this node's last proof (compat/failure_proof.py); "" without one. Not for `crm_mon`."""
+    proof = status.get("proof") or {}
+    text = str(proof.get("text", ""))
+    if not text or proof["is_current"]:
+        return text
+    return f"{text} [outdated: the cluster has changed since {ctime_text(proof['at_s']).split()[3]}]"
+
+
 def render_simple(status: Mapping[str, Any]) -> tuple[str, bool]:
     """`crm_mon -s`: one line, and whether all is well."""
     situation = situation_from_json(status["situation"])

@@ -86,6 +86,13 @@ class WatcherSeen(Struct, frozen=True):
     resets_in_s: int = 0
 
 
+class Proved(Struct, frozen=True):
+    """What the next failure would do, as `status` tells it (api/api_protocol.py). `is_news`: other faults do harm than before."""
+
+    proof: Json
+    is_news: bool = False
+
+
 class PlanMade(Struct, frozen=True):
     """The scheduler's answer to AskPlan `number`; `fault` when there is none, and `lost` when it has no document. With
     `only_situation`, as in the question, there is no plan, but the `situation` in JSON, which the manager passes on as it is."""
@@ -118,7 +125,8 @@ FromHelper = AgentExited | KeeperAnswer | KeeperConnected | Answered | Replied |
 """Answers of agents, the address keeper, checked services, the cloud and remote hosts."""
 Disk = DiskFailed | DiskWorks | SetAttribute
 """SetAttribute: it is full, or no longer (node_attributes.DISK_FULL)."""
-NodeInput = EngineSaid | EngineLost | Asked | HungUp | FromHelper | WatcherSeen | PlanMade | Disk | TimerFired | Terminate
+FromHost = WatcherSeen | Proved | Disk | Terminate
+NodeInput = EngineSaid | EngineLost | Asked | HungUp | FromHelper | FromHost | PlanMade | TimerFired
 
 # ---- effects --------------------------------------------------------------------------------------------------------
 

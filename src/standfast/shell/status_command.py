@@ -148,7 +148,7 @@ def _with_engine(session: CommandContext, render: Render, *, has_headline: bool)
         device = engine.get("device")
         said = [f"{each.what} ({each.remedy})" for each in lacking(reply, situation, session.cluster.cib)]
         said += [f"{each} ({SET_THEM})" for each in clocks_apart(reply)]
-        said += [*remarks(situation, engine), *taking_long(reply, situation)]
+        said += [*remarks(situation, engine), *taking_long(reply, situation), *filter(None, [status_text.proof_line(reply)])]
         text, is_good = render({**reply, "remarks": said, **({"device": device_sentence(device)} if device else {})})
         if has_headline:
             text = f"{headline(reply, situation, len([*findings(reply, situation, engine)]))}\n\n{text}"

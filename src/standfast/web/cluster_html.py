@@ -100,7 +100,8 @@ def _state(view: ClusterView) -> Html:
     more = len(view.addresses) - ADDRESSES_MAX
     holders = [_holder(each, view.now_us) for each in view.addresses[:ADDRESSES_MAX]]
     others = aside(f"{more} more {'address is' if more == 1 else 'addresses are'} listed under Services.") if more > 0 else None
-    return element("section", *holders, others, head, apart, purpose, told, id="state", data_title=title(view))
+    proof = element("p", view.proof, class_="notice" if view.is_at_risk else None) if view.proof else None
+    return element("section", *holders, others, head, apart, proof, purpose, told, id="state", data_title=title(view))
 
 
 def _holder(ip: AddressView, now_us: int) -> Html:

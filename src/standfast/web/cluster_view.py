@@ -16,6 +16,7 @@ from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.compat.cluster_findings import NOWHERE, Finding, findings, headline, is_alone, lacks, returning
 from standfast.compat.move_constraints import placed
+from standfast.compat.status_text import proof_line
 from standfast.compat.status_text_parts import cluster_option, sorted_nodes
 from standfast.compat.status_text_resources import flags, is_disabled, is_fully_active, is_partly_active, leaves, suspended_on
 from standfast.history.failover_list import Failover, Served, ServedWhere, failovers
@@ -115,6 +116,9 @@ class ClusterView:
     """(when, sentence), the newest first."""
     in_maintenance: bool
     has_record: bool
+    proof: str = ""
+    is_at_risk: bool = False
+    """What the next failure would do, and whether the loss of a host would do harm."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -157,6 +161,8 @@ def view_of(sources: Sources, clock: Clock) -> ClusterView:
         events=tuple((clock(entry.at_us), sentence(entry)) for entry in told_once(entries)[: -EVENTS_MAX - 1 : -1]),
         in_maintenance=cluster_option(situation, "maintenance-mode") == "true",
         has_record=sources.entries is not None,
+        proof=proof_line(status),
+        is_at_risk=any(kind == "host" for kind, *_ in (status.get("proof") or {}).get("harms", ())),
     )
 
 
