@@ -83,7 +83,7 @@ static int keep_pipe(void) { /* a pipe that CIB_file names becomes a file: the t
   if (!path || sscanf(path, "/dev/fd/%d", &pipe_end) != 1 || pipe_end <= STDERR_FILENO) return -1;
   if (fstat(pipe_end, &kind) || !S_ISFIFO(kind.st_mode) || (kept = memfd_create("cib", MFD_CLOEXEC)) < 0) return -1;
   while ((got = read(pipe_end, part, sizeof part)) > 0)
-    if (write(kept, part, (size_t)got) != got) break; /* no memory: what is cut off is no XML, and the tool says so */
+    if (write(kept, part, (size_t)got) != got) break; /* no memory: what is cut off is not XML, and the tool says so */
   return dup2(kept, pipe_end);
 }
 

@@ -112,7 +112,7 @@ class AddressKeeper:
             reason = "this node's manager does not answer, and the other nodes take over what it ran"
             self._pass_on(now_us, ip.Revoked(reason), out)
         if membership.is_left_behind and not before.is_left_behind:
-            self._pass_on(now_us, ip.Revoked("this node stood still, and the other nodes went on without it"), out)
+            self._pass_on(now_us, ip.Revoked("this node stalled, and the other nodes continued without it"), out)
         if membership.is_withdrawn and not before.is_withdrawn and not self._is_allowed_without_quorum:
             self._pass_on(now_us, ip.Revoked("this node's partition has lost quorum"), out)
         if membership.peers is not None and membership.peers != before.peers:

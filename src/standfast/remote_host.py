@@ -32,7 +32,7 @@ from standfast.runtime.logs import Log
 from standfast.runtime.remote_daemon_process import listen
 
 _HELP = """\
-Run services on this host for a cluster that it is no member of: its members connect to port 3121 and start, watch and stop them.
+Run services on this host for a cluster without being a member: its members connect to port 3121 and start, watch and stop them.
 The cluster may be Standfast's or Pacemaker's. Both need the same key in /etc/pacemaker/authkey.
 """
 _VARIABLES = """\
@@ -124,7 +124,7 @@ def _port(text: str) -> int:
     if text.isascii() and text.isdecimal() and 0 < int(text) < 1 << 16:
         return int(text)
     remedy = "give a number from 1 to 65535, or none for the usual one"
-    raise Refused(error("remote.port", f"{text!r} is no port", "", remedy), exit_code=EXIT_CONFIG)
+    raise Refused(error("remote.port", f"{text!r} is not a port", "", remedy), exit_code=EXIT_CONFIG)
 
 
 def _logging() -> LoggingConfig:

@@ -104,7 +104,7 @@ def test_two_bare_hosts_serve_an_address_after_two_commands_and_go_on_to_five_an
     lab.cut(one.name)
     assert probe.wait_steady(BACK_S, not_from=one.name) == two.name, "either of two may go on alone"
     again = write_token(others[0], two)
-    assert "node-1 might go on with the old list: start it, or remove it" in others[0].type(
+    assert "node-1 might keep using the old list: start it, or remove it" in others[0].type(
         f"crm cluster join {again}", check=False
     )
     lab.heal(one.name)

@@ -232,7 +232,7 @@ def test_one_of_two_could_go_on_without_the_change() -> None:
     world = Listing(4, 1, 2)
     world.kill(NodeId(2))
     world.run(US_PER_S)
-    with pytest.raises(Refused, match="node2 might go on with the old list: start it, or remove it"):
+    with pytest.raises(Refused, match="node2 might keep using the old list: start it, or remove it"):
         world.change(1, 1, 2, 3)
     world.change(1, 1)
     world.run(US_PER_S)

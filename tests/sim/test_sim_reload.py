@@ -85,7 +85,7 @@ def test_one_that_refuses_keeps_all_from_it_and_is_named(asker: NodeId) -> None:
     world.run(US_PER_S)
     assert world.answer(asker) == (
         "not reloaded: node3 refuses: corosync.conf:7:5: totem.token: 5 is not 30 .. 3600000 "
-        "(nobody has applied anything; mend it, then try again)"
+        "(no node has applied anything; fix it, then try again)"
     )
     assert world.tokens() == {"1000"}
     world.files[NodeId(3)] = NEW

@@ -121,7 +121,7 @@ def operation_of(given: Any, *, force: bool = False) -> Operation:
         raise refused("bad-request", Exit.USAGE, "an operation is an object")
     kind = given.get("kind")
     if kind not in [k.value for k in OpKind if k is not OpKind.QUERY]:
-        raise refused("bad-request", Exit.USAGE, f"{kind!r} is no operation")
+        raise refused("bad-request", Exit.USAGE, f"{kind!r} is not an operation")
     texts = {name: given.get(name, "") for name in ("scope", "xpath", "xml")}
     wrong = [name for name, value in texts.items() if not isinstance(value, str)]
     if wrong:

@@ -458,7 +458,7 @@ class ReplicatedCib:
             return ()
         # One from the disk with a lower number is most likely just old; if it was written to alone, nobody can tell.
         is_old = not self._is_live and self.cib.version < combined.cib.version
-        reason = f"node {owner} had version {combined.cib.version}, which goes on"
+        reason = f"node {owner} had version {combined.cib.version}, which wins"
         report = Report(
             "cib.dropped", Severity.NOTICE if is_old else Severity.WARNING,
             f"this node's configuration {self.cib.version} was replaced", reason,

@@ -126,9 +126,9 @@ class CibFile:
         try:
             root = etree.fromstring(self._bytes(), etree.XMLParser(resolve_entities=False, no_network=True, huge_tree=True))
         except etree.XMLSyntaxError as bad:
-            raise Refused(error("cib.file", f"the CIB {self.path} is no XML", str(bad)), exit_code=EXIT_CONFIG) from None
+            raise Refused(error("cib.file", f"the CIB {self.path} is not XML", str(bad)), exit_code=EXIT_CONFIG) from None
         if root.tag != "cib":
-            raise Refused(error("cib.file", f"{self.path} is no CIB", f"it begins with <{root.tag!s}>"), exit_code=EXIT_CONFIG)
+            raise Refused(error("cib.file", f"{self.path} is not a CIB", f"it begins with <{root.tag!s}>"), exit_code=EXIT_CONFIG)
         return root
 
     def _bytes(self) -> bytes:

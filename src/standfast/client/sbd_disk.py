@@ -151,7 +151,7 @@ def _open(path: str) -> int:
     if stat.S_ISREG(os.fstat(handle).st_mode):
         return handle
     os.close(handle)
-    raise OSError(errno.ENOTBLK, "this is no disk")
+    raise OSError(errno.ENOTBLK, "this is not a disk")
 
 
 def _sector_bytes(handle: int) -> int:
@@ -162,5 +162,5 @@ def _sector_bytes(handle: int) -> int:
         fcntl.ioctl(handle, _BLKSSZGET, found)
     size: int = struct.unpack("i", found)[0]
     if not size:
-        raise OSError(errno.ENOTBLK, "this is no disk")
+        raise OSError(errno.ENOTBLK, "this is not a disk")
     return size

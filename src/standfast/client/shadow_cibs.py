@@ -166,7 +166,7 @@ def _merge(name: str, before: Configuration, mine: Configuration, cluster: Clust
     except Refused as refused:
         if refused.reports[0].code != "crm.conflict":
             raise
-        remedy = f"crm_shadow --diff shows what differs; crm_shadow --reset {name} --force begins anew"
+        remedy = f"crm_shadow --diff shows what differs; crm_shadow --reset {name} --force starts over"
         raise Refused(refused.reports[0]._replace(remedy=remedy), exit_code=EXIT_OLD) from None
 
 
@@ -201,7 +201,7 @@ def missing(name: str) -> Refused:
 
 def _path(name: str) -> str:
     if not name or "/" in name or "\0" in name or len(name) > NAME_CHARS_MAX:
-        report = error("shadow.name", f"{name[:40]!r} is no name for a shadow CIB", "", "letters, digits, - and _")
+        report = error("shadow.name", f"{name[:40]!r} is not a name for a shadow CIB", "", "letters, digits, - and _")
         raise Refused(report, exit_code=EXIT_USAGE)
     return shadow_path(name)
 

@@ -148,7 +148,7 @@ def end_of_lifetime(text: str, now_s: int, *, may_be_date: bool = False) -> str:
     end_s = length.after(now_s) if length is not None else parse_date(text) if may_be_date and _DATE.match(text) else None
     if end_s is None or (length is not None and end_s <= now_s):
         remedy = "for example PT30M, PT12H or P7D" + (", or 2030-01-01" if may_be_date else "")
-        raise Refused(error("move.lifetime", f"{text!r} is no lifetime", "", remedy), exit_code=EXIT_USAGE)
+        raise Refused(error("move.lifetime", f"{text!r} is not a lifetime", "", remedy), exit_code=EXIT_USAGE)
     return moment_text(end_s)
 
 

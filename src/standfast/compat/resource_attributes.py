@@ -153,5 +153,5 @@ def _refuse_meta(top: Element, name: str) -> None:
     found = matches(top, Attribute("meta_attributes", name))
     if found:
         what = f"There is already a meta attribute for '{top.get('id')}' called '{name}' (id={found[0].get('id')})"
-        remedy = "-m changes that one; --force sets a parameter all the same"
+        remedy = "-m changes that one; --force sets a parameter anyway"
         raise Refused(error("resource.is-meta", what, "", remedy), exit_code=EXIT_MULTIPLE)

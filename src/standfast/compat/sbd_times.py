@@ -161,7 +161,7 @@ def _of_disks(devices: Sequence[Device], root: Element, disks: Sequence[Disk]) -
         if disk.fault:
             lost = "crm cluster init sbd -s ANOTHER" if len(disks) == 1 else f"crm sbd device remove {disk.path}"
             remedy = f"is it there? Then: crm sbd device add {disk.path}; is it lost for good: {lost}"
-            yield error("sbd.disk", f"{disk.path} is no SBD disk here", disk.fault, remedy)
+            yield error("sbd.disk", f"{disk.path} is not an SBD disk here", disk.fault, remedy)
         elif disk.msgwait_s < 2 * disk.watchdog_s:
             what = f"msgwait of {disk.path} is too short: {disk.msgwait_s} s, with {disk.watchdog_s} s for the watchdog"
             why = "a host may run on while its services start elsewhere"

@@ -193,7 +193,7 @@ def run(cib: etree._Element, asked: Asked, now_s: int, utc_offset_s: int = 0) ->
     """
     date_s = parse_date(asked.date, utc_offset_s) if asked.date else None
     if asked.date and date_s is None:
-        what = f"{asked.date!r} is no date"
+        what = f"{asked.date!r} is not a date"
         raise Refused(error("simulate.date", what, "ISO 8601 is understood", "2026-11-22 17:30:00"), exit_code=EXIT_USAGE)
 
     request = Request(

@@ -45,7 +45,7 @@ def set_value(text: str, path: str, value: str | None) -> str:
 
     *steps, key = path.split(".")
     if not _STEP.fullmatch(key):
-        raise Refused(error("config.path", f"{path} is no path to a key", "", "write for example totem.token"))
+        raise Refused(error("config.path", f"{path} is not a path to a key", "", "write for example totem.token"))
     if value is not None and (
         any(char < " " or char in "{\x7f" for char in value) or len(f"{key}: {value}".encode()) > LINE_BYTES_MAX - 16
     ):
@@ -69,7 +69,7 @@ def _find(tree: Section, steps: list[str], path: str) -> tuple[Section, str | No
         match = _STEP.fullmatch(step)
         if match is None:
             remedy = "write for example nodelist.node[0].name"
-            raise Refused(error("config.path", f"{path} is no path to a key", repr(step), remedy))
+            raise Refused(error("config.path", f"{path} is not a path to a key", repr(step), remedy))
         name, number = match["name"], match["number"]
         found = section.sections(name)
         if number is None and len(found) > 1:

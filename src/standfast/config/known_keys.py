@@ -194,10 +194,10 @@ QUORUM: Mapping[str, Key] = {
     "provider": _choice("corosync_votequorum", note="without it every partition may act"),
     "expected_votes": _number("u32", "the votes of the nodelist", 1, U8, "more than half of these are a quorum"),
     "votes": _idle(_number("u32", 1, 0, U8), "has no effect: give quorum_votes in the nodelist"),
-    "two_node": _flag(note="each of two nodes may go on alone"),
+    "two_node": _flag(note="each of two nodes may run alone"),
     "wait_for_all": _flag("two_node", "no quorum before all nodes were there once"),
     "auto_tie_breaker": _flag(note="exactly half of the votes may be a quorum"),
-    "auto_tie_breaker_node": _text("lowest", "the half with this node goes on: lowest, highest, or ids"),
+    "auto_tie_breaker_node": _text("lowest", "the half with this node keeps quorum: lowest, highest, or ids"),
     "last_man_standing": _flag(note="lost nodes are no longer counted after the window"),
     "last_man_standing_window": _number("u32", 10_000, 1, 3_600_000, "ms without a change"),
     "allow_downscale": _flag(note="a node that leaves in order is no longer counted"),
@@ -206,7 +206,7 @@ QUORUM: Mapping[str, Key] = {
 }
 
 DEVICE: Mapping[str, Key] = {
-    "model": _choice("net", "openstack", note="who has the third vote of two nodes: corosync-qnetd, or a lock in Neutron"),
+    "model": _choice("net", "openstack", note="the source of the third vote: corosync-qnetd, or a lock in Neutron"),
     "votes": _number("u32", 1, 0, U8, "counts as 1"),
     "timeout": _number("u32", 10_000, 1, note="ms for which the last vote holds without the server"),
     "sync_timeout": _idle(_number("u32", 30_000, 1), _UNUSED),
@@ -218,10 +218,10 @@ DEVICE_NET: Mapping[str, Key] = {
     "host": _text("", "where corosync-qnetd runs; must be given"),
     "port": _number("u16", 5403, 1, note="its TCP port"),
     "algorithm": _choice("ffsplit", "lms", "test", "2nodelms", default="ffsplit", note="all mean ffsplit"),
-    "tie_breaker": _text("lowest", "who goes on when both may: lowest, highest, or a node id"),
+    "tie_breaker": _text("lowest", "the node that wins a tie: lowest, highest, or a node id"),
     "connect_timeout": _number("u32", 3_000, 1, note="ms for a connection to the server"),
     "force_ip_version": _choice("0", "4", "6", default="0", note="0: either"),
-    "keep_active_partition_tie_breaker": _switch("on", "who had the vote keeps it"),
+    "keep_active_partition_tie_breaker": _switch("on", "the side that had the vote keeps it"),
 }
 
 DEVICE_OPENSTACK: Mapping[str, Key] = {
@@ -232,7 +232,7 @@ DEVICE_OPENSTACK: Mapping[str, Key] = {
 }
 
 HEURISTICS: Mapping[str, Key] = {
-    "mode": _choice("off", "sync", "on", default="off", note="counts as off: the node that holds a failover IP goes on"),
+    "mode": _choice("off", "sync", "on", default="off", note="counts as off: the node that holds a failover IP wins"),
     "timeout": _number("u32", "timeout / 2", 1, note="counts for nothing"),
     "sync_timeout": _number("u32", "sync_timeout / 2", 1, note="counts for nothing"),
     "interval": _number("u32", "timeout x 3", 1, note="counts for nothing"),
@@ -265,7 +265,7 @@ SYSTEM: Mapping[str, Key] = {
     "state_dir": _idle(_text("/var/lib/standfast"), "has no effect: STANDFAST_STATE_DIR names the folder"),
     "qb_ipc_type": _idle(_choice("native", "shm", "socket"), "has no effect: local tools use a Unix socket"),
     "move_to_root_cgroup": _choice(
-        "yes", "no", "auto", default="auto", note="no: stay in a cpu cgroup that forbids real-time priority; else leave it"
+        "yes", "no", "auto", default="auto", note="no: stay in a cpu cgroup that forbids real-time priority; otherwise leave it"
     ),
     "allow_knet_handle_fallback": _idle(_choice("yes", "no"), _NO_KNET),
 }
@@ -285,7 +285,7 @@ ETCD: Mapping[str, Key] = {
     "endpoints": _text("", "https://HOST:2379, several with commas between; must be given"),
     "prefix": _text("/standfast/CLUSTER_NAME", "where in etcd this cluster keeps its keys"),
     "ttl": _number("u32", 5, 2, 600, "seconds after which a silent node is lost"),
-    "ca_file": _text("the host's authorities", "who signs etcd's certificates"),
+    "ca_file": _text("the host's authorities", "the CA of etcd's certificates"),
     "cert_file": _text("", "this node's certificate, where etcd asks for one"),
     "key_file": _text("", "its private key"),
     "user": _text("", "etcd's user, where authentication is on"),

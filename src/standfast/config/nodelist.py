@@ -315,7 +315,7 @@ def _unknown(name: str, interfaces: Sequence[Interface]) -> Report:
 def taken_address(address: str, mac: str) -> Report:
     """Another host has it: this one is probably its copy."""
     what = f"{address}, which corosync.conf gives this host, is in use by another host, with the MAC {mac}"
-    why = "if one is a copy of the other, both are the same node, and only one of them can take part"
+    why = "if one is a copy of the other, both are the same node, and only one of them can be a member"
     remedy = "switch one of them off, or give this one another address. The node starts by itself when the address is free"
     return error(NO_ADDRESS, what, why, remedy)
 

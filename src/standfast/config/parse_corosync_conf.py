@@ -203,7 +203,7 @@ def _asks_qnetd(conf: CheckedConf, place: Place) -> bool:
     elif len(listed) != 2:
         why = f"it is for two nodes, and the nodelist has {len(listed)}: the majority decides"
     elif conf.switch("quorum.two_node"):
-        why = "with two_node: 1 either node goes on alone: remove that, and the device decides"
+        why = "with two_node: 1 either node keeps running alone: remove that, and the device decides"
     elif len(votes) > 1:
         why = "one node has more votes than the other: it decides"
     elif not conf.text("totem.cluster_name"):
@@ -215,7 +215,7 @@ def _asks_qnetd(conf: CheckedConf, place: Place) -> bool:
     if conf.number("quorum.device.votes", 1) != 1:
         conf.say("device-votes", "quorum.device.votes counts as 1: two nodes need no more", place)
     if conf.text("quorum.device.heuristics.mode", "off") != "off":
-        what = "quorum.device.heuristics has no effect: of equal nodes the one that holds a failover IP goes on"
+        what = "quorum.device.heuristics has no effect: of equal nodes the one that holds a failover IP wins"
         conf.say("device-heuristics", what, place)
     breaker = conf.text("quorum.device.net.tie_breaker", "lowest")
     if breaker not in ("lowest", "highest") and not (breaker.isdecimal() and breaker.isascii()):

@@ -166,7 +166,7 @@ def _devices(text: str, place: str) -> tuple[str, ...]:
     found = tuple(part.strip() for part in text.split(";") if part.strip())
     if wrong := next((path for path in found if not path.startswith("/")), None):
         remedy = 'write whole paths, with ; between them: SBD_DEVICE="/dev/disk/by-id/A;/dev/disk/by-id/B"'
-        raise _refused(f"{wrong} in {place} is no disk", remedy)
+        raise _refused(f"{wrong} in {place} is not a disk", remedy)
     if len(found) > DEVICES_MAX:
         raise _refused(f"{place} names {len(found)} disks, sbd takes {DEVICES_MAX} at most", "name one or three")
     return found
@@ -181,7 +181,7 @@ def _with_action(settings: SbdSettings, text: str, place: str) -> SbdSettings:
             settings = replace(settings, action=word)
         else:
             remedy = "SBD_TIMEOUT_ACTION takes flush or noflush, and reboot, off or crashdump: flush,reboot"
-            raise _refused(f"{word or 'nothing'} in {place} is no action", remedy)
+            raise _refused(f"{word or 'nothing'} in {place} is not an action", remedy)
     return settings
 
 

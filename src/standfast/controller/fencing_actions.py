@@ -392,7 +392,7 @@ class FencingActions:
         again = not ended.is_final and count < most
         if count == most and not ended.is_final:
             what = f"{target} was not fenced in {count} attempts; it is tried once a minute from now on"
-            remedy = f"mend the device, or when you know that it is down: crm node clearstate {target}"
+            remedy = f"repair the device, or if you know that it is down: crm node clearstate {target}"
             self._out.log(warning("fencing.gave-up", what, ended.reason, remedy))
         return FencingFailed(planned.key.action, reason, again=again, later=not again and not ended.is_final)
 

@@ -247,7 +247,7 @@ class StopWait:
                 del self._held[number]
             elif self._coordinator.is_ending:
                 del self._held[number]
-                out.append(StartWithdrawn(number, f"{start.action.resource} is planned anew before it has started"))
+                out.append(StartWithdrawn(number, f"{start.action.resource} is replanned before it has started"))
             elif self._out.now.us >= self.until_us and not self._is_out:
                 del self._held[number]
                 out.append(StartReleased(start))

@@ -69,7 +69,7 @@ FIRST_BYTE = 32
 _ASK, _ANSWER, _DROP, _CHANGE = range(FIRST_BYTE, FIRST_BYTE + 4)
 """_CHANGE is an _ASK that may replace the files, and whose nodelist and rules of quorum are followed at once."""
 
-_REMEDY = "nobody has applied anything; mend it, then try again"
+_REMEDY = "no node has applied anything; fix it, then try again"
 
 
 @dataclass(slots=True)
@@ -327,7 +327,7 @@ def obstacle(
             votes = sum(old[node].votes for node in here)
             return f"less than half of the nodes are here: start another one, or if all are lost, corosync-quorumtool -e {votes}"
         if 2 * len(here) == len(old) or not (_needs_majority(config.quorum, old) and _needs_majority(draft.quorum, new)):
-            return f"{' and '.join(map(_name, absent))} might go on with the old list: start it, or remove it from the cluster"
+            return f"{' and '.join(map(_name, absent))} might keep using the old list: start it, or remove it from the cluster"
 
     renamed = [old[node] for node in changed if node not in replaced and old[node].name != new[node].name]
     if renamed:

@@ -321,7 +321,7 @@ def _read_ack(r: Reader) -> Ack:
 
 def _flag(field: str, value: int) -> bool:
     if value > 1:
-        raise Malformed(field, f"{value} is no flag")
+        raise Malformed(field, f"{value} is not a flag")
     return bool(value)
 
 

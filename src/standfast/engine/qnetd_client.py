@@ -292,7 +292,7 @@ class QnetdClient:
         if self._told != "won":
             self._told = "won"
             wait_ms = max(0, self._from_us - self._now_us) // US_PER_MS
-            why = f"it may begin in {wait_ms} ms, when the peer has surely let go"
+            why = f"it may begin in {wait_ms} ms, when the peer must have let go"
             self._out.append(Tell(notice("quorum.device-won", f"the vote of {self._server} is for this node", why)))
 
     @property

@@ -169,7 +169,7 @@ def _children(root: etree._Element, group: str, tag: str, limit: int) -> list[et
 def _name(element: etree._Element) -> str:
     name = element.get("name", "")
     if not name or len(name) > NAME_CHARS_MAX or visible(name) != name:
-        raise Malformed(str(element.tag), f"line {element.sourceline}: {visible(name, 40)!r} is no name")
+        raise Malformed(str(element.tag), f"line {element.sourceline}: {visible(name, 40)!r} is not a name")
     return name
 
 

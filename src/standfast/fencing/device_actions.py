@@ -72,7 +72,7 @@ def path(agent: str, sbin: str = SBIN, own: Pairs = ()) -> str:
     """The agent's file: one of our `own` (name, file), else the one in `sbin`. Raises Refused for a name that is not allowed: the
     configuration never makes a path of its own."""
     if not _NAME.fullmatch(agent) or not agent.startswith("fence_"):
-        raise Refused(error("fencing.agent", f"{agent!r} is no fence agent", "", "use the name of a file /usr/sbin/fence_*"))
+        raise Refused(error("fencing.agent", f"{agent!r} is not a fence agent", "", "use the name of a file /usr/sbin/fence_*"))
     return dict(own).get(agent) or f"{sbin}/{agent}"
 
 

@@ -235,7 +235,7 @@ class ServedWhere:
         others = [node for node in served.on if node not in (entry.node, source) and facts.get("address")]
         if other := lost or next(iter(others), ""):
             served.is_double = True
-            more = {"from": other, "cause": PARTED, "unserved_ms": 0.0, "basis": f"{other} went on serving it"}
+            more = {"from": other, "cause": PARTED, "unserved_ms": 0.0, "basis": f"{other} kept serving it"}
             entry = replace(entry, facts={name: value for name, value in facts.items() if name != "phases"} | more)
         else:
             if source is None and served.ended is not None and not served.on and not served.is_clone:

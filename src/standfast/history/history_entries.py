@@ -77,6 +77,8 @@ CONTAINERS = (
     *("rsc_defaults", "op_defaults", "fencing-topology", "alerts", "acls", "tags"),
 )
 PROPERTIES = ("cluster_property_set", "meta_attributes")
+KEYWORDS = {"rsc_location": "location", "rsc_colocation": "colocation", "rsc_order": "order"}
+"""What crm calls these elements."""
 _REMOVED = re.compile(r"\w+ (\S+) was removed")
 _ID = re.compile(r"(\w+)\[@id\s*=\s*[\"']([^\"']+)[\"']\]")
 
@@ -261,12 +263,12 @@ def _told(operation: Mapping[str, Any], root: etree._Element, kept: Collection[s
     if kind == "delete" and place and place[-1][0] == "nvpair":
         yield from _setting_removed(place[-1][1], root)
     elif kind == "delete":
-        what = " ".join(place[-1]) if place else _name(element) if element is not None else xpath or scope
+        what = _called(*place[-1]) if place else _name(element) if element is not None else xpath or scope
         yield f"{what} was removed"
     elif kind == "patch" and element is not None:
         yield from _patched(element)
     elif element is None:
-        yield f"{' '.join(place[-1]) if place else xpath or scope or 'the configuration'} was changed"
+        yield f"{_called(*place[-1]) if place else xpath or scope or 'the configuration'} was changed"
     else:
         if kind == "replace" and element.tag in CONTAINERS:
             gone = (item for item in root.iterfind(f"configuration/{element.tag}/*") if item.get("id") not in kept)
@@ -290,7 +292,7 @@ def _patched(patch: etree._Element) -> Iterator[str]:
     done = {"delete": "removed", "create": "extended", "move": "moved"}
     for change in patch.iterchildren("change"):
         place = _ID.findall(change.get("path", ""))
-        yield f"{' '.join(place[-1]) if place else 'the configuration'} was {done.get(change.get('operation', ''), 'changed')}"
+        yield f"{_called(*place[-1]) if place else 'the configuration'} was {done.get(change.get('operation', ''), 'changed')}"
 
 
 def _parsed(xml: str) -> etree._Element | None:
@@ -314,13 +316,36 @@ def _difference(item: etree._Element, root: etree._Element, *, is_whole: bool) -
         item.remove(child)
     new, old = _values(item), _values(before) if before is not None else {}
     changed = [f"with {' and '.join(child.get('id', '') for child in members)}"] if members else []
+    agent = f" ({new.pop('agent')})" if before is None and "agent" in new else ""
+    if before is None and (meaning := _take_meaning(str(item.tag), new)):
+        changed.append(meaning)
     changed += [_pair(name, value, old.get(name)) for name, value in new.items() if old.get(name) != value]
     removed = [f"without {name}" for name in old if name not in new] if is_whole else []
     label = "" if item.tag in PROPERTIES else _name(item if before is None else before)  # a node's name may stand there alone
     if before is None and label:
-        yield f"{label} was added" + (f": {', '.join(changed)}" if changed else "")
+        yield f"{label}{agent} was added" + (f": {', '.join(changed)}" if changed else "")
     elif changed or removed:
         yield f"{label}: {', '.join([*changed, *removed])}".removeprefix(": ")
+
+
+def _take_meaning(tag: str, values: dict[str, str]) -> str:
+    """What a plain constraint says, in words. The values that it uses are removed; "" for anything else."""
+    if values.get("role") == "Started":  # the same as none
+        del values["role"]
+    if tag == "rsc_order" and {"first", "then"} <= values.keys():
+        return f"{values.pop('first')} before {values.pop('then')}"
+    other = {"rsc_location": "node", "rsc_colocation": "with-rsc"}.get(tag)
+    if other is None or not {"rsc", "score", other} <= values.keys():
+        return ""
+    score = values.pop("score")
+    is_strict, is_against = "INFINITY" in score, score.startswith("-")
+    verb = (
+        ("must not run" if is_against else "must run") if is_strict else "prefers not to run" if is_against else "prefers to run"
+    )
+    points = "" if is_strict else f" (score {score})"
+    if is_strict and not is_against and other == "node":  # not "must": it still fails over
+        return f"{values.pop('rsc')} is pinned to {values.pop(other)}"
+    return f"{values.pop('rsc')} {verb} {'on' if other == 'node' else 'with'} {values.pop(other)}{points}"
 
 
 def _values(item: etree._Element) -> dict[str, str]:
@@ -331,7 +356,11 @@ def _values(item: etree._Element) -> dict[str, str]:
             found[str(element.get("name") or element.get("id"))] = str(element.get("value", ""))
         elif isinstance(element.tag, str) and not element.tag.endswith(("_attributes", "_set", "operations")):
             inside = "" if element is item else f"{element.get('name') or element.get('id') or element.tag} "
-            found |= {f"{inside}{name}": str(value) for name, value in element.attrib.items() if name not in ("id", "name")}
+            own = {str(name): str(value) for name, value in element.attrib.items() if name not in ("id", "name")}
+            if element.tag in ("primitive", "template") and "type" in own:
+                agent = ":".join(own.pop(part) for part in ("class", "provider", "type") if part in own)
+                own["agent"] = agent.removeprefix("ocf:heartbeat:")
+            found |= {f"{inside}{name}": value for name, value in own.items()}
     return found
 
 
@@ -342,4 +371,8 @@ def _pair(name: str, value: str, before: str | None) -> str:
 
 
 def _name(item: etree._Element) -> str:
-    return f"{item.tag!s} {item.get('uname') or item.get('id', '')}".strip()
+    return _called(str(item.tag), item.get("uname") or item.get("id", ""))
+
+
+def _called(tag: str, name: str) -> str:
+    return f"{KEYWORDS.get(tag, tag)} {name}".strip()

@@ -83,7 +83,7 @@ def _taken(node: str, facts: Facts) -> str:
     why = f" ({facts['reason']})" if facts.get("reason") else ""
     match facts["cause"], source == node:
         case "parted", _:
-            return f"{node} took up {resource} as well: it did not hear {source}, which went on serving it"
+            return f"{node} took up {resource} as well: it did not hear {source}, which kept serving it"
         case "healed", True:
             return f"{resource} is served again on {node}, which had let it go when the cut healed: not served for {gap}"
         case "healed", _ if facts["unserved_ms"]:
@@ -118,7 +118,7 @@ def _failed(node: str, facts: Facts) -> str:
     output = f"; its agent said: {' / '.join(lines[-3:])}" if lines else ""
     if is_connected_again(reason, facts["rc"]):
         return f"{failed} (members look for the host, and connect)"
-    return f"{failed}{output} (when it is mended: crm resource cleanup {facts['resource']})"
+    return f"{failed}{output} (after the repair: crm resource cleanup {facts['resource']})"
 
 
 def _fencing(_node: str, facts: Facts) -> str:
@@ -304,10 +304,10 @@ def failover_text(failover: Failover, story: Sequence[Entry], clock: Clock) -> s
 
 PHASES = {
     "noticed": "until the silence was long enough to give the node up",
-    "agreed": "until the others had agreed to go on without it",
+    "agreed": "until the others had agreed to continue without it",
     "decided": "until it was decided where the resource runs",
     "released": "until the old node had let it go",
-    "asked": "until the order to start it was there: a service waits until a lost node has had time to stop it, or is fenced",
+    "asked": "until the start was ordered: a service waits until a lost node has had time to stop it, or is fenced",
     "served": "until it was up: for an address, neighbours are asked first whether somebody still has it",
 }
 

@@ -75,7 +75,7 @@ class JoinClient:
             raise Refused(self._silence(now_us))
         if self._ciphers is None and len(self._strangers) == len(self._targets) and now_us - self._begun_us >= STRANGERS_US:
             places = " and ".join(host for host, _ in self._strangers)
-            why = "it is of another cluster, or of one that was set up anew since"
+            why = "it belongs to another cluster, or the cluster has been recreated since"
             raise Refused(error("join.unknown-token", f"{places} answers, but does not know this token", why, INVITE))
         self.next_us = now_us + REPEAT_US
         return tuple((target, self._pending) for target in self._targets)

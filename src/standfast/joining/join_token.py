@@ -70,7 +70,7 @@ def read_token(text: str) -> JoinToken:
     try:
         return _read(base64.b32decode(coded + "=" * (-len(coded) % 8)))
     except (Malformed, binascii.Error, ValueError):
-        raise Refused(error("join.bad-token", "that is no token", "a part is missing or mistyped", remedy)) from None
+        raise Refused(error("join.bad-token", "that is not a token", "a part is missing or mistyped", remedy)) from None
 
 
 def _read(data: bytes) -> JoinToken:

@@ -496,7 +496,7 @@ def settings(raw: dict[str, str]) -> FenceSettings:
     given = canonical(raw)
     action = given.get("action") or given.get("option") or "reboot"
     if action not in ACTIONS:
-        raise Refused(error("fence.action", f"{action!r} is no action of {NAME}", "", f"one of {', '.join(ACTIONS)}"))
+        raise Refused(error("fence.action", f"{action!r} is not an action of {NAME}", "", f"one of {', '.join(ACTIONS)}"))
 
     network = given.get("network_fence") or "first"
     if network not in NETWORK:

@@ -290,7 +290,7 @@ class Arbiter:
         self._out.append(ThirdVoteAnswer(until_us, self._from_us, "this node has the lock in Neutron", is_first))
         if is_news:
             wait_ms = max(0, self._from_us - self._now_us) // US_PER_MS
-            why = f"it may begin in {wait_ms} ms, when the peer has surely let go"
+            why = f"it may begin in {wait_ms} ms, when the peer must have let go"
             self._out.append(Tell(notice("openstack.lock-won", "Neutron's third opinion is for this node", why)))
             self._told = "won"
 
@@ -313,7 +313,7 @@ class Arbiter:
 
     def _looked(self, ports: object) -> None:
         if not isinstance(ports, list):
-            self._unknown("an answer that is no list of ports")
+            self._unknown("an answer that is not a list of ports")
             return
 
         port: Json = next((p for p in ports if isinstance(p, dict) and _text(p, "id")), {})

@@ -171,7 +171,7 @@ def extras(text: str, remarks: list[Report]) -> tuple[DesiredAddress, ...]:
         try:
             found.append(DesiredAddress(address(word)))
         except ValueError:
-            what = f"{ALLOW} names {word!r}, which is no address and no network"
+            what = f"{ALLOW} names {word!r}, which is neither an address nor a network"
             remarks.append(warning("openstack.no-address", what, "", f"crm configure property {ALLOW}='ADDRESS ...'"))
     return tuple(found)
 

@@ -314,11 +314,11 @@ def _clouds(path: Path) -> tuple[tuple[str, ...], str]:
     except OSError as fault:
         return (), f"cannot be read: {fault.strerror}"
     except UnicodeDecodeError:
-        return (), "is no text in UTF-8"
+        return (), "is not UTF-8 text"
     except yaml.YAMLError as fault:
         mark = getattr(fault, "problem_mark", None)
         where = f" (line {mark.line + 1}, column {mark.column + 1})" if mark is not None else ""
-        return (), f"is no YAML{where}"
+        return (), f"is not YAML{where}"
     clouds = value.get("clouds") if isinstance(value, dict) else None
     if not isinstance(clouds, dict):
         return (), "has no section clouds with names in it"

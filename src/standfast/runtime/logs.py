@@ -176,7 +176,7 @@ class LogOutput:
             self._said.discard(what)
         elif what not in self._said:
             self._said.add(what)
-            self._to_stderr(_Line(self.clock(), 3, "LOG", f"cannot write to the {what}: {fault}; the daemon goes on"))
+            self._to_stderr(_Line(self.clock(), 3, "LOG", f"cannot write to the {what}: {fault}; the daemon keeps running"))
 
     def _to_stderr(self, line: _Line) -> None:
         with contextlib.suppress(OSError):  # stderr has failed, too

@@ -58,7 +58,7 @@ _AGAIN, _INTERRUPTED = -28, -52
 _CLOSED, _BROKE = "it has closed the connection", "the connection broke"
 _HUNG_UP = {-53: _BROKE, -54: _BROKE, -110: _CLOSED, -328: _CLOSED}
 _WORDS = {
-    -15: "what listens there does not speak TLS: it is no pacemaker-remoted",
+    -15: "what listens there does not speak TLS: it is not a pacemaker-remoted",
     -32: "one side has certificates (PCMK_ca_file, PCMK_cert_file, PCMK_key_file), the other has the key",
     -55: "it has another key",  # what a server finds where the key is proved
     -348: "its certificate is not by the authority in PCMK_ca_file, has expired, or was revoked",

@@ -114,7 +114,7 @@ def parse_header(sector: bytes) -> Header:
         raise Malformed("header", f"{len(sector)} bytes are no sector")
     magic, version, slots, sector_bytes, watchdog_s, allocate_s, loop_s, msgwait_s, minor, uuid = _HEADER.unpack_from(sector)
     if magic != _MAGIC:
-        raise Malformed("header", "this is no disk of sbd")
+        raise Malformed("header", "this is not a disk of sbd")
     if version != _VERSION:
         raise Malformed("version", f"{version}, and only {_VERSION} is known")
     if sector_bytes != len(sector):

@@ -71,7 +71,7 @@ def plan_for_surplus(
         return None
     names = ", ".join(surplus.resources)
     what = f"{names}: active on {surplus.kept} and {surplus.too_many}, which were apart"
-    said = notice("scheduler.surplus", what, "", f"it ends on {surplus.too_many}, and goes on on {surplus.kept}")
+    said = notice("scheduler.surplus", what, "", f"it ends on {surplus.too_many}, and keeps running on {surplus.kept}")
     return replace(plan.decision(), graph=graph, notices=(said,), changes=(), is_first_part=True)
 
 

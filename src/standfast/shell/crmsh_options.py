@@ -32,7 +32,7 @@ The failover IP goes where a check succeeds:
   --follow patroni           Patroni's leader
   --interval, --timeout      how often it is asked, and how long for (2s, 1500ms)
   --fall, --rise             so many bad or good answers in a row count (1)
-  --strict                   the address goes down while the check succeeds nowhere; else it stays
+  --strict                   the address goes down while the check succeeds nowhere; otherwise it stays
 """
 
 STAGES_OF_INIT = ("ssh", "csync2", "corosync", "cluster")
@@ -156,7 +156,7 @@ def of_init(words: Sequence[str], default_name: str) -> InitWords:
     given = parse_options(words, _INIT)
     _refuse_elsewhere((*(key for key, _ in given.given), *given.rest))
     if step := next((word for word in given.rest if word in STAGES_OF_INIT), ""):
-        raise Refused(error("shell.elsewhere", f"{step} is no step of its own here", "", "crm cluster init does them all"))
+        raise Refused(error("shell.elsewhere", f"{step} is not a step of its own here", "", "crm cluster init does them all"))
     if given.rest not in ((), ("sbd",)):
         what = f"{' '.join(given.rest)!r} is not understood"
         raise Refused(error("shell.usage", what, "", "crm cluster init -N HOST takes hosts in; --help lists the options"))
@@ -181,7 +181,7 @@ def of_join(words: Sequence[str], usage: str) -> JoinWords:
     """`-i` has no effect: the address on each link is the one in the network of the others. Raises Refused."""
     given = parse_options(words, _JOIN)
     if given.rest and given.rest[0] in STAGES_OF_JOIN and "member" in given:
-        what = f"{given.rest[0]} is no step of its own here"
+        what = f"{given.rest[0]} is not a step of its own here"
         raise Refused(error("shell.elsewhere", what, "", f"crm cluster join -c {_host(given)} does them all"))
     if len(given.rest) > (0 if "member" in given else 1):
         raise Refused(error("shell.usage", "that is not how it is used", "", f"usage: {usage}"))

@@ -112,7 +112,7 @@ KEYWORD_PAGES: Mapping[str, KeywordPage] = {
         "Nodes come from corosync.conf. crm node standby, maintenance and attribute change them at once.",
     ),
     "monitor": KeywordPage(
-        "add a monitor to a resource that is there already",
+        "add a monitor to an existing resource",
         "monitor RSC[:ROLE] INTERVAL[:TIMEOUT]",
         ("monitor vip 10s:20s", "monitor db:Promoted 9s"),
     ),

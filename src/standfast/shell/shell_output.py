@@ -90,7 +90,7 @@ class Output:
         """A yes or no of the person; no when there is nobody to ask, or no answer."""
         return self.answer(question) is True
 
-    def agrees(self, question: str, subject: str, remedy: str, what: str = "nobody is there to agree") -> bool:
+    def agrees(self, question: str, subject: str, remedy: str, what: str = "there is no terminal to confirm this") -> bool:
         """As `ask`, for what must not be skipped silently: raises Refused when there is nobody to ask."""
         if not self.is_interactive:
             raise Refused(error(f"{subject}.not-agreed", what, "", remedy))

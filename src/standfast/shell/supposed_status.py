@@ -104,7 +104,7 @@ def read(origin: str) -> etree._Element:
     try:
         root = etree.fromstring(read_xml(data, origin)[0], parser)
     except etree.XMLSyntaxError as fault:
-        raise Refused(error("shell.xml", f"{origin} is no XML", str(fault.msg))) from fault
+        raise Refused(error("shell.xml", f"{origin} is not XML", str(fault.msg))) from fault
     if root.tag != "cib" or root.find("status") is None:
         raise Refused(error("shell.no-status", f"{origin} holds no status", "", "cibadmin -Q > FILE saves a whole CIB"))
     return root
@@ -190,7 +190,7 @@ def _interval_ms(root: etree._Element, resource: str, task: str, given: str) -> 
     if given:
         interval_ms = parse_ms(given)
         if interval_ms is None:
-            raise Refused(error("shell.interval", f"{given!r} is no interval", "", "monitor:10s"))
+            raise Refused(error("shell.interval", f"{given!r} is not an interval", "", "monitor:10s"))
         return interval_ms
     if task != "monitor":
         return 0

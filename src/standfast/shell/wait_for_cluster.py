@@ -102,7 +102,7 @@ def line_of(event: Json) -> str:
             return f"  {what}: {_PROBED[rc]}"
         return f"  {what}: {'done' if rc == 0 else f'rc {rc}'}{reason}"
     if event.get("kind") == "transition" and event.get("state") == "aborted":
-        return "  the situation has changed: planned anew"
+        return "  the situation has changed: replanning"
     if event.get("kind") == "view":
         members = " ".join(str(member) for member in event.get("members") or ())
         return f"  members: {members}" + ("" if event.get("quorate") else " (no quorum)")
@@ -116,7 +116,7 @@ def wait_for_rest(cluster: Cluster, output: Output, timeout_s: float = WAIT_S_MA
             return True
     except KeyboardInterrupt:
         output.progress("")
-        output.info("no longer waiting; what was asked goes on. crm status shows it")
+        output.info("no longer waiting; the cluster keeps working on it. crm status shows it")
         return False
     output.warn(f"the cluster has not come to rest within {timeout_s:g} s", "crm status shows what is under way")
     return False

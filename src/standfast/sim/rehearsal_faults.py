@@ -22,13 +22,13 @@ FROZEN_US = 20 * US_PER_S
 NODE_WORDS = {
     "power": "{} loses power",
     "isolate": "{} is cut off from everybody",
-    "freeze": "{} stands still for 20 s, then goes on",
-    "paused": "{} is paused for 20 s with its clock, then goes on",
+    "freeze": "{} freezes for 20 s, then resumes",
+    "paused": "{} is paused for 20 s with its clock, then resumes",
     "manager": "{}: manager killed (-9)",
     "engine": "{}: engine killed (-9)",
     "kill": "{}: all of standfast killed (-9)",
     "standby": "{} is put into standby",
-    "leave": "{} is shut down in good order",
+    "leave": "{} is shut down cleanly",
 }
 KINDS = (*NODE_WORDS, "switch", "cable", "pair", "device", "monitor", "start", "stop")
 WORST_FIRST = ("power", "isolate", "freeze", "switch", "monitor", "stop", "start")

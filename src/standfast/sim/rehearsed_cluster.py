@@ -195,12 +195,12 @@ def _names(config: ClusterConfig, root: etree._Element, given: tuple[str, ...], 
         return written
     if len(known) == len(nodelist) and not any(written):
         notes.append(
-            f"corosync.conf does not name its nodes: taken from the CIB in its order, {', '.join(known)} (else: --names)"
+            f"corosync.conf does not name its nodes: taken from the CIB in its order, {', '.join(known)} (otherwise use --names)"
         )
         return known
 
     named = [name or f"node{position + 1}" for position, name in enumerate(written)]
-    notes.append(f"corosync.conf does not name all nodes: they are called {', '.join(named)} here (else: --names)")
+    notes.append(f"corosync.conf does not name all nodes: they are called {', '.join(named)} here (otherwise use --names)")
     return named
 
 

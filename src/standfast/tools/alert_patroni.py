@@ -123,7 +123,7 @@ def obstacle(node: str, resource: str, status: Mapping[str, Any], quorum: Mappin
     if not quorum["quorate"]:
         return "there is no quorum here"
     if "2Node" in quorum["flags"] or options.get("no-quorum-policy") in ACTING_POLICIES:
-        return f"{node} may go on without a majority, and serve: a third vote prevents that (docs/failover-ip.md, Two nodes)"
+        return f"{node} may keep serving without a majority: a third vote prevents that (docs/failover-ip.md, Two nodes)"
     return ""
 
 

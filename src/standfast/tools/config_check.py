@@ -19,7 +19,7 @@ HELP = """\
 usage: standfast config check [--json] [FILE]
 
 Reads FILE (default /etc/corosync/corosync.conf, - for standard input) as the daemon would: errors with line and column,
-unknown keys, keys without effect, and the cluster that results. Exit code 0 when the daemon would start with it, else 78.
+unknown keys, keys without effect, and the cluster that results. Exit code 0 when the daemon would start with it, otherwise 78.
 Without FILE also whether this host has its addresses: until it has one, the daemon waits.
 """
 

@@ -22,7 +22,7 @@ HELP = """\
 usage: standfast import keepalived.conf [THE-OTHER-HOSTS.conf...]
 
 Prints a text for crm, the commands to type, and what has no counterpart. With the files of all hosts it also says where each
-address is at home. HOST=FILE names the host of a file; else the first file is this host's, and the others' names are their
+address is at home. HOST=FILE names the host of a file; otherwise the first file is this host's, and the others' names are their
 router_id.
 """
 COMMANDS = """\

@@ -88,7 +88,7 @@ def _work(argv: Sequence[str]) -> int:
         return 0
     form = options.value("output-as", "text")
     if form not in ("text", "json") or len(options.rest) != 2:
-        what = f"{form!r} is no form of output" if form not in ("text", "json") else "two files are needed"
+        what = f"{form!r} is not a form of output" if form not in ("text", "json") else "two files are needed"
         raise Refused(error("rehearse.usage", what, "", "standfast rehearse --help"), exit_code=EXIT_USAGE)
     doubles = options.value("doubles", "all")
     doubles_max = {"all": ALL, "none": 0}.get(doubles, -1)
@@ -278,9 +278,9 @@ def _cib(data: bytes, path: str) -> etree._Element:
     try:
         root = etree.fromstring(data, etree.XMLParser(resolve_entities=False, no_network=True, remove_blank_text=True))
     except etree.XMLSyntaxError as bad:
-        raise Refused(error("rehearse.cib", f"{path} is no XML", str(bad)), exit_code=EXIT_DATA) from None
+        raise Refused(error("rehearse.cib", f"{path} is not XML", str(bad)), exit_code=EXIT_DATA) from None
     if root.tag != "cib":
-        what = f"{path} is no CIB: its outermost element is <{root.tag!s}>"
+        what = f"{path} is not a CIB: its outermost element is <{root.tag!s}>"
         raise Refused(error("rehearse.cib", what, "", "cibadmin -Q > FILE"), exit_code=EXIT_DATA)
     new = upgraded(root)
     if isinstance(new, Report):

@@ -38,8 +38,8 @@ The shared disk that fences (SBD): each node has a mailbox on it, and resets its
   query-watchdog          the watchdogs of this host
   test-watchdog           see whether the watchdog resets this host: IT DOES SO
 
-  -d DISK   up to three times; else SBD_DEVICE, else what /etc/default/sbd says
-  -n NODE   this node's name; else the one in corosync.conf, else the host's
+  -d DISK   up to three times; default: SBD_DEVICE, or the one in /etc/default/sbd
+  -n NODE   this node's name; default: the one in corosync.conf, or the host name
 
 with create:
   -1 N      seconds until a watchdog that is not fed resets its host (5)

@@ -71,7 +71,7 @@ def _locked(path: Path) -> TextIO:
         file = path.open("a+")
         fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
-        remedy = "systemctl restart sbd starts it anew"
+        remedy = "systemctl restart sbd restarts it"
         raise Refused(error("sbd.runs", "a watcher runs here already", str(path), remedy)) from None
     except OSError as fault:
         raise Refused(error("sbd.pid-file", f"{path} cannot be written", fault.strerror or "", "name another with -p")) from None

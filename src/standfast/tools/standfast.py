@@ -31,7 +31,7 @@ usage: standfast COMMAND [OPTIONS]
   engine               run the cluster engine alone (the unit standfast-engine.service does)
   keeper               hold the failover IPs, and do nothing else (the unit standfast-keeper.service does)
   manager              run the resource manager alone (the unit standfast.service does)
-  remote               run services on this host for a cluster that it is no member of (the unit standfast-remote.service does)
+  remote               run services on this host for a cluster without being a member (the unit standfast-remote.service does)
   demo                 two hosts in namespaces of this machine, one failover IP, and what goes wrong; live in this terminal
   play [NODES]         the same hosts to play with: a prompt on each, and faults by name (play --help)
   bench failover       outages as a client sees them, beside Pacemaker and keepalived where these are installed

@@ -16,5 +16,7 @@ def seconds(text: str, default: float) -> float:
 
     value = interval_ms(text)
     if not value:
-        raise Refused(error("tool.time", f"{text!r} is no time", "", "for example 30, 30s, 5min or PT5M"), exit_code=EXIT_USAGE)
+        raise Refused(
+            error("tool.time", f"{text!r} is not a time", "", "for example 30, 30s, 5min or PT5M"), exit_code=EXIT_USAGE
+        )
     return value / 1000

@@ -128,4 +128,4 @@ def _ms(word: str) -> int:
         return int(word[:-2])
     if word.endswith("s"):
         return int(word[:-1]) * (US_PER_MS)
-    raise ValueError(f"{word} is no time")
+    raise ValueError(f"{word} is not a time")

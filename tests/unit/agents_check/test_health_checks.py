@@ -154,7 +154,7 @@ def says(line: str) -> Callable[[asyncio.StreamReader, asyncio.StreamWriter], ob
 def test_services_by_their_answers() -> None:
     assert ask(says("HTTP/1.0 200 OK\r\n\r\n")) == Answered(5, is_good=True, status=200)
     assert ask(says("HTTP/1.1 503 Service Unavailable\r\n\r\n")) == Answered(5, False, "HTTP 503 Service Unavailable", 503)
-    assert ask(says("SSH-2.0\r\n")) == Answered(5, False, "the answer is no HTTP")
+    assert ask(says("SSH-2.0\r\n")) == Answered(5, False, "the answer is not HTTP")
     assert ask(says(""), path="") == Answered(5, is_good=True), "a port that accepts a connection"
 
 

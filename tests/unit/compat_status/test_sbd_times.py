@@ -70,7 +70,7 @@ def test_a_time_of_the_device_goes_before_that_of_the_cluster() -> None:
 
 def test_disks_with_different_times_and_one_that_is_none() -> None:
     found = said(cib(), Disk(A, 5, 10), Disk(B, 10, 20), Disk("/dev/c", fault="it cannot be read"))
-    assert [what for what, _ in found] == ["/dev/c is no SBD disk here", f"the times of {A} and {B} differ"]
+    assert [what for what, _ in found] == ["/dev/c is not an SBD disk here", f"the times of {A} and {B} differ"]
     assert found[1][1] == "crm sbd configure watchdog-timeout=10 msgwait-timeout=20"
 
 

@@ -24,7 +24,7 @@ def test_a_good_key_comes_back(mode: int, size: int) -> None:
 @pytest.mark.parametrize(
     ("data", "mode", "owner", "said"),
     [
-        (KEY, PLAIN | 0o440, 0, "its mode is 0440: whoever reads it can forge every message of the cluster (chmod 0400 /k)"),
+        (KEY, PLAIN | 0o440, 0, "its mode is 0440: anyone who reads it can forge every message of the cluster (chmod 0400 /k)"),
         (KEY, PLAIN | 0o404, 0, "chmod 0400 /k"),
         (KEY, PLAIN | 0o420, 0, "chmod 0400 /k"),
         (KEY, PLAIN | 0o400, 1234, "its owner is user 1234 (chown root /k)"),

@@ -71,9 +71,9 @@ def test_yes_for_the_delay_leaves_its_length_to_the_disk() -> None:
 @pytest.mark.parametrize(
     ("line", "said"),
     [
-        ("SBD_DEVICE=sdb", "sdb in /etc/default/sbd is no disk"),
+        ("SBD_DEVICE=sdb", "sdb in /etc/default/sbd is not a disk"),
         ("SBD_DEVICE=/a;/b;/c;/d", "names 4 disks, sbd takes 3"),
-        ("SBD_TIMEOUT_ACTION=panic", "panic in /etc/default/sbd is no action"),
+        ("SBD_TIMEOUT_ACTION=panic", "panic in /etc/default/sbd is not an action"),
         ("SBD_OPTS=-Q", "SBD_OPTS of /etc/default/sbd cannot be read: option -Q not recognized"),
         ("SBD_OPTS='-I soon'", "-I soon in SBD_OPTS"),
     ],

@@ -40,12 +40,33 @@ def root(resources: str) -> etree._Element:
         (
             A,
             [{"kind": "create", "scope": "resources", "xml": f'<resources><group id="g">{B}</group></resources>'}],
-            ["group g was added: b type=Dummy"],
+            ["group g was added: b agent=Dummy"],
         ),
     ],
 )
 def test_what_a_change_did(before: str, operations: list[dict[str, str]], told: list[str]) -> None:
     assert summary(operations, root(before)) == told
+
+
+@pytest.mark.parametrize(
+    ("xml", "told"),
+    [
+        ('<primitive id="v" class="ocf" provider="heartbeat" type="IPaddr2"/>', "primitive v (IPaddr2) was added"),
+        ('<primitive id="w" class="systemd" type="nginx"/>', "primitive w (systemd:nginx) was added"),
+        (
+            '<rsc_location id="l" rsc="a" role="Started" node="n1" score="INFINITY"/>',
+            "location l was added: a is pinned to n1",
+        ),
+        ('<rsc_location id="l" rsc="a" node="n1" score="-INFINITY"/>', "location l was added: a must not run on n1"),
+        (
+            '<rsc_colocation id="c" rsc="a" with-rsc="b" score="50"/>',
+            "colocation c was added: a prefers to run with b (score 50)",
+        ),
+        ('<rsc_order id="o" first="a" then="b" kind="Optional"/>', "order o was added: a before b, kind=Optional"),
+    ],
+)
+def test_what_is_added_is_told_in_words(xml: str, told: str) -> None:
+    assert summary([{"kind": "create", "scope": "constraints", "xml": xml}], root(A)) == [told]
 
 
 def test_a_node_is_called_by_its_name() -> None:

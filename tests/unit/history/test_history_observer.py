@@ -199,7 +199,7 @@ def test_a_failure_is_told_with_what_the_agent_said_and_ends_with_the_new_start(
     assert node.sentences == [
         (
             "monitor of db failed on a: no answer; its agent said: starting check / FATAL: no space left on device"
-            " (when it is mended: crm resource cleanup db)"
+            " (after the repair: crm resource cleanup db)"
         ),
         "db was stopped on a",
         "db is served again on a after a failure (no answer): not served for 2.00 s",

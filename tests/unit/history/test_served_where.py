@@ -43,7 +43,7 @@ def test_when_only_the_way_between_two_nodes_is_cut_nobody_waits_and_the_move_ba
     assert (item.served_percent, item.down_us) == (100.0, 0)
     told = [sentence(entry) for entry in told_once(entries)]
     assert "a and b hear each other again; members now: a, b" in told
-    assert "b took up vip (10.0.0.9) as well: it did not hear a, which went on serving it" in told
+    assert "b took up vip (10.0.0.9) as well: it did not hear a, which kept serving it" in told
     assert "vip (10.0.0.9) is served by a alone again: b has let it go, because both had it when the cut healed" in told
 
 

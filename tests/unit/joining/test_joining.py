@@ -152,7 +152,7 @@ def test_an_expired_token_says_since_when() -> None:
 def test_a_token_of_another_cluster_is_not_known_here() -> None:
     world = Join()
     foreign = Join(2).invite()
-    with pytest.raises(Refused, match=r"172.16.0.10 answers, but does not know this token: it is of another cluster"):
+    with pytest.raises(Refused, match=r"172.16.0.10 answers, but does not know this token: it belongs to another"):
         world.run(foreign)
 
 

@@ -42,8 +42,8 @@ def ask(cloud: str = "lab") -> dict[str, Any]:
 @pytest.mark.parametrize(
     ("text", "told"),
     [
-        (f"clouds:\n  lab: [\n  password: {SECRET}", "is no YAML (line 3, column 20)"),
-        (f"clouds:\n  lab:\n    password: *{SECRET}\n", "is no YAML (line 3, column 15)"),
+        (f"clouds:\n  lab: [\n  password: {SECRET}", "is not YAML (line 3, column 20)"),
+        (f"clouds:\n  lab:\n    password: *{SECRET}\n", "is not YAML (line 3, column 15)"),
         ("clouds: 7\n", "has no section clouds with names in it"),
         ("", "has no section clouds with names in it"),
         ("- a\n- b\n", "has no section clouds with names in it"),
@@ -61,7 +61,7 @@ def test_a_file_that_is_absent_a_folder_or_binary(file: Path) -> None:
     assert ask()["detail"] == f"{file} cannot be read: Is a directory"
     file.rmdir()
     file.write_bytes(b"clouds: \xff\xfe")
-    assert ask()["detail"] == f"{file} is no text in UTF-8"
+    assert ask()["detail"] == f"{file} is not UTF-8 text"
     assert ask("envvars")["fault"] is Fault.SETTINGS
 
 

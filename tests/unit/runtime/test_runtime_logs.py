@@ -144,8 +144,9 @@ def test_a_missing_folder_is_made_and_a_hopeless_one_said_once(tmp_path: Path) -
         rig.log.report(notice("a.b", "hello"))
     said = rig.done().splitlines()
     assert said.count("notice  [MAIN  ] hello") == 3
+    why = "No such file or directory; the daemon keeps running"
     assert [line for line in said if "cannot write" in line] == [
-        f"error   [LOG   ] cannot write to the log file {tmp_path}/none/such/file: No such file or directory; the daemon goes on"
+        f"error   [LOG   ] cannot write to the log file {tmp_path}/none/such/file: {why}"
     ]
 
 

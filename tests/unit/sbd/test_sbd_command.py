@@ -122,10 +122,10 @@ def test_ping_says_who_does_not_answer(disk: Path) -> None:
     [
         ("-d /nonexistent dump", 1, "== disk /nonexistent unreadable!\n==Header on disk /nonexistent NOT dumped\n"),
         ("-d /nonexistent list", 1, "== disk /nonexistent unreadable!\n"),
-        (f"-d {__file__} dump", 1, "this is no disk of sbd\n==Header on disk"),
+        (f"-d {__file__} dump", 1, "this is not a disk of sbd\n==Header on disk"),
         ("dump", 0, "no disk is named"),
         ("create", 1, "no disk is named"),
-        ("-d disk dump", 1, "disk in the command line is no disk"),
+        ("-d disk dump", 1, "disk in the command line is not a disk"),
         ("-d /a -d /b -d /c -d /d list", 1, "names 4 disks"),
         ("-x list", 1, "option -x not recognized"),
         ("-d /a", 1, "Not enough arguments."),

@@ -64,12 +64,12 @@ def test_messages_are_read_back(disk: SbdDisk, monkeypatch: pytest.MonkeyPatch) 
 def test_what_is_no_disk(tmp_path: Path) -> None:
     with pytest.raises(FileNotFoundError):
         SbdDisk(str(tmp_path / "nothing"))
-    with pytest.raises(OSError, match="no disk"):
+    with pytest.raises(OSError, match="not a disk"):
         SbdDisk("/dev/null")
     short = tmp_path / "short"
     short.write_bytes(b"x" * 100)
     with pytest.raises(OSError, match="ends before this sector"):
         SbdDisk(str(short)).header()
     short.write_bytes(b"x" * 512)
-    with pytest.raises(Malformed, match="no disk of sbd"):
+    with pytest.raises(Malformed, match="not a disk of sbd"):
         SbdDisk(str(short)).header()

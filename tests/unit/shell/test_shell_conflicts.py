@@ -52,7 +52,7 @@ def test_the_other_value_is_brought_back_and_the_note_goes() -> None:
     living = manager()
     own = read(living.cib.root)[0].id
     good, out, err = Shell(living).run("configure", "conflicts", "take", own, "--plan")
-    assert not good, "nobody is there to agree"
+    assert not good, "there is no terminal to confirm this"
     assert "When this is brought back:" in out
     assert "nothing was changed" in err
     assert 'value="2"' in living.cib.xml().decode()

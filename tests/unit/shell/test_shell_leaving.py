@@ -42,7 +42,7 @@ def test_a_removal_that_broke_off_after_the_nodelist_is_finished(conf: Path, mon
     shell.manager.refusals.clear()
     shell.manager.requests.clear()
     assert "the nodelist has no node typo" in shell.run("cluster", "remove", "test-node-2", "typo")[2]
-    assert shell.run("cluster", "remove", "test-node-2")[:2] == (True, "test-node-2 is no node of this cluster any more.\n")
+    assert shell.run("cluster", "remove", "test-node-2")[:2] == (True, "test-node-2 is no longer a node of this cluster.\n")
     assert [request["node"] for request in shell.manager.requests if request["verb"] == "node.forget"] == ["test-node-2"]
 
 

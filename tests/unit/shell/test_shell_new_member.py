@@ -214,7 +214,7 @@ def test_a_member_is_asked_for_a_token_by_ssh(session: CommandContext, monkeypat
 
 def test_a_token_in_a_file(session: CommandContext, tmp_path: Path) -> None:
     (tmp_path / "token").write_text("sfnonsense\n")
-    with pytest.raises(Refused, match="that is no token"):
+    with pytest.raises(Refused, match="that is not a token"):
         cluster_members.join(session, str(tmp_path / "token"), is_replacing=False)
     with pytest.raises(Refused, match="cannot be read"):
         cluster_members.join(session, str(tmp_path / "none"), is_replacing=False)
@@ -263,7 +263,7 @@ def test_a_node_that_ends_at_once_says_its_error_and_not_what_it_said_last(
     lines = (
         "notice  [TOTEM ] totem.interface.bindnetaddr has no effect",
         "error   [MAIN  ] the key file /etc/corosync/authkey is open to other users (chmod 0400 /etc/corosync/authkey)",
-        "error   [LOG   ] cannot write to the syslog /dev/log: No such file or directory; the daemon goes on",
+        "error   [LOG   ] cannot write to the syslog /dev/log: No such file or directory; the daemon keeps running",
         "notice  [MAIN  ] stopping: resources leave this node first, then the node leaves the cluster",
     )
     (tmp_path / "node.log").write_text("".join(f"Dec 23 08:22:09 {line}\n" for line in lines))
@@ -302,8 +302,8 @@ def test_a_check_is_asked_as_its_options_say() -> None:
         ({"--follow": "galera"}, "nothing is known of 'galera'"),
         ({"--fall": "2"}, "--fall says how a check is asked, and there is none"),
         ({"--check": "x", "--rise": "0"}, "rise=0 is no number of answers"),
-        ({"--check": "x", "--interval": "often"}, "'often' is no time"),
-        ({"--check": "x", "--timeout": "soon"}, "'soon' is no time"),
+        ({"--check": "x", "--interval": "often"}, "'often' is not a time"),
+        ({"--check": "x", "--timeout": "soon"}, "'soon' is not a time"),
     ],
 )
 def test_options_of_a_check_that_cannot_be(given: dict[str, str], said: str) -> None:

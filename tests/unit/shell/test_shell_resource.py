@@ -483,7 +483,7 @@ def test_maintenance_of_a_node() -> None:
             "  probe v on n: not running",
         ),
         ({"kind": "action", "operation": "monitor", "interval_ms": 10000, "resource": "v", "node": "n", "state": "done"}, ""),
-        ({"kind": "transition", "state": "aborted"}, "  the situation has changed: planned anew"),
+        ({"kind": "transition", "state": "aborted"}, "  the situation has changed: replanning"),
         ({"kind": "view", "members": ["a", "b"], "quorate": False}, "  members: a b (no quorum)"),
         ({"kind": "cib"}, ""),
     ],

@@ -241,7 +241,7 @@ def test_times_change_while_no_watcher_runs(guarded: World) -> None:
         ("configure watchdog-timeout=20 msgwait-timeout=30", "msgwait-timeout=30 is too short for watchdog-timeout=20"),
         ("configure watchdog-timeout=3", "watchdog-timeout cannot be 3: it is in seconds, at least 4"),
         ("configure patience=4", "usage: configure show"),
-        ("configure watchdog-device=softdog", "softdog is no device"),
+        ("configure watchdog-device=softdog", "softdog is not a device"),
         ("device remove /dev/a", "one disk has to stay"),
         ("device remove /dev/x", "/dev/x is none of SBD's disks"),
     ],

@@ -188,8 +188,8 @@ def test_a_script_of_crmsh_is_run_as_far_as_the_cluster_is_concerned(home: Path)
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        ("a: [", "this is no YAML"),
-        ("- just a list", "it is no mapping"),
+        ("a: [", "this is not YAML"),
+        ("- just a list", "it is not a mapping"),
         ("version: 1.0", "it has format 1.0, and 2.2 is understood"),
         ("version: 2.2\nactions: [{dance: wildly}]", "an action is none of"),
         ("version: 2.2\nactions: [{include: nosuch}]", "an action includes nosuch"),

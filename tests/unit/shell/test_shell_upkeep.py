@@ -314,7 +314,7 @@ def test_links_are_shown_and_changed_in_the_words_of_crmsh(conf: Path) -> None:
         ("add test-node-1=10.0.0.1 test-node-2=10.0.0.1", "two nodes have the address 10.0.0.1"),
         ("update 3 test-node-1=10.0.0.1", "there is no link 3"),
         ("update 0 test-node-9=10.0.0.1", "the nodelist has no node test-node-9"),
-        ("update 0 10.0.0.1", "'10.0.0.1' is no pair"),
+        ("update 0 10.0.0.1", "'10.0.0.1' is not a pair"),
         ("update 0 options", "nothing was given"),
         ("remove 0", "link 0 is the only one"),
         ("remove", "usage: remove LINK"),
@@ -361,7 +361,7 @@ def test_another_name_for_the_cluster_needs_all_nodes_to_stop(
     assert "cluster_name: berlin\n" in conf.read_text()
     assert shell.run("configure", "get-property", "cluster-name")[1] == "berlin\n"
     assert "is called berlin already" in shell.run("cluster", "rename", "berlin")[2]
-    assert "nobody is there to agree" in Shell().run("cluster", "rename", "paris")[2]
+    assert "there is no terminal to confirm this" in Shell().run("cluster", "rename", "paris")[2]
 
 
 def test_a_cluster_keeps_its_name_while_a_node_cannot_be_reached(

@@ -46,8 +46,8 @@ def test_a_host_that_is_back_or_will_be_fenced_is_left_alone() -> None:
     [
         ({}, True, ["Quorate"], ""),
         ({}, False, [], "there is no quorum here"),
-        ({}, True, ["2Node", "Quorate"], "a may go on without a majority"),
-        ({"no-quorum-policy": "ignore"}, True, ["Quorate"], "a may go on without a majority"),
+        ({}, True, ["2Node", "Quorate"], "a may keep serving without a majority"),
+        ({"no-quorum-policy": "ignore"}, True, ["Quorate"], "a may keep serving without a majority"),
     ],
 )
 def test_only_a_majority_knows_that_nobody_serves_there(

@@ -96,7 +96,7 @@ def test_only_a_report_is_written_over(tmp_path: Path, capsys: pytest.CaptureFix
     assert [crm_report.main(["-S", "-d", "--replace", target]) for _ in range(2)] == [0, 0]
     (tmp_path / "report" / "description.txt").unlink()
     assert crm_report.main(["-S", "-d", "--replace", target]) == 64
-    assert "is no older report" in capsys.readouterr().err
+    assert "is not an older report" in capsys.readouterr().err
     assert crm_report.main(["-S", "-p", "(", target]) == 64
 
 

@@ -90,7 +90,7 @@ def test_the_clock_that_counts_is_said_twice(settled: Path) -> None:
     assert out.count("Setting effective cluster time: 2030-01-01\n") == 2
     code, out, err = run("-x", str(settled), "-S", "-t", "tomorrow")
     assert (code, out) == (64, "")
-    assert "'tomorrow' is no date" in err
+    assert "'tomorrow' is not a date" in err
 
 
 def test_xml_says_the_same() -> None:

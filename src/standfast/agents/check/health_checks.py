@@ -70,7 +70,7 @@ def parse(resource: str, parameters: tuple[tuple[str, str], ...]) -> CheckParame
 
     timeout_ms = parse_ms(given.get("timeout") or f"{TIMEOUT_MS}ms")
     if not timeout_ms:
-        raise Refused(error("check.timeout", f"{given['timeout']!r} is no time", "", "timeout=2s"))
+        raise Refused(error("check.timeout", f"{given['timeout']!r} is not a time", "", "timeout=2s"))
 
     attribute = given.get("name") or resource.partition(":")[0]
     if not _ATTRIBUTE.fullmatch(attribute):
@@ -87,7 +87,7 @@ def target_of(text: str) -> str | Service:
             url = urlsplit(text)
             port = url.port
         except ValueError as bad:
-            raise Refused(error("check.url", f"{text!r} is no URL", str(bad))) from bad
+            raise Refused(error("check.url", f"{text!r} is not a URL", str(bad))) from bad
         if not url.hostname:
             raise Refused(error("check.url", f"{text!r} names no host", "", "http://127.0.0.1:8080/"))
         is_encrypted = url.scheme == "https"
@@ -109,7 +109,7 @@ def _count(given: dict[str, str], name: str) -> int:
 def _statuses(text: str) -> frozenset[int]:
     words = text.replace(",", " ").split()
     if any(re.fullmatch(r"[1-5]\d\d", word, re.ASCII) is None for word in words):
-        raise Refused(error("check.elsewhere", f"elsewhere={text} is no status of HTTP", "", "elsewhere=503"))
+        raise Refused(error("check.elsewhere", f"elsewhere={text} is not an HTTP status", "", "elsewhere=503"))
     return frozenset(map(int, words))
 
 

@@ -93,7 +93,7 @@ def read_script(name: str, data: Any, load: Load, describe: Describe) -> Script:
     if isinstance(data, list) and len(data) == 1:
         data = data[0]
     if not isinstance(data, Mapping):
-        raise _wrong(name, "it is no mapping of names to values")
+        raise _wrong(name, "it is not a mapping of names to values")
 
     version = _text(data.get("version"))
     if version != FORMAT:
@@ -231,7 +231,7 @@ def _work(value: Any, item: Yaml) -> str:
 def _items(data: Yaml, name: str, script: str) -> list[Yaml]:
     found = data.get(name) or ()
     if not isinstance(found, Sequence) or not all(isinstance(item, Mapping) for item in found):
-        raise _wrong(script, f"{name} is no list of mappings")
+        raise _wrong(script, f"{name} is not a list of mappings")
     return list(found)
 
 

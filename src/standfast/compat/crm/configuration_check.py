@@ -434,7 +434,7 @@ def fence_race(root: Element) -> Report | None:
     return warning(
         "crm.fence-race",
         "when the two nodes lose sight of each other, each may fence the other, and then both are down",
-        "quorum.two_node lets both go on, and no fencing device gives one of them a head start",
+        "quorum.two_node lets both keep running, and no fencing device gives one of them a head start",
         f"pcmk_delay_base=5s on the device that fences {nodes[0]} (then {nodes[0]} wins), pcmk_delay_max=5s on all devices, "
         "or property priority-fencing-delay=5s",
     )

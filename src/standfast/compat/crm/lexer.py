@@ -360,7 +360,7 @@ class Cursor:
         ident = self.expect(IDENT, what).group()
         if not ID.fullmatch(ident):
             self.refuse_last(
-                f"{ident!r} cannot be an id", "an id starts with a letter or _ and goes on with letters, digits, . - _"
+                f"{ident!r} cannot be an id", "an id starts with a letter or _ and continues with letters, digits, . - _"
             )
         if len(ident) > NAME_CHARS_MAX:
             self.refuse_last(f"the id {ident[:20]}... has {len(ident)} characters", f"{NAME_CHARS_MAX} are allowed")

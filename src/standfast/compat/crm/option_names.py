@@ -238,7 +238,7 @@ def check_operations(item: Object, element: etree._Element) -> Iterator[Report]:
         for pair in op.iterfind("instance_attributes/nvpair"):
             meant = nearest(pair.get("name") or "", OPERATION_ATTRIBUTES)
             if meant:
-                what = f"{item.ident}: {pair.get('name')} of {name} is no attribute of an operation"
+                what = f"{item.ident}: {pair.get('name')} of {name} is not an attribute of an operation"
                 yield warning("crm.unknown-attribute", what, "", f"did you mean {meant}?")
         interval = interval_ms(op.get("interval"))
         if name != "monitor":
@@ -338,7 +338,7 @@ def modernised(definition: Definition, *, drops: bool) -> tuple[tuple[Definition
             moved[keyword].append(pair)
             reports.append(_told(definition, f"{written} is {keyword} {successor} now, and was set there"))
         elif name in GONE:
-            what = f"{written} is no property any more"
+            what = f"{written} is no longer a property"
             if not drops:
                 raise Refused(error("crm.old-option", what, "", f"use {GONE[name]}", definition.where))
             element.remove(pair)

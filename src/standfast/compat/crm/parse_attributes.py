@@ -56,7 +56,7 @@ def read_pairs(
         elif cursor.accept(PAIR_NAME):
             if word.startswith("#"):
                 why = "a # starts a comment at the beginning of a line only"
-                cursor.refuse_last(f"{word} is no attribute: {why}", remedy="put the comment on a line of its own")
+                cursor.refuse_last(f"{word} is not an attribute: {why}", remedy="put the comment on a line of its own")
             if needs_values:
                 following = cursor.peek() or ""
                 value = following if re.fullmatch(r"[\w.+-]+", following) else "VALUE"

@@ -325,7 +325,7 @@ def _xml_definition(cursor: Cursor, element: etree._Element) -> Definition:
             cursor.refuse(f"{tag} needs exactly one meta_attributes inside", at=0)
         keyword, element = tag, element[0]
     if not keyword:
-        cursor.refuse(f"the element {tag} is no object of the configuration", at=0)
+        cursor.refuse(f"the element {tag} is not an object of the configuration", at=0)
     ident = _ident(keyword, element)
     is_free = keyword in ("node", "fencing_topology", "user", "role", "acl_target", "acl_group")  # names, not XML ids
     if not ident or not (is_free or ID.fullmatch(ident)):

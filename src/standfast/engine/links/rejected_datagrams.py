@@ -72,7 +72,7 @@ _TEXTS: dict[RejectReason, tuple[Severity, str, str, str]] = {
         Severity.NOTICE,
         "datagrams from {source} belong to a session that is over",
         "they were sealed for an earlier start of one of us, or with an earlier key; they are dropped",
-        "if that node does not hear this one, look for what drops our datagrams; else somebody repeats recorded ones",
+        "if that node does not hear this one, look for what drops our datagrams; otherwise somebody replays recorded ones",
     ),
     RejectReason.FLOOD: (
         Severity.WARNING,

@@ -62,7 +62,7 @@ async def _fault(service: Service) -> tuple[str, int]:
         with contextlib.suppress(OSError):
             await writer.wait_closed()
     if len(first) < 2 or not first[0].startswith("HTTP/") or not first[1].isdecimal():
-        return "the answer is no HTTP", 0
+        return "the answer is not HTTP", 0
     status = int(first[1])
     return "" if status in GOOD else f"HTTP {' '.join(first[1:])}".strip(), status
 

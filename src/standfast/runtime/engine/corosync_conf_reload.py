@@ -184,7 +184,7 @@ class Reloading:
             reply(_failed(error("engine.not-root", "only root may change corosync.conf", "", "use sudo")))
         elif not isinstance(text, str) or not isinstance(confirm_s, int) or not 0 <= confirm_s <= CONFIRM_S_MAX:
             why = f"a text is needed, and at most {CONFIRM_S_MAX} s to confirm it"
-            reply(_failed(error("reload.request", "that is no new corosync.conf", why)))
+            reply(_failed(error("reload.request", "that is not a new corosync.conf", why)))
         else:
             self.change(text, step, reply, confirm_s, caller.user)
 

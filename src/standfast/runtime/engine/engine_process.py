@@ -339,7 +339,7 @@ class EngineHost:
         if echo.fileno() >= 0:
             asyncio.get_running_loop().add_reader(echo.fileno(), self._echoed, link, echo)
         else:
-            why = "a peer that stands still for a moment is taken for dead at the ordinary bound"
+            why = "a peer that stalls briefly is declared dead after the usual timeout"
             self._tell(notice("engine.no-echo", f"kernels cannot be asked on {address[0]}: {echo.fault}", why))
         return echo
 
@@ -470,8 +470,8 @@ class EngineHost:
         if verb not in VERBS or not isinstance(node, int) or not isinstance(value, int):
             return failure(request, error("engine.bad-adjustment", f"cannot adjust {verb!r}", "", f"one of {', '.join(VERBS)}"))
         if verb == "leave" and self._client is not None and not value:  # Pacemaker denies Corosync its shutdown, too
-            what = "this node does not leave: its manager runs, and services would go on here while others start them"
-            remedy = "systemctl stop standfast-engine stops both in order; --force leaves all the same"
+            what = "this node does not leave: its manager runs, and services would keep running here while others start them"
+            remedy = "systemctl stop standfast-engine stops both in order; --force leaves anyway"
             return failure(request, error("engine.in-use", what, "", remedy))
         self._step(OperatorCommand(verb, NodeId(node), value))
         return success(request)

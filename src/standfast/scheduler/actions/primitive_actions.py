@@ -148,7 +148,7 @@ def create_primitive_actions(cluster: Cluster, rsc: Resource) -> None:
     if rsc.migration_source is None and rsc.migration_target is None:
         twice = (count if rsc.needs_fencing else clean) > 1
     elif not (migrate and count == 2 and current is rsc.migration_source and rsc.assigned is rsc.migration_target):
-        cluster.tell(notice("scheduler.migration", f"{rsc.id} is recovered", "its migration can't go on", where=rsc.id))
+        cluster.tell(notice("scheduler.migration", f"{rsc.id} is recovered", "its migration can't continue", where=rsc.id))
         need_stop = True
         rsc.migration_source = rsc.migration_target = None
         migrate = False

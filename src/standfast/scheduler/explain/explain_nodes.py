@@ -102,7 +102,7 @@ def _unavailable(node: Node) -> Cause | None:
     name = node.name
     if node.unclean:
         what = "is UNCLEAN (lost, and not fenced yet)"
-        return Cause("why.unclean", what, name, remedy=f"fence it, or if it is surely off: crm node clearstate {name}")
+        return Cause("why.unclean", what, name, remedy=f"fence it, or if you are sure that it is off: crm node clearstate {name}")
     if not node.online:
         remedy = REMOTE_IS_BACK if node.is_remote else f"start the cluster there: crm cluster start {name}"
         if node.launcher is not None:
@@ -250,7 +250,7 @@ def _health(ask: Asking, node: Node, reason: Reason) -> Cause:
     said = ", ".join(f"{key}={value}" for key, value in ill.items())
     strategy = ask.cluster.option("node-health-strategy")
     what = f"is not healthy ({said or score_text(reason.points)}; node-health-strategy={strategy})"
-    remedy = f"when it is mended: crm_attribute -N {node.name} -n '{next(iter(ill), '#health')}' -D -l reboot"
+    remedy = f"after the repair: crm_attribute -N {node.name} -n '{next(iter(ill), '#health')}' -D -l reboot"
     return Cause("why.health", what, node.name, remedy=remedy, edit=suggested_changes.without_node_attributes(node.name, ill))
 
 

@@ -120,7 +120,7 @@ def _suppose_loss(copy: etree._Element, cluster: Cluster, name: str, event: str)
         injected_events.node_failed(copy, name)
     else:
         injected_events.node_down(copy, name)
-    words = f"Suppose {name} is lost without a word:" if lost else f"Suppose {name} leaves the cluster in good order:"
+    words = f"Suppose {name} is lost without a word:" if lost else f"Suppose {name} leaves the cluster cleanly:"
     if copy.get("dc-uuid") is not None and cluster.dc is not None and cluster.dc.name == name:
         other = next((node for node in cluster.nodes if node.online and node.name != name), None)
         if other is not None:
@@ -144,7 +144,7 @@ def _count_votes(copy: etree._Element, cluster: Cluster, name: str, change: int)
 def suppose_failure(question: Question, name: str, task: str) -> Supposition:
     """An operation of a resource fails where the resource is active (or, if it is not, would be started). Raises Refused."""
     if task not in TASKS:
-        raise Refused(error("what-if.task", f"{task!r} is no operation that can fail here", "", f"one of {', '.join(TASKS)}"))
+        raise Refused(error("what-if.task", f"{task!r} is not an operation that can fail here", "", f"one of {', '.join(TASKS)}"))
     ask = answer(question)
     rsc = _leaf(ask.cluster, name)
     node = rsc.active_nodes[0] if rsc.active_nodes else rsc.assigned

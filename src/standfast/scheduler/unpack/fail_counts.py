@@ -68,7 +68,9 @@ def fail_count(cluster: Cluster, node: Node, rsc: Resource, effective: bool = Tr
         if key.startswith(counts) and _is_operation(key[len(counts) :], rsc.unique):
             points = parse_score(value)
             if points is None:
-                cluster.tell(warning("scheduler.fail-count", f"{key} on {node.name} is ignored", f"'{value}' is no fail count"))
+                cluster.tell(
+                    warning("scheduler.fail-count", f"{key} on {node.name} is ignored", f"'{value}' is not a fail count")
+                )
                 continue
             count = add_scores(count, points)
         elif key.startswith(lasts) and _is_operation(key[len(lasts) :], rsc.unique):

@@ -144,7 +144,7 @@ def edits_taken_up(output: Output) -> EditState | None:
             continue
         if root.get("cluster") == chosen_file() and len(root) == 2:
             when = time.strftime("%Y-%m-%d %H:%M", time.localtime(os.path.getmtime(path)))
-            answer = output.answer(f"Edits of {when} were never committed. Do you want to go on with them")
+            answer = output.answer(f"Edits of {when} were never committed. Do you want to continue with them")
             if answer is not None:
                 forget_edits(path)
             return EditState(*(Configuration(child, root.get("version") or "") for child in root)) if answer else None

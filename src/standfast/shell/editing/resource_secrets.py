@@ -64,13 +64,13 @@ class ResourceSecrets:
     def get(self, owner: str, name: str) -> str:
         """The value on this host. Raises Refused: 104 when it does not fit its checksum."""
         if self._uses_cib and self._in_cib(owner, name) != MARK:
-            what = f"{name} of {owner} is no secret"
+            what = f"{name} of {owner} is not a secret"
             raise Refused(error("secret.none", what, "", f"crm resource param {owner} show {name}"), exit_code=EXIT_CONFIG)
         try:
             return read_secret(self._folder, owner, name)
         except SecretMissing as missing:
             code = EXIT_DIGEST if isinstance(missing, SecretChanged) else EXIT_OSFILE
-            remedy = "set it anew, or `cibsecret sync` on a node that has it"
+            remedy = "set it again, or `cibsecret sync` on a node that has it"
             raise Refused(error("secret.missing", str(missing), "", remedy), exit_code=code) from None
 
     def delete(self, owner: str, name: str) -> None:

@@ -82,7 +82,7 @@ def run(session: CommandContext, steps: Sequence[Step], name: str) -> bool:
         what = f"not carried out: {title(step)}: {' '.join(step.text.split())}"
         session.output.say(Report("script.by-hand", Severity.WARNING, what, "", "do it on each node, before the resource starts"))
 
-    if by_hand and not session.options.is_forced and not session.output.ask("Do you want to configure the cluster all the same"):
+    if by_hand and not session.options.is_forced and not session.output.ask("Do you want to configure the cluster anyway"):
         why = "of what has to be done by hand"
         raise Refused(error("script.by-hand", "nothing was configured", why, "when it is done, crm -F"))
 
@@ -189,4 +189,4 @@ def _yaml(path: str) -> Any:
     except (yaml.YAMLError, UnicodeDecodeError, RecursionError) as fault:
         mark = getattr(fault, "problem_mark", None)
         where = f"{path}:{mark.line + 1}:{mark.column + 1}" if mark is not None else path
-        raise Refused(error("script.yaml", "this is no YAML", str(getattr(fault, "problem", "") or ""), "", where)) from fault
+        raise Refused(error("script.yaml", "this is not YAML", str(getattr(fault, "problem", "") or ""), "", where)) from fault

@@ -179,7 +179,7 @@ def _wait(session: CommandContext) -> None:
             if session.cluster.status()["local_state"] == "active":
                 return
         time.sleep(0.1)
-    what = f"the files are written, but this host did not take part in the cluster within {START_S_MAX:g} s"
+    what = f"the files are written, but this host did not join the cluster within {START_S_MAX:g} s"
     raise Refused(error("cluster.not-started", what, node_services.last_words(), "crm corosync log; crm cluster status"))
 
 
@@ -404,7 +404,7 @@ def _without(session: CommandContext, name: str) -> tuple[NodeConfig, str, str]:
     name = node.name or name
     if name in (host_name(), host_name().partition(".")[0]):
         remedy = "type it on another node"
-        raise Refused(error("cluster.remove-self", f"{name} is this host, and cannot strike itself off", "", remedy))
+        raise Refused(error("cluster.remove-self", f"{name} is this host, and cannot remove itself", "", remedy))
     return node, name, without_node(text, config, str(node.id))
 
 
@@ -426,7 +426,7 @@ def _remove(session: CommandContext, name: str, *, is_agreed: bool) -> bool:
 
 def _forget(session: CommandContext, name: str) -> None:
     session.cluster.call("node.forget", node=name)
-    session.output.write(f"{name} is no node of this cluster any more.")
+    session.output.write(f"{name} is no longer a node of this cluster.")
     session.output.info(f"the disk of {name} still holds the cluster's key: crm cluster rotate-key begin makes another one")
 
 

@@ -235,7 +235,7 @@ def followed_check(given: Mapping[str, str]) -> FollowedCheck | None:
         raise Refused(error("cluster.follow", f"nothing is known of {follow!r}", "", f"--follow {' or '.join(PATRONI)}"))
     interval = given.get("--interval", PATRONIS_INTERVAL if follow else INTERVAL)
     if not parse_ms(interval):
-        raise Refused(error("cluster.interval", f"{interval!r} is no time between two questions", "", "--interval 2s"))
+        raise Refused(error("cluster.interval", f"{interval!r} is not a time between two questions", "", "--interval 2s"))
     named = [("check", PATRONI[follow]), ("elsewhere", "503")] if follow else [("check", check)]
     named += [(name[2:], given[name]) for name in ("--fall", "--rise", "--timeout") if name in given]
     health_checks.parse("ha-vip-check", tuple(named))

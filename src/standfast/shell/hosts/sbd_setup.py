@@ -245,7 +245,7 @@ def check_disks(disks: Sequence[str]) -> None:
         except OSError as fault:
             raise Refused(error("sbd.disks", f"{path} cannot be used", fault.strerror or str(fault), "lsblk -p")) from fault
         if not is_disk:
-            raise Refused(error("sbd.disks", f"{path} is no block device", "", "lsblk -p lists those of this host"))
+            raise Refused(error("sbd.disks", f"{path} is not a block device", "", "lsblk -p lists those of this host"))
     if len({os.path.realpath(path) for path in disks}) < len(disks):
         raise Refused(error("sbd.disks", f"{' and '.join(disks)} are not different disks", "", "ls -l /dev/disk/by-id"))
 
@@ -375,7 +375,7 @@ def everywhere(hosts: Hosts, script: str) -> list[NodeResult]:
 
 def refuse_failed(done: Sequence[NodeResult], what: str) -> None:
     if failed := [each for each in done if each.code]:
-        raise Refused(error("sbd.host-failed", what, _why_failed(failed), "mend it there, then type this again"))
+        raise Refused(error("sbd.host-failed", what, _why_failed(failed), "fix it there, then type this again"))
 
 
 def _why_failed(failed: Sequence[NodeResult]) -> str:

@@ -110,7 +110,7 @@ class CibLevel(Level):
         self.output.info(f"committed '{name}' shadow CIB to the cluster")
         return True
 
-    @command("reset NAME", "make a draft anew from the cluster", completes=("draft",), destructive=True, takes=one("a draft"))
+    @command("reset NAME", "recreate a draft from the cluster", completes=("draft",), destructive=True, takes=one("a draft"))
     def do_reset(self, call: Call) -> bool:
         """What was changed in it is lost."""
         if not shadow_cibs.exists(call.words[0]):

@@ -289,7 +289,7 @@ class ClusterLevel(Level):
 
         return health(self.session)
 
-    @command("wait-for-startup [SECONDS]", "wait until this node takes part in the cluster", completes=("seconds",))
+    @command("wait-for-startup [SECONDS]", "wait until this node has joined the cluster", completes=("seconds",))
     def do_wait_for_startup(self, call: Call) -> bool:
         """For scripts; gives up after SECONDS (60)."""
         seconds = call.words[0] if call.words else "60"
@@ -301,7 +301,7 @@ class ClusterLevel(Level):
                 if self.cluster.status()["local_state"] == "active":
                     return True
             time.sleep(0.5)
-        what = f"this node did not take part in the cluster within {seconds} s"
+        what = f"this node did not join the cluster within {seconds} s"
         raise Refused(error("shell.not-started", what, "", "crm cluster status"), exit_code=EXIT_TIMEOUT)
 
     @command(
@@ -350,7 +350,7 @@ class ClusterLevel(Level):
         step = call.words[0] if call.words else "status"
         if step not in ("begin", "finish", "status") or len(call.words) > 1:
             remedy = "usage: rotate-key [begin|finish|status]"
-            raise Refused(error("shell.usage", f"{' '.join(call.words)!r} is no step", "", remedy))
+            raise Refused(error("shell.usage", f"{' '.join(call.words)!r} is not a step", "", remedy))
         answer = Connection("engine").call("engine.rekey", step=step)
         write, file = self.output.write, answer["file"]
         lacking = ", ".join(map(str, answer["lacking"]))

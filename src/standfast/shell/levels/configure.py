@@ -446,7 +446,7 @@ class ConfigureLevel(Level):
                 return False
         return self._commit(is_forced=is_forced, was_planned="--plan" in call.words)
 
-    @command("refresh", "drop the changes and read the configuration anew")
+    @command("refresh", "drop the changes and read the configuration again")
     def do_refresh(self, _call: Call) -> bool:
         edit = self.session.edit
         asks = edit is not None and edit.has_changes and self.output.is_interactive
@@ -505,7 +505,7 @@ class ConfigureLevel(Level):
         if has_errors and is_forced:
             output.info("commit forced")
         elif has_errors and not output.ask("Do you still want to commit"):
-            refusal = error("crm.not-committed", "nothing was committed", "the errors above", "mend them, or crm --force")
+            refusal = error("crm.not-committed", "nothing was committed", "the errors above", "fix them, or crm --force")
             output.say(refusal, "configure.commit")
             return False
         if not (has_errors or is_forced or commit_checks.is_borne(self.session, edit)):

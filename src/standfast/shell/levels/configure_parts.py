@@ -381,7 +381,7 @@ def _folder() -> str:
 
 def _path(name: str) -> str:
     if not _NAME.fullmatch(name):
-        raise Refused(error("template.name", f"{name!r} is no name for a form", "", "letters, digits, . _ -"))
+        raise Refused(error("template.name", f"{name!r} is not a name for a form", "", "letters, digits, . _ -"))
     return os.path.join(_folder(), name)
 
 

@@ -454,7 +454,7 @@ def _given(words: Sequence[str]) -> tuple[dict[str, str], dict[str, str]]:
     pairs = [word.partition("=") for word in (*words[:at], *words[at + 1 :])]
     wrong = [word for word, (name, sign, _) in zip((*words[:at], *words[at + 1 :]), pairs, strict=True) if not name or not sign]
     if wrong or not pairs:
-        what = f"{wrong[0]!r} is no pair" if wrong else "nothing was given"
+        what = f"{wrong[0]!r} is not a pair" if wrong else "nothing was given"
         raise Refused(error("config.link", what, "", "write NODE=ADDRESS... options NAME=VALUE..."))
     return {name: value for name, _, value in pairs[:at]}, {name: value for name, _, value in pairs[at:]}
 

@@ -251,7 +251,7 @@ class HistoryLevel(Level):
             self.output.warn("the shell ends here, and with it the limit", "crm history events --since TIME")
         return True
 
-    @command("refresh [force]", "nothing to do: every command reads the record anew")
+    @command("refresh [force]", "nothing to do: every command reads the record again")
     def do_refresh(self, call: Call) -> bool:
         """For habits and scripts of crmsh."""
         if call.words not in ((), ("force",), ("--force",)):

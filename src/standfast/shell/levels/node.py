@@ -111,7 +111,7 @@ class NodeLevel(Level):
         return True
 
     @command(
-        "server [NODE...]", "show where a node is reached: a remote one at its server, else by its name", completes=("node",)
+        "server [NODE...]", "show where a node is reached: a remote one at its server, otherwise by its name", completes=("node",)
     )
     def do_server(self, call: Call) -> bool:
         configuration = self.cluster.configuration()

@@ -116,7 +116,7 @@ class SbdLevel(Level):
             raise usage_refused(usage)
         times = {name: _seconds(name, value) for name, value in given.items() if name != WATCHDOG}
         if not given.get(WATCHDOG, "/").startswith("/"):
-            what = f"{given[WATCHDOG] or 'nothing'} is no device"
+            what = f"{given[WATCHDOG] or 'nothing'} is not a device"
             raise Refused(error("sbd.watchdog", what, "", "sbd query-watchdog lists them"))
         return self._change(times, given.get(WATCHDOG, ""))
 
@@ -278,7 +278,7 @@ def _refuse_lost(present: Sequence[str], new: Sequence[str], *, is_only: bool) -
             others = " ".join(f"-s {each}" for each in new)
             remedy = f"crm cluster init sbd {others}" if is_only else f"crm sbd device remove {disk}"
             what, why = f"{disk}, which the cluster fences by, cannot be read", refused.reports[0].why
-            raise Refused(error("sbd.lost-disk", what, why, f"to go on without it: {remedy}")) from refused
+            raise Refused(error("sbd.lost-disk", what, why, f"to continue without it: {remedy}")) from refused
 
 
 def _seconds(name: str, value: str) -> int:

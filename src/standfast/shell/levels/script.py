@@ -92,7 +92,7 @@ class ScriptLevel(Level):
         except ValueError:
             asked = None
         if not isinstance(asked, list) or not asked:
-            raise usage_refused(_JSON, "that is no JSON list")
+            raise usage_refused(_JSON, "that is not a JSON list")
         try:
             return self._answer(asked)
         except Refused as refused:

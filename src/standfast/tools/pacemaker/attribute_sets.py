@@ -95,7 +95,7 @@ def _compiled(pattern: str) -> Pattern[str]:
     try:
         return re.compile(pattern)
     except re.error as bad:
-        raise refusal("attribute.pattern", f"{pattern!r} is no pattern", str(bad), exit_code=EXIT_USAGE) from None
+        raise refusal("attribute.pattern", f"{pattern!r} is not a pattern", str(bad), exit_code=EXIT_USAGE) from None
 
 
 def counted(present: str, value: str) -> str:

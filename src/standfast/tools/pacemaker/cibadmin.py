@@ -62,7 +62,7 @@ COMMAND = Command(
             option("scope", "o", "scope", "obj_type", value="SECTION", text=f"one of: {', '.join(SCOPES)}"),
             option("xpath", "A", "xpath", value="XPATH", text="the elements that an XPath selects, instead of --scope",
                    if_empty=EXIT_NO_SUCH),
-            option("allow-create", "c", "allow-create", text="with --modify: add what is not there"),
+            option("allow-create", "c", "allow-create", text="with --modify: add what is missing"),
             option("alone", "n", "no-children", text="with --query: without what is inside"),
             option("path", "e", "node-path", text="with --xpath: print where the matches stand"),
             option("score", "score", text="value++ and value+=N count up from the present value"),

@@ -28,7 +28,7 @@ _STEP = "/comment"
 HELP = """\
 usage: crm_diff ORIGINAL (NEW | PATCH) [OPTIONS]
 
-  -o, --original=FILE  -O, --original-string=XML   what was there before
+  -o, --original=FILE  -O, --original-string=XML   the original
   -n, --new=FILE       -N, --new-string=XML        what there is now: print the difference
   -p, --patch=FILE                                 a difference: apply it and print the result
   -s, --stdin          both from standard input    -c, --cib         versions and digest of a CIB count

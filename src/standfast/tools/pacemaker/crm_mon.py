@@ -59,7 +59,7 @@ COMMAND = Command(
         "How often": (
             option("once", "1", "one-shot", text="print the status once and exit"),
             option("interval", "i", "interval", value="TIME", text="how long between two looks (default 5 s)"),
-            option("daemon", "d", "daemonize", text="go on in the background; needs --output-to or --external-agent"),
+            option("daemon", "d", "daemonize", text="run in the background; needs --output-to or --external-agent"),
             option("pid-file", "p", "pid-file", value="FILE", text="with -d: where the process id is kept"),
             option("agent", "E", "external-agent", value="PROGRAM",
                    text="run this after each operation of a resource; CRM_notify_* in its environment say what happened"),

@@ -144,7 +144,7 @@ def _pattern(patterns: Sequence[str], name: str) -> re.Pattern[str]:
     try:
         return re.compile("|".join(patterns), re.IGNORECASE)
     except re.error as fault:
-        what = f"{patterns[-1]!r} is no regular expression"
+        what = f"{patterns[-1]!r} is not a regular expression"
         raise refusal("report.pattern", what, str(fault), f"{name} 'passw.*'", exit_code=EXIT_USAGE) from None
 
 
@@ -300,7 +300,7 @@ def _clear(path: Path, options: Options) -> None:
         return
     if not (path / DESCRIPTION).is_file():
         why = f"it has no {DESCRIPTION}"
-        raise refusal("report.exists", f"{path} is no older report", why, "give another name", exit_code=EXIT_USAGE)
+        raise refusal("report.exists", f"{path} is not an older report", why, "give another name", exit_code=EXIT_USAGE)
     shutil.rmtree(path)
 
 

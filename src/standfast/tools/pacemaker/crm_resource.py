@@ -85,7 +85,7 @@ _FURTHER = (
     option("file", "x", "xml-file", takes="value", if_empty=EXIT_ERROR),
     option("timeout", "T", "timeout", value="TIME", text="give up after this time (--wait, --restart, --force-*)"),
     option("force", "f", "force",
-           text="only the resource that is named, not what it belongs to; move also where it runs already"),
+           text="only the resource that is named, not what it belongs to; move even to the node where it runs"),
 )  # fmt: skip
 COMMAND = Command(
     "crm_resource",
@@ -96,7 +96,7 @@ Examples:
   crm_resource -r web --move -N node2      move web to node2, until --clear
   crm_resource -r web --clear              let it run anywhere again
   crm_resource -r web -m -p target-role -v Stopped
-  crm_resource -r web --cleanup            after what made it fail was mended""",
+  crm_resource -r web --cleanup            after you have fixed the cause""",
     first=(
         "ban cleanup clear constraints delete-parameter expired force get-parameter help host-uname lifetime list list- "
         "all-operations list-operations list-raw locate master meta move node nvpair parameter-value promoted query-xml "

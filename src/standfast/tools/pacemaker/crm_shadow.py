@@ -34,7 +34,7 @@ COMMAND = Command(
             option("commit", "C", "commit", value="NAME", text="make it the cluster's configuration (needs --force)"),
             option("delete", "D", "delete", value="NAME", text="remove it (needs --force)"),
             option("edit", "E", "edit", text="open the present one in $EDITOR"),
-            option("reset", "r", "reset", value="NAME", text="make it anew from the cluster (needs --force)"),
+            option("reset", "r", "reset", value="NAME", text="recreate it from the cluster (needs --force)"),
             option("switch", "s", "switch", value="NAME", text="work on another draft"),
         ),
         "Further options": (

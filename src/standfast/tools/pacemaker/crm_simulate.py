@@ -192,7 +192,7 @@ def _read(source: str) -> etree._Element:
     except etree.XMLSyntaxError as bad:
         raise _unreadable(str(bad)) from None
     if root.tag != "cib":
-        what = f"the input is no CIB: its outermost element is <{root.tag!s}>"
+        what = f"the input is not a CIB: its outermost element is <{root.tag!s}>"
         raise refusal("simulate.input", what, "", "cibadmin -Q > FILE", exit_code=EXIT_CONFIG)
     check_shape(root, "cib" if source in ("", "-") else source)
     current = upgraded(root)
