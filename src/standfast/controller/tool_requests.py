@@ -25,7 +25,7 @@ from standfast.base.report import Refused, error
 from standfast.cib import merge_conflicts
 from standfast.cib.access_rules import Caller, check_change_of, is_restricted, visible
 from standfast.cib.apply_change import apply
-from standfast.cib.change_format import Change, Operation, Origin
+from standfast.cib.change_format import Change, Operation
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import cib_queries, status_records
 from standfast.controller.local_node import LocalNode
@@ -147,7 +147,7 @@ class ApiRequest:
         if self._is_restricted:
             before, user = self._tools.replica.cib, self._caller.user
             after = before.copy()
-            apply(after, Change(operations, Origin(user, client, "", self.out.now.wall_s)))
+            apply(after, Change(operations, self.out.origin(user, client)))
             check_change_of(before, after, self._caller)
             base = base or str(before.version).rpartition(".")[0]
         self.need_view()

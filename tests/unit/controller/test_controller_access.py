@@ -81,3 +81,13 @@ def test_a_group_has_rights_and_who_has_none_reads_nothing(rig: Rig) -> None:
 def test_without_enable_acl_members_of_haclient_do_all(rig: Rig) -> None:
     rig.configure("n1", "crm_config", options(enable_acl="false"))
     assert "hush" in rig.ask("n1", "cib.query", uid=GID, by=("eve", "haclient"))["xml"]
+
+
+@pytest.mark.parametrize(
+    "xpath", ["//nvpair[@id='dummy-target-role']/self::nvpair", "//nvpair[translate(@value,'S','s')='stopped']"]
+)
+def test_he_may_use_the_same_xpath_as_root(rig: Rig, xpath: str) -> None:
+    rig.ask("n1", "cib.apply", **change(STOPPED))
+    made = rig.ask("n1", "cib.apply", uid=GID, by=("anna", "haclient"), operations=[{"kind": "delete", "xpath": xpath}])
+    assert made["ok"], made
+    assert "dummy-target-role" not in rig.ask("n2", "cib.query")["xml"]
