@@ -78,6 +78,19 @@ def test_a_host_whose_kernel_is_heard_has_as_long_to_stop_its_services(monkeypat
     assert min(started - stopped for stopped, started in times_ms) > 400, times_ms
 
 
+def test_a_coordinator_that_has_never_heard_the_lost_host_waits_for_it_too() -> None:
+    """It boots in the moment in which the service's host can no longer send, and makes a quorum with the third one."""
+    cluster = Cluster(1, QUIET)
+    cluster.do("power 1")
+    cluster.world.run(5 * US_PER_S)
+    (host,) = cluster.running()
+    for other in (1, 5 - host):
+        cluster.do(f"cut {host} -> {other}")
+    cluster.do("start 1")
+    cluster.world.run(5 * US_PER_S)
+    assert cluster.running() not in ([], [host])
+
+
 def test_the_simulator_finds_a_service_that_does_not_wait(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(StopWait, "holds", lambda *_: False)
     cluster = Cluster(1, QUIET)

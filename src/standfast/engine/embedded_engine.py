@@ -405,6 +405,8 @@ class Engine:
 
         named = ", ".join(name_of(node, self._listed.names) for node in members)
         output.tell(notice("engine.view", f"view {installed.id.seq} of {named}", quorum.reason))
+        if len(along) < len(members):
+            self._lost.met(now_us)
         self._tell_view(self._view)
 
         self._lost.installed(now_us, self._listed.peers, members)

@@ -48,7 +48,7 @@ class LostNodeWatch:
         self._lost: tuple[NodeId, ...] = ()
         self._is_wanted = False
         self._told: LostNodes | None = None
-        self._look_us = self._settled_us = 0
+        self._look_us = self._settled_us = self._met_us = 0
         self.cut_off = ""
         """Why this host reaches nobody; "" while it does, or nothing says so."""
 
@@ -67,11 +67,17 @@ class LostNodeWatch:
         self._lost = tuple(node for node in self._lost if node in self._missing_us)
         self.cut_off = self.cut_off if self._missing_us else ""
 
+    def met(self, now_us: int) -> None:
+        """Members come from another view, which may have had those in it that are missing now."""
+        self._met_us = now_us
+
     def stopping_until_us(self, peers: Mapping[NodeId, Peer], members: Sequence[NodeId]) -> int:
         """When the last of those that are missing has stopped its services, if it is up: see the module. One that is heard, and
-        is no member yet, may have been one with others until now."""
+        is no member yet, may have been one with others until now. So may one that this host has never heard, until the two
+        views met."""
         missing = [p for node, p in peers.items() if node not in members and node not in self._left]
-        return max([p.heard_us + p.borne_elsewhere_us + STOP_US for p in missing if p.heard_us], default=0)
+        last_us = [(max(p.heard_us, self._met_us), p) for p in missing]
+        return max([at_us + p.borne_elsewhere_us + STOP_US for at_us, p in last_us if at_us], default=0)
 
     def suspend(self, late_us: int) -> None:
         """This host did not run for so long: nobody was away for that time."""
