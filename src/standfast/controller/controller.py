@@ -415,7 +415,7 @@ class Controller:
                 self._driver.operation_ended(note, remote)
             case manager_messages.ManagerPresent():
                 if sender == self.managers.local:
-                    self._node.attributes.written(self.cib.root)
+                    self._node.announced()
                 self._driver.fencing.manager_present(event)
                 if not self._node.stops_if_fenced():
                     self._driver.manager_present(sender, event)

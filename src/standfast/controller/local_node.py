@@ -314,6 +314,8 @@ class LocalNode:
         records = self._state(is_new_start=is_new_start, forgets_failures=is_back or is_first)
         if not is_first:
             records += self.attributes.missing(cib.root, forgets_failures=is_back)
+        if not is_new_start:
+            self.attributes.reported(cib.root)
         if self._came_back:
             whole_s = 0 if self._returned_us is None else (now.us - self._returned_us) // US_PER_S
             self._came_back, self._returned_us = False, now.us
@@ -324,6 +326,11 @@ class LocalNode:
         self._out.propose(records, event=present, expected=True)
         if self._is_stopping:  # its request may be void, or not be in this document
             self._ask_to_leave()
+
+    def announced(self) -> None:
+        """That has taken effect. If a node coordinates already, it has recorded this one as absent meanwhile."""
+        if due := self.attributes.written(self._replica.cib.root, is_late=self.managers.coordinator is not None):
+            self._out.propose(due)
 
     def cib_changed(self, change: bytes, *, is_mine: bool, is_status: bool) -> None:
         """Write again what a change has taken away from this node's own status."""

@@ -156,6 +156,7 @@ class OwnAttributes:
 
     What others have said of this node meanwhile counts (a primary says that a replica lacks data), except for what is promoted
     here. An old primary that was cut off says that of its successor until it is demoted (`overruled`).
+    A node whose report comes late, because its disk is slow, is written off in the same way while the report is on its way.
     Invariant: what is kept is of the last document that had this node's own state.
     """
 
@@ -165,6 +166,8 @@ class OwnAttributes:
         self._operations = operations
         self._kept: Mapping[str, str] = {}
         self._is_written = False
+        self._reported: dict[str, str] | None = None
+        """What the document has had of them since this node sent its report, until that arrives."""
         self._scores: Mapping[str, str] = {}
         """As agents have last set them here."""
         self._verdicts: dict[str, str] = {}
@@ -173,17 +176,28 @@ class OwnAttributes:
 
     def checked(self, name: str, verdict: str) -> None:
         self._verdicts[name] = verdict
+        if self._reported is not None:
+            self._reported[name] = verdict
 
     def heard(self, root: Element) -> None:
         """This node has changed the document."""
+        if self._reported is not None:
+            self._reported |= cib_queries.transient_attributes(root, self._node)
         if "" in self._verdicts.values():
             there = cib_queries.transient_attributes(root, self._node)
             self._verdicts = {name: verdict for name, verdict in self._verdicts.items() if verdict or name in there}
 
-    def written(self, root: Element) -> None:
-        """The document has this node's own state."""
-        self._is_written = True
-        self._kept = cib_queries.transient_attributes(root, self._node)
+    def reported(self, root: Element) -> None:
+        """This node sends its state, and relies on the attributes that the agreed document has."""
+        self._reported = cib_queries.transient_attributes(root, self._node)
+
+    def written(self, root: Element, *, is_late: bool) -> tuple[Operation, ...]:
+        """The document has this node's own state. If that `is_late`, returns what writes the deleted attributes again."""
+        there, reported = cib_queries.transient_attributes(root, self._node), self._reported if is_late else None
+        void = (*_OF_A_VIEW, *FAILURES)
+        lost = {key: value for key, value in (reported or {}).items() if value and key not in there and not key.startswith(void)}
+        self._is_written, self._reported, self._kept = True, None, there | lost
+        return tuple(operation for key, value in lost.items() for operation in self._anew(key, value))
 
     def is_state_lost(self, root: Element, change: bytes) -> bool:
         """After each change of the status: whether it took this node's own state away, as `cibadmin --replace -o status` does."""
@@ -197,9 +211,11 @@ class OwnAttributes:
 
     def keep(self, root: Element) -> None:
         """The members are about to agree on a document: this may be the last look at ours."""
-        if self._is_written:
+        if self._is_written and self._node in cib_queries.online(root):
             self._kept = cib_queries.transient_attributes(root, self._node)
-        self._is_written = False
+        elif self._reported is not None:
+            self._kept = {**self._reported, **self._kept}
+        self._is_written, self._reported = False, None
 
     def missing(self, root: Element, *, forgets_failures: bool) -> tuple[Operation, ...]:
         """What the agreed document lacks of them. Who was apart `forgets_failures`."""

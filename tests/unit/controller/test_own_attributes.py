@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+from unittest import mock
+
 import pytest
 from lxml import etree
-from node_rig import Rig, options
+from node_rig import Host, Rig, options
+
+from standfast.controller.node_effects import NodeInput
 
 SCORE = "master-db"
 
@@ -157,3 +161,23 @@ def test_members_stay_online_when_somebody_replaces_the_status(pair: Rig) -> Non
         nodes = pair.ask(host, "status")["situation"]["nodes"]
         assert [(node["name"], node["online"]) for node in nodes] == [("n1", True), ("n2", True)]
         assert attributes(pair, host, 2).items() >= {"pingd": "100", SCORE: "1000"}.items()
+
+
+def test_they_are_there_after_a_slow_disk_kept_the_node_from_reporting_in_time(pair: Rig) -> None:
+    """Its report is made from a document that has them, and arrives when the coordinator has written the node off."""
+    slow, step = pair.host("n2"), pair.step
+
+    def stalls_when_agreed(host: Host, event: NodeInput) -> None:
+        was_synced = host.node.controller.is_synced
+        effects = host.node.step(pair.now, event)
+        if host.node.controller.is_synced and not was_synced:
+            host.storing.append((b"", False))
+        pair.perform(host, effects)
+
+    with mock.patch.object(pair, "step", lambda host, event: (stalls_when_agreed if host is slow else step)(host, event)):
+        pair.install(1, 2)
+    pair.run(3)
+    assert attributes(pair, "n1", 2) == {}
+    pair.disk_done("n2")
+    pair.run(2)
+    assert attributes(pair, "n1", 2) == {"pingd": "100", SCORE: "1000"}
