@@ -111,3 +111,19 @@ def test_the_simulator_finds_fencing_by_an_old_order(monkeypatch: pytest.MonkeyP
     monkeypatch.setattr(Runner, "_ask", Runner._act)
     with pytest.raises(InvariantViolated, match="S20"):
         freeze_where_it_fences(1, 2)
+
+
+def test_a_host_that_goes_on_may_fence_one_that_is_still_frozen() -> None:
+    """The frozen host's last view is quorate, which the simulator must not take for its return."""
+    world = CheckedCluster(1, ClusterSettings(nodes=3, resources="svc", fencing=True))
+    do = FaultCommands(world).do
+    for node in world.hosts:
+        world.boot(node)
+    world.at(US_PER_S, world.people.configure)
+    world.run(4 * US_PER_S)
+    do("freeze 2")
+    for _ in range(12):
+        do("stall 1 20")
+        do("stall 3 20")
+        world.run(500 * US_PER_MS)
+    assert world.switch.fenced.get(NodeId(2)) == 1

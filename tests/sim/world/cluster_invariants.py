@@ -486,8 +486,10 @@ class ClusterInvariants:
             raise InvariantViolated(f"n{machine.id}: S6: {resource} is started, and runs on n{node} of the same view")
 
     def fences(self, machine: CheckedHost, target: str) -> None:
-        """S20: a host that has just gone on after a freeze fences no member: that one was lost when it was told to."""
-        theirs = self._world.checks.lives.get(NodeId(int(target.removeprefix("n"))))
+        """S20: a host that has just gone on after a freeze fences no member: that one was lost when it was told to. A
+        target that stands still itself is no member, whatever its last view says."""
+        other = self._world.machines[NodeId(int(target.removeprefix("n")))]
+        theirs = None if other.is_frozen or other.host.is_paused else self._world.checks.lives.get(other.id)
         is_back = theirs is not None and theirs.view is not None and theirs.quorum is not None and theirs.quorum.quorate
         went_on_us = self._world.now_us - machine.host.resumed_us
         self._must(not is_back or went_on_us > US_PER_S or self._world.goes_on_alone, machine, f"S20: it fences {target}")
