@@ -158,7 +158,7 @@ class Coordinator:
     def interrupted(self) -> tuple[Effect, ...]:
         """The members agree anew, and will get another plan at once. What is under way goes on, and agents are still to hear how
         it has ended."""
-        self._earlier.view_changed(self._run)
+        self._earlier.view_changed(self._run, self._deadline_us)
         return self._rest()
 
     def lost_coordination(self) -> tuple[Effect, ...]:
@@ -200,13 +200,14 @@ class Coordinator:
         plan: Plan | None,
         fault: Report | None,
         at_a_time: Mapping[str, int] = MappingProxyType({}),
+        unordered: frozenset[str] = frozenset(),
     ) -> tuple[Effect, ...]:
         """The scheduler's answer. `now_s` is the wall clock, for the plan's recheck time; `at_a_time` is how many operations each
-        node runs at once, by name."""
+        node runs at once, by name; `unordered` is as in independent_part.py."""
         if number != self._asked:
             return ()
         if self._run is not None and self._run.is_held:
-            return self._compared(now_us, plan)
+            return self._compared(now_us, plan, unordered)
         if self.state is not CoordinatorState.PLANNING:
             return ()
         if self._replan_reason:
@@ -224,7 +225,7 @@ class Coordinator:
         starting = {action.resource for action in under_way if action.operation == "start"}
         primaries = self._primaries | recovered_primaries(plan.graph) if starting else ()
         self._primaries = frozenset(primary for primary in primaries if primary[0] in starting)
-        graph = self._possible_now(plan)
+        graph = self._possible_now(plan, unordered)
         if not graph.actions:
             self.state = CoordinatorState.SETTLED
             return self._alarm(now_us)
@@ -341,7 +342,9 @@ class Coordinator:
                 out.append(Tell(warning("controller.action-lost", reason, "its node did not answer within the timeout")))
             out += self._continue(now_us)
 
-        for action in self._earlier.overdue(now_us):
+        lost, follows = self._earlier.overdue(now_us)
+        out += (Start(action, key, handover=False) for action, key in follows)
+        for action in lost:
             reason = f"{action.resource} {action.operation} on {action.node}, of an earlier transition, was not answered in time"
             out.append(Tell(warning("controller.action-lost", reason, "its node did not answer within the timeout")))
             out += self.changed(now_us, reason)
@@ -356,6 +359,11 @@ class Coordinator:
     def is_settled(self) -> bool:
         """Whether nothing is under way and nothing is about to be."""
         return self.state in (CoordinatorState.IDLE, CoordinatorState.SETTLED) and not self._earlier.under_way
+
+    @property
+    def left_under_way(self) -> tuple[Action, ...]:
+        """The operations of earlier transitions that the next plan has to leave alone."""
+        return self._earlier.under_way
 
     @property
     def in_flight(self) -> tuple[Action, ...]:
@@ -374,10 +382,10 @@ class Coordinator:
 
     # ---- how it goes on ------------------------------------------------------------------------------------------
 
-    def _possible_now(self, plan: Plan) -> Graph:
+    def _possible_now(self, plan: Plan, unordered: frozenset[str]) -> Graph:
         """The part of a plan that can be carried out beside what is under way from earlier ones."""
         under_way = self._earlier.under_way
-        return independent_part(plan.graph, under_way, self._primaries) if under_way else plan.graph
+        return independent_part(plan.graph, under_way, self._primaries, unordered) if under_way else plan.graph
 
     def _compare(self, reason: str) -> tuple[Effect, ...]:
         """The status changed while agents are told what comes next, and so it did before. Some write a new score each time they
@@ -392,12 +400,12 @@ class Coordinator:
         self._to_compare, self._outdated_by = (reason, self._run.left), ""
         return (RequestPlan(self._asked),)
 
-    def _compared(self, now_us: int, plan: Plan | None) -> tuple[Effect, ...]:
+    def _compared(self, now_us: int, plan: Plan | None, unordered: frozenset[str]) -> tuple[Effect, ...]:
         """The newer plan: if it does what is left of the one in flight, that goes on."""
         assert self._run is not None
         reason, left = self._to_compare
         self._run.is_held = False
-        if plan is None or steps(self._possible_now(plan).actions) != left:
+        if plan is None or steps(self._possible_now(plan, unordered).actions) != left:
             return self.changed(now_us, reason)
         again, self._outdated_by = self._outdated_by, ""
         out = self._continue(now_us)

@@ -7,6 +7,9 @@ The plan was made from a CIB that says what is under way, so it orders the same 
 else has to wait. An operation that it does not mention it takes for done, or for never begun: then nothing may begin but a
 fencing, which waits for no resource. Instances of a clone wait for each other, but for a primary that has failed.
 
+A promotion is always taken for done, and may take minutes (Galera copies all data in it). So the configuration is asked what has
+to wait for it: everything that a chain of order constraints ties to its clone. The same goes for a notification.
+
 A primary whose server has died is started and promoted again where it was, while a replica is still being started.
 
     the plan:   demote, stop, start db on A -> start db on B -> promote db on A        under way: start db on B
@@ -23,29 +26,56 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from dataclasses import replace
 
+from lxml.etree import _Element as Element
+
 from standfast.scheduler.decision import Action, ActionKind, Graph
 
 FENCE = "stonith"
+_OF_A_CLONE = ("promote", "notify")
 
 
-def independent_part(graph: Graph, under_way: Iterable[Action], primaries: Collection[Primary] = ()) -> Graph:
+def independent_part(
+    graph: Graph, under_way: Iterable[Action], primaries: Collection[Primary] = (), unordered: Collection[str] = ()
+) -> Graph:
     """The actions of `graph` that are neither of a resource with an operation under way, nor in an order with one. `primaries`
-    have failed, and are recovered where they were while replicas start."""
+    have failed, and are recovered where they were while replicas start. `unordered` is from `unordered_resources`."""
     present: list[Action] = []
     for action in under_way:
         if beside := beside_start(graph, action, primaries):
             graph = _less(beside[0], _with_whole_moves(*beside))
         else:
             present.append(action)
-    return _independent(graph, present) if present else graph
+    return _independent(graph, present, unordered) if present else graph
 
 
-def _independent(graph: Graph, present: Collection[Action]) -> Graph:
+def unordered_resources(root: Element, under_way: Iterable[Action]) -> frozenset[str]:
+    """The resources that no chain of order constraints ties to a promotion or notification under way. A group, clone or bundle
+    counts as a whole."""
+    tied = {_primitive(action) for action in under_way if action.operation in _OF_A_CLONE}
+    if not tied:
+        return frozenset()
+    parts = ("primitive", "group", "clone", "master", "bundle")
+    wholes = [{part.get("id", "") for part in top.iter(*parts)} for top in root.iterfind("configuration/resources/*")]
+    ties = [*wholes, *(_named_in(order, root) for order in root.iterfind("configuration/constraints/rsc_order"))]
+    while more := [tie for tie in ties if tie & tied and not tie <= tied]:
+        tied = tied.union(*more)
+    return frozenset[str]().union(*wholes) - tied
+
+
+def _named_in(order: Element, root: Element) -> set[str]:
+    """The resources of an order constraint, also those behind a tag or a template."""
+    names = {order.get("first", ""), order.get("then", ""), *(ref.get("id", "") for ref in order.iter("resource_ref"))} - {""}
+    names |= {ref.get("id", "") for tag in root.iterfind("configuration/tags/tag") if tag.get("id") in names for ref in tag}
+    made = root.iterfind("configuration/resources//primitive[@template]")
+    return names | {primitive.get("id", "") for primitive in made if primitive.get("template") in names}
+
+
+def _independent(graph: Graph, present: Collection[Action], unordered: Collection[str]) -> Graph:
     names = {_primitive(action) for action in present}
-    if all(_is_mentioned(action, graph) for action in present):
-        own = {action.id for action in graph.actions if action.resource and _primitive(action) in names}
-    else:
-        own = {action.id for action in graph.actions if _is_operation(action)}
+    own = {action.id for action in graph.actions if action.resource and _primitive(action) in names}
+    if unmentioned := {action.operation for action in present if not _is_mentioned(action, graph)}:
+        free = unordered if unmentioned.issubset(_OF_A_CLONE) else ()
+        own |= {action.id for action in graph.actions if _is_operation(action) and _primitive(action) not in free}
     return _less(graph, _with_whole_moves(graph, own | _before(graph, own)))
 
 

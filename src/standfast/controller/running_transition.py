@@ -313,11 +313,18 @@ SLOW_US = US_PER_S
 _CHANGES_OF_THE_CIB = ("delete", "lrm_delete", "cancel", "clear_failcount")
 
 
+Notifications = tuple[tuple[Action, TransitionKey], ...]
+
+
 @dataclass(slots=True, eq=False)
 class _Earlier:
     run: RunningTransition
     deadline_us: dict[int, int]
     is_awaited: bool = True
+
+    def begin(self, now_us: int, actions: tuple[Action, ...]) -> Notifications:
+        self.deadline_us.update((action.id, answer_due_us(now_us, self.run, action)) for action in actions)
+        return tuple((action, self.run.key(action)) for action in actions)
 
 
 class EarlierTransitions:
@@ -327,7 +334,8 @@ class EarlierTransitions:
     other service is recovered while a database takes minutes to start. Here a transition that is to end is given up when nothing
     has happened in it for SLOW_US, and the next plan begins with what is independent of the rest (independent_part.py). After a
     change of view nothing waits for them: the executors keep the order for each resource.
-    Invariants (`check`): each has something under way, and is to end; what is awaited has a deadline.
+    Invariants (`check`): each is to end, and has something under way with a deadline, so none is kept for ever; all that is
+    awaited has a deadline.
     """
 
     def __init__(self) -> None:
@@ -337,14 +345,14 @@ class EarlierTransitions:
         """What is under way of it goes on, each until its deadline."""
         self._all.append(_Earlier(run, dict(deadline_us)))
 
-    def view_changed(self, run: RunningTransition | None) -> None:
-        """Nothing waits for what was under way in the former view, also of the transition that ran last; agents still hear how it
-        has ended."""
+    def view_changed(self, run: RunningTransition | None, deadline_us: Mapping[int, int]) -> None:
+        """Nothing waits for what was under way in the former view, also of the transition that ran last. Agents still hear how it
+        has ended, if it does so in time: a node that was cut off never says."""
         if run is not None:
-            self._all.append(_Earlier(run, {}))
+            self.give_up(run, deadline_us)
         for earlier in self._all:
             earlier.run.abort("who takes part has changed")
-            earlier.deadline_us, earlier.is_awaited = {}, False
+            earlier.is_awaited = False
         self._drop_ended()
 
     def forget(self) -> None:
@@ -364,7 +372,7 @@ class EarlierTransitions:
         """The transition whose action under way has this key."""
         return next((earlier.run for earlier in self._all if key is not None and earlier.run.owns(key)), None)
 
-    def ended(self, now_us: int, key: TransitionKey | None, note: OperationEnded) -> tuple[tuple[Action, TransitionKey], ...]:
+    def ended(self, now_us: int, key: TransitionKey | None, note: OperationEnded) -> Notifications:
         """An operation has ended. Returns what is started although its transition is over: notifications."""
         earlier = next((each for each in self._all if key is not None and each.run.owns(key)), None)
         if earlier is None or key is None:
@@ -372,38 +380,42 @@ class EarlierTransitions:
         run = earlier.run
         if (note.status != 0 or note.rc != key.target_rc) and not run.ignores_failure(key.action):
             run.ended_otherwise(key.action, "")
-        follows = run.confirmed(key.action)
         earlier.deadline_us.pop(key.action, None)
-        if earlier.is_awaited:
-            earlier.deadline_us.update((action.id, answer_due_us(now_us, run, action)) for action in follows)
+        follows = earlier.begin(now_us, run.confirmed(key.action))
         self._drop_ended()
-        return tuple((action, run.key(action)) for action in follows)
+        return follows
 
     def node_answers(self, now_us: int, node: str) -> None:
         """What else a node was ordered waits for its turn there."""
         for earlier in self._all:
             renew(now_us, earlier.run, earlier.deadline_us, node)
 
-    def overdue(self, now_us: int) -> tuple[Action, ...]:
-        """What was not answered in time, and is not waited for any longer."""
+    def overdue(self, now_us: int) -> tuple[tuple[Action, ...], Notifications]:
+        """What was awaited and not answered in time, and the notifications that follow it."""
         lost: list[Action] = []
+        follows: Notifications = ()
         for earlier in self._all:
             late = {action_id for action_id, at_us in earlier.deadline_us.items() if now_us >= at_us}
-            lost += [action for action in earlier.run.in_flight if action.id in late]
             for action_id in late:
                 del earlier.deadline_us[action_id]
-                earlier.run.failed(action_id, "")
-            earlier.run.fire()
+            if earlier.is_awaited:
+                for action in [action for action in earlier.run.in_flight if action.id in late]:
+                    lost.append(action)
+                    earlier.run.failed(action.id, "")
+                follows += earlier.begin(now_us, earlier.run.fire())
         self._drop_ended()
-        return tuple(lost)
+        return tuple(lost), follows
 
     def _drop_ended(self) -> None:
-        self._all = [earlier for earlier in self._all if not earlier.run.is_over]
+        self._all = [earlier for earlier in self._all if earlier.deadline_us]
 
     def check(self) -> None:
         for earlier in self._all:
             earlier.run.check()
             assert earlier.run.state is RunState.ENDING, f"an earlier transition is {earlier.run.state}"
+            assert earlier.deadline_us, "an earlier transition would be kept for ever"
+            is_timed = all(action.id in earlier.deadline_us for action in earlier.run.in_flight)
+            assert is_timed or not earlier.is_awaited, "an operation would be awaited for ever"
 
 
 def answer_due_us(now_us: int, run: RunningTransition, action: Action) -> int:

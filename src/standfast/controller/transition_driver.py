@@ -26,7 +26,7 @@ from standfast.controller import action_requests, cib_queries, coordinator, mana
 from standfast.controller.coordinator import Coordinator, CoordinatorState
 from standfast.controller.fencing_actions import FencingActions
 from standfast.controller.held_starts import CloudWait, StopWait
-from standfast.controller.independent_part import FENCE
+from standfast.controller.independent_part import FENCE, unordered_resources
 from standfast.controller.node_effects import AskPlan, Document, Follow, PlanMade, PreparePlans
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.present_managers import Identity, PresentManagers, Release
@@ -177,7 +177,8 @@ class TransitionDriver:
 
         limit = cib_queries.action_limits(self._replica.cib.root)[0]
         at_a_time = dict.fromkeys(self._managers.names.values(), limit) if limit else self._managers.at_a_time
-        self._perform(self._coordinator.planned(now.us, now.wall_s, made.number, made.plan, made.fault, at_a_time))
+        unordered = unordered_resources(self._replica.cib.root, self._coordinator.left_under_way)
+        self._perform(self._coordinator.planned(now.us, now.wall_s, made.number, made.plan, made.fault, at_a_time, unordered))
 
     def _say_left_out(self, plan: Plan | None) -> None:
         """What a plan can't do is in the log, once for as long as it stays the same."""

@@ -252,3 +252,20 @@ def test_a_changed_configuration_voids_a_plan_that_is_being_compared() -> None:
     talk.it.operation_ended(0, operation_ended(told))
     assert words(talk.it.changed(0, "maintenance"))[-1] == "plan 4?"
     assert not starts(talk.planned(3, TOLD_FIRST))
+
+
+def test_agents_hear_of_an_earlier_promotion_that_was_never_answered_and_nothing_waits_for_ever() -> None:
+    promote, told = action(1, "promote", "n1"), replace(action(2, "notify", "n2", (1,)), priority=INFINITY)
+    talk = Talk()
+    talk.it.became_coordinator(0)
+    talk.planned(1, plan(promote, told))
+    talk.it.changed(0, "a service failed")
+    assert "plan 2?" in words(talk.it.elapsed(2 * SECOND))
+    talk.planned(2, plan())
+    assert words(talk.it.elapsed(1_000 * SECOND)) == ["notify on n2", "controller.action-lost", "plan 3?"]
+    talk.planned(3, plan())
+    assert not talk.it.is_settled
+    talk.it.elapsed(2_000 * SECOND)
+    talk.now_us = 2_000 * SECOND
+    talk.planned(4, plan())
+    assert talk.it.is_settled

@@ -112,3 +112,40 @@ def test_the_new_primary_goes_on_though_the_old_one_can_be_neither_demoted_nor_s
     assert "stop" in [operation for operation, _ in rig.calls["n2 db"]]
     assert not {"demote", "stop"} & {operation for operation, _ in rig.calls["n1 db"]}
     assert rig.states == both
+
+
+AFTER_PROMOTION = {
+    "directly": '<rsc_order id="o" first="ms" first-action="promote" then="app" then-action="start"/>',
+    "in a set": (
+        '<rsc_order id="o"><resource_set id="o1" action="promote"><resource_ref id="ms"/></resource_set>'
+        '<resource_set id="o2" action="start"><resource_ref id="app"/></resource_set></rsc_order>'
+    ),
+    "by a tag": '<rsc_order id="o" first="ms" first-action="promote" then="users" then-action="start"/>',
+}
+
+
+@pytest.mark.parametrize("order", AFTER_PROMOTION)
+def test_during_a_long_promotion_others_are_recovered_and_what_needs_it_waits(order: str) -> None:
+    """Galera copies all data while it promotes."""
+    rig = with_database()
+    takes(rig, "n1", "promote", STARTS_S)
+    parts = (
+        f"<resources>{primitive('web', 'monitor 2')}{primitive('app')}</resources>"
+        f'<tags><tag id="users"><obj_ref id="app"/></tag></tags><constraints>{AFTER_PROMOTION[order]}</constraints>'
+    )
+    rig.type(f"cibadmin -M -c -X {shlex.quote(f'<configuration>{parts}</configuration>')}")
+    rig.run(1)
+    rig.type("crm_attribute -N n1 -n master-db -l reboot -v 10")
+    rig.run(2)
+
+    def started() -> set[str]:
+        return {resource for (_, resource), state in rig.states.items() if state != "stopped"}
+
+    (web,) = [place for place in rig.states if place[1] == "web"]
+    rig.states[web] = "stopped"
+    rig.run(6)
+    assert rig.states["n1", "db"] == "started", "the promotion is still under way"
+    assert started() == {"db", "web"}
+    rig.run(STARTS_S)
+    assert started() == {"db", "web", "app"}
+    assert [operation for operation, _ in rig.calls["n1 db"]].count("promote") == 1
