@@ -93,15 +93,15 @@ def main(subcommand: str, argv: list[str]) -> int:
 
 
 def _run_node(start: Start) -> int:
-    """Both daemons in the foreground, started again when they die. Each is imported before its first fork: the engine is on its
-    way to a view while the manager is still being loaded."""
+    """The daemons in the foreground, started again when they die. All are imported before the first fork, because an import
+    between two forks copies pages that they would share (docs/adr/0006)."""
     log = Log(start.config.logging, "MAIN")
-    children = [  # what is imported between two forks is not shared: the keeper has nothing to do before the manager
+    children = [
         Child("keeper", lambda: _life(_run_keeper, start) or 1, _import_manager),  # it never ends for good by itself
         Child("manager", lambda: _life(_run_manager, start)),
     ]
     if start.config.own.engine == "embedded":
-        children.insert(0, Child("engine", lambda: _life(run_engine, start), _import_engine))
+        children.insert(0, Child("engine", lambda: _life(run_engine, start), _import_all))
     code = Supervisor(children, log.report, log.reopen).run()
     log.close()
     return code
@@ -130,6 +130,11 @@ def _run_supervised(name: str, run: Callable[[Start], int], start: Start) -> int
     code = Supervisor([child], log.report, log.reopen, grace_s=SUPERVISED_GRACE_S).run()
     log.close()
     return code
+
+
+def _import_all() -> None:
+    _import_engine()
+    _import_manager()
 
 
 def _import_engine() -> None:
