@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from tests.repeats import repeats
 from tests.sim.runs.fault_commands import FaultCommands
-from tests.sim.runs.undisturbed_holder import AWAY, STOOD_MS, STOOD_STILL, UPGRADED_MS, UndisturbedHolder
+from tests.sim.runs.undisturbed_holder import AWAY, CUTS, STOOD_MS, STOOD_STILL, UPGRADED_MS, UndisturbedHolder
 from tests.sim.world.checked_cluster import CheckedCluster, ClusterSettings
 from tests.sim.world.faulty_agents import DATABASE, AgentBehaviour
 
@@ -42,6 +42,11 @@ def test_a_holder_that_stood_still_gives_way(away: tuple[str, str], nodes: int, 
     judge = settled(nodes, clients=clients)
     for away_ms in STOOD_MS:
         judge.holder_returns(away, away_ms)
+
+
+@pytest.mark.parametrize(("cut", "nodes"), repeats([(cut, nodes) for cut in CUTS for nodes in (2, 3)], quick=3))
+def test_after_a_cut_somebody_serves(cut: str, nodes: int) -> None:
+    settled(nodes).cut_heals(cut)
 
 
 @pytest.mark.parametrize("end", ["thaw {}", "thaw {} stood"])

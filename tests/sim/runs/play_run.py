@@ -47,6 +47,9 @@ RETURN_SEEDS, STRANGER_SEEDS, STOOD_SEEDS, UPGRADE_SEEDS, STALLING_SEEDS = 400, 
 """So many of 1,000 seeds end with a host that leaves and returns, with a stranger that has the address for a while, with a holder
 that stands still, with the upgrade of a slow host, and with hosts that all stall now and then."""
 
+CUT_SEEDS = 200
+"""So many end with a cut that heals by itself."""
+
 AFTERMATH_US = 4 * US_PER_S
 CALM_OF_SHOTS_US = 30 * US_PER_S
 REPAIR_US = 500 * US_PER_MS
@@ -329,7 +332,7 @@ class ClusterRun:
         self._until(CALM_US, self._not_served)
 
     def _undisturbed(self) -> None:
-        """L9 to L13, each in a part of the seeds."""
+        """L9 to L14, each in a part of the seeds."""
         chance = SeededRandom(self.world.seed, "undisturbed")
         judge = UndisturbedHolder(self.world, self.commands, self.plan.core)
         if chance.happens(RETURN_SEEDS):
@@ -344,6 +347,9 @@ class ClusterRun:
             judge.choose_host_is_upgraded()
         if SeededRandom(self.world.seed, "stalling").happens(STALLING_SEEDS):
             judge.hosts_stall()
+        if SeededRandom(self.world.seed, "cut").happens(CUT_SEEDS):
+            self._until_agents_rest()
+            judge.choose_cut_heals()
 
     def _what_runs(self) -> str:
         counts, fenced = self.world.invariants.counts, sum(self.world.switch.fenced.values())

@@ -4,7 +4,8 @@ L9: a healthy holder's address and services never stop because another host left
 the cluster had is served as soon as that host lets go, without a person's help. L11: what was taken over while its host stood
 still stays where it is when that host runs again, and that host lets go of the address at once. L12: nothing stops or starts
 because a slow host is upgraded: the next manager takes long to load, and questions about services get no answer. L13: hosts that
-get no processor for a moment now and then do not lose each other, once a stall as long has been seen.
+get no processor for a moment now and then do not lose each other, once a stall as long has been seen. L14: after a
+cut somebody serves, without a cleanup, whatever the two sides did meanwhile.
 
 Owns: these judgements. Does not own: what is done to hosts (fault_commands.py), when a run is settled (play_run.py).
 """
@@ -19,6 +20,7 @@ from tests.sim.world.engine_invariants import InvariantViolated
 from tests.sim.world.faulty_agents import STALL_MS, next_stall
 from tests.sim.world.simulated_people import SERVICE, VIP
 
+from standfast.base.assumptions import PORT_SETTLING_US
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.sim.cluster.simulated_kernel import ADDRESS
 from standfast.sim.seeded_random import SeededRandom
@@ -48,6 +50,11 @@ REMEMBERED_US = 5 * US_PER_S
 FREE_US = 6 * US_PER_S
 """So soon after the stranger has gone the address is served."""
 
+CUTS = ("holder", "switch", "standby")
+"""The holder is cut off; all hosts lose their carrier; each side of a cut puts the other one into standby."""
+
+CUT_US = 8 * US_PER_S
+SERVED_AGAIN_US = 20 * US_PER_S + PORT_SETTLING_US
 
 UPGRADED_MS = ((12_000, 0), (1_000, 8_000), (12_000, 20_000))
 """How long the next manager takes until it is ready, and for how long after that questions get no answer."""
@@ -129,6 +136,35 @@ class UndisturbedHolder:
             raise InvariantViolated(f"{what}, and n{heir} stopped {SERVICE}")
         if world.machines[stood].agents.running.get(SERVICE):
             raise InvariantViolated(f"{what}, and {SERVICE} still runs there, too")
+
+    def choose_cut_heals(self) -> None:
+        """One of the cuts."""
+        self.cut_heals(self._chance.choice(CUTS))
+
+    def cut_heals(self, cut: str) -> None:
+        """L14. A host that is fenced needs a person, and releases before 0.3.0 do not merge what both sides changed."""
+        world, do = self._world, self._commands.do
+        settings, before = world.settings, self._serving()
+        if before[0] != 1 or settings.fencing or settings.watchdog:
+            return
+        holder = world.invariants.counts.holders[0]
+        others = [node for node in self._core if node != holder]
+        begin, end = [f"isolate {holder}"], [f"rejoin {holder}"]
+        if cut == "switch":
+            begin, end = ([f"carrier {node} {state}" for node in self._core] for state in ("off", "on"))
+        meanwhile = []
+        if cut == "standby" and settings.goes_on_alone and not settings.mixed:
+            meanwhile = [f"standby {others[0]} {holder} on", *(f"standby {holder} {node} on" for node in others)]
+        for commands, wait_us in ((begin, CUT_US), (meanwhile, CUT_US), (end, SERVED_AGAIN_US)):
+            for command in commands:
+                do(command)
+            world.run(wait_us if commands else 0)
+        if (now := self._serving()) != before:
+            raise InvariantViolated(f"L14: after a cut ({cut}) the address and {SERVICE} are on {now} hosts, not {before}")
+
+    def _serving(self) -> tuple[int, int]:
+        """How many hosts have the address, and how many run the service."""
+        return len(self._world.invariants.counts.holders), sum(runs for runs, _, _ in self._services().values())
 
     def choose_host_is_upgraded(self) -> None:
         """One host, and how slow it is."""
