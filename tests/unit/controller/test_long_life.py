@@ -1,0 +1,108 @@
+"""A cluster that is changed every minute, and cut every ten, does not grow. SIM_MINUTES=1440 lets it live for a day."""
+
+from __future__ import annotations
+
+import gc
+import os
+from collections import Counter
+from enum import Enum
+from types import FunctionType, ModuleType
+
+import pytest
+from node_rig import DUMMY, SECOND, Host, Rig, options
+
+from standfast.cib import journal
+from standfast.cib.cib_effects import Hello, Past
+
+CUT_EVERY = 10
+"""Minutes. The changes repeat with this period, so two counts that are a multiple of it apart see the same state."""
+
+FULL_AFTER = 50
+"""Minutes until caches and short lists are full."""
+
+MINUTES = int(os.environ.get("SIM_MINUTES", "80"))
+JOURNAL_BYTES = 16 * 1024
+"""Instead of megabytes, so that the journal is begun anew within minutes."""
+
+
+class LivingCluster(Rig):
+    """Two nodes that go on alone when they are cut off, and one service."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.minute = self.journal_bytes_max = 0
+        self._set(0)
+        self.configure("n1", "resources", DUMMY.replace('interval="10s"', 'interval="50s"'), "create")
+
+    def pulse(self) -> None:
+        """No address depends on the confirmations here, and two each second would take most of the test's time."""
+        super().pulse()
+        self.pulsed_us += 30 * SECOND
+
+    def live(self, minutes: int) -> None:
+        for _ in range(minutes):
+            self.minute += 1
+            end_us, turn = self.now_us + 60 * SECOND, self.minute % CUT_EVERY
+            if turn == 1:
+                self._cut_while_a_service_moves()
+            elif turn == 3:
+                self.running.clear()
+            elif turn == 5:
+                assert self.ask("n2", "resource.cleanup")["ok"]
+            else:
+                self._set(self.minute, f"n{1 + turn % 2}")
+            self.run((end_us - self.now_us) / SECOND)
+            self.journal_bytes_max = max(self.journal_bytes_max, *(len(host.disk) for host in self.hosts.values()))
+
+    def _set(self, value: int, node: str = "n1") -> None:
+        given = options(stonith_enabled="false", no_quorum_policy="ignore", **{f"set_on_{node}": str(value)})
+        assert self.configure(node, "crm_config", given)["ok"]
+
+    def _cut_while_a_service_moves(self) -> None:
+        """The coordinator never hears how the start ended. Both sides change the configuration."""
+        self._prefer("n1")
+        self.hang.add(("Dummy", "start"))
+        self._prefer("n2")
+        self.hang.clear()
+        self.install(1)
+        self.install(2)
+        for node in ("n1", "n2"):
+            self._set(self.minute, node)
+        self.run(30)
+        self.install(1, 2)
+
+    def _prefer(self, node: str) -> None:
+        assert self.configure("n1", "constraints", f'<rsc_location id="there" rsc="dummy" node="{node}" score="INFINITY"/>')["ok"]
+
+
+def in_memory(host: Host) -> Counter[str]:
+    """What the manager and its scheduler keep: references by the class that holds them, and the elements of the CIB. A
+    configuration's ancestry (`Past`, `Hello`) is left out: it takes hours to reach the limit that its `check` asserts."""
+    found, seen = Counter[str](), set[int]()
+    rest: list[tuple[object, str]] = [(host.node, ""), (host.follower, "")]
+    while rest:
+        thing, owner = rest.pop()
+        if isinstance(thing, type | ModuleType | FunctionType | Enum | int | str | bytes | Past | Hello) or id(thing) in seen:
+            continue
+        seen.add(id(thing))
+        owner = type(thing).__name__ if type(thing).__module__.startswith("standfast") else owner
+        parts = gc.get_referents(thing)
+        found[owner] += len(parts)
+        rest += [(part, owner) for part in parts]
+    found["elements"] = sum(1 for _ in host.node.controller.cib.root.iter())
+    return found
+
+
+@pytest.mark.timeout(60 * MINUTES)
+def test_memory_files_and_journal_do_not_grow(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(journal, "COMPACT_BYTES", JOURNAL_BYTES)
+    cluster = LivingCluster()
+    cluster.live(FULL_AFTER)
+    early = {host.name: in_memory(host) for host in cluster.hosts.values()}
+    cluster.live(MINUTES - FULL_AFTER)
+
+    grown = {host.name: dict(in_memory(host) - early[host.name]) for host in cluster.hosts.values()}
+    assert grown == {"n1": {}, "n2": {}}
+    assert not in_memory(cluster.host("n1"))["RunningTransition"]
+    assert not any(host.kept for host in cluster.hosts.values()), "changes that were merged leave no file"
+    assert cluster.journal_bytes_max < 4 * JOURNAL_BYTES
