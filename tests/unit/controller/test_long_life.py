@@ -13,6 +13,7 @@ from node_rig import DUMMY, SECOND, Host, Rig, options
 
 from standfast.cib import journal
 from standfast.cib.cib_effects import Hello, Past
+from standfast.controller.node_effects import Keep
 
 CUT_EVERY = 10
 """Minutes. The changes repeat with this period, so two counts that are a multiple of it apart see the same state."""
@@ -29,8 +30,8 @@ class LivingCluster(Rig):
     """Two nodes that go on alone when they are cut off, and one service."""
 
     def __init__(self) -> None:
+        self.minute = self.journal_bytes_max = self.files = 0
         super().__init__()
-        self.minute = self.journal_bytes_max = 0
         self._set(0)
         self.configure("n1", "resources", DUMMY.replace('interval="10s"', 'interval="50s"'), "create")
 
@@ -38,6 +39,10 @@ class LivingCluster(Rig):
         """No address depends on the confirmations here, and two each second would take most of the test's time."""
         super().pulse()
         self.pulsed_us += 30 * SECOND
+
+    def touch(self, host: Host, effect: object) -> None:
+        self.files += isinstance(effect, Keep)
+        super().touch(host, effect)
 
     def live(self, minutes: int) -> None:
         for _ in range(minutes):
@@ -52,7 +57,7 @@ class LivingCluster(Rig):
             else:
                 self._set(self.minute, f"n{1 + turn % 2}")
             self.run((end_us - self.now_us) / SECOND)
-            self.journal_bytes_max = max(self.journal_bytes_max, *(len(host.disk) for host in self.hosts.values()))
+            self.journal_bytes_max = max(self.journal_bytes_max, *(len(host.disk.durable) for host in self.hosts.values()))
 
     def _set(self, value: int, node: str = "n1") -> None:
         given = options(stonith_enabled="false", no_quorum_policy="ignore", **{f"set_on_{node}": str(value)})
@@ -79,7 +84,7 @@ def in_memory(host: Host) -> Counter[str]:
     """What the manager and its scheduler keep: references by the class that holds them, and the elements of the CIB. A
     configuration's ancestry (`Past`, `Hello`) is left out: it takes hours to reach the limit that its `check` asserts."""
     found, seen = Counter[str](), set[int]()
-    rest: list[tuple[object, str]] = [(host.node, ""), (host.follower, "")]
+    rest: list[tuple[object, str]] = [(host.node, ""), (host.scheduler.follower, "")]
     while rest:
         thing, owner = rest.pop()
         if isinstance(thing, type | ModuleType | FunctionType | Enum | int | str | bytes | Past | Hello) or id(thing) in seen:
@@ -104,5 +109,5 @@ def test_memory_files_and_journal_do_not_grow(monkeypatch: pytest.MonkeyPatch) -
     grown = {host.name: dict(in_memory(host) - early[host.name]) for host in cluster.hosts.values()}
     assert grown == {"n1": {}, "n2": {}}
     assert not in_memory(cluster.host("n1"))["RunningTransition"]
-    assert not any(host.kept for host in cluster.hosts.values()), "changes that were merged leave no file"
+    assert not cluster.files, "changes that were merged leave no file"
     assert cluster.journal_bytes_max < 4 * JOURNAL_BYTES

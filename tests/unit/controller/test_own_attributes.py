@@ -8,7 +8,7 @@ import pytest
 from lxml import etree
 from node_rig import Host, Rig, options
 
-from standfast.controller.node_effects import NodeInput
+from standfast.controller.node_effects import Store
 
 SCORE = "master-db"
 
@@ -165,16 +165,16 @@ def test_members_stay_online_when_somebody_replaces_the_status(pair: Rig) -> Non
 
 def test_they_are_there_after_a_slow_disk_kept_the_node_from_reporting_in_time(pair: Rig) -> None:
     """Its report is made from a document that has them, and arrives when the coordinator has written the node off."""
-    slow, step = pair.host("n2"), pair.step
+    slow, touch = pair.host("n2"), pair.touch
 
-    def stalls_when_agreed(host: Host, event: NodeInput) -> None:
-        was_synced = host.node.controller.is_synced
-        effects = host.node.step(pair.now, event)
-        if host.node.controller.is_synced and not was_synced:
-            host.storing.append((b"", False))
-        pair.perform(host, effects)
+    def stalls_when_agreed(host: Host, effect: object) -> None:
+        view = slow.node.controller.managers.view
+        if view is not None and view.id.seq == pair.seq and slow.node.controller.is_synced and not slow.is_slow:
+            slow.is_slow = True
+            touch(slow, Store(b"", rewrite=False))
+        touch(host, effect)
 
-    with mock.patch.object(pair, "step", lambda host, event: (stalls_when_agreed if host is slow else step)(host, event)):
+    with mock.patch.object(pair, "touch", stalls_when_agreed):
         pair.install(1, 2)
     pair.run(3)
     assert attributes(pair, "n1", 2) == {}
