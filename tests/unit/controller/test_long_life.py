@@ -98,6 +98,7 @@ def in_memory(host: Host) -> Counter[str]:
     return found
 
 
+@pytest.mark.thorough
 @pytest.mark.timeout(60 * MINUTES)
 def test_memory_files_and_journal_do_not_grow(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(journal, "COMPACT_BYTES", JOURNAL_BYTES)
