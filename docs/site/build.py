@@ -35,7 +35,7 @@ MENU = {
         "packaging/README.md",
     ],
     "Operations": ["docs/operations.md", "docs/monitoring.md", MESSAGES, "CHANGELOG.md"],
-    "Troubleshooting": ["docs/deciding.md", "docs/rehearse.md"],
+    "Troubleshooting": ["docs/troubleshooting.md", "docs/deciding.md", "docs/rehearse.md"],
     "Development": ["CONTRIBUTING.md", "docs/architecture.md", "docs/adr/README.md", "docs/local-api.md"],
 }
 REASONS = "docs/adr"
