@@ -1,13 +1,15 @@
-"""What is wrong according to the status, and what to do about it: for `crm cluster health`, `crm status` and the page."""
+"""What is wrong according to the status, and what to do about it: for `crm doctor`, health, status and the page."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import datetime
+from functools import cache
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from standfast.base import node_attributes
-from standfast.base.agent_names import SUSPENDED, is_connected_again
+from standfast.base.agent_names import ALSO_CLAIMED, SUSPENDED, is_connected_again
+from standfast.base.cib_values import is_true
 from standfast.base.cluster_status import OperationStatus, ResourceStatus, Situation
 from standfast.base.report import Refused
 from standfast.compat.date_text import ctime_text
@@ -15,16 +17,21 @@ from standfast.compat.exit_codes import execution_text, ocf_text
 from standfast.compat.fault_reports import (
     SET_THEM,
     WITHOUT_QUORUM,
+    absences_of,
     clocks_apart,
     fault_reports,
-    faults_of,
     journal_reports,
 )
 from standfast.compat.status_text_resources import flags, is_disabled, is_promotable, leaves, suspended_on
-from standfast.scheduler.explain.explanation import listed
+from standfast.scheduler.explain.explanation import Advice, listed
 
 if TYPE_CHECKING:
     from lxml import etree
+
+    from standfast.scheduler.explain.remedies import Advisor
+
+    Adviser = Callable[[], Advisor | None]
+    """Asks for the CIB when it is first called, which is only if something is wrong."""
 
 
 PROMOTED = ("Promoted", "Master")
@@ -34,13 +41,32 @@ EXPLAINED_MAX = 20
 
 
 class Finding(NamedTuple):
-    """What is wrong, what to do about it, and whom it is about. `at_s`: since when, where that is known."""
+    """What is wrong, what to do about it, and whom it is about. `at_s`: since when, where that is known.
+
+    `what` and `remedy` are whole sentences. `why` is the end of `what` and `advice` the parts of `remedy`, which
+    `crm doctor` shows apart. `is_outage`: a service is down because of it. `code` is that of the report behind it."""
 
     what: str
     remedy: str
     resource: str = ""
     node: str = ""
     at_s: int = 0
+    why: str = ""
+    advice: Advice | None = None
+    is_outage: bool = False
+    code: str = ""
+
+    @classmethod
+    def of(cls, headline: str, why: str, advice: Advice, resource: str = "", node: str = "") -> Finding:
+        return cls(f"{headline}: {why}" if why else headline, advice.sentence(), resource, node, why=why, advice=advice)
+
+    @property
+    def headline(self) -> str:
+        return self.what.removesuffix(f": {self.why}") if self.why else self.what
+
+    @property
+    def steps(self) -> Advice:
+        return self.advice or Advice(self.remedy)
 
 
 class Lack(NamedTuple):
@@ -124,16 +150,21 @@ def lacking(
     status: Mapping[str, Any], situation: Situation, cib: Callable[[], etree._Element] | None = None
 ) -> tuple[Finding, ...]:
     """The same with causes, which the scheduler finds in the CIB. It is asked for only where something is wrong."""
+    return _lacking(situation, _adviser(status, cib))
+
+
+def _lacking(situation: Situation, adviser: Adviser) -> tuple[Finding, ...]:
     found: dict[str, list[Lack]] = {}
     for lack in lacks(situation):
         found.setdefault(lack.behind, []).append(lack)
     first = {name: some[0] for name, some in found.items()}  # a group is down because its first member is
-    reasons = _reasons(status, [lack.resource for lack in first.values()][:EXPLAINED_MAX], cib) if found else {}
-    shared: dict[tuple[str, str, str], list[str]] = {}
+    explained = [lack.resource for lack in first.values()][:EXPLAINED_MAX]
+    reasons = {name: advisor.about_lack(name) for name in explained if (advisor := adviser())}
+    shared: dict[tuple[str, str, Advice], list[str]] = {}
     for name, lack in first.items():
-        shared.setdefault((lack.what, *reasons.get(lack.resource, ("", ""))), []).append(name)
+        shared.setdefault((lack.what, *reasons.get(lack.resource, ("", Advice()))), []).append(name)
     out = []
-    for (what, why, remedy), causes in shared.items():
+    for (what, why, advice), causes in shared.items():
         names = [
             name
             for each in causes
@@ -143,23 +174,27 @@ def lacking(
         said = f"{names[0]} {what}" if len(names) == 1 else f"{listed(names)} {many}"
         if len(names) > NAMED_MAX:
             said = f"{sum(len(found[each]) for each in causes)} services {many}"
-        out.append(Finding(f"{said}: {why}" if why else said, remedy or f"crm resource why {names[0]}", names[0]))
+        steps = advice if advice.first or advice.commands else Advice(f"crm resource why {names[0]}")
+        out.append(Finding.of(said, why, steps, names[0])._replace(is_outage=True))
     return tuple(out)
 
 
-def _reasons(
-    status: Mapping[str, Any], names: Sequence[str], cib: Callable[[], etree._Element] | None
-) -> dict[str, tuple[str, str]]:
-    if cib is None:
-        return {}
-    from standfast.scheduler.explain.explain_resource import Question, in_short  # with lxml, which takes its time
+def _adviser(status: Mapping[str, Any], cib: Callable[[], etree._Element] | None) -> Adviser:
+    @cache
+    def advisor() -> Advisor | None:
+        if cib is None:
+            return None
+        from standfast.scheduler.explain.explain_resource import Question  # with lxml, which takes its time
+        from standfast.scheduler.explain.remedies import Advisor
 
-    now_s = int(status["now_s"])
-    offset = datetime.fromtimestamp(now_s).astimezone().utcoffset()
-    try:
-        return in_short(Question(cib(), now_s, _clock, utc_offset_s=int(offset.total_seconds()) if offset else 0), names)
-    except Refused:
-        return {}  # a user who may not read the configuration
+        now_s = int(status["now_s"])
+        offset = datetime.fromtimestamp(now_s).astimezone().utcoffset()
+        try:
+            return Advisor(Question(cib(), now_s, _clock, utc_offset_s=int(offset.total_seconds()) if offset else 0))
+        except Refused:
+            return None  # a user who may not read the configuration
+
+    return advisor
 
 
 def lacks_fence_device(cib: etree._Element, now_s: int) -> bool:
@@ -223,19 +258,20 @@ def findings(
 ) -> Iterator[Finding]:
     """What does not run, the network, quorum, nodes, failures, changes that gave way. `status` is the reply to that verb,
     `situation` a part of it; `cib` gets the CIB, for the causes."""
-    yield from lacking(status, situation, cib)
+    adviser = _adviser(status, cib)
+    yield from _lacking(situation, adviser)
     policy = dict(situation.options).get("no-quorum-policy", "")
     reports = (*journal_reports(status), *fault_reports(engine, {node.id: node.name for node in situation.nodes}, policy))
-    yield from (Finding(f"{each.what}: {each.why}" if each.why else each.what, each.remedy) for each in reports)
+    yield from (Finding.of(each.what, each.why, Advice(each.remedy))._replace(code=each.code) for each in reports)
     if not status["quorate"] and all(each.code != "quorum.none" for each in reports):
         what = WITHOUT_QUORUM if policy == "ignore" else "no quorum"
-        yield Finding(what, "bring back the missing nodes; crm corosync status quorum counts the votes")
+        yield Finding(what, "bring back the missing nodes; crm corosync status quorum counts the votes", code="quorum.none")
     if fault := str((engine or {}).get("cut_off") or ""):
         yield Finding(_cut_off_sentence(fault), "check this host's cable and switch")
-    too_old = [str(fault["node"]) for fault in faults_of(engine) if fault["code"] == "links.old-release"]
-    yield from _nodes(situation, returning(engine), too_old)
+    yield from _nodes(situation, engine, adviser)
     yield from (Finding(sentence, SET_THEM) for sentence in clocks_apart(status))
-    yield from _resources(situation)
+    yield from _resources(situation, adviser)
+    yield from _unnoticed(situation, adviser)
     yield from _bad_replicas(situation)
     for each in status.get("conflicts", ()):
         from standfast.cib.merge_conflicts import KEEP  # with lxml, which `crm status` has no use for
@@ -244,17 +280,30 @@ def findings(
         yield Finding(f"changed on both sides while the nodes were apart: {each['text']}", remedy)
 
 
-def _nodes(situation: Situation, back_in_s: Mapping[str, int], too_old: Collection[str]) -> Iterator[Finding]:
+def _nodes(situation: Situation, engine: Mapping[str, Any] | None, adviser: Adviser) -> Iterator[Finding]:
+    back_in_s, absences = returning(engine), absences_of(engine)
     for node in situation.nodes:
-        if node.unclean:
+        absence = absences.get(node.id, {})
+        if node.unclean and not node.online and (advisor := adviser()):
+            why, advice = advisor.about_lost_nodes()
+            held = [leaf.id for leaf in leaves(situation.resources) if node.name in leaf.nodes]
+            waits = f"what ran there ({_few(held)}) starts nowhere else until then" if held else ""
+            what = f"node {node.name} is lost and not fenced yet"
+            yield Finding.of(what, "; ".join(filter(None, (why, waits))), advice, node=node.name)._replace(is_outage=bool(held))
+        elif node.unclean:
             remedy = "check the host; once you are sure that it is off: crm node clearstate"
             yield Finding(f"node {node.name} is lost and not fenced yet", remedy, node=node.name)
         elif not node.online and node.id in back_in_s:
             remedy = f"wait; if it keeps flapping, check cable and switch port, and see crm history node {node.name}"
             yield Finding(_returning_sentence(node.name, back_in_s[node.id]), remedy, node=node.name)
-        elif not node.online and node.id in too_old:
+        elif not node.online and absence.get("code") == "links.old-release":
             remedy = "install the other nodes' release there, and start it again"
             yield Finding(f"node {node.name} is offline: its release is too old", remedy, node=node.name)
+        elif not node.online and absence.get("code") == "links.port-closed":
+            why = "its host is up, but the cluster is stopped there, or its corosync.conf has another port (mcastport)"
+            yield Finding.of(f"node {node.name} is offline", why, Advice(f"type crm doctor on {node.name}"), node=node.name)
+        elif not node.online and absence.get("severity") == "error":  # the fault is a finding of its own
+            yield Finding(f"node {node.name} is offline", str(absence["remedy"]), node=node.name)
         elif not node.online:
             verb = "start pacemaker_remote (or standfast-remote)" if node.kind == "remote" else "crm cluster start"
             remedy = f"check that the host is on and plugged in, then {verb} there"
@@ -262,13 +311,24 @@ def _nodes(situation: Situation, back_in_s: Mapping[str, int], too_old: Collecti
                 remedy = f"it runs inside {node.launcher}: crm resource why {node.launcher}"
             yield Finding(f"node {node.name} is offline", remedy, node=node.name)
         elif node.standby or node.maintenance:
-            state, verb = ("in standby", "online") if node.standby else ("in maintenance", "ready")
-            yield Finding(f"node {node.name} is {state}", f"crm node {verb} {node.name}", node=node.name)
+            state, verb = ("standby", "online") if node.standby else ("maintenance", "ready")
+            why = "" if node.standby else "what runs there is neither monitored nor restarted, so it may be down"
+            advice = _ending(adviser, node.name, state, f"crm node {verb} {node.name}")
+            yield Finding.of(f"node {node.name} is in {state}", why, advice, node=node.name)
 
 
-def _resources(situation: Situation) -> Iterator[Finding]:
+def _few(names: Sequence[str]) -> str:
+    return listed(names) if len(names) <= NAMED_MAX else f"{len(names)} services"
+
+
+def _ending(adviser: Adviser, node: str, state: str, command: str) -> Advice:
+    return advisor.about_node(node, state, command) if (advisor := adviser()) else Advice(commands=(command,))
+
+
+def _resources(situation: Situation, adviser: Adviser) -> Iterator[Finding]:
     if dict(situation.options).get("maintenance-mode") == "true":
-        yield Finding("the cluster is in maintenance: nothing is started, stopped or monitored", "crm maintenance off")
+        advice = _ending(adviser, "", "maintenance-mode", "crm maintenance off")
+        yield Finding.of("the cluster is in maintenance", "nothing is started, stopped or monitored", advice)
     suspended: set[tuple[str, str]] = set()
     failed: dict[tuple[str, str, str], list[OperationStatus]] = {}
     for failure in situation.failures:
@@ -278,7 +338,7 @@ def _resources(situation: Situation) -> Iterator[Finding]:
                 suspended.add(place)
                 remedy = f"check cable, switch port, VLAN and firewall of {failure.node}; it recovers by itself once they work"
                 what = f"{failure.node} does not serve {failure.resource}: {failure.exit_reason}"
-                yield Finding(what, remedy, failure.resource, failure.node)
+                yield Finding(what, remedy, failure.resource, failure.node, is_outage=True)
             continue
         if said := node_attributes.check_failure_on(failure.exit_reason or "", failure.node):
             remedy = f"fix it on {failure.node}; this clears when the check succeeds"
@@ -286,21 +346,75 @@ def _resources(situation: Situation) -> Iterator[Finding]:
             continue
         failed.setdefault((failure.resource, failure.task, _result(failure)), []).append(failure)
     connected = {node.name for node in situation.nodes if node.kind == "remote" and node.online}
-    for (resource, task, result), where in failed.items():
-        yield _failed(resource, task, result, where, is_connected=resource in connected)
+    for (resource, _, result), where in failed.items():
+        yield _failed(where, result, adviser, is_connected=resource in connected)
 
 
-def _failed(resource: str, task: str, result: str, where: list[OperationStatus], *, is_connected: bool) -> Finding:
+def _failed(where: list[OperationStatus], result: str, adviser: Adviser, *, is_connected: bool) -> Finding:
     """One failure, on however many nodes. `is_connected`: it is the connection to a remote node that is online again."""
-    nodes = [*dict.fromkeys(failure.node for failure in where)]
-    remedy = f"crm resource why {resource} says more; repair it first, then: crm resource cleanup {resource}"
+    resource, nodes = where[0].resource, sorted({failure.node for failure in where})
     if is_connected_again(result, where[0].rc) and not is_connected:
-        remedy = f"start its host, with pacemaker_remote (or standfast-remote): members connect to {resource} by themselves"
-    what, last_s = (
-        f"{task} of {resource} failed on {listed(sorted(nodes))}: {result}",
-        max(each.last_rc_change_s for each in where),
-    )
-    return Finding(what, remedy, resource, nodes[0] if len(nodes) == 1 else "", last_s)
+        advice = Advice(
+            f"start its host, with pacemaker_remote (or standfast-remote): members connect to {resource} by themselves"
+        )
+    elif advisor := adviser():
+        advice = advisor.about_failure(resource)
+    else:
+        advice = Advice(f"repair what made {resource} fail", (f"crm resource cleanup {resource}",))
+    what, node = f"{where[0].task} of {resource} failed on {listed(nodes)}", nodes[0] if len(nodes) == 1 else ""
+    return Finding.of(what, result, advice, resource, node)._replace(at_s=max(each.last_rc_change_s for each in where))
+
+
+NOT_INSTALLED_RC, NOT_INSTALLED_STATUS = 5, 7
+SOON_S = 120
+"""The cluster stops a surplus copy right after the probe that found it, unless other stops come first."""
+
+
+def _unnoticed(situation: Situation, adviser: Adviser) -> Iterator[Finding]:
+    """What is wrong although no operation counts as failed."""
+    if not is_true(dict(situation.options).get("stop-removed-resources", "true")):
+        for each in (each for each in situation.resources if each.orphaned and each.nodes):
+            advice = Advice("", ("crm configure property stop-orphan-resources=true",), f"{each.id} stops", (each.id,))
+            why = "it was deleted while it ran, and stop-orphan-resources is false"
+            yield Finding.of(f"{each.id} runs on {listed(each.nodes)} without being configured", why, advice)
+    agents = {_name(leaf): leaf.agent for leaf in leaves(situation.resources)}
+    by_node: dict[str, list[OperationStatus]] = {}
+    for op in situation.operations:
+        by_node.setdefault(op.node, []).append(op)
+    for node, operations in by_node.items():
+        for op in operations:
+            name, reason = op.resource.partition(":")[0], op.exit_reason or ""
+            if op.task != "monitor" or name not in agents:
+                continue
+            if op.interval_ms and reason.startswith(ALSO_CLAIMED):
+                mac = reason.removeprefix(ALSO_CLAIMED)
+                remedy = f"find {mac} in the switch's table, and give that host another address or switch it off"
+                what = f"another host ({mac}) uses the address of {name} too"
+                yield Finding.of(what, f"some clients reach that host instead of {node}", Advice(remedy), name)
+            elif not op.interval_ms and (op.rc == NOT_INSTALLED_RC or op.status == NOT_INSTALLED_STATUS):
+                if (advisor := adviser()) and not advisor.is_kept_off(name, node):
+                    why = reason or f"its agent {agents[name]}, or a program that it needs, is not installed there"
+                    yield Finding.of(f"{node} cannot run {name}", why, advisor.about_failure(name), name, node)
+            elif not op.interval_ms and op.rc == 0 and _was_surplus(op, operations):
+                yield _started_outside(name, agents[name], node)
+
+
+def _was_surplus(probe: OperationStatus, on_its_node: Sequence[OperationStatus]) -> bool:
+    """Whether a probe that found a resource running was among the first things that its node did, and a stop followed."""
+    own = [op for op in on_its_node if op.resource == probe.resource and op.task == "stop" and op.call > probe.call]
+    is_first = probe.call <= len({op.resource for op in on_its_node}) + 1
+    return is_first and any(op.last_rc_change_s - probe.last_rc_change_s <= SOON_S for op in own)
+
+
+def _started_outside(name: str, agent: str, node: str) -> Finding:
+    kind, unit = agent.partition(":")[0], agent.rpartition(":")[2]
+    refresh = f"crm resource refresh {name} {node} force"
+    if kind in ("systemd", "service", "lsb"):
+        advice = Advice("", (f"crm cluster run 'systemctl disable {unit}' {node}", refresh))
+    else:
+        advice = Advice(f"take its service out of the boot sequence of {node} (systemctl disable)", (refresh,))
+    why = "something else starts it at boot, and the cluster had to stop it; that can interrupt it at every reboot"
+    return Finding.of(f"{name} was already running on {node} when the cluster started there", why, advice, name, node)
 
 
 def _result(failure: OperationStatus) -> str:

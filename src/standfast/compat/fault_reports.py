@@ -12,6 +12,7 @@ from typing import Any
 
 from standfast.base.cluster_status import Situation
 from standfast.base.durations import duration
+from standfast.base.node_attributes import DISK_FULL
 from standfast.base.report import Report, Severity
 
 MINUTE_MS = 60_000
@@ -41,6 +42,13 @@ def node_names(status: Mapping[str, Any]) -> dict[str, str]:
     return {str(node["id"]): str(node["name"]) for node in status["situation"]["nodes"]}
 
 
+def absences_of(engine: Engine) -> dict[str, Fault]:
+    """What the engine knows of each node that is away, by id."""
+    members = {peer["node"] for peer in (engine or {}).get("peers", ()) if peer.get("member")}
+    known = (*(engine or {}).get("notices", ()), *faults_of(engine))
+    return {str(fault["node"]): fault for fault in known if fault["node"] not in members and fault["code"] != "quorum.none"}
+
+
 def quorum_policy(status: Mapping[str, Any]) -> str:
     """The option no-quorum-policy, from the same reply."""
     return str(dict(status["situation"]["options"]).get("no-quorum-policy", ""))
@@ -62,8 +70,19 @@ def fault_reports(engine: Engine, nodes: Mapping[str, str], policy: str = "") ->
 
 
 def journal_reports(status: Mapping[str, Any]) -> tuple[Report, ...]:
-    """The nodes whose disks take no writes, from the reply to the verb `status`. Only the node itself knows why."""
-    return tuple(
+    """The nodes whose disks are full or take no writes, from the reply to the verb `status`."""
+    full = tuple(
+        Report(
+            "cib.disk-full",
+            Severity.WARNING,
+            f"the disk under {folder} on {node['name']} is full",
+            "once its reserve is used up, that node can't save changes of the configuration",
+            f"free space on {node['name']} (df {folder}); the cluster notices it by itself",
+        )
+        for node in status.get("situation", {}).get("nodes", ())
+        if (folder := dict(node["attributes"]).get(DISK_FULL))
+    )
+    return full + tuple(
         Report(
             "cib.no-journal",
             Severity.ERROR,

@@ -73,6 +73,18 @@ class RootLevel(Level):
 
         return show_status(self.session, call.words)
 
+    @command("doctor [-o json]", "start here when something is wrong: what does not run, why, and what to type")
+    def do_doctor(self, call: Call) -> bool:
+        """It changes nothing. Exit code, as of a monitoring plugin: 0 all is well, 1 something needs attention, 2 a service is
+        down, 3 the cluster can't be asked."""
+        from standfast.shell.doctor import OK, doctor
+
+        words, form = without_output(call.words)
+        if words or form == "xml":
+            raise usage_refused("doctor [-o json]")
+        self.session.verdict = doctor(self.session, is_json=form == "json" or (not form and self.session.options.wants_json))
+        return self.session.verdict == OK
+
     @command("verify [scores]", "look for mistakes in the live configuration; scores: show those of all resources too")
     def do_verify(self, call: Call) -> bool:
         if call.words not in ((), ("scores",)):

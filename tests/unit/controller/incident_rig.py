@@ -1,0 +1,181 @@
+"""Three nodes in virtual time with the services of a small site, agents that fail as a test says, and the real shell on each."""
+
+from __future__ import annotations
+
+import io
+import json
+import shlex
+from collections.abc import Iterator
+from typing import Any
+
+from node_rig import Host, Rig
+
+from standfast.base.ids import NodeId
+from standfast.base.operations import AgentExited, RunAgent
+from standfast.client.daemon_connection import refusal
+from standfast.controller.node_effects import PreparePlans
+from standfast.shell.command_files import run_text
+from standfast.shell.running_cluster import Cluster
+from standfast.shell.shell_output import Output
+from standfast.shell.shell_session import Session
+from standfast.web.cluster_view import Sources, view_of
+
+NODES = ("n1", "n2", "n3")
+ADDRESS = "172.16.0.100"
+HANGS = -1
+"""In place of an exit code."""
+SERVICES = f"""
+property stonith-enabled=false
+rsc_defaults resource-stickiness=1000
+primitive shop-files ocf:heartbeat:Dummy op monitor interval=10s
+primitive shop ocf:heartbeat:Dummy op monitor interval=10s timeout=3s op start timeout=20s interval=0 meta migration-threshold=1
+primitive db-disk ocf:heartbeat:Dummy op monitor interval=10s
+primitive db-ip ocf:heartbeat:IPaddr2 params ip={ADDRESS} op monitor interval=10s
+primitive db ocf:heartbeat:Dummy op monitor interval=10s
+primitive mail ocf:heartbeat:Dummy op monitor interval=10s
+primitive report ocf:heartbeat:Dummy op monitor interval=10s
+primitive drbd ocf:heartbeat:Dummy op monitor interval=10s role=Promoted op monitor interval=11s role=Unpromoted
+group g-shop shop-files shop
+group g-db db-disk db-ip db
+clone ms-drbd drbd meta promotable=true
+location shop-start g-shop 10: n1
+location db-start g-db 10: n3
+location mail-start mail 10: n1
+location report-start report 10: n1
+"""
+
+
+class Site(Rig):
+    """`faults` maps (node, resource, action) to an exit code and what the agent prints. `ended` has each resource that was
+    stopped or demoted while it ran; `typed_there` the commands that went to another host by ssh."""
+
+    def __init__(self) -> None:
+        self.faults: dict[tuple[str, str, str], tuple[int, str]] = {}
+        self.promoted: set[tuple[str, str]] = set()
+        self.names: dict[int, str] = {}
+        self.ended: list[str] = []
+        self.typed_there: list[str] = []
+        super().__init__(3)
+        self.plans.every = 1000
+        for node, score in zip(NODES, (30, 20, 10), strict=True):
+            self.type(f"crm node attribute {node} set master-drbd {score}")
+        self.define(SERVICES)
+        self.run(1)
+
+    def name_of(self, node: NodeId) -> str:
+        return self.names.get(node, f"n{node}")
+
+    def touch(self, host: Host, effect: Any) -> None:
+        if isinstance(effect, PreparePlans):
+            return  # they only make a failover quicker
+        if not isinstance(effect, RunAgent) or effect.argv[-1] == "meta-data":
+            super().touch(host, effect)
+            return
+        resource, action = dict(effect.environment).get("OCF_RESOURCE_INSTANCE", "").partition(":")[0], effect.argv[-1]
+        rc, said = self.faults.get((host.name, resource, action)) or (self._act(host.name, resource, action), "")
+        if rc != HANGS:
+            self.at(5_000, lambda: self.step_agent(host.id, AgentExited(effect.run, rc, b"", said.encode())))
+
+    def _act(self, node: str, resource: str, action: str) -> int:
+        instance = node, resource
+        if action == "monitor":
+            return 7 if instance not in self.running else 8 if instance in self.promoted else 0
+        if instance in {"stop": self.running, "demote": self.promoted}.get(action, ()):
+            self.ended.append(resource)
+        if action in ("start", "stop"):
+            (self.running.add if action == "start" else self.running.discard)(instance)
+        (self.promoted.add if action == "promote" else self.promoted.discard)(instance)
+        return 0
+
+    # ---- what happens ------------------------------------------------------------------------------------------------
+
+    def fail(self, resource: str, action: str, rc: int, said: str = "", on: tuple[str, ...] = NODES) -> None:
+        self.faults |= {(node, resource, action): (rc, said) for node in on}
+
+    def repair(self) -> None:
+        self.faults.clear()
+        self.segment.stranger = ""
+
+    def kill(self, *numbers: int) -> None:
+        for host in (self.hosts[NodeId(number)] for number in numbers):
+            host.is_up, host.addresses = False, {}
+            self.running, self.promoted = (
+                {each for each in some if each[0] != host.name} for some in (self.running, self.promoted)
+            )
+        self._meet()
+
+    def power_on(self, number: int) -> None:
+        node = NodeId(number)
+        self.hosts[node] = self.boot(node, self.hosts[node].disk.durable)
+        self.view.pop(node, None)
+        self.begin(self.hosts[node])
+        self._meet()
+
+    def _meet(self) -> None:
+        self.install(*(node for node, host in self.hosts.items() if host.is_up))
+        self.run(2)
+
+    # ---- what people type --------------------------------------------------------------------------------------------
+
+    @property
+    def members(self) -> list[str]:
+        return [host.name for host in self.hosts.values() if host.is_up]
+
+    def crm(self, node: str, *words: str) -> tuple[bool, int, str]:
+        """Whether it went well, the exit code that a command has of its own, and all that it printed."""
+        said = io.StringIO()
+        output = Output(said, said, is_interactive=False, environment={})
+        session = Session(output, Cluster(lambda _timeout_s: _Link(self, node)), now_s=lambda: self.now.wall_s)
+        return session.run_words(words), session.verdict, said.getvalue()
+
+    def type(self, *lines: str) -> None:
+        """On the first node that is up. The rig stands in for ssh."""
+        for line in lines:
+            match shlex.split(line):
+                case ["crm", "cluster", "start", node]:
+                    self.power_on(int(node[1:]))
+                case ["crm", "cluster", "run", command, node]:
+                    self.typed_there.append(f"{node}: {command}")
+                case ["crm", *words]:
+                    is_good, _, said = self.crm(self.members[0], *words)
+                    assert is_good, f"{line}: {said}"
+                case _:
+                    raise AssertionError(f"no command of crm: {line}")
+            self.run(0.5)
+
+    def define(self, text: str) -> None:
+        said = io.StringIO()
+        session = Session(Output(said, said, is_interactive=False, environment={}), Cluster(lambda _s: _Link(self, "n1")))
+        session.options.is_forced = True
+        session.enter(["configure"])
+        assert run_text(session, f"{text}\ncommit\n", "FILE"), said.getvalue()
+        self.run(1)
+
+    def doctor(self, node: str) -> dict[str, Any]:
+        found: dict[str, Any] = json.loads(self.crm(node, "doctor", "-o", "json")[2])
+        return found
+
+    def page(self, node: str) -> str:
+        """What the page says needs attention."""
+        cluster = Cluster(lambda _timeout_s: _Link(self, node))
+        view = view_of(Sources(cluster.status(), cluster.cib(), None, ()), str)
+        return "\n".join(f"{each.finding.what} ({each.finding.remedy})" for each in view.troubles)
+
+
+class _Link:
+    """A connection to a manager of the rig."""
+
+    def __init__(self, site: Site, node: str) -> None:
+        self._site, self._node = site, node
+
+    def call(self, verb: str, **arguments: Any) -> dict[str, Any]:
+        reply = self._site.ask(self._node, verb, **json.loads(json.dumps(arguments)))
+        if not reply["ok"]:
+            raise refusal(reply)
+        return reply
+
+    def stream(self, verb: str, **arguments: Any) -> Iterator[dict[str, Any]]:
+        yield self.call(verb, **arguments)
+
+    def close(self) -> None:
+        pass

@@ -1,0 +1,351 @@
+"""Incidents that administrators meet. Each is made, named by `crm doctor` on every node and on the page, and ended by typing what
+it printed, without an outage that it did not announce. Those that need real hosts are in tests/live/test_live_long_incidents.py.
+
+An incident with a `source` is modelled on that public question or report.
+"""
+
+from __future__ import annotations
+
+import subprocess
+from collections.abc import Callable
+from pathlib import Path
+from typing import NamedTuple
+
+import pytest
+from incident_rig import ADDRESS, HANGS, NODES, Site
+
+from standfast.base.report import Refused, error
+from standfast.executor.agent_metadata import AgentMetadata, Parameter
+from standfast.shell import agent_lookup, doctor
+from standfast.shell.hosts import all_nodes
+
+WARNING, CRITICAL = 1, 2
+SYNTAX = 'nginx: [emerg] invalid parameter "location" in /etc/nginx/nginx.conf:4'
+PAF = "https://github.com/ClusterLabs/PAF/issues"
+WHY_NOT = "http://www.beekhof.net/blog/2009/why-wont-the-cluster-start-my-services"
+Step = str | float | Callable[[Site], object]
+"""A command line, seconds that pass, or anything else that happens."""
+
+
+class Incident(NamedTuple):
+    """`cause` stands in the diagnosis, and `typed` are its commands. `by_hand` does what it says to do first."""
+
+    name: str
+    steps: tuple[Step, ...]
+    code: int
+    cause: str
+    typed: tuple[str, ...]
+    by_hand: Step = 0.0
+    source: str = ""
+
+
+def fails(resource: str, action: str, rc: int, said: str = "", on: tuple[str, ...] = NODES) -> Step:
+    return lambda site: site.fail(resource, action, rc, said, on)
+
+
+def dies(node: str, resource: str) -> Step:
+    return lambda site: site.running.discard((node, resource))
+
+
+def defined(text: str) -> Step:
+    return lambda site: site.define(text)
+
+
+def lost(*numbers: int) -> Step:
+    return lambda site: site.kill(*numbers)
+
+
+def stranger(site: Site) -> None:
+    site.segment.stranger = ADDRESS
+
+
+def boots_with_shop(site: Site) -> None:
+    site.running.add(("n2", "shop"))
+    site.power_on(2)
+
+
+def boots_renamed(site: Site) -> None:
+    site.names[2] = "db-server-2"
+    site.power_on(2)
+
+
+def deleted(site: Site) -> None:
+    gone = [{"kind": "delete", "xpath": path} for path in ("//rsc_location[@id='mail-start']", "//primitive[@id='mail']")]
+    assert site.ask("n1", "cib.apply", operations=gone)["ok"]
+
+
+def scores(*values: str) -> Step:
+    def set_them(site: Site) -> None:
+        for node, value in zip(NODES, values, strict=True):
+            site.type(f"crm node attribute {node} " + (f"set master-drbd {value}" if value else "delete master-drbd"))
+
+    return set_them
+
+
+RESTART_SHOP = ("crm resource stop shop", "crm resource start shop")
+CLEAN_SHOP = ("crm resource cleanup shop",)
+
+# fmt: off
+INCIDENTS = (
+    Incident(
+        "a file is wrong on one host",
+        (fails("shop", "start", 1, SYNTAX, on=("n2",)), "crm configure location shop-home g-shop 5000: n2"),
+        WARNING, f"start of shop failed on n2: {SYNTAX}", CLEAN_SHOP, Site.repair,
+    ),
+    Incident(
+        "a forgotten ban",
+        ("crm resource ban g-db n1", "crm resource ban g-db n2", lost(3)),
+        CRITICAL, "cli-ban-g-db-on-n1", ("crm resource clear g-db",),
+    ),
+    Incident(
+        "constraints contradict each other",
+        (defined("location licence g-db rule -inf: #uname ne n3\nlocation report-not-there report -inf: n3\n"
+                 "colocation report-with-db inf: report db"),),
+        CRITICAL, "report-not-there", ("crm configure delete report-not-there",),
+    ),
+    Incident(
+        "a monitor times out",
+        (fails("shop", "monitor", HANGS), 45.0),
+        CRITICAL, "monitor of shop failed on n1, n2 and n3",
+        ("crm configure set shop.monitor.timeout 60s", *CLEAN_SHOP), Site.repair,
+    ),
+    Incident(
+        "failed everywhere, then repaired",
+        (fails("shop", "start", 1, SYNTAX), *RESTART_SHOP, Site.repair),
+        CRITICAL, SYNTAX, CLEAN_SHOP,
+    ),
+    Incident(
+        "a node was left in maintenance",
+        ("crm resource meta shop delete migration-threshold", "crm node maintenance n1", dies("n1", "shop"), 12.0),
+        WARNING, "n1 is in maintenance: what runs there is neither monitored nor restarted", ("crm node ready n1",),
+    ),
+    Incident(
+        "fencing is on without a device",
+        (defined("property stonith-enabled=true"), lost(1)),
+        CRITICAL, "no fencing device is configured",
+        ("crm node clearstate n1", "crm configure property stonith-enabled=false"),
+    ),
+    Incident(
+        "another host has the address at a start",
+        ("crm resource stop g-db", stranger, "crm resource start g-db", 40.0),
+        CRITICAL, f"{ADDRESS} is in use by aa:00:00:00:00:01", (), Site.repair,
+    ),
+    Incident(
+        "another host has the address at a planned move",
+        (stranger, "crm resource move g-db n2", 11.0),
+        WARNING, "another host (aa:00:00:00:00:01) uses the address of db-ip too", (), Site.repair,
+    ),
+    Incident(
+        "a service is started at boot too",
+        (lost(2), boots_with_shop),
+        WARNING, "shop was already running on n2 when the cluster started there", ("crm resource refresh shop n2 force",),
+    ),
+    Incident(
+        "an address in a group names an interface that no host has",
+        ("crm resource param db-ip set nic ens192", 2.0),
+        CRITICAL, "ens192", ("crm resource param db-ip delete nic", "crm resource cleanup db-ip"),
+    ),
+    Incident(
+        "a node was renamed",
+        (defined("location report-home report rule -inf: #uname ne n2"), lost(2), boots_renamed),
+        CRITICAL, "report-home (it allows only n2, and no node has that name)", ("crm configure delete report-home",),
+    ),
+    Incident(
+        "a fence handler left its constraint",
+        (defined("location drbd-fence-by-handler ms-drbd rule $role=Master -inf: #uname ne n4"),),
+        CRITICAL, "drbd-fence-by-handler keeps ms-drbd from being promoted", ("crm configure delete drbd-fence-by-handler",),
+    ),
+    Incident(
+        "a resource was deleted while it ran",
+        ("crm configure property stop-orphan-resources=false", deleted),
+        WARNING, "mail runs on n1 without being configured", ("crm configure property stop-orphan-resources=true",),
+    ),
+    Incident(
+        "a stop fails",
+        (fails("mail", "stop", 1, "umount: /srv/export: target is busy."), "crm resource move mail n2"),
+        WARNING, "target is busy", ("crm resource cleanup mail",), Site.repair,
+    ),
+    Incident(
+        "each move without a node left a ban",
+        ("crm resource move report",) * 3,
+        CRITICAL, "cli-ban-report-on-n1", ("crm resource clear report",),
+        source="https://lists.clusterlabs.org/pipermail/users/2016-March/018855.html",
+    ),
+    Incident(
+        "the last member of a group that avoids another fails",
+        (defined("location db-stays g-db rule -inf: #uname ne n3\ncolocation apart -inf: g-shop g-db"),
+         fails("shop", "start", 1, SYNTAX, on=("n1", "n2")), *RESTART_SHOP),
+        CRITICAL, "start of shop failed on n1", CLEAN_SHOP, Site.repair,
+        source="https://access.redhat.com/solutions/5374451",
+    ),
+    Incident(
+        "an unmanaged service died",
+        ("crm resource unmanage mail", dies("n1", "mail"), 12.0),
+        CRITICAL, "mail is not managed", ("crm resource manage mail",),
+        source=WHY_NOT,
+    ),
+    Incident(
+        "quorum is lost",
+        (lost(2, 3),),
+        CRITICAL, "no quorum", ("crm cluster start n2",),
+        source=WHY_NOT,
+    ),
+    Incident(
+        "all instances stay replicas",
+        ("crm resource stop ms-drbd", scores("", "", ""), "crm resource start ms-drbd"),
+        CRITICAL, "has set no promotion score", (), scores("30", "20", "10"),
+        source=f"{PAF}/189",
+    ),
+    Incident(
+        "no replica could take over",
+        (scores("1000", "-INFINITY", "-INFINITY"),),
+        WARNING, "its agent does not trust the data there", (), scores("1000", "100", "100"),
+        source="https://github.com/ClusterLabs/resource-agents/issues/1234",
+    ),
+    Incident(
+        "a promotion is aborted",
+        (fails("drbd", "promote", 1, "ocf-exit-reason:n1 is the best candidate to promote", on=("n2", "n3")),
+         "crm resource meta drbd set migration-threshold 1", "crm node standby n1"),
+        CRITICAL, "n1 is the best candidate to promote", ("crm node online n1",),
+        source=f"{PAF}/220",
+    ),
+    Incident(
+        "the agent is missing on a third node",
+        (lost(3), fails("drbd", "monitor", 5, on=("n3",)), lambda site: site.power_on(3)),
+        WARNING, "n3 cannot run drbd: its agent", ("crm resource cleanup drbd",), Site.repair,
+        source=f"{PAF}/124",
+    ),
+    Incident(
+        "the agent lacks a program",
+        (fails("mail", "start", 5, "ocf-exit-reason:Setup problem: couldn't find command: ip"),
+         "crm resource stop mail", "crm resource start mail"),
+        CRITICAL, "couldn't find command: ip", ("crm resource cleanup mail",), Site.repair,
+        source="https://github.com/NixOS/nixpkgs/issues/207891",
+    ),
+    Incident(
+        "only a node that may not be promoted is left",
+        (defined("location nofailover ms-drbd role=Promoted -inf: n3"), "crm node standby n1", "crm node standby n2"),
+        CRITICAL, "nofailover keeps ms-drbd from being promoted on n3", ("crm node online n1",),
+        source="https://github.com/patroni/patroni/issues/2222",
+    ),
+    Incident(
+        "the cluster is paused, and a service was stopped by hand",
+        ("crm maintenance on", dies("n3", "db"), 12.0),
+        WARNING, "the cluster is in maintenance", ("crm maintenance off",),
+        source="https://github.com/patroni/patroni/issues/3499",
+    ),
+    Incident(
+        "a tracked check fails on every node",
+        (*(f"crm node status-attr {node} set nginx-up 0" for node in NODES),
+         defined("location tracked g-shop rule -inf: nginx-up eq 0")),
+        CRITICAL, "nginx-up eq 0: it is 0", (), "crm node status-attr n2 set nginx-up 1",
+        source="https://github.com/acassen/keepalived/issues/1371",
+    ),
+)
+# fmt: on
+
+
+@pytest.fixture(autouse=True)
+def only_the_rig(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Neither the daemons nor the agents of the machine that runs the tests."""
+    parameters = tuple(map(Parameter, ("ip", "nic")))
+    monkeypatch.setattr(agent_lookup, "installed", lambda _class, _provider, name: AgentMetadata(name, parameters=parameters))
+    for module in (doctor, all_nodes):
+        monkeypatch.setattr(module, "engine_status", dict)
+
+
+def take(site: Site, step: Step) -> None:
+    if isinstance(step, str):
+        site.type(step)
+    elif isinstance(step, float):
+        site.run(step)
+    else:
+        step(site)
+    site.run(1)
+
+
+def is_about_services(problem: dict[str, list[dict[str, str]]]) -> bool:
+    """A node that was lost or put in standby is told too, but it is no part of the incident."""
+    return not all(each["what"].endswith(("is offline", "is in standby")) for each in problem["findings"])
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("incident", INCIDENTS, ids=lambda incident: incident.name)
+def test_an_incident_is_named_and_ends_with_what_was_printed(incident: Incident) -> None:
+    site = Site()
+    for step in incident.steps:
+        take(site, step)
+
+    for node in site.members:
+        _, code, text = site.crm(node, "doctor")
+        flowing = " ".join(text.replace("Why:", ":").split()).replace(" :", ":")
+        assert (code, incident.cause in flowing) == (incident.code, True), text
+    assert incident.cause in site.page(site.members[-1])
+    problem = site.doctor(site.members[0])["problems"][0]
+    assert tuple(problem["commands"]) == incident.typed, text
+    assert all(f"Type:    {command}\n" in text for command in incident.typed)
+    assert problem["first"] or not incident.by_hand, "what the test does by hand was not asked for"
+
+    site.ended.clear()
+    take(site, incident.by_hand)
+    site.type(*problem["commands"])
+    site.run(15 if problem["commands"] else 75)
+    assert set(site.ended) <= set(problem["interrupts"]), f"an outage that was not announced:\n{text}"
+
+    after = site.doctor(site.members[0])
+    for left in filter(is_about_services, after["problems"]):  # the record of a failure outlasts it
+        assert after["exit_code"] == WARNING, after
+        assert all(" failed on " in each["what"] for each in left["findings"]), after
+    runs = {resource for _, resource in site.running}
+    assert runs >= {"shop-files", "shop", "db-disk", "db", "report", "drbd"}
+    assert ("mail" in runs, len(site.holders()), len(site.promoted)) == (deleted not in incident.steps, 1, 1)
+
+
+def test_the_diagnosis_as_people_and_programs_get_it() -> None:
+    site = Site()
+    assert site.crm("n2", "doctor") == (True, 0, "OK: everything runs that should, and 3 nodes are online\n")
+    site.type("crm resource stop mail")
+    is_good, code, text = site.crm("n2", "doctor")
+    assert (is_good, code, "Stopped by an administrator:\n   mail: crm resource start mail" in text) == (True, 0, True)
+
+    for step in INCIDENTS[0].steps:
+        take(site, step)
+    (problem,) = site.doctor("n3")["problems"]
+    assert problem["outcome"] == "shop-files and shop move from n1 to n2"
+    assert "Outage:  this interrupts shop-files and shop, for longer if the cause is still there" in site.crm("n3", "doctor")[2]
+    assert "this interrupts shop-files and shop" in site.crm("n3", "cluster", "health")[2]
+
+
+def compared() -> list[list[str]]:
+    """The rows of the table in the manual."""
+    text = (Path(__file__).parents[3] / "docs/troubleshooting.md").read_text().partition("## Compared with Pacemaker")[2]
+    return [line[2:].split(" | ")[:3] for line in text.splitlines() if line.startswith("| ")][1:]
+
+
+@pytest.mark.thorough
+@pytest.mark.skipif(not Path("/usr/sbin/pacemakerd").exists(), reason="that takes Pacemaker's tools (package pacemaker)")
+@pytest.mark.parametrize(("name", "why", "shown"), compared())
+def test_pacemaker_says_what_the_manual_quotes(name: str, why: str, shown: str, tmp_path: Path) -> None:
+    site = Site()
+    for step in next(incident for incident in INCIDENTS if incident.name == name).steps:
+        take(site, step)
+    cib = tmp_path / "cib.xml"
+    cib.write_text(site.ask(site.members[0], "cib.query")["xml"])
+
+    def said(tool: str, *words: str) -> str:
+        return subprocess.run(
+            [f"/usr/sbin/{tool}", *words], env={"CIB_file": str(cib)}, capture_output=True, text=True, check=True
+        ).stdout
+
+    assert said("crm_resource", "--why", "-r", why.split()[1]).strip() == why
+    assert shown in said("crm_mon", "-1", "-r")
+
+
+def test_a_cluster_that_cannot_be_asked_is_unknown(monkeypatch: pytest.MonkeyPatch) -> None:
+    def refuse(*_: object, **__: object) -> None:
+        raise Refused(error("client.timeout", "no answer to status within 60 s"))
+
+    site = Site()
+    monkeypatch.setattr(site, "ask", refuse)
+    _, code, text = site.crm("n1", "doctor")
+    assert (code, "no answer to status" in text) == (3, True)
