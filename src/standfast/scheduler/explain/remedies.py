@@ -69,7 +69,7 @@ class Advisor:
             return "", Advice()
         part = self._lacking_part(name)
         is_unled = any(cause.code == UNPROMOTED for cause in part.causes)
-        why = (replace(part, target="", places=()) if is_unled else part).in_short()
+        why = (replace(part, target="", places=()) if is_unled else part).in_short()[0]
         if part.target and not is_unled:
             return why, Advice()
         offered = {step.advice: step for step in self._steps(part, {name})}
