@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import json
 import os
 import shutil
 import signal
@@ -11,6 +12,7 @@ import socket
 import subprocess
 from collections.abc import AsyncIterator, Callable, Iterator
 from pathlib import Path
+from urllib.request import ProxyHandler, Request, build_opener
 
 import pytest
 from cryptography.hazmat.primitives import serialization
@@ -19,6 +21,7 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from standfast.base.ids import NodeId
 from standfast.base.report import Report
 from standfast.engine.engine_contract import Attach, Broadcast, ClientEvent, Delivered, Leave, ViewInstalled
+from standfast.engine.etcd_troubles import outdated
 from standfast.lab.namespaces import ending_with_parent
 from standfast.runtime.call_with_deadline import Unreachable
 from standfast.runtime.manager.cluster_layer_connection import NodeNames
@@ -176,6 +179,48 @@ def test_compacted_changes_of_others_and_a_restart_leave_a_node_its_session(etcd
             await until(lambda: bool(lost))
             serving.cancel()
             await node.close()
+
+    asyncio.run(story())
+
+
+def test_leases_that_are_revoked_before_their_time_cost_no_node_its_view(etcd: Etcd, tmp_path: Path) -> None:
+    """The requests of a deposed leader, which a frozen one sends only now and then."""
+    names = {NodeId(1): "n1", NodeId(2): "n2"}
+    said: list[ClientEvent] = []
+    lost: list[str] = []
+    reports: list[Report] = []
+
+    def views() -> list[tuple[NodeId, ...]]:
+        return [event.view.members for event in said if isinstance(event, ViewInstalled)]
+
+    def connect(local: NodeId) -> EtcdConnection:
+        (folder := tmp_path / names[local]).mkdir()
+        nodes, tools = NodeNames("test", local, "udpu", names, dict.fromkeys(names, 1)), ProviderTools(folder, lambda: None, None)
+        return EtcdConnection(nodes, [Endpoint(etcd.url, Access())], PREFIX, TTL_S, folder, os.urandom, tools, reports.append)
+
+    async def story() -> None:
+        async with administrator(etcd) as leader:
+            nodes = [connect(local) for local in names]
+            serving = [asyncio.create_task(node.serve(said.append, lost.append)) for node in nodes]
+            await until(lambda: views().count(tuple(names)) == 2)
+            before = views()
+            leases = (await leader.call("/v3/lease/leases", {}, 5))["leases"]
+            for lease in leases:  # at one stroke, as far as the nodes can see: this loop stands still meanwhile
+                request = Request(f"{etcd.url}/v3/lease/revoke", json.dumps(lease).encode())
+                build_opener(ProxyHandler({})).open(request, timeout=5).close()
+            await until(lambda: sum(report.code == "etcd.revoked" for report in reports) == 2)
+            said.clear()
+            await asyncio.sleep(2)
+            nodes[0].say(Broadcast(b"after all that"))
+            await until(lambda: sum(isinstance(event, Delivered) for event in said) == 2)
+            keys = await leader.call("/v3/kv/range", {"key": b64(f"{PREFIX}/nodes/"), "range_end": b64(f"{PREFIX}/nodes0")}, 5)
+            assert sorted(key["lease"] for key in keys["kvs"]) == sorted(lease["ID"] for lease in leases)
+            assert (lost, views()) == ([], []), before
+            version = (await leader.call("/v3/maintenance/status", {}, 5))["version"]
+            assert (outdated(version) in reports) == (outdated(version) is not None)
+            for node, task in zip(nodes, serving, strict=True):
+                task.cancel()
+                await node.close()
 
     asyncio.run(story())
 

@@ -86,7 +86,7 @@ class KeepAlive:
 @dataclass(frozen=True, slots=True)
 class ProposeView:
     """Write the view, if its key was last changed at `view_revision` (0: there is none) and each of these nodes' keys at its
-    revision still. Whichever node succeeds, the change comes to all."""
+    revision still (0: absent). Whichever node succeeds, the change comes to all."""
 
     value: bytes
     view_revision: int
@@ -102,6 +102,14 @@ class Put:
 
 
 @dataclass(frozen=True, slots=True)
+class RestoreKey:
+    """Take the lease again and write this node's key again, if the key is absent and the view was last changed at
+    `view_revision`. The watch brings the key; no answer is no event."""
+
+    view_revision: int
+
+
+@dataclass(frozen=True, slots=True)
 class RevokeLease:
     """Give the lease back: the others learn it at once. Then end."""
 
@@ -113,7 +121,7 @@ class ReopenSession:
     reason: str
 
 
-EtcdEffect = KeepAlive | ProposeView | Put | RevokeLease | ReopenSession
+EtcdEffect = KeepAlive | ProposeView | Put | RestoreKey | RevokeLease | ReopenSession
 
 
 VALUE_BYTES_MAX = (1 << 20) + 4096

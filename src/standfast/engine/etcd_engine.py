@@ -15,6 +15,10 @@ it was read after the renewal; less a tenth for clocks that run at different rat
 most one more election timeout, and its successor gives every lease that much more: etcd, lease/lessor.go, Promote.) When nothing
 was renewed for a whole ttl, this node ends the session, perhaps before etcd does.
 
+*Leases that end early.* A deposed leader of an old etcd revokes leases that its successor has renewed, mostly those of all nodes
+at once (etcd issue 15247). A node whose key goes while it is confirmed writes the key again, unless the view has changed. It
+leaves no member out of a view for one ttl, so that the others can do the same, or else run out of their confirmation.
+
 What etcd cannot do is in `engine_contract.ETCD`: no transitional views; a manager that ends takes its node out of the view.
 """
 
@@ -24,6 +28,7 @@ from collections.abc import Mapping
 
 from standfast.base.byte_reader import Malformed
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
+from standfast.base.report import Tell, warning
 from standfast.engine.engine_contract import (
     CONFIRMATION_STEP_US,
     Congested,
@@ -50,6 +55,7 @@ from standfast.engine.etcd_effects import (
     Put,
     PutDone,
     ReopenSession,
+    RestoreKey,
     RevokeLease,
     SessionClosed,
     SessionOpened,
@@ -150,6 +156,7 @@ class EtcdEngine(OtherEngine[EtcdInput, EtcdEffect]):
         self._numbers: dict[NodeId, int] = {}
         self._kept_us = self._ttl_us = self._keep_at_us = self._shown_us = self._entitled_us = 0
         self._propose_at_us: int | None = None
+        self._spared_until_us = 0
         self._outbox = _BatchOutbox()
         self._congestion = Congested(congested=False)
         self._refusal = ("", "")
@@ -162,7 +169,7 @@ class EtcdEngine(OtherEngine[EtcdInput, EtcdEffect]):
                 for entry in entries:
                     if self._is_open:
                         self._entry(now_us, entry, is_news=True)
-            case LeaseRenewed(sent_us, view_revision) if self._is_open:
+            case LeaseRenewed(sent_us, view_revision) if self._is_open and self._local in self._nodes:
                 self._kept_us = max(self._kept_us, sent_us)
                 if view_revision == self._view_revision:  # else there is a newer view, on its way to this node
                     self._entitled_us = self.kept_until_us
@@ -231,10 +238,11 @@ class EtcdEngine(OtherEngine[EtcdInput, EtcdEffect]):
             self._keep_at_us = now_us + KEEP_US
             self._confirm_membership(now_us)
             if not self._is_leaving:
-                self._out.append(KeepAlive())
+                self._out.append(KeepAlive() if self._local in self._nodes else RestoreKey(self._view_revision))
         if self._propose_at_us is not None and now_us >= self._propose_at_us:
             self._propose_at_us = now_us + RANK_US * (len(self._nodes) + 1)  # in case that fails without an answer
-            self._propose()
+            if self._local in self._nodes and (now_us >= self._spared_until_us or self._lives.keys() <= self._nodes.keys()):
+                self._propose()
         if self.view is not None and not self._is_leaving and (batch := self._outbox.next_batch(self.view.id.seq)):
             self._out.append(Put(encode(batch), self._view_revision))
         self._tell_congestion(*self._refusal)
@@ -276,11 +284,24 @@ class EtcdEngine(OtherEngine[EtcdInput, EtcdEffect]):
             self._nodes[node] = (record.boot, entry.revision)
             self._highest = max(self._highest, record.seq)
             self.signs.heard(node, now_us)
+        if node == self._local and entry.value is None and self.view is not None and not self._is_leaving:
+            self._revoked(now_us)
+            return
         if node == self._local and self._nodes.get(node, (0, 0))[0] != self._boot:
             if self.view is not None or entry.value is None:
                 self._reopen("etcd has let this node's lease go" if entry.value is None else "another life of this node came in")
             return
         self._consider(now_us)
+
+    def _revoked(self, now_us: int) -> None:
+        """This node's key has gone, and the view still holds this node."""
+        if now_us >= self.kept_until_us:
+            self._reopen("etcd has let this node's lease go")
+            return
+        self._keep_at_us, self._spared_until_us = now_us, now_us + self._ttl_us * 10 // 9
+        what = "etcd has revoked this node's lease before its time: the node takes it again"
+        why = "a deposed leader of etcd before 3.4.31 and 3.5.13 does that, and so does etcdctl lease revoke"
+        self._out.append(Tell(warning("etcd.revoked", what, why, "upgrade etcd; find out why its leader stood still")))
 
     def _recorded(self, now_us: int) -> None:
         """There is another view in force, or none."""
@@ -318,7 +339,8 @@ class EtcdEngine(OtherEngine[EtcdInput, EtcdEffect]):
         seq = max(self._reserved.seq, self._highest, self._record.seq if self._record is not None else 0) + 1
         self._reserved.use(seq)
         members = tuple((int(node), boot) for node, (boot, _) in sorted(self._nodes.items()))
-        nodes = tuple((node, revision) for node, (_, revision) in sorted(self._nodes.items()))
+        revisions = dict.fromkeys(self._lives, 0) | {node: revision for node, (_, revision) in self._nodes.items()}
+        nodes = tuple(sorted(revisions.items()))  # a member that has restored its key meanwhile is not left out
         self._out.append(ProposeView(encode(ViewRecord(seq, int(self._local), members)), self._view_revision, nodes))
 
     def _quorum(self, view: View) -> Quorum:

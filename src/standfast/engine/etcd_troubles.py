@@ -14,6 +14,8 @@ quota counts the file, and only defragmentation makes that smaller (etcd's docum
 
 from __future__ import annotations
 
+import re
+
 from standfast.base.dataclass import dataclass
 from standfast.base.report import Report, Severity, notice, warning
 from standfast.engine.engine_contract import NetworkFault
@@ -63,6 +65,21 @@ def named(fault: Exception | str, *, code: str = "etcd.trouble", what: str = "")
             return Report(code, Severity.WARNING, what or meaning, f"{meaning}: {text}" if what else text, remedy)
     remedy = "is etcd up, and are endpoints, certificates and user right?"
     return Report(code, Severity.WARNING, what or "etcd does not do what it is asked", text, remedy)
+
+
+_REVOKES_BEFORE = {(3, 4): 31, (3, 5): 13}
+"""In each series, the first release whose deposed leader revokes no leases (etcd's changelogs, issue 15247)."""
+
+
+def outdated(version: str) -> Report | None:
+    """A warning if this version of etcd revokes leases that were renewed."""
+    found = re.match(r"(\d+)\.(\d+)\.(\d+)", version)
+    fixed = _REVOKES_BEFORE.get((int(found[1]), int(found[2])), 0) if found else 0
+    if found is None or int(found[3]) >= fixed:
+        return None
+    what = f"etcd {version} may revoke the nodes' leases after its leader has stood still"
+    why = "the nodes take them again; if only some lose theirs, their services restart elsewhere"
+    return warning("etcd.outdated", what, why, f"upgrade etcd to {found[1]}.{found[2]}.{fixed} or later")
 
 
 NEARLY_FULL = 0.8

@@ -17,7 +17,7 @@ from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_S
 
 Json = dict[str, Any]
-NOT_FOUND, DENIED, FULL, COMPACTED, NO_SUCH_CALL = 5, 7, 8, 11, 12
+NOT_FOUND, DENIED, FULL, EXISTS, COMPACTED, NO_SUCH_CALL = 5, 7, 8, 9, 11, 12
 QUOTA_BYTES, USED_BYTES = 100_000_000, 1_000_000
 
 
@@ -83,6 +83,7 @@ class SimulatedEtcd:
         self._news = news
         self.store = Store()
         self.now_us = 0
+        self.version = "3.5.13"
         self.is_full = False
         self.user_is_root = True
         self.file_bytes, self.history_bytes = USED_BYTES, 0
@@ -124,6 +125,11 @@ class SimulatedEtcd:
         for lease in [lease for lease, (_, end_us) in self.store.leases.items() if end_us <= self.now_us]:
             self._revoke({"ID": lease})
 
+    def revoke_all(self) -> None:
+        """A deposed leader of an old etcd wakes up, and takes every lease for expired."""
+        for lease in list(self.store.leases):
+            self._revoke({"ID": lease})
+
     def backup(self) -> Store:
         """What `etcdctl snapshot save` writes."""
         return deepcopy(self.store)
@@ -144,7 +150,9 @@ class SimulatedEtcd:
     def _grant(self, body: Json) -> Json:
         ttl_s = int(body["TTL"])
         self.store.lease_count += 1
-        lease = str(self.store.lease_count)
+        lease = body.get("ID") or str(self.store.lease_count)
+        if lease in self.store.leases:
+            raise EtcdRefusal("etcdserver: lease already exists", EXISTS)
         self.store.leases[lease] = (ttl_s, self.now_us + ttl_s * US_PER_S)
         return {"ID": lease, "TTL": str(ttl_s)}
 
@@ -178,7 +186,8 @@ class SimulatedEtcd:
 
     def _status(self, _body: Json) -> Json:
         errors = {"errors": ["memberID:7 alarm:NOSPACE "]} if self.is_full else {}
-        return {"dbSize": str(self.file_bytes), "dbSizeInUse": str(USED_BYTES + self.history_bytes), **errors}
+        sizes = {"dbSize": str(self.file_bytes), "dbSizeInUse": str(USED_BYTES + self.history_bytes)}
+        return {"version": self.version, **sizes, **errors}
 
     def _defragment(self, _body: Json) -> Json:
         if not self.user_is_root:
@@ -206,6 +215,8 @@ class SimulatedEtcd:
             self._need_room()
         if not all(self._holds(compare) for compare in body["compare"]):
             return {"succeeded": False}
+        if any(put["lease"] not in self.store.leases for put in puts if "lease" in put):
+            raise EtcdRefusal("etcdserver: requested lease not found", NOT_FOUND)
         self._write([(put["key"], put["value"], put.get("lease", "")) for put in puts])
         return {"succeeded": True}
 

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from standfast.engine.etcd_troubles import KEPT_REVISIONS, SMALL_BYTES, EtcdRoom, RoomStatus, RoomWork
+import pytest
+
+from standfast.engine.etcd_troubles import KEPT_REVISIONS, SMALL_BYTES, EtcdRoom, RoomStatus, RoomWork, outdated
 
 QUIET = RoomStatus(revision=5000, size_bytes=10_000_000, used_bytes=1_000_000, quota_bytes=100_000_000, is_full=False)
 NEARLY = replace(QUIET, size_bytes=80_000_000)
@@ -45,3 +47,12 @@ def test_people_are_told_once_and_see_it_for_as_long_as_it_lasts() -> None:
     assert [fault.code for fault in room.faults] == ["etcd.full"]
     assert room.made(FULL).what == "etcd was full, and takes writes again"
     assert not room.faults
+
+
+@pytest.mark.parametrize(
+    ("version", "fixed"),
+    [("3.4.23", "3.4.31"), ("3.4.31", ""), ("3.5.12", "3.5.13"), ("3.5.13", ""), ("3.6.0-rc.1", ""), ("", "")],
+)
+def test_versions_that_revoke_renewed_leases_are_named(version: str, fixed: str) -> None:
+    report = outdated(version)
+    assert (report.remedy if report else "") == (fixed and f"upgrade etcd to {fixed} or later")

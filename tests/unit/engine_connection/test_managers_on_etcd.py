@@ -35,6 +35,38 @@ def test_a_host_that_loses_etcd_stops_its_services_before_another_starts_them(tm
     play(story)
 
 
+@pytest.mark.parametrize("delay_ms", [1, 40])
+def test_a_deposed_leader_that_revokes_every_lease_stops_nothing(tmp_path: Path, delay_ms: int) -> None:
+    async def story() -> None:
+        cluster = EtcdCluster(tmp_path, delay_ms=delay_ms)
+        cluster.etcd.version = "3.4.23"
+        await cluster.serve()
+        served, views = cluster.where(), [list(host.views) for host in cluster.hosts.values()]
+        for _ in range(2):
+            cluster.etcd.revoke_all()
+            await asyncio.sleep(2 * TTL_S)
+        assert [host.views for host in cluster.hosts.values()] == views
+        assert cluster.where() == served
+        told = cluster.hosts["n1"].told
+        assert sum("before its time" in text for text in told) == 2
+        assert sum("etcd 3.4.23 may revoke" in text for text in told) == 1
+
+    play(story)
+
+
+def test_a_host_that_loses_etcd_just_after_that_stops_its_services_before_another_starts_them(tmp_path: Path) -> None:
+    async def story() -> None:
+        cluster = EtcdCluster(tmp_path)
+        await cluster.serve()
+        (holder,) = cluster.where()
+        cluster.hosts[holder].wire.is_cut = True
+        cluster.etcd.revoke_all()
+        await cluster.until("another host runs it", lambda: bool(set(cluster.where()) - {holder}), 2 * TTL_S)
+        assert cluster.twice == []
+
+    play(story)
+
+
 def test_nobody_stops_anything_where_etcd_is_away_for_less_than_a_lease(tmp_path: Path) -> None:
     async def story() -> None:
         cluster = EtcdCluster(tmp_path)

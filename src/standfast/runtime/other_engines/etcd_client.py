@@ -20,7 +20,7 @@ import h11
 
 from standfast.base.dataclass import dataclass
 from standfast.base.report import Refused, Report, error, notice
-from standfast.engine.etcd_troubles import EtcdRoom, RoomStatus
+from standfast.engine.etcd_troubles import EtcdRoom, RoomStatus, outdated
 from standfast.runtime.call_with_deadline import Stuck, Unreachable
 
 ANSWER_BYTES_MAX = 32 << 20
@@ -359,6 +359,7 @@ class EtcdMaintenance:
         self._endpoints, self._tell = endpoints, tell
         self._own = ROOT if prefix.startswith(ROOT) else f"{prefix}/"
         self._is_looking = False
+        self._versions: dict[str, str] = {}  # by endpoint
         self.room = EtcdRoom()
 
     async def look(self, endpoint: EtcdServer, *, is_ours_to_do: bool) -> None:
@@ -397,6 +398,10 @@ class EtcdMaintenance:
     async def _status(self, endpoint: EtcdServer) -> RoomStatus:
         """Raises KeyError and ValueError for what etcd does not send."""
         said = await endpoint.call("/v3/maintenance/status", {}, ASK_S, CHANNEL)
+        version = str(said.get("version", ""))
+        if version not in self._versions.values() and (report := outdated(version)):
+            self._tell(report)
+        self._versions[endpoint.url] = version
         return RoomStatus(
             revision=int(said["header"]["revision"]),
             size_bytes=int(said["dbSize"]),

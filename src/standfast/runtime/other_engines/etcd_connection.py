@@ -30,6 +30,7 @@ from standfast.engine.etcd_effects import (
     Put,
     PutDone,
     ReopenSession,
+    RestoreKey,
     RevokeLease,
     SessionOpened,
     WriteRefused,
@@ -60,7 +61,6 @@ LOOK_S = 2.0
 
 PROBE_S = 30.0
 """Pause between looks whether etcd would take a write: a quiet cluster writes nothing for hours."""
-_NOT_FOUND = 5
 
 
 class AnotherCluster(Unreachable):
@@ -91,6 +91,7 @@ class EtcdConnection(OtherEngineConnection[EtcdInput, EtcdEffect]):
         self._keeping: asyncio.Task[None] | None = None
         self._watching: asyncio.Task[None] | None = None
         self._lease = ""
+        self._own_key: Json = {}  # the request that wrote it
         self._reading = EtcdReading(0, ())
         self._told: dict[str, None] = {}  # each trouble once, until all is well
         self._outages: dict[str, Report] = {}  # by endpoint, while there is no session
@@ -155,8 +156,8 @@ class EtcdConnection(OtherEngineConnection[EtcdInput, EtcdEffect]):
         self._refuse_strangers(mine, before)
         lease = await endpoint.call("/v3/lease/grant", {"TTL": str(self._ttl_s)}, OPEN_S)
         self._lease, ttl_s = str(lease["ID"]), int(lease["TTL"])
-        put = {"key": b64(key), "value": b64(encode(mine)), "lease": self._lease}
-        asked = {"compare": [_unchanged(key, seen)], "success": [{"request_put": put}]}
+        self._own_key = {"key": b64(key), "value": b64(encode(mine)), "lease": self._lease}
+        asked = {"compare": [_unchanged(key, seen)], "success": [{"request_put": self._own_key}]}
         done = await endpoint.call("/v3/kv/txn", asked, OPEN_S)
         if not done.get("succeeded", False):
             raise Unreachable(f"{key} in etcd was written by somebody else just now")
@@ -265,14 +266,10 @@ class EtcdConnection(OtherEngineConnection[EtcdInput, EtcdEffect]):
         sent_us = now_us()
         try:
             kept = await self._endpoint.call("/v3/lease/keepalive", {"ID": self._lease}, KEEP_S, "keep")
-            if int(kept.get("TTL", 0)) <= 0:
-                self._lose("the lease has run out")
-                return
+            is_renewed = int(kept.get("TTL", 0)) > 0  # otherwise the watch brings the end of the key, and the engine decides
             mark = self._reading.mark()
             revision, keys = await self._list_keys(KEEP_S, "keep")
-        except EtcdError as refused:
-            if refused.code == _NOT_FOUND:
-                self._lose("the lease has run out")
+        except EtcdError:
             return
         except (Unreachable, Stuck, ValueError) as fault:
             # No answer: the state machine limits how long that may last. A watch may hang on the same dead connection.
@@ -291,8 +288,22 @@ class EtcdConnection(OtherEngineConnection[EtcdInput, EtcdEffect]):
                 self._tell(warning("etcd.silent-watch", what, why, "does a firewall forget quiet connections to etcd?"))
                 self._watch_anew(what)
 
-        self._step(LeaseRenewed(sent_us, keys.get(view_key(self._prefix), 0)))
+        if is_renewed and node_key(self._prefix, self._nodes.local) in keys:
+            self._step(LeaseRenewed(sent_us, keys.get(view_key(self._prefix), 0)))
         await self._probe()
+
+    async def _restore(self, restore: RestoreKey) -> None:
+        """The lease keeps its id, so a request that arrives late or twice does no harm."""
+        compare = [_unchanged(node_key(self._prefix, self._nodes.local), 0), self._same_view(restore.view_revision)]
+        try:
+            with contextlib.suppress(EtcdError):  # it exists: the answer to an earlier try was lost
+                await self._endpoint.call("/v3/lease/grant", {"ID": self._lease, "TTL": str(self._ttl_s)}, KEEP_S, "restore")
+            asked = {"compare": compare, "success": [{"request_put": self._own_key}]}
+            await self._endpoint.call("/v3/kv/txn", asked, KEEP_S, "restore")
+        except EtcdError as refused:
+            self._trouble(refused)
+        except (Unreachable, Stuck) as fault:
+            self._watch_anew(str(fault))
 
     def _watch_anew(self, why: str) -> None:
         self._turn_over(why)
@@ -384,6 +395,8 @@ class EtcdConnection(OtherEngineConnection[EtcdInput, EtcdEffect]):
         match effect:
             case KeepAlive() if self._keeping is None or self._keeping.done():
                 self._keeping = self._spawn(self._keep())
+            case RestoreKey() if self._keeping is None or self._keeping.done():
+                self._keeping = self._spawn(self._restore(effect))
             case ProposeView():
                 self._spawn(self._propose(effect))
             case Put():
