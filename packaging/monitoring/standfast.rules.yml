@@ -57,6 +57,13 @@ groups:
         annotations:
           summary: "a link of {{ $labels.instance }} brings nothing from any other node"
           remedy: "corosync-cfgtool -s"
+      - alert: ClusterSbdDiskLost
+        expr: ha_cluster_sbd_devices{status="unhealthy"} == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} does not read the SBD disk {{ $labels.device }}"
+          remedy: "systemctl status sbd; sbd -d DEVICE dump"
       - alert: ClusterNetworkFault
         expr: max by (job, instance, code, peer, link) (standfast_network_fault{code!="quorum.none"}) == 1
         for: 1m

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import os
 import subprocess
 import time
@@ -104,6 +105,25 @@ def test_a_host_whose_disk_is_gone_is_reset_in_time(watched: Watched, disk: Path
     os.truncate(disk, 0)
     assert 3 <= watched.down_after_s(time.monotonic(), 20) <= 6 + 1
     assert not watched.watchdog.is_disarmed
+
+
+def test_the_exporter_says_which_disks_the_watcher_can_read(watched: Watched, disk: Path) -> None:
+    host, disks = watched.host, [disk, disk.with_name("second"), disk.with_name("third")]
+    host.type(f"sbd -d {disk} -1 60 -2 1 -3 1 -4 120 create")  # the watchdog is not what is tested
+    for other in disks[1:]:
+        other.write_bytes(disk.read_bytes())
+    host.write("/etc/default/sbd", f'SBD_DEVICE="{";".join(map(str, disks))}"\nSBD_PIDFILE=/run/n1.pid\n'.encode())
+
+    def noted() -> list[bool]:
+        return [bool(until_us) for until_us in json.loads(host.type("cat /run/n1.pid.disks 2>/dev/null || echo {}")).values()]
+
+    watched.watch(" -d ".join(map(str, disks)), "-P -P")
+    wait_until("all disks are read", lambda: noted() == [True, True, True], 20, 0.2)
+    os.truncate(disks[1], 0)
+    wait_until("the second is lost", lambda: noted() == [True, False, True], 20, 0.2)
+    lines = [line for line in host.type("standfast-exporter --once").splitlines() if line.startswith("ha_cluster_sbd_devices")]
+    states = zip(disks, ("healthy", "unhealthy", "healthy"), strict=True)
+    assert lines == [f'ha_cluster_sbd_devices{{device="{path}",status="{state}"}} 1.0' for path, state in states]
 
 
 def test_a_watchdog_that_vanished_is_armed_when_it_is_there_again(watched: Watched, disk: Path) -> None:

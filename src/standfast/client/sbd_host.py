@@ -1,4 +1,4 @@
-"""What this host has of SBD: the file with its settings, and whether a watcher feeds the watchdog now.
+"""What this host has of SBD: the file with its settings, whether a watcher feeds the watchdog now, and which disks it can read.
 
 Does not own: what the settings mean (config/service_defaults.py), the disks.
 """
@@ -6,6 +6,8 @@ Does not own: what the settings mean (config/service_defaults.py), the disks.
 from __future__ import annotations
 
 import contextlib
+import json
+import time
 from pathlib import Path
 from typing import NamedTuple
 
@@ -15,6 +17,8 @@ from standfast.config.service_defaults import FILES, SbdSettings, parse_sbd_sett
 FILE_BYTES_MAX = 1 << 20
 OURS, THEIRS = "sf-watchdog", "sbd"
 """The watchers' processes, as ps shows them."""
+NOTE_S = 1
+"""Pause between two notes of the watcher about its disks."""
 
 
 def settings_file() -> Path | None:
@@ -66,6 +70,27 @@ def watcher(pid_file: str) -> str:
     except (OSError, ValueError, IndexError):
         return ""
     return name if name in (OURS, THEIRS) and rest.split()[0] != "Z" else ""
+
+
+def note_disks(pid_file: Path, readable_until_us: dict[str, int]) -> None:
+    """Tell every user of this host until when each disk counts as readable (CLOCK_MONOTONIC). Raises OSError."""
+    fresh = Path(f"{pid_file}.disks.new")
+    fresh.write_text(json.dumps(readable_until_us))
+    fresh.chmod(0o644)
+    fresh.replace(f"{pid_file}.disks")
+
+
+def readable_disks() -> dict[str, bool]:
+    """Whether the watcher reads each configured disk: none, if it has ended. Empty under ClusterLabs' watcher, which does not
+    tell. Raises Refused, OSError, ValueError."""
+    settings = read_settings()
+    if not settings.devices or watcher(settings.pid_file) == THEIRS:
+        return {}
+    until_us: dict[str, int] = {}
+    with contextlib.suppress(FileNotFoundError):
+        until_us = json.loads(Path(f"{settings.pid_file}.disks").read_text())
+    noted_us = (time.monotonic() - 2 * NOTE_S) * 1e6
+    return {path: until_us.get(path, 0) > max(noted_us, 0) for path in settings.devices}
 
 
 def _is_newer(settings: Path | None, pid_file: str) -> bool:

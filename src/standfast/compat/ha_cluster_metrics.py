@@ -84,6 +84,12 @@ def corosync_families(status: Mapping[str, Any]) -> list[Family]:
     ]
 
 
+def sbd_families(readable: Mapping[str, bool]) -> list[Family]:
+    """`readable` says of each disk whether it can be read (collector/sbd/sbd.go)."""
+    lines = [({"device": path, "status": "healthy" if is_read else "unhealthy"}, 1) for path, is_read in readable.items()]
+    return [_family("devices", "SBD devices; one line per device", lines, "sbd")]
+
+
 def _family(name: str, text: str, lines: Sequence[tuple[Mapping[str, str], float]], group: str = "pacemaker") -> Family:
     return Family(f"ha_cluster_{group}_{name}", text, [Sample(labels, float(value)) for labels, value in lines])
 

@@ -7,6 +7,7 @@ may wait for a disk.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import gc
 import signal
 import threading
@@ -21,6 +22,7 @@ from standfast.base.ids import US_PER_S
 from standfast.base.report import Refused, Report, Tell, error, notice
 from standfast.client.daemon_connection import Connection
 from standfast.client.sbd_disk import SbdDisk
+from standfast.client.sbd_host import NOTE_S, note_disks
 from standfast.engine.engine_protocols import ConfirmedMembership
 from standfast.runtime.host_watchdog import WatchdogDevice
 from standfast.runtime.local_host import is_node_started, share_priority
@@ -113,6 +115,16 @@ class WatcherHost:
 
         for number, path in enumerate(self._rules.disks):
             DiskReader(number, path, self._node, self._header, tell, keeps_old_fencing).start()
+        if self._rules.disks:
+            threading.Thread(target=self._note_disks, name="disks", daemon=True).start()
+
+    def _note_disks(self) -> None:
+        """For the exporter, which may not open disks. In a thread, because a file system may hang as well."""
+        share_priority()
+        while True:
+            with contextlib.suppress(OSError):
+                note_disks(self._pid_file, self._watcher.readable_until_us())
+            time.sleep(NOTE_S)
 
     def _step(self, event: Event) -> None:
         try:

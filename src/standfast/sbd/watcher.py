@@ -161,6 +161,11 @@ class Watcher:
             return min(disks_us, cluster_us) if self._has_vouched else disks_us
         return max(disks_us, cluster_us)
 
+    def readable_until_us(self) -> dict[str, int]:
+        """Until when each disk counts as readable, by its path; 0 for one that has failed."""
+        disks = zip(self._rules.disks, self._read_us, self._broken, strict=True)
+        return {path: 0 if is_broken or at_us is None else at_us + self._rules.trust_us for path, at_us, is_broken in disks}
+
     def _disks_until_us(self) -> int:
         """The last moment at which enough disks vouch."""
         read_us = sorted([at_us for at_us in self._read_us if at_us is not None], reverse=True)

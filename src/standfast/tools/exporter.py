@@ -30,9 +30,10 @@ from standfast.base.report import Refused, error
 from standfast.client.daemon_connection import Connection
 from standfast.client.history_source import read_history
 from standfast.client.local_files import RUN_DIR
+from standfast.client.sbd_host import readable_disks
 from standfast.compat.cluster_findings import lacks
 from standfast.compat.fault_reports import faults_of
-from standfast.compat.ha_cluster_metrics import Family, Sample, corosync_families, pacemaker_families
+from standfast.compat.ha_cluster_metrics import Family, Sample, corosync_families, pacemaker_families, sbd_families
 from standfast.compat.status_xml import render_xml
 from standfast.history.failover_list import ServedWhere, failovers, history_lines, served_where
 from standfast.tools.option_parser import option, parse_options
@@ -129,6 +130,7 @@ class Cluster:
         parts: dict[str, Callable[[], list[Family]]] = {
             "pacemaker": self._pacemaker,
             "corosync": _corosync,
+            "sbd": lambda: sbd_families(readable_disks()),
             "history": self._history,
             "node": _figures,
         }

@@ -23,7 +23,7 @@ from standfast.base.cluster_status import ResourceStatus, Situation
 from standfast.base.durations import DurationCounts
 from standfast.base.node_attributes import check_failure
 from standfast.base.report import Refused, error
-from standfast.compat.ha_cluster_metrics import Family, corosync_families, pacemaker_families
+from standfast.compat.ha_cluster_metrics import Family, corosync_families, pacemaker_families, sbd_families
 from standfast.history import failover_list
 from standfast.history.failover_list import history_lines
 from standfast.history.history_entries import Entry
@@ -124,7 +124,7 @@ def test_the_last_failover_and_the_seconds_of_a_month() -> None:
 def test_rules_and_dashboard_ask_for_figures_that_exist() -> None:
     """Whatever a name ends with in a histogram."""
     own = Path(exporter.__file__).read_text() + Path(failover_list.__file__).read_text()
-    known = {family.name for family in (*pacemaker_families(STATUS, CIB), *corosync_families(ENGINE))}
+    known = {family.name for family in (*pacemaker_families(STATUS, CIB), *corosync_families(ENGINE), *sbd_families({}))}
     folder = Path(__file__).parents[3] / "packaging" / "monitoring"
     for path in folder.iterdir():
         for name in set(re.findall(r"\b(?:ha_cluster|standfast)_\w+", path.read_text())):
