@@ -131,3 +131,15 @@ def test_mode_fenced_severs_the_lost_holder_before_another_takes_the_address(los
     assert neutron is not None
     assert ADDRESS in player.world.machines[NodeId(2)].kernel.held
     assert (neutron.closed, neutron.allows(ONE, ADDRESS)) == (1, False)
+
+
+def test_with_dhcp_mode_exclusive_fails_over_and_each_node_keeps_its_own_address() -> None:
+    text = "> cluster seed=5 nodes=3 cloud=exclusive resources=vip\n> at 15s power 1\n> core 1 2 3\n> safety 25s\n"
+    player = ClusterRun(read(text))
+    neutron = player.world.neutron
+    assert neutron is not None
+    neutron.cloud.driver, neutron.cloud.subnets[0]["enable_dhcp"] = "ovn", True
+    player.safety()
+    (holder,) = (node for node in (NodeId(2), NodeId(3)) if ADDRESS in player.world.machines[node].kernel.held)
+    assert [node for node in neutron.ports if neutron.allows(node, ADDRESS)] == [holder]
+    assert neutron.passed_on == 1

@@ -10,7 +10,7 @@ from standfast.base.report import Report, error, notice, warning
 from standfast.openstack import address_moves, neutron_api
 from standfast.openstack.neutron_api import Port, Subnet, Verdict, address
 from standfast.openstack.openstack_effects import ClosedPorts, Fault, Reply, Service
-from standfast.openstack.port_changes import Action, Claim, Drop, MakeVip, Mark, Seen, SetPort, Trouble
+from standfast.openstack.port_changes import Action, Claim, Drop, MakeVip, Mark, Seen, SetPort, Silence, Trouble
 
 
 @dataclass(slots=True)
@@ -73,7 +73,12 @@ class RoundOutcome:
         return self.outage is None and not self.writes and not self.troubles
 
 
-RULES = {MakeVip: "create_port:fixed_ips:ip_address", Claim: "update_port", Drop: "delete_port"}
+RULES = {
+    MakeVip: "create_port:fixed_ips:ip_address",
+    Claim: "update_port",
+    Silence: "update_port:port_security_enabled",
+    Drop: "delete_port",
+}
 TERRAFORM = "in Terraform: lifecycle { ignore_changes = [allowed_address_pairs] }; in Heat: leave the property out"
 
 
@@ -83,6 +88,9 @@ def said(action: Action) -> Report:
             return notice("openstack.port-made", f"{item.label} has its own port now", f"in network {network}")
         case Claim(item, port):
             return notice("openstack.port-claimed", f"port {port.id} of {item.label} belongs to this cluster now")
+        case Silence(item, port):
+            what = f"port security is off now on port {port.id} of {item.label}, as on the nodes' ports"
+            return notice("openstack.port-silenced", what, "otherwise OVN may answer ARP for the address itself")
         case Drop(port, reason):
             return notice("openstack.port-dropped", f"port {port.id} of {', '.join(port.addresses)} is deleted", reason)
         case SetPort(node, port, None, None, mark=Mark(by)):
@@ -189,6 +197,8 @@ def _could_not(action: Action) -> str:
             return f"{item.label} cannot get a port of its own"
         case Claim(item, port):
             return f"port {port.id} of {item.label} cannot be marked as this cluster's"
+        case Silence(item, port):
+            return f"port security cannot be switched off on port {port.id} of {item.label}, so OVN may answer ARP for it"
         case Drop(port):
             return f"port {port.id} of {', '.join(port.addresses)} cannot be deleted"
         case SetPort(node, port):

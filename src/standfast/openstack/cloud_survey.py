@@ -16,13 +16,15 @@ from standfast.openstack.address_moves import FloatingIp, target
 from standfast.openstack.cloud_reports import CloudMemory, RoundOutcome, outage
 from standfast.openstack.neutron_api import Port, Verdict, verdict
 from standfast.openstack.openstack_effects import Batches, Json, Reply, Request, Service
-from standfast.openstack.port_changes import Seen, home_of, own_port, plan
+from standfast.openstack.port_changes import Seen, home_of, own_port, owners_of, plan
 from standfast.openstack.reconcile_round import DVR_OWNER, Round
 from standfast.openstack.wanted_addresses import DesiredAddress, DesiredState, Mode
 
 ROUNDS_MAX = 4
 OVN_OWNER = "network:distributed"
 """The device_owner of ML2/OVN's metadata ports: where there is one, the network is OVN's."""
+DHCP_OWNER, OVN_DEVICE = "network:dhcp", "ovnmeta-"
+"""The device_owner of a DHCP agent's port. Old releases of ML2/OVN use it for metadata ports, with such a device_id."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,6 +52,9 @@ class Survey:
     strangers: tuple[Port, ...] = ()
     is_dvr: bool | None = None
     is_ovn: bool | None = None
+    has_dhcp_agent: bool = False
+    microversion: str = ""
+    """Nova's highest, which tells the release; empty if it could not be read."""
     unread: list[Unread] = field(default_factory=list)
     denied: str = ""
     has_no_room_for_ports: bool = False
@@ -88,7 +93,7 @@ def look(desired: DesiredState, memory: CloudMemory, *, is_deep: bool) -> Batche
 
 def _deeper(desired: DesiredState, seen: Seen) -> dict[str, Request]:
     networks = seen.networks
-    owners = [("device_owner", DVR_OWNER), ("device_owner", OVN_OWNER)]
+    owners = [("device_owner", DVR_OWNER), ("device_owner", OVN_OWNER), ("device_owner", DHCP_OWNER)]
     batch: dict[str, Request] = {
         "extensions": neutron_api.list_network("extensions", ("fields", "alias")),
         "routers": neutron_api.list_ports("network_id", networks, *owners),
@@ -104,6 +109,7 @@ def _deeper(desired: DesiredState, seen: Seen) -> dict[str, Request]:
     if project:
         batch["quota"] = neutron_api.list_network(f"quotas/{project}/details.json")
     batch["server groups"] = Request(Service.COMPUTE, "GET", "/os-server-groups")
+    batch["version"] = Request(Service.COMPUTE, "GET", "/")
     trial = next((port for port in seen.ports.values() if port.has_port_security is not False and port.revision), None)
     if trial is not None and desired.addresses:
         # A write with a revision that is long gone: 403 where the policy forbids it, else 412, and nothing is changed.
@@ -119,8 +125,8 @@ def _take(found: Survey, name: str, request: Request, reply: Reply) -> None:
         if answer is Verdict.FORBIDDEN:
             found.denied = neutron_api.detail(reply)
         return
-    if name == "quota" and answer is not Verdict.DONE:
-        return  # often for administrators alone; whoever makes a port is told
+    if name in ("quota", "version") and answer is not Verdict.DONE:
+        return  # no finding depends on the version; the quota is often for administrators alone
     if answer is not Verdict.DONE or reply.body is None:
         found.unread.append(Unread(name, neutron_api.detail(reply), cloud_reports.unread_remedy(request.service, answer, reply)))
         return
@@ -145,10 +151,13 @@ def _sort(found: Survey, name: str, body: Json) -> None:
         case "extensions":
             found.extensions = tuple(neutron_api.text(item, "alias") for item in neutron_api.objects(body, "extensions"))
         case "routers":
-            owners = [port.owner for port in neutron_api.ports(body)]
+            owners = [OVN_OWNER if port.device.startswith(OVN_DEVICE) else port.owner for port in neutron_api.ports(body)]
+            found.has_dhcp_agent = DHCP_OWNER in owners
             found.is_dvr, found.is_ovn = DVR_OWNER in owners, OVN_OWNER in owners
         case "strangers":
             found.strangers = tuple(port for port in neutron_api.ports(body) if port.id not in found.outcome.seen.ports)
+        case "version" if isinstance(version := body.get("version"), dict):
+            found.microversion = neutron_api.text(version, "version")
         case "quota":
             ports = (body.get("quota") or {}).get("port") or {}
             limit, used = ports.get("limit"), ports.get("used")
@@ -203,12 +212,11 @@ def _address(desired: DesiredState, item: DesiredAddress, found: Survey, refused
     port = own_port(item.address, seen, network) if item.address not in refused else None
     allowed: list[str] = []
     missing: list[str] = []
-    owners: list[str] = []
+    owners = owners_of(item, desired, seen)
     for node in desired.nodes:
         ports = seen.ports_of(node.name, network)
         is_allowed = bool(ports) and all(p.has_port_security is False or p.allows(item.address) for p in ports)
         (allowed if is_allowed else missing).append(node.name)
-        owners += [node.name for p in ports if item.address in p.addresses]
 
     drift = []
     if desired.mode is Mode.EXCLUSIVE and neutron_api.is_single(item.address):

@@ -213,13 +213,14 @@ class Port:
 @dataclass(frozen=True, slots=True)
 class Subnet:
     """A subnet: its network, its range, and where addresses are given out by themselves. `is_automatic`: nobody can ask for one
-    (SLAAC, stateless DHCPv6)."""
+    (SLAAC, stateless DHCPv6). `has_dhcp`: Neutron tells guests their addresses."""
 
     id: str
     network: str
     cidr: Network
     pools: tuple[tuple[str, str], ...] = ()
     is_automatic: bool = False
+    has_dhcp: bool = False
 
 
 @lru_cache(maxsize=1024)  # each look compares every address with every pair
@@ -291,7 +292,8 @@ def subnet(given: Json) -> Subnet:
     except ValueError as bad:
         raise Malformed("subnet", str(bad)) from bad
     pools = tuple((_checked(text(p, "start")), _checked(text(p, "end"))) for p in objects(given, "allocation_pools"))
-    return Subnet(text(given, "id"), text(given, "network_id"), cidr, pools, text(given, "ipv6_address_mode") in AUTOMATIC)
+    is_automatic, has_dhcp = text(given, "ipv6_address_mode") in AUTOMATIC, given.get("enable_dhcp") is True
+    return Subnet(text(given, "id"), text(given, "network_id"), cidr, pools, is_automatic, has_dhcp)
 
 
 def revision_of(given: Json) -> int | None:

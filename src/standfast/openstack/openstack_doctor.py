@@ -15,7 +15,7 @@ from standfast.openstack import address_moves, cloud_reports, neutron_api
 from standfast.openstack.cloud_survey import Survey, floating_of, waiting_for
 from standfast.openstack.neutron_api import Network, Port, is_single
 from standfast.openstack.openstack_effects import Json, Request, Service
-from standfast.openstack.port_changes import Seen, home_of, own_port, plan
+from standfast.openstack.port_changes import Seen, answers_in_vain, home_of, is_fixed_on_holder, is_ours, own_port, plan
 from standfast.openstack.wanted_addresses import ALLOW, DesiredAddress, DesiredState, Mode
 
 PAIRS_MAX = 10
@@ -127,8 +127,15 @@ def _addresses(desired: DesiredState, found: Survey) -> Iterator[Finding]:
         if home is None or item.address in hopeless:  # to allow it is no remedy, then
             continue
         port = own_port(item.address, seen, home.network)
-        if port is None and home.has_subnet and neutron_api.is_single(item.address) and desired.mode is not Mode.EXCLUSIVE:
+        if (
+            port is None
+            and home.has_subnet
+            and neutron_api.is_single(item.address)
+            and not is_fixed_on_holder(item, desired, seen)
+        ):
             yield _no_port(item, home.network, found)
+        if port is not None and found.is_ovn and answers_in_vain(port, seen):
+            yield _answering(item, port, is_mendable=is_ours(port, desired.cluster))
         for node in desired.nodes:
             ports = seen.ports_of(node.name, home.network)
             lacking = [p for p in ports if p.has_port_security is not False and not p.allows(item.address)]
@@ -182,6 +189,13 @@ def _no_port(item: DesiredAddress, network: str, found: Survey) -> Finding:
                 why = f"it lies in the allocation pool {start}-{end}: Neutron will give it to the next machine; {why}"
                 return Finding(error("openstack.pool", what, why, _allow(item)), "allow")
     return Finding(warning("openstack.no-own-port", what, why, _allow(item)), "allow")
+
+
+def _answering(item: DesiredAddress, port: Port, *, is_mendable: bool) -> Finding:
+    what = f"OVN may answer ARP for {item.label} itself, with the MAC of port {port.id}"
+    why = "that port has port security and the nodes' ports have none; from Yoga to 2023.1 the address can't start then"
+    remedy = f"openstack port set --no-security-group --disable-port-security {port.id}"
+    return Finding(warning("openstack.own-port-answers", what, why, remedy), "allow" if is_mendable else "")
 
 
 def _allow(item: DesiredAddress) -> str:
@@ -314,3 +328,64 @@ def allowed_neighbours(items: Iterable[DesiredAddress], seen: Seen) -> Iterator[
         inside = next((cidr for cidr in subnets if cidr.overlaps(network)), None)
         if inside is not None:
             yield network, inside, any(ip in network for ip in nodes)
+
+
+# ---- the kind of cloud ----------------------------------------------------------------------------------------------------
+
+RELEASES = {
+    104: "2026.2 or later",
+    103: "2026.1",
+    100: "2025.1 or 2025.2",
+    96: "2024.1 or 2024.2",
+    95: "2023.1 or 2023.2",
+    93: "Zed",
+    90: "Xena or Yoga",
+    88: "Wallaby",
+    87: "Ussuri or Victoria",
+    79: "Train",
+    72: "Stein",
+    65: "Rocky",
+    60: "Queens",
+    53: "Pike",
+    0: "Ocata or earlier",
+}
+"""By Nova's highest microversion, 2.N (its REST API Version History). Neutron does not tell its own release."""
+
+
+def cloud_kind(desired: DesiredState, found: Survey, *, has_third_vote: bool) -> Json:
+    """What kind of cloud the nodes are in, and what follows for this cluster. Neutron names its driver to administrators only,
+    so the driver is told by the ports that it has made in the nodes' networks."""
+    seen = found.outcome.seen
+    has_agents = found.has_dhcp_agent or found.is_dvr or "dvr" in found.extensions
+    minor = found.microversion.removeprefix("2.")
+    homes = [home for item in desired.addresses if (home := home_of(item, desired, seen))]
+    kind: Json = {
+        "driver": "OVN" if found.is_ovn else "OVS" if has_agents else "unknown",
+        "release": next(name for first, name in RELEASES.items() if int(minor) >= first) if minor.isdecimal() else "unknown",
+        "port_security": _on_or_off(port.has_port_security is not False for port in seen.ports.values()),
+        "dhcp": _on_or_off([home.has_dhcp for home in homes] or [subnet.has_dhcp for subnet in seen.subnets]),
+    }
+    return kind | {"consequences": list(_consequences(kind, desired, has_third_vote=has_third_vote))}
+
+
+def _on_or_off(values: Iterable[bool]) -> str:
+    return {(True,): "on", (False,): "off", (): "unknown"}.get(tuple(set(values)), "partly on")
+
+
+def _consequences(kind: Json, desired: DesiredState, *, has_third_vote: bool) -> Iterator[str]:
+    if kind["driver"] != "OVS" and len(desired.nodes) == 2:
+        who = "OVN answers" if kind["driver"] == "OVN" else "If this is OVN, it answers"
+        blind = f"{who} ARP on each hypervisor, so a node whose hypervisor is cut off can't tell by its neighbours."
+        if has_third_vote:
+            yield f"{blind} The third vote makes it let go."
+        else:
+            yield f"{blind} Without fencing or a third vote (quorum device, model openstack) both nodes hold the address then."
+    if kind["port_security"] in ("on", "partly on"):
+        where = "its holder's port" if desired.mode is Mode.EXCLUSIVE else "every node's port"
+        yield f"Neutron drops packets from a failover IP unless the port allows it. Standfast allows it on {where}."
+    if kind["port_security"] in ("off", "partly on"):
+        yield "A node without port security needs no pair, and can send from any address."
+        if kind["driver"] == "OVN":
+            yield "OVN's routers and floating IPs follow a failover IP only to ports with a pair: switch port security on."
+    if kind["dhcp"] in ("on", "partly on") and desired.mode is Mode.EXCLUSIVE:
+        yield "DHCP serves one address per port and subnet, so the holder gets the failover IP as a pair, not as a fixed IP."

@@ -7,6 +7,10 @@ state, and a round that was cut off anywhere is continued by the next one.
 Which pairs are ours? Foreign pairs stay. A wanted address may be added; one is removed only where a VIP port of ours
 (device_owner `standfast:vip`, device_id this cluster) says that the address was ours and the pair was not there before us: pairs
 that were found when the port was made are noted in its description (`kept ...`).
+
+Mode exclusive makes an address a fixed one of its holder's port, except in a subnet with DHCP. DHCP serves one address per port
+and subnet: dnsmasq the last in the order of their texts, OVN the first. The holder could lose its own address at the next
+renewal. There the address keeps its own port, and the holder alone gets a pair, after all other nodes have lost theirs.
 """
 
 from __future__ import annotations
@@ -123,11 +127,12 @@ class Seen:
 @dataclass(frozen=True, slots=True)
 class Home:
     """The network of an address. `has_subnet`: the address can have a port of its own there; `is_automatic`: but not as a fixed
-    address of it."""
+    address of it; `has_dhcp`: a node's port must not have it as a fixed one."""
 
     network: str
     has_subnet: bool
     is_automatic: bool = False
+    has_dhcp: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,6 +148,16 @@ class MakeVip:
 @dataclass(frozen=True, slots=True)
 class Claim:
     """A VIP port that was made without a cluster becomes this cluster's."""
+
+    address: DesiredAddress
+    port: Port
+
+
+@dataclass(frozen=True, slots=True)
+class Silence:
+    """Switch off the port security of a VIP port of ours, in a network where no node has any. Without pairs OVN does not treat
+    the address as virtual, and answers ARP for it with that port's MAC (ignore_lsp_down, Neutron Yoga to 2023.1). It does not
+    answer for a port without port security."""
 
     address: DesiredAddress
     port: Port
@@ -180,7 +195,7 @@ class Drop:
     reason: str
 
 
-Action = MakeVip | Claim | SetPort | Drop
+Action = MakeVip | Claim | Silence | SetPort | Drop
 
 
 @dataclass(frozen=True, slots=True)
@@ -245,8 +260,38 @@ def home_of(item: DesiredAddress, desired: DesiredState, seen: Seen) -> Home | N
     fitting = [network for network in networks if network in inside]
     if fitting:
         home = max(fitting, key=lambda network: (networks[network], network))
-        return Home(home, has_subnet=True, is_automatic=inside[home].is_automatic)
+        return Home(home, has_subnet=True, is_automatic=inside[home].is_automatic, has_dhcp=inside[home].has_dhcp)
     return Home(next(iter(networks)), has_subnet=False) if len(networks) == 1 else None
+
+
+def is_fixed_on_holder(item: DesiredAddress, desired: DesiredState, seen: Seen) -> bool:
+    """Whether the address is to be a fixed one of its holder's port, in place of having a port of its own."""
+    if desired.mode is not Mode.EXCLUSIVE or not is_single(item.address):
+        return False
+    home = home_of(item, desired, seen)
+    return home is None or not home.has_dhcp
+
+
+def owners_of(item: DesiredAddress, desired: DesiredState, seen: Seen) -> list[str]:
+    """The nodes to whose ports an address belongs: as a fixed one, or in mode exclusive as the only pair of it."""
+    fixed = [node for port in seen.vips.get(item.address, ()) if (node := seen.node_of(port.id))]
+    home = home_of(item, desired, seen)
+    if fixed or desired.mode is not Mode.EXCLUSIVE or home is None or not home.has_dhcp or not is_single(item.address):
+        return fixed
+    ports = seen.ports_of(item.holder, home.network)
+    is_let_through = bool(ports) and all(port.has_port_security is False or port.allows(item.address) for port in ports)
+    return [item.holder] if is_let_through and not _is_with_others(item, seen) else []
+
+
+def _is_with_others(item: DesiredAddress, seen: Seen) -> bool:
+    """Whether a node other than its holder has a pair of the address."""
+    return any(port.allows(item.address) for node in seen.of_node if node != item.holder for port in seen.ports_of(node))
+
+
+def answers_in_vain(port: Port, seen: Seen) -> bool:
+    """Whether OVN may answer ARP with the MAC of an address's own port (see `Silence`)."""
+    nodes = [own.has_port_security for own in seen.ports.values() if own.network == port.network]
+    return bool(port.has_port_security and port.fixed_ips) and set(nodes) == {False}
 
 
 def kept_of(description: str) -> tuple[str, ...]:
@@ -289,9 +334,10 @@ def _has_port(
         made.troubles.append(Trouble(item.address, "", _used(item, user)))
         return False
 
+    is_for_holder = is_fixed_on_holder(item, desired, seen)
     if not unbound and having:
-        return desired.mode is Mode.EXCLUSIVE or _may_leave(made, seen, item, having[0])
-    if desired.mode is Mode.EXCLUSIVE and item.holder:
+        return is_for_holder or _may_leave(made, desired, seen, item, having[0])
+    if is_for_holder and item.holder:
         if not unbound:
             return True
         if seen.ports_of(item.holder, home.network):
@@ -301,7 +347,11 @@ def _has_port(
     ours = [port for port in unbound if is_ours(port, desired.cluster)]
     is_fixed = not home.is_automatic and not any(port.reserves(item.address) for port in unbound)
     if ours and not is_fixed:
-        made.actions += [Claim(item, port) for port in ours if port.device == "" and desired.cluster]
+        for port in ours:
+            if port.device == "" and desired.cluster:
+                made.actions.append(Claim(item, port))
+            elif answers_in_vain(port, seen) and (item.address, RESERVATION) not in skip:
+                made.actions.append(Silence(item, port))
         return True
 
     # Reserve the address, or note beside a port that was made by hand that we allow it.
@@ -336,11 +386,14 @@ def _make_way(made: Plan, desired: DesiredState, item: DesiredAddress, unbound: 
         made.actions += [Drop(port, f"{item.address} becomes an address of {item.holder}'s port") for port in unbound]
 
 
-def _may_leave(made: Plan, seen: Seen, item: DesiredAddress, port: Port) -> bool:
-    """Modes pairs and fenced: the address must not be an ordinary one of a node's port; the first one of a port is the node's
-    own."""
+def _may_leave(made: Plan, desired: DesiredState, seen: Seen, item: DesiredAddress, port: Port) -> bool:
+    """The address must not be a fixed one of a node's port. It becomes a pair if mode exclusive has put it there; otherwise it
+    is the node's own."""
     node = seen.node_of(port.id)
-    if len(port.fixed_ips) < 2 or item.address not in (*seen.given, *_had_by(port)):
+    if port.id in made.busy:
+        return False
+    is_given = desired.mode is Mode.EXCLUSIVE or item.address in (*seen.given, *_had_by(port))
+    if len(port.fixed_ips) < 2 or not is_given:
         made.troubles.append(Trouble(item.address, "", _nodes_own(item, node, port)))
         return False
     rest = tuple(fixed for fixed, ip in zip(port.fixed_ips, port.addresses, strict=True) if ip != item.address)
@@ -391,10 +444,15 @@ def _set_port(made: Plan, desired: DesiredState, seen: Seen, node: DesiredNode, 
 def _set_exclusive(
     made: Plan, desired: DesiredState, seen: Seen, node: DesiredNode, port: Port, items: list[DesiredAddress]
 ) -> None:
-    """Mode exclusive: the holder's port has the address as a fixed one, once nobody else has; nobody has a pair of it."""
-    singles = [item for item in items if is_single(item.address)]
-    less = tuple(ip for ip in (*_gone(desired, seen, port), *(item.address for item in singles)) if port.allows(ip))
-    more = tuple(i.address for i in items if not is_single(i.address) and not port.allows(i.address))
+    """Mode exclusive: the holder's port gets the address, as a fixed one or as a pair, once no other node has it."""
+    singles = [item for item in items if is_fixed_on_holder(item, desired, seen)]
+    paired = [item for item in items if is_single(item.address) and item not in singles]
+    unwanted = [*singles, *(item for item in paired if item.holder not in ("", node.name))]
+    less = tuple(ip for ip in (*_gone(desired, seen, port), *(item.address for item in unwanted)) if port.allows(ip))
+    due = [item for item in items if not is_single(item.address)]
+    if port.has_port_security is not False:
+        due += [item for item in paired if item.holder == node.name and not _is_with_others(item, seen)]
+    more = tuple(item.address for item in due if not port.allows(item.address))
     elsewhere = [item.address for item in singles if item.holder not in ("", node.name)]
     loses = [*(ip for ip in elsewhere if ip in port.addresses and len(port.fixed_ips) > 1), *_left(desired, seen, port)]
     free = [i.address for i in singles if i.holder == node.name and not seen.vips.get(i.address)]

@@ -27,6 +27,7 @@ from standfast.openstack.openstack_effects import (
     Request,
     Taken,
 )
+from standfast.openstack.port_changes import owners_of
 from standfast.openstack.reconcile_round import Round
 from standfast.openstack.wanted_addresses import DesiredState, Mode
 
@@ -297,8 +298,8 @@ class Reconciler:
             reports = [trouble.report for trouble in outcome.troubles]
             reports += [self._told[key] for key in self._refused if key in self._told]  # refused before, and not tried this time
             why = "; ".join(dict.fromkeys(report.sentence() for report in reports))
-            owners = [(ip, outcome.seen.node_of(port.id)) for ip, having in outcome.seen.vips.items() for port in having]
-            said = Owned(tuple(sorted((ip, node) for ip, node in owners if node)), why)
+            owners = [(item.address, node) for item in desired.addresses for node in owners_of(item, desired, outcome.seen)]
+            said = Owned(tuple(sorted(owners)), why)
         if said != self._owned:
             self._owned = said
             self._out.append(said)

@@ -28,6 +28,7 @@ from standfast.openstack.port_changes import (
     Drop,
     MakeVip,
     SetPort,
+    Silence,
     Trouble,
     description_of,
     mark_of,
@@ -307,6 +308,8 @@ class Round:
                 return neutron_api.make_vip_port(network, item.address if is_fixed else "", self.desired.cluster, name, text)
             case Claim(_, port):
                 request = neutron_api.change_port(port, device_id=self.desired.cluster)
+            case Silence(_, port):
+                request = neutron_api.change_port(port, port_security_enabled=False, security_groups=[])
             case SetPort(node, port, pairs, fixed_ips, mark=mark):
                 more: dict[str, object] = {"admin_state_up": True} if mark is not None and mark.is_down else {}
                 if action.description is not None:
@@ -331,7 +334,7 @@ class Round:
         outcome.done.append(cloud_reports.said(action))
         if isinstance(action, SetPort) and action.fixed_ips is not None:
             self.memory.given = {ip: node for ip, node in self.memory.given.items() if ip not in action.takes}
-            self.memory.given |= dict.fromkeys(action.gives, action.node)
+            self.memory.given |= {ip: action.node for ip in action.gives if ip not in action.takes}
             seen.given = tuple(self.memory.given)
             holders = {item.address: item.holder for item in self.desired.addresses}
             outcome.moved += [(ip, action.node) for ip in action.gives if holders.get(ip) == action.node]
@@ -514,6 +517,8 @@ def _subjects(action: Action) -> list[tuple[str, str]]:
     match action:
         case MakeVip(item) | Claim(item):
             return [(item.address, "")]
+        case Silence(item):
+            return [(item.address, RESERVATION)]
         case SetPort(node):
             return [(ip, node) for ip in (*action.gives, *action.takes)] or [("", node)]
         case Drop(port):

@@ -271,7 +271,9 @@ class FaultyNeutron:
     # ---- queries -----------------------------------------------------------------------------------------------------
 
     def owns(self, node: NodeId, ip: str) -> bool:
-        """Whether the address is a fixed one of the node's port."""
+        """Whether the address is a fixed one of the node's port; with DHCP, whether only this node has a pair of it."""
+        if self.cloud.subnets[0]["enable_dhcp"] and self._world.settings.cloud == "exclusive":
+            return [other for other in self.ports if self.allows(other, ip)] == [node]
         return ip in [fixed["ip_address"] for fixed in self.cloud.ports[self.ports[node]]["fixed_ips"]]
 
     def allows(self, node: NodeId, ip: str) -> bool:

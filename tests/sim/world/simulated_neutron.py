@@ -42,6 +42,9 @@ class FakeCloud:
         """The project's quota of ports."""
         self.shows_port_security = True
         """Whether the extension that says so is loaded; it holds all the same."""
+        self.driver = "ovs"
+        """Or ovn, as Neutron from Yoga to 2023.1 sets it up."""
+        self.microversion = "2.95"
         self._faults: list[Callable[[Request], Reply | None]] = []
         self._number = 0
 
@@ -51,7 +54,7 @@ class FakeCloud:
         """A subnet; gives its id."""
         own = self._id("subnet")
         made: Json = {"id": own, "network_id": network, "cidr": cidr, "allocation_pools": []}
-        self.subnets.append(made | {"ipv6_address_mode": ipv6_address_mode})
+        self.subnets.append(made | {"ipv6_address_mode": ipv6_address_mode, "enable_dhcp": bool(ipv6_address_mode)})
         return own
 
     def add_port(self, network: str, ip: str, device: str = "", owner: str = "compute:nova", **fields: object) -> str:
@@ -107,6 +110,20 @@ class FakeCloud:
                 return own
         return ""
 
+    def offered(self, port: str) -> list[str]:
+        """What DHCP gives the guest, one address per subnet: in the order of their texts OVN the first, dnsmasq the last."""
+        fixed = sorted(self.ports[port]["fixed_ips"], key=lambda one: str(one["ip_address"]), reverse=self.driver == "ovn")
+        served = {subnet["id"] for subnet in self.subnets if subnet["enable_dhcp"]}
+        return list({one["subnet_id"]: one["ip_address"] for one in fixed if one["subnet_id"] in served}.values())
+
+    def answers_arp(self, network: str, ip: str) -> str:
+        """The MAC with which the switch itself answers for an address, "" for none. OVN does for every port with port security,
+        unless a pair on another port makes the address virtual."""
+        port = self.ports.get(self.holder(network, ip))
+        if self.driver != "ovn" or port is None or not port["port_security_enabled"]:
+            return ""
+        return "" if any(ip in self.pairs(own) for own in self.ports) else str(port["mac_address"])
+
     def inject(self, fault: Callable[[Request], Reply | None]) -> None:
         """Answer with what `fault` gives, once for each call of this, for the first request for which it gives something."""
         self._faults.append(fault)
@@ -126,6 +143,8 @@ class FakeCloud:
     def carry_out(self, request: Request) -> Reply:
         """The same without faults: what a fault does that lets the write through and loses the answer."""
         what = request.path.strip("/").split("/")
+        if request.path == "/":
+            return self._ok({"version": {"id": "v2.1", "version": self.microversion}})
         if request.path == "/servers":
             return self._ok({"servers": [{"id": own, "name": name} for own, name in self.servers.items()]})
         if what[0] == "servers":
@@ -346,6 +365,8 @@ class WatchedCloud(FakeCloud):
             if was != now:
                 return f"changes what somebody else wrote in {name}: {was} is {now} now"
 
+        if lost := [ip for ip in self.offered(before["id"]) if ip in self.ours]:
+            return f"makes DHCP give the node {lost[0]} in place of its own address"
         if MARKS.sub("", before["description"]) != MARKS.sub("", after["description"]):
             return "changes what somebody else wrote in description"
         return ""

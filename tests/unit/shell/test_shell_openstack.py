@@ -267,6 +267,43 @@ def test_nothing_is_wrong(rig: Rig) -> None:
     assert err == "INFO: nothing is wrong on OpenStack's side\n"
 
 
+@pytest.mark.parametrize(
+    ("owner", "device", "microversion", "named"),
+    [
+        ("network:distributed", "ovnmeta-net-1", "2.95", "driver OVN, release 2023.1 or 2023.2"),
+        ("network:dhcp", "ovnmeta-net-1", "2.87", "driver OVN, release Ussuri or Victoria"),
+        ("network:dhcp", "dhcp1234", "2.100", "driver OVS, release 2025.1 or 2025.2"),
+        ("compute:nova", "another", "", "driver unknown, release unknown"),
+    ],
+)
+def test_the_doctor_names_the_kind_of_cloud(rig: Rig, owner: str, device: str, microversion: str, named: str) -> None:
+    rig.cloud.add_port(NET, "172.16.0.2", device, owner)
+    rig.cloud.microversion = microversion
+    out = rig.run("doctor")[1]
+    assert out.startswith(f"Cloud lab: {named}, port security on, DHCP off\n")
+    assert ("Without fencing or a third vote" in out) == ("OVS" not in named)
+
+
+def test_the_doctor_says_what_follows_from_dhcp_in_mode_exclusive(rig: Rig) -> None:
+    rig.cloud.subnets[0]["enable_dhcp"] = True
+    assert rig.shell.run("configure", "property", "openstack-mode=exclusive")[0]
+    kind = json.loads(rig.run("doctor -o json")[1])["cloud"]
+    assert kind["dhcp"] == "on"
+    assert "as a pair, not as a fixed IP" in kind["consequences"][-1]
+
+
+def test_a_port_made_by_hand_for_which_ovn_answers_is_named_and_left_alone(rig: Rig) -> None:
+    rig.cloud.add_port(NET, "172.16.0.2", owner="network:distributed")
+    by_hand = rig.cloud.add_port(NET, VIP, owner="")
+    for own in rig.nodes:
+        rig.cloud.ports[own]["port_security_enabled"] = False
+    rig.run("allow ha-vip")
+    good, _, err = rig.run("doctor --fix")
+    assert not good
+    assert f"openstack port set --no-security-group --disable-port-security {by_hand}" in err
+    assert rig.cloud.ports[by_hand]["port_security_enabled"]
+
+
 def test_what_is_missing_is_found_and_mended(rig: Rig) -> None:
     assert codes(rig) == ["openstack.missing", "openstack.missing", "openstack.no-own-port"]
     good, _, err = rig.run("doctor --fix")

@@ -25,7 +25,7 @@ from standfast.openstack import cloud_reports, neutron_api, wanted_addresses
 from standfast.openstack.cloud_reports import CloudMemory, outage
 from standfast.openstack.cloud_survey import Done, Survey, look, until_right
 from standfast.openstack.neutron_api import Verdict, is_single, verdict
-from standfast.openstack.openstack_doctor import Finding, allowed_neighbours, examine
+from standfast.openstack.openstack_doctor import Finding, allowed_neighbours, cloud_kind, examine
 from standfast.openstack.openstack_effects import Reply, Request
 from standfast.openstack.wanted_addresses import DesiredAddress, DesiredNode, DesiredState
 from standfast.shell.hosts.own_networks import own_addresses
@@ -33,6 +33,7 @@ from standfast.shell.hosts.own_networks import own_addresses
 if TYPE_CHECKING:
     from lxml.etree import _Element
 
+    from standfast.config.cluster_config import ClusterConfig
     from standfast.shell.running_cluster import Cluster
 
 
@@ -161,6 +162,13 @@ def findings(desired: DesiredState, found: Survey) -> list[Finding]:
     return examine(desired, found, _udp_ports(), own_addresses())
 
 
+def kind_of_cloud(desired: DesiredState, found: Survey) -> Json:
+    """The cloud's kind, and what follows from it with this host's corosync.conf."""
+    config = _config()
+    has_third_vote = config is not None and config.quorum.device is not None and config.quorum.device.is_asked
+    return cloud_kind(desired, found, has_third_vote=has_third_vote)
+
+
 def property_change(root: _Element, name: str, value: str) -> list[dict[str, object]]:
     """The operations that set a cluster property wherever it is set, else in the first set; an empty value deletes it."""
     sets = root.iterfind("configuration/crm_config/cluster_property_set")
@@ -209,14 +217,21 @@ def drive(worker: Worker, steps: Generator[tuple[Request, ...], tuple[Reply, ...
         return value
 
 
-def _udp_ports() -> tuple[int, ...]:
-    """The ports on which this cluster's nodes talk: corosync.conf's, else corosync's default."""
+def _config() -> ClusterConfig | None:
+    """This host's corosync.conf, if it has one that can be read."""
     from standfast.config.parse_corosync_conf import parse_config
 
     try:
         with open(CONFIG_FILE, encoding="utf-8", errors="replace") as file:
-            config = parse_config(file.read(), CONFIG_FILE)
+            return parse_config(file.read(), CONFIG_FILE)
     except (OSError, Refused):
+        return None
+
+
+def _udp_ports() -> tuple[int, ...]:
+    """The ports on which this cluster's nodes talk: corosync.conf's, else corosync's default."""
+    config = _config()
+    if config is None:
         return (UDP_PORT,)
     links = {link for node in config.nodelist for link, _ in node.addresses} or {0}
     return tuple(sorted({config.port(link) for link in links}))
@@ -226,6 +241,12 @@ def _udp_ports() -> tuple[int, ...]:
 
 
 Json = dict[str, Any]
+
+
+def kind_text(cloud: str, kind: Json) -> str:
+    head = f"Cloud {cloud}: driver {kind['driver']}, release {kind['release']}"
+    head += f", port security {kind['port_security']}, DHCP {kind['dhcp']}"
+    return "\n".join([head, *(f"  * {text}" for text in kind["consequences"])])
 
 
 def status_text(value: Json) -> str:

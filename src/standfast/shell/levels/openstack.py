@@ -105,7 +105,8 @@ class OpenStackLevel(Level):
 
         changes: list[Report] = []
         with self.open_worker(found.cloud) as worker:
-            listed = work.findings(found, work.survey(worker, found, is_deep=True))
+            survey = work.survey(worker, found, is_deep=True)
+            listed, kind = work.findings(found, survey), work.kind_of_cloud(found, survey)
             if wants_fix and any(finding.mend for finding in listed):
                 changes = self._mend(worker, found, listed, root)
                 _, found, root = self._desired(words, call.name)
@@ -115,9 +116,10 @@ class OpenStackLevel(Level):
         is_good = not any(report.severity in (Severity.ERROR, Severity.WARNING) for report in reports)
         if form == "json" or self.session.options.wants_json:
             value = {"ok": is_good, "findings": [r._asdict() for r in reports], "changes": [r._asdict() for r in changes]}
-            self.session.write_json(value)
+            self.session.write_json(value | {"cloud": kind})
             return is_good
 
+        self.session.output.write(work.kind_text(found.cloud, kind))
         self.session.output.say_all(changes)
         self._say_findings(listed)
         return is_good

@@ -1,0 +1,109 @@
+"""Clouds as they are built: with DHCP, and with an OVN that answers ARP for ports that are down."""
+
+from __future__ import annotations
+
+from itertools import pairwise
+
+import pytest
+from cloud_rig import NET, VIP, Rig
+
+from standfast.openstack.wanted_addresses import DesiredAddress, Mode
+
+OWN = {"a": "172.16.0.11", "b": "172.16.0.12"}
+
+
+def cloud_with_dhcp(driver: str = "ovn") -> Rig:
+    rig = Rig()
+    rig.cloud.driver, rig.cloud.subnets[0]["enable_dhcp"] = driver, True
+    return rig
+
+
+def hold(rig: Rig, holder: str, *ips: str) -> None:
+    rig.want(*(DesiredAddress(ip, f"vip-{ip}", holder=holder) for ip in ips or (VIP,)), mode=Mode.EXCLUSIVE)
+    rig.run(15)
+
+
+@pytest.mark.parametrize("driver", ["ovs", "ovn"])
+@pytest.mark.parametrize("ip", ["172.16.0.100", "172.16.0.200"])
+def test_in_mode_exclusive_dhcp_keeps_giving_each_node_its_own_address(driver: str, ip: str) -> None:
+    rig = cloud_with_dhcp(driver)
+    for holder, other in ("ab", "ba", "ab"):
+        hold(rig, holder, ip)
+        assert {name: rig.cloud.offered(port) for name, port in rig.nodes.items()} == {name: [own] for name, own in OWN.items()}
+        assert (rig.pairs(holder), rig.pairs(other)) == ((ip,), ())
+        assert rig.owned[-1].owners == ((ip, holder),)
+        assert rig.own_port(ip) is not None
+    assert "openstack.undone" not in rig.codes
+
+
+def test_the_new_holder_gets_the_pair_only_after_the_old_one_has_lost_it() -> None:
+    rig = cloud_with_dhcp()
+    hold(rig, "a")
+    rig.made.clear()
+    rig.owned.clear()
+    rig.cloud.forbidden = ("allowed_address_pairs",)
+    hold(rig, "b")
+    assert {request.path.rpartition("/")[2] for _, request in rig.made if request.is_write} == {rig.nodes["a"]}
+    assert {said.owners for said in rig.owned} == {()}
+    rig.made.clear()
+    rig.cloud.forbidden = ()
+    rig.run(30)
+    writes = [(at_us, request.path.rpartition("/")[2]) for at_us, request in rig.made if request.is_write]
+    assert [port for _, port in writes] == [rig.nodes["a"], rig.nodes["b"]]
+    assert all(later - earlier >= rig.latency_us for (earlier, _), (later, _) in pairwise(writes))
+
+
+def test_fixed_addresses_of_an_earlier_release_become_pairs_and_the_floating_ip_follows() -> None:
+    rig, second = Rig(), "172.16.0.200"
+    hold(rig, "a", VIP, second)
+    floating = rig.cloud.add_floating_ip("203.0.113.7", rig.nodes["a"], VIP)
+    upgraded = Rig(rig.cloud, rig.nodes)
+    rig.cloud.subnets[0]["enable_dhcp"] = True
+    assert rig.cloud.offered(rig.nodes["a"]) == [second]
+    hold(upgraded, "a", VIP, second)
+    assert rig.cloud.offered(rig.nodes["a"]) == [OWN["a"]]
+    assert sorted(rig.pairs("a")) == [VIP, second]
+    assert floating["port_id"] == rig.cloud.holder(NET, VIP) != ""
+    assert {said.owners for said in upgraded.owned} == {((VIP, "a"), (second, "a"))}
+
+
+def without_port_security(rig: Rig) -> Rig:
+    rig.cloud.driver = "ovn"
+    for port in rig.nodes.values():
+        rig.cloud.ports[port]["port_security_enabled"] = False
+    return rig
+
+
+def test_with_dhcp_a_holder_without_port_security_need_not_wait_for_a_pair() -> None:
+    rig = without_port_security(cloud_with_dhcp())
+    hold(rig, "b")
+    assert rig.owned[-1].owners == ((VIP, "b"),)
+
+
+def test_ovn_does_not_answer_for_the_address_of_nodes_without_port_security() -> None:
+    rig = without_port_security(Rig())
+    rig.want(VIP)
+    rig.run(15)
+    assert rig.own_port() is not None
+    assert rig.cloud.answers_arp(NET, VIP) == ""
+    assert rig.codes == ["openstack.port-made", "openstack.port-silenced"]
+
+
+def test_a_refusal_to_switch_port_security_off_is_told_once() -> None:
+    rig = without_port_security(Rig())
+    rig.cloud.forbidden = ("port_security_enabled",)
+    rig.want(VIP)
+    rig.run(100)
+    assert rig.cloud.answers_arp(NET, VIP)
+    assert rig.codes == ["openstack.port-made", "openstack.forbidden"]
+    assert "update_port:port_security_enabled" in rig.reports[-1].why
+
+
+def test_the_own_port_keeps_its_port_security_while_a_node_has_some() -> None:
+    rig = Rig()
+    rig.cloud.driver = "ovn"
+    rig.cloud.ports[rig.nodes["a"]]["port_security_enabled"] = False
+    rig.want(VIP)
+    rig.run(15)
+    assert "openstack.port-silenced" not in rig.codes
+    assert rig.cloud.answers_arp(NET, VIP) == ""
