@@ -136,7 +136,8 @@ class OwnNetwork(OpenStackLab):
         return self
 
     def __exit__(self, *_: object) -> None:
-        for port in neutron_api.ports(self.owner.call(neutron_api.list_ports("network_id", [self._network]))):
+        found = neutron_api.ports(self.owner.call(neutron_api.list_ports("network_id", [self._network])))
+        for port in (port for port in found if not port.owner.startswith("network:")):  # those go with the network
             (reply,) = self.owner.ask((neutron_api.delete_port(port),))
             assert reply.status in (204, 404), reply  # 404: a cluster's last call was still on its way
         self.owner.call(Request(Service.NETWORK, "DELETE", f"/v2.0/networks/{self._network}"))

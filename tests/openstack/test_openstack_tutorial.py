@@ -6,6 +6,7 @@ import contextlib
 import os
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -13,14 +14,18 @@ from pathlib import Path
 import pytest
 from os_lab import PATIENCE_S, OpenStackLab, until
 from test_openstack_cluster import prepare
+from test_openstack_third import DEVICE, LOCK_IP, drop_locks
+from tests.openstack_lab.ovn import Hypervisor
 
-from standfast.lab import lab_network
+from standfast.lab import engine_clusters, lab_network
 from standfast.lab.cluster_stacks import Standfast
+from standfast.lab.lab_network import CLIENT_IP, Lab
 from standfast.lab.namespaces import ending_with_parent
 from standfast.lab.openstack_servers import dropped
 from standfast.lab.outage_measurements import Rig
 from standfast.lab.port_relay import Relay
 from standfast.openstack import neutron_api
+from standfast.openstack.neutron_api import Port
 from standfast.openstack.openstack_effects import Request, Service
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(900), pytest.mark.filterwarnings("ignore")]
@@ -28,7 +33,7 @@ pytestmark = [pytest.mark.live, pytest.mark.timeout(900), pytest.mark.filterwarn
 
 @pytest.fixture
 def rig(cloud: OpenStackLab, tmp_path: Path) -> Iterator[Rig]:
-    """Two hosts that are the project's servers, at a switch that lets through what Neutron would."""
+    """Two hosts that are the project's servers, at OVN's switch, or at a bridge that lets through what Neutron would."""
     if not lab_network.is_possible():
         pytest.skip("hosts are built out of namespaces: that needs root, unshare and setpriv (package util-linux)")
     base = int(os.environ["OPENSTACK_BASE_PORT"])
@@ -36,20 +41,41 @@ def rig(cloud: OpenStackLab, tmp_path: Path) -> Iterator[Rig]:
         relay = Relay(tmp_path, (base, base + 1, base + 2))
         ends.callback(relay.close)
         with Rig(Standfast) as made:
-            network, plugs = next(iter(cloud.ports().values())).network, []
-            for host in made.lab.hosts.values():
-                fields = {"network_id": network, "fixed_ips": [{"ip_address": host.address}]}
-                answer = cloud.owner.call(Request(Service.NETWORK, "POST", neutron_api.PORTS, body={"port": fields}))
-                port = neutron_api.the_port(answer)
-                ends.callback(cloud.owner.call, neutron_api.delete_port(replace(port, revision=None)))
-                prepare(host, port.mac, relay)
-                plugs.append(f"p-{host.name}"[:15] + f"={port.id}")
-            argv = [sys.executable, "-m", "standfast.lab.openstack_servers", "lab-owner", str(made.lab.switch.pid), *plugs]
-            switch = subprocess.Popen(ending_with_parent(argv), stdin=subprocess.DEVNULL)
-            ends.callback(switch.wait)
-            ends.callback(switch.kill)
-            until("the switch has the ports' rules", lambda: dropped(made.lab.switch) is not None)
+            network = next(iter(cloud.ports().values())).network
+            ports = {host.name: new_port(cloud, network, host.address, ends) for host in made.lab.hosts.values()}
+            for name, port in ports.items():
+                prepare(made.lab.hosts[name], port.mac, relay)
+            if os.environ["OPENSTACK_OVN"]:
+                ports[made.lab.client.name] = client = new_port(cloud, network, CLIENT_IP, ends)
+                made.lab.client.run(["ip", "link", "set", "eth0", "address", client.mac])
+                plug_into_ovn(made.lab, ports, ends)
+            else:
+                plug_into_bridge(made.lab, ports, ends)
             yield made
+
+
+def new_port(cloud: OpenStackLab, network: str, ip: str, ends: contextlib.ExitStack) -> Port:
+    fields = {"network_id": network, "fixed_ips": [{"ip_address": ip}]}
+    port = neutron_api.the_port(cloud.owner.call(Request(Service.NETWORK, "POST", neutron_api.PORTS, body={"port": fields})))
+    ends.callback(cloud.owner.call, neutron_api.delete_port(replace(port, revision=None)))
+    return port
+
+
+def plug_into_bridge(lab: Lab, ports: dict[str, Port], ends: contextlib.ExitStack) -> None:
+    plugs = [f"p-{name}"[:15] + f"={port.id}" for name, port in ports.items()]
+    argv = [sys.executable, "-m", "standfast.lab.openstack_servers", "lab-owner", str(lab.switch.pid), *plugs]
+    switch = subprocess.Popen(ending_with_parent(argv), stdin=subprocess.DEVNULL)
+    ends.callback(switch.wait)
+    ends.callback(switch.kill)
+    until("the switch has the ports' rules", lambda: dropped(lab.switch) is not None)
+
+
+def plug_into_ovn(lab: Lab, ports: dict[str, Port], ends: contextlib.ExitStack) -> None:
+    """Each host and the client get a hypervisor of their own."""
+    for number, guest in enumerate((*lab.hosts.values(), lab.client), 1):
+        hypervisor = Hypervisor(lab, guest)
+        ends.callback(hypervisor.close)
+        hypervisor.start(Path(os.environ["OPENSTACK_OVN"]), f"192.0.2.{number}", ports[guest.name].id)
 
 
 def test_a_failover_ip_is_reachable_once_the_cluster_knows_the_cloud_and_after_a_failover(rig: Rig) -> None:
@@ -64,8 +90,39 @@ def test_a_failover_ip_is_reachable_once_the_cluster_knows_the_cloud_and_after_a
     assert first, "clients reach the address"
     until("nothing is left to do", lambda: "not allowed" not in two.type("crm openstack status", check=False))
     print(two.type("crm openstack status"))
+    if os.environ["OPENSTACK_OVN"]:
+        print(said := two.type("crm openstack doctor", check=False))
+        assert "driver OVN, release 20" in said
 
     holder = rig.lab.hosts[first]
     rig.stack.kill_all(holder)
     rig.lab.cut(holder.name)
     assert rig.probe.wait_steady(PATIENCE_S, not_from=first), "clients reach it on the other node"
+
+
+@pytest.mark.skipif(not os.environ.get("OPENSTACK_OVN"), reason="needs OVN: ./run test --openstack --ovn")
+def test_with_the_third_vote_a_holder_whose_hypervisor_is_cut_off_lets_go(rig: Rig, cloud: OpenStackLab) -> None:
+    """Its virtual switch keeps answering ARP for the peer, the client and the gateway."""
+    network = next(iter(cloud.ports().values())).network
+    plain, device = "quorum {\n  provider: corosync_votequorum\n}\n", DEVICE.format(network=network, address=LOCK_IP)
+    for host in rig.lab.hosts.values():
+        host.write(engine_clusters.CONF_PATH, engine_clusters.COROSYNC_CONF.replace(plain, device).encode())
+    rig.stack.boot()
+    rig.stack.configure()
+    host.type("crm configure property no-quorum-policy=stop openstack-cloud=lab-owner")
+    first = rig.probe.wait_steady(PATIENCE_S)
+    assert first, "clients reach the address"
+
+    start_s = time.monotonic()
+    try:
+        rig.lab.hosts[first].run(["ip", "link", "set", "lo", "down"])  # the relay to the API listens there
+        rig.lab.silence(first)
+        second = rig.probe.wait_steady(PATIENCE_S, not_from=first)
+        assert second, "clients reach it on the other node"
+        assert rig.watch.holders() == [second]
+        assert rig.watch.two_holders_s(start_s) == 0
+        print(f"let go after {(rig.watch.lost_s(first, start_s) or 0) - start_s:.1f} s")
+    finally:
+        for host in rig.lab.hosts.values():
+            rig.stack.kill_all(host)
+        drop_locks(cloud, network)

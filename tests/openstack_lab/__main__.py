@@ -10,12 +10,14 @@ OS_CLOUD               lab-owner
 OPENSTACK              the `openstack` command
 OPENSTACK_PYTHON       the services' Python
 OPENSTACK_BASE_PORT    the first of five ports: Keystone, Neutron, Nova, Placement, images
+OPENSTACK_OVN          the folder with the sockets of OVN's databases; empty without OVN
 
 It may be given
 OPENSTACK_LAB          the folder that is kept between runs (~/.cache/standfast/openstack): 460 MB of packages, databases, and the
                        last run's logs. Several runs may share it
 OPENSTACK_BASE_PORT    the first free ones from 25000 on
 OPENSTACK_PROJECTS     1: so many projects have such servers, for tests that run side by side (clouds-1.yaml, ...)
+OPENSTACK_DRIVER       ovn: Neutron runs ML2/OVN, with Debian's northd (ovn.py)
 
 Exit code: the command's; 77 where the packages could not be installed, 1 where the services do not come up.
 """
@@ -60,7 +62,8 @@ def main(command: Sequence[str]) -> int:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(EXIT_FAILED))
     try:
         with service_ports.claimed(int(os.environ.get("OPENSTACK_BASE_PORT") or 0)) as ports:
-            services = Services(folder, venv, ports, int(os.environ.get("OPENSTACK_PROJECTS") or 1))
+            projects, is_ovn = int(os.environ.get("OPENSTACK_PROJECTS") or 1), os.environ.get("OPENSTACK_DRIVER") == "ovn"
+            services = Services(folder, venv, ports, projects, is_ovn=is_ovn)
             try:
                 with one_at_a_time(folder):
                     say(f"bringing up OpenStack in {folder}")

@@ -83,7 +83,7 @@ def keystone(port: int) -> None:
 
 
 def neutron(port: int) -> None:
-    os.environ |= {"OS_NEUTRON_CONFIG_DIR": str(ETC), "OS_NEUTRON_CONFIG_FILES": "neutron.conf"}
+    os.environ |= {"OS_NEUTRON_CONFIG_DIR": str(ETC), "ASGI_WORKERS": "1"}  # ML2/OVN shares its events among so many
     let_writers_wait()
     from neutron.wsgi.api import application
     from sqlalchemy.orm import configure_mappers

@@ -16,6 +16,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from tests.openstack_lab import first_resources, service_ports
+from tests.openstack_lab.ovn import Central
 
 from standfast.lab.lab_network import wait_until
 from standfast.lab.namespaces import ending_with_parent
@@ -39,17 +40,20 @@ project_domain_id = default"""
 class Services:
     """`folder` holds: run-PORT/ (this run's files and logs), saved-*/ (databases with the first resources in them)."""
 
-    def __init__(self, folder: Path, venv: Path, ports: dict[str, int], projects: int) -> None:
+    def __init__(self, folder: Path, venv: Path, ports: dict[str, int], projects: int, *, is_ovn: bool) -> None:
         self._ports, self._projects = ports, projects
         self._run = folder / f"run-{ports['keystone']}"
         self._venv = venv
         sources = b"".join(path.read_bytes() for path in sorted(HERE.rglob("*")) if path.is_file() and path.suffix != ".pyc")
-        self._saved = folder / f"saved-{hashlib.sha256(sources).hexdigest()[:12]}-{projects}"
+        self._saved = folder / f"saved-{hashlib.sha256(sources).hexdigest()[:12]}-{projects}{'-ovn' if is_ovn else ''}"
+        self._ovn = Central(self._run / "ovn") if is_ovn else None
         self._running: dict[str, subprocess.Popen[bytes]] = {}
 
     def start(self) -> None:
         """Returns when every service answers. Raises RuntimeError, TimeoutError."""
         self._configure()
+        if self._ovn is not None:
+            self._ovn.start(self._saved / "nb.db" if self._saved.exists() else None)
         if self._saved.exists():
             os.utime(self._saved)
             shutil.copytree(self._saved, self._run / "databases", dirs_exist_ok=True)
@@ -68,6 +72,8 @@ class Services:
             process.kill()
             process.wait()
         self._running.clear()
+        if self._ovn is not None:
+            self._ovn.close()
 
     def environment(self) -> dict[str, str]:
         """What tells a command of the cloud."""
@@ -77,6 +83,7 @@ class Services:
             "OPENSTACK": str(self._venv / "bin" / "openstack"),
             "OPENSTACK_PYTHON": str(self._venv / "bin" / "python"),
             "OPENSTACK_BASE_PORT": str(self._ports["keystone"]),
+            "OPENSTACK_OVN": "" if self._ovn is None else str(self._ovn.folder),
             "NO_PROXY": "127.0.0.1",
             "no_proxy": "127.0.0.1",
             "PYTHONDONTWRITEBYTECODE": "",  # pip compiled nothing: each call of `openstack` would take twice as long
@@ -101,12 +108,14 @@ class Services:
         for path in (self._run / "databases").glob("*.sqlite"):
             with sqlite3.connect(path) as source, sqlite3.connect(unfinished / path.name) as target:
                 source.backup(target)
+        if self._ovn is not None:
+            shutil.copy(self._ovn.folder / "nb.db", unfinished)
         (unfinished / service_ports.BASE_FILE).write_text(str(self._ports["keystone"]))
         unfinished.rename(self._saved)
 
     def _configure(self) -> None:
         shutil.rmtree(self._run, ignore_errors=True)
-        for name in ("etc", "databases", "locks", "logs", "keys", "tmp", "cache"):
+        for name in ("etc", "databases", "locks", "logs", "keys", "tmp", "cache", "ovn"):
             (self._run / name).mkdir(parents=True)
         given = {f"{name}_port": str(port) for name, port in self._ports.items()}
         given |= {"run": str(self._run), "venv": str(self._venv), "password": first_resources.PASSWORD}
@@ -136,6 +145,7 @@ class Services:
         ours |= {
             "OPENSTACK_LAB_RUN": str(self._run),
             "OPENSTACK_LAB_PASSWORD": first_resources.PASSWORD,
+            "OS_NEUTRON_CONFIG_FILES": "neutron.conf" if self._ovn is None else "neutron.conf;neutron-ovn.conf",
             "PYTHONPATH": str(HERE / "neutron_plugin"),
             "PYTHONWARNINGS": "ignore",
             "TMPDIR": str(self._run / "tmp"),
