@@ -71,7 +71,13 @@ def test_whoever_asks_or_uses_the_address_is_answered_each_time(monkeypatch: pyt
     wire = Wire(1, monkeypatch)
     stranger = -1
     assert [wire.say(stranger, kind) for kind in ("probe", "probe", "request", "reply")] == [1, 1, 1, 1]
-    assert wire.named == [IP, IP]
+    assert wire.named == [IP]
+
+
+def test_a_gateway_that_answers_for_every_address_raises_no_alarm(monkeypatch: pytest.MonkeyPatch) -> None:
+    wire = Wire(1, monkeypatch)
+    wire.say(-1, "reply")
+    assert not wire.named
 
 
 def test_a_flood_of_claims_costs_one_question_to_the_kernel_a_second(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -134,7 +134,9 @@ class AddressWatch:
             self._announced_s[heard.ip] = now_s
             with contextlib.suppress(OSError):  # the interface has just gone
                 self._neighbours.announce(place.name, heard.ip, place.mac)
-        if heard.kind != "probe":  # who only asks has not taken it
+        # A host that only probes has not taken it. A reply proves nothing either: a gateway with proxy ARP sends one whenever the
+        # keeper tests it (agents/ip/conflict_detection.py). A host that really uses the address asks for others in its name.
+        if heard.kind not in ("probe", "reply"):
             self._claimed(heard.ip, heard.mac.hex(":"))
 
     def _own(self) -> OwnNetwork:
