@@ -24,12 +24,13 @@ from standfast.base.operations import (
     CHECKS_FROM,
     AgentExited,
     EndNative,
+    NativeChanged,
     NativeDone,
     RunNative,
 )
 from standfast.base.releases import NEWEST
 from standfast.cib.replicated_cib import ReplicatedCib
-from standfast.controller.cib_queries import AddressNames
+from standfast.controller.cib_queries import AddressNames, unmanaged
 from standfast.controller.controller import Controller
 from standfast.controller.node_effects import KeeperConnected, MayStartAgain, NodeEffect, NodeInput, Now, ToKeeper
 from standfast.controller.present_managers import Identity
@@ -40,6 +41,7 @@ from standfast.fencing import device_actions as fencing
 from standfast.fencing import fencing_effects as fence
 from standfast.openstack import openstack_effects as cloud
 from standfast.openstack import openstack_node as openstack
+from standfast.openstack.wanted_addresses import configured
 from standfast.remote import remote_effects as remote
 from standfast.remote.remote_nodes import RemoteNodes
 
@@ -141,6 +143,8 @@ class Node:
         match event:
             case NativeDone():
                 return self._cascade(now, self._keeper_answered(now, event))
+            case NativeChanged(resource, _, reason) if reason.endswith(ip.COPY_FOUND):
+                return self._copy_found(resource, reason.removesuffix(ip.COPY_FOUND))
             case KeeperConnected():
                 return tuple(ToKeeper(request) for request in self._keeper.connected())
             case TimerFired("awaited-starts"):
@@ -172,6 +176,14 @@ class Node:
             self._starts.started(now.us, operation, done)
             yield from self._starts.timer()
         yield done
+
+    def _copy_found(self, resource: str, address: str) -> tuple[NodeEffect, ...]:
+        """Another program has added a failover IP here. It is removed only if the cluster manages it, and runs it elsewhere."""
+        root = self.controller.cib.root
+        is_configured = any((each.resource, each.address) == (resource, address) for each in configured(root, []))
+        if not (is_configured and self.controller.runs_elsewhere(resource)) or resource in unmanaged(root, self._settings.id):
+            return ()
+        return (ToKeeper(ip.Operate(0, resource, "remove-copy", (("ip", address),), 0)),)
 
     def _ask_whether_it_could_start(self, now: Now) -> Iterator[object]:
         for resource in self._starts.resources:

@@ -16,8 +16,8 @@ STEP_US = 5 * US_PER_MS
 class Pair:
     """Two hosts with an address and a service on the first or the second, which has the higher MAC."""
 
-    def __init__(self, holder: int) -> None:
-        self.world = world = CheckedCluster(1, ClusterSettings(nodes=2, two_node=True, resources="vip+svc", lan="shared"))
+    def __init__(self, holder: int, lan: str = "shared") -> None:
+        self.world = world = CheckedCluster(1, ClusterSettings(nodes=2, two_node=True, resources="vip+svc", lan=lan))
         self.do = FaultCommands(world).do
         for node in world.hosts:
             world.boot(node)
@@ -53,3 +53,71 @@ def test_the_host_that_clients_reached_keeps_what_it_has(silenced: int, holder: 
     pair.do(f"rejoin {silenced}")
     pair.world.run(3 * US_PER_S)
     assert pair.serving() == ([3 - silenced], [3 - silenced])
+
+
+@pytest.mark.parametrize("lan", ["shared", "apart"])
+@pytest.mark.parametrize("holder", [1, 2])
+def test_two_members_of_one_view_do_not_both_hold_it_while_a_start_is_slow(holder: int, lan: str) -> None:
+    """Each host has a client. The views meet before either keeper has heard the other, and the cluster waits for the start."""
+    pair = Pair(holder, lan)
+    pair.do(f"agent {3 - holder} slow_ms=3500")
+    for cut in ("cut 1 2", "lan-cut 1 2", "cut 1 101", "cut 2 100"):
+        pair.do(cut)
+    pair.world.run(2 * US_PER_S)
+    assert pair.serving()[0] == [1, 2]
+    pair.do("mend")
+    pair.world.run(US_PER_S)
+    for _ in range(16):
+        assert pair.serving()[0] == [holder], "the one whose service runs"
+        pair.world.run(US_PER_S // 2)
+    pair.world.run(8 * US_PER_S)
+    assert pair.serving() == ([holder], [holder])
+
+
+def test_a_node_that_has_let_go_does_not_take_it_back_from_a_holder_that_is_slow_to_answer() -> None:
+    pair = Pair(1, "apart")
+    for cut in ("cut 1 2", "lan-cut 1 2"):
+        pair.do(cut)
+    pair.world.run(2 * US_PER_S)
+    pair.do("lan-mend 1 2")
+    pair.world.run(3 * US_PER_S)
+    assert pair.serving()[0] == [1]
+    takeovers = pair.world.invariants.counts.takeovers
+    for _ in range(4):
+        pair.do("stall 1 700")
+        pair.world.run(2 * US_PER_S)
+    assert pair.world.invariants.counts.takeovers == takeovers
+
+    pair.do("power 1")
+    pair.world.run(3 * US_PER_S)
+    assert pair.serving()[0] == [2]
+
+
+@pytest.mark.parametrize("is_managed", [True, False])
+def test_the_standby_removes_a_copy_from_its_own_network_file_unless_the_address_is_unmanaged(*, is_managed: bool) -> None:
+    pair = Pair(2)
+    if not is_managed:
+        pair.world.people.attribute(NodeId(1), NodeId(1), "maintenance", "true")
+        pair.world.run(US_PER_S)
+    pair.do("add-address 1")
+    pair.world.run(100 * US_PER_MS)
+    assert pair.serving()[0] == ([2] if is_managed else [1, 2])
+    pair.world.run(6 * US_PER_S)
+    assert pair.serving() == ([2] if is_managed else [1, 2], [2])
+
+
+def test_a_service_that_could_not_start_without_the_suspended_address_is_not_banned_for_good() -> None:
+    """As IPsrcaddr: it fails when the address goes on a host that is cut off, and cannot start there without it."""
+    pair = Pair(2)
+    pair.do("isolate 2")
+    pair.world.run(3 * US_PER_S)
+    pair.do("agent 2 fails=2")  # the monitor, and the start
+    pair.do("crash 2")
+    pair.world.run(7 * US_PER_S)
+    assert pair.serving() == ([1], [1])
+    pair.do("rejoin 2")
+    pair.world.run(6 * US_PER_S)
+    assert pair.serving() == ([1], [1])
+    pair.do("power 1")
+    pair.world.run(5 * US_PER_S)
+    assert pair.serving() == ([2], [2])

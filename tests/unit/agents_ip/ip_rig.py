@@ -69,6 +69,7 @@ class Rig:
         self.puts: list[PutAddress] = []
         self.stranger_until = 0  # answers probes until then
         self.stranger = FOREIGN
+        self.is_keeper = False  # the stranger answers announcements, as another node does that holds the address
         self.switch_until = 0  # until then a switch answers as well, with the MAC that it remembers
         self.switch_says, self.switch_answers_all = PEER, False
         self.gateway = b""  # the MAC that answers for every address
@@ -191,9 +192,11 @@ class Rig:
                 self.surveys[effect.interface] = effect
                 self.at(21 * MS if self.answered(effect) else effect.window_ms * MS, Surveyed(effect.interface, (), ()))
             case Announce():
-                assert effect.mac == OWN
+                assert effect.mac == self.link.mac
                 self.announced.append(self.now)
                 self.note("announce")
+                if self.now < self.stranger_until and self.passes and self.is_keeper:
+                    self.at(1 * MS, NeighbourHeard("eth0", effect.ip, self.stranger, "announcement"))
             case Look():
                 self.tell_network()
             case NativeDone():

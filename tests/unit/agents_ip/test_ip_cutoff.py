@@ -304,12 +304,47 @@ def test_held_unseen_it_goes_when_the_views_meet_and_the_lower_mac_has_it() -> N
     assert rig.done[rig.operate("monitor", probe=True)].rc == 7
 
 
-def test_when_both_held_it_unseen_the_lower_mac_waits_for_the_cluster() -> None:
+@pytest.mark.parametrize(("other_ms", "kept"), [(300, True), (60_000, False)])
+def test_held_unseen_the_lower_mac_waits_for_the_cluster_but_not_for_long(other_ms: int, kept: bool) -> None:
     rig = held_unseen(PEER)
-    rig.stranger_until = rig.now + 60 * S
+    rig.stranger_until = rig.now + other_ms * MS
     rig.give(SplitSuspected(is_alone=False))
-    rig.run(5 * S)
+    rig.run(S)
+    assert rig.is_up is kept
+
+
+def test_who_has_let_go_in_one_view_takes_it_back_if_the_cluster_stops_the_other_copy() -> None:
+    rig = held_unseen(PEER)
+    rig.stranger_until = rig.now + 20 * S
+    rig.give(SplitSuspected(is_alone=False))
+    rig.run(20 * S)
+    assert not rig.is_up
+    assert rig.done[rig.operate("monitor")].rc == 190
+    rig.run(3 * S)
     assert rig.is_up
+    assert [c.rc for c in rig.changed] == [190, 0]
+
+
+def test_the_holder_does_not_let_go_for_a_node_that_boots_with_the_address_in_its_own_file() -> None:
+    lower = bytes.fromhex("010000000002")
+    rig = holding()
+    rig.known = (Neighbour(PEERS[0], lower, 0), CLIENT_SEEN)
+    rig.stranger, rig.stranger_until = lower, 60 * S
+    rig.give(SplitSuspected(is_alone=True))
+    rig.run(20 * S)
+    assert not rig.changed
+    assert "ip.claimed" in rig.told
+    assert sum("ask" in line for line in rig.log) < 100, "a rival that stays is not asked without a pause"
+
+
+def test_a_new_mac_is_announced_at_once() -> None:
+    rig = holding()
+    rig.run(12 * S)
+    rig.announced.clear()
+    rig.link = replace(rig.link, mac=bytes.fromhex("00163e000001"))
+    rig.tell_network()
+    rig.run(200 * MS)
+    assert len(rig.announced) == 3
 
 
 def test_held_unseen_and_nobody_else_has_it() -> None:
@@ -328,7 +363,7 @@ def test_held_unseen_and_nobody_else_has_it() -> None:
 def test_when_both_held_it_in_company_the_lower_mac_goes_first(mac: bytes, kept: bool) -> None:
     rig = holding()
     rig.known = (Neighbour(PEERS[0], mac, 0), CLIENT_SEEN)
-    rig.stranger, rig.stranger_until = mac, 60 * S
+    rig.stranger, rig.stranger_until, rig.is_keeper = mac, 60 * S, True
     rig.give(SplitSuspected(is_alone=True))
     rig.run(190 * MS)
     assert rig.is_up, "who held it unseen goes before"
@@ -637,7 +672,7 @@ def test_witnesses_are_bounded_and_the_most_recent_come_first() -> None:
     isolation = IsolationCheck(PEERS)
     isolation.split_suspected(0, is_alone=True)
     network = NetworkState(routes=(Route("172.16.0.0/24", "eth0", 0),))
-    assert isolation.due(0, ("eth0", "eth1"), network) == (Survey("eth0", PEERS, 1000), Survey("eth1", (), 1000))
+    assert isolation.due(0, ("eth0", "eth1"), network) == (Survey("eth0", PEERS, 1000), Survey("eth1", PEERS, 1000))
     crowd = tuple(Neighbour(f"172.16.1.{n}", CLIENT, 500 - n) for n in range(200))
     isolation.surveyed(S, Surveyed("eth0", crowd, ()), (VIP,))
     isolation.check()

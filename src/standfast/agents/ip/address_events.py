@@ -12,21 +12,26 @@ answers for the address then, it lets go:
 |---|---|---|
 | no | higher | at once |
 | no | lower | after 0.1 s; at once if hosts outside the cluster are there, which could learn of it |
-| yes | higher | after 0.2 s |
-| yes | lower | never |
+| yes | higher | after 0.2 s, if the other node has announced the address: a copy that no keeper holds serves nobody |
+| yes | lower | never; it answers each announcement of the other node |
 
 So the node that clients reached stays; if they reached both, the lower MAC. Both let go only if clients reached neither and are
-back by now; then one takes it again. Once the views have met, the cluster stops one copy, and only an unseen node with the higher
-MAC need not wait for that.
+back by now; then one takes it again.
+
+Once the views have met, the cluster stops one copy (scheduler/surplus_copies.py), but it may be waiting for a slow operation. So
+the nodes still wait and let go, later, and in the order that the cluster is likely to choose: an unseen node, then by `Standing`,
+and of two equals the higher MAC. The last of them waits 1.4 s. A node that has let go keeps probing until the cluster asks, and
+takes the address back if the other copy is the one that is stopped.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from dataclasses import replace
 from typing import Any
 
 from standfast.agents.ip.address_place import copies, displaced, interface_of, is_routed, own_copy, speaks_ethernet, trouble
-from standfast.agents.ip.conflict_detection import Dispute, Verdict, judge_rival, mac_text
+from standfast.agents.ip.conflict_detection import ANNOUNCEMENTS, Dispute, Verdict, judge_rival, mac_text
 from standfast.agents.ip.failover_ip import (
     DROPS_MAX,
     LOOK_AFTER_US,
@@ -35,9 +40,12 @@ from standfast.agents.ip.failover_ip import (
     READDS_WINDOW_US,
     FailoverIp,
     Phase,
+    Standing,
     removed,
 )
 from standfast.agents.ip.ip_effects import (
+    NEIGHBOURS_MAX,
+    PROMPT_MS,
     AddressSeen,
     AnnounceAgain,
     Ask,
@@ -52,6 +60,7 @@ from standfast.agents.ip.ip_effects import (
     NetworkChanged,
     PutAddress,
     SplitSuspected,
+    Survey,
     Surveyed,
     Watch,
 )
@@ -71,7 +80,8 @@ PAUSE_US = US_PER_S
 
 UNSEEN_WAITS_US = 100 * US_PER_MS
 SEEN_WAITS_US = 200 * US_PER_MS
-DISPUTE_US_MAX = US_PER_S
+CLUSTER_WAITS_US = 400 * US_PER_MS
+DISPUTE_US_MAX = 2 * US_PER_S
 """A claim that comes so long after the first one begins another dispute."""
 TAKING_US_MAX = US_PER_S
 UNROUTED_US_MAX = US_PER_S
@@ -79,6 +89,8 @@ UNROUTED_US_MAX = US_PER_S
 
 
 def step(one: FailoverIp, m: Moment, event: IpInput) -> None:
+    if isinstance(event, SplitSuspected) and event.is_alone:
+        one.standing = Standing.INCUMBENT
     move = MOVES.get((one.phase, type(event)))
     if move is not None:
         move(one, m, event)
@@ -119,7 +131,7 @@ def _surveyed(one: FailoverIp, m: Moment, event: Surveyed) -> None:
 def _resume(one: FailoverIp, m: Moment, _event: IpInput) -> None:
     """Probe for the address when there is reason to, and take it when none is answered."""
     is_pausing = m.now_us < one.wait_us
-    if not m.isolation.is_split_possible:
+    if not (m.isolation.is_split_possible or one.has_yielded):
         if one.wait_us and not is_pausing:
             reason = one.reason
             one.release()
@@ -148,7 +160,7 @@ def _is_reachable(one: FailoverIp, m: Moment) -> bool:
     interface = interface_of(one.place.interface, m.network)
     if interface is None or trouble(one.place, one.wanted, m.network) or not is_routed(one.place, one.wanted, m.network):
         return False
-    if not speaks_ethernet(interface):
+    if not (speaks_ethernet(interface) and m.isolation.is_split_possible):
         return True
     is_settled = not m.isolation.is_settling(one.place.interface)
     return is_settled and m.isolation.result(one.place.interface) in (SurveyResult.COMPANY, SurveyResult.SILENT)
@@ -175,7 +187,7 @@ def _suspended_denied(one: FailoverIp, m: Moment, event: Denied) -> None:
 
 def _suspended_split_changed(one: FailoverIp, m: Moment, event: SplitSuspected) -> None:
     """The possible split is over (or begins again): the cluster decides from now on."""
-    one.pause(0 if event.is_alone else m.now_us + RELEASED_US)
+    one.pause(0 if event.is_alone or one.has_yielded else m.now_us + RELEASED_US)
 
 
 def _is_unseen(one: FailoverIp, m: Moment) -> bool:
@@ -199,35 +211,50 @@ def _held_split_changed(one: FailoverIp, m: Moment, _event: IpInput) -> None:
 
 
 def _yields_to_peer(one: FailoverIp, m: Moment, event: NeighbourHeard) -> bool:
-    """Another node claims the held address. Returns whether this one lets go for it, now or soon."""
+    """A host claims the held address. Returns whether it is another node, and this one lets go for it, now or soon."""
     interface = interface_of(one.place.interface, m.network)
     if interface is None:
         return False
-    goes_first = event.mac < interface.mac
-    wait_us = _wait_us(one, m, goes_first=goes_first)
-    if wait_us is None or not (m.isolation.is_split_possible or (goes_first and wait_us == 0)):
+    is_new = one.dispute is None or m.now_us - one.dispute.since_us >= DISPUTE_US_MAX
+    dispute = Dispute(m.now_us, event.mac) if is_new or one.dispute is None else one.dispute
+    announcer = event.mac if event.kind in ANNOUNCEMENTS else dispute.announcer
+    one.dispute = dispute = replace(dispute, mac=event.mac, announcer=announcer)
+    if not m.isolation.is_peer(event.mac):
+        if dispute.ask_us is None and not m.isolation.is_split_possible:  # otherwise the other nodes' MACs are surveyed anyway
+            one.emit(Survey(event.interface, m.isolation.peers[:NEIGHBOURS_MAX], PROMPT_MS))
+            one.dispute = replace(dispute, ask_us=m.now_us + SEEN_WAITS_US)
         return False
 
-    if one.dispute is None or m.now_us - one.dispute.since_us >= DISPUTE_US_MAX:
-        one.dispute = Dispute(m.now_us, m.now_us + wait_us)
-        if not _is_unseen(one, m):
+    wait_us = _wait_us(one, m, goes_first=event.mac < interface.mac)
+    if wait_us is None:
+        return False
+    is_unseen = _is_unseen(one, m)
+    if m.now_us < dispute.since_us + wait_us:
+        one.dispute = replace(dispute, ask_us=dispute.since_us + wait_us)
+        if is_new and not is_unseen:
             one.announce(m)  # the other node may have to let go first, and has to hear of this one for that
-    if m.now_us - one.dispute.since_us >= wait_us:
-        _let_go(one, m, event.mac)
+        return True
+    if not is_unseen and announcer != event.mac:
+        return False
+    one.suspend(m, f"another node of this cluster ({mac_text(event.mac)}) holds {one.place.ip} too and goes first")
+    one.has_yielded = True
     return True
 
 
 def _wait_us(one: FailoverIp, m: Moment, *, goes_first: bool) -> int | None:
     """The table above; `goes_first`: the other node's MAC is the lower one."""
-    if _is_unseen(one, m):
-        return 0 if goes_first or m.isolation.has_witnesses(one.place.interface) else UNSEEN_WAITS_US
-    return SEEN_WAITS_US if goes_first else None
-
-
-def _let_go(one: FailoverIp, m: Moment, mac: bytes) -> None:
-    one.suspend(m, f"another node of this cluster ({mac_text(mac)}) holds {one.place.ip} too and goes first")
-    if not m.isolation.is_split_possible:
-        one.pause(m.now_us + RELEASED_US)
+    is_unseen = _is_unseen(one, m)
+    if is_unseen and goes_first:
+        return 0
+    if m.isolation.is_split_possible:
+        if is_unseen:
+            return 0 if m.isolation.has_witnesses(one.place.interface) else UNSEEN_WAITS_US
+        return SEEN_WAITS_US if goes_first else None
+    if is_unseen:
+        return CLUSTER_WAITS_US
+    if one.standing is Standing.MAJORITY and not goes_first:
+        return None
+    return CLUSTER_WAITS_US + SEEN_WAITS_US * (2 * one.standing + (1 if goes_first else 2))
 
 
 def _ask_only(one: FailoverIp, m: Moment) -> None:
@@ -307,6 +334,9 @@ def _held_network_changed(one: FailoverIp, m: Moment, _event: IpInput) -> None:
     if reason := trouble(one.place, one.wanted, m.network):
         _trouble(one, m, reason)
         return
+    interface = interface_of(one.place.interface, m.network)
+    if interface is not None and interface.mac != one.announced_mac:
+        one.begin_announcing(m)  # a bond or a bridge has taken the MAC of another port, and clients still send to the old one
     one.unrouted_us = None if is_routed(one.place, one.wanted, m.network) else one.unrouted_us or m.now_us
     if own_copy(one.place, m.network) is not None:
         if displaced(one.place, m.network) is not None and one.count_deletion(m.now_us) <= READDS_MAX:
@@ -339,10 +369,10 @@ def _held_heard(one: FailoverIp, m: Moment, event: NeighbourHeard) -> None:
     one.doubted, found = judge_rival(one.doubted, m.now_us, event.mac, event.kind, is_node=is_node)
     if found is Verdict.ASK:
         one.emit(Ask(one.place.interface, one.place.ip, event.mac))
-    if found is not Verdict.TAKEN or (is_node and _yields_to_peer(one, m, event)):
+    if found is not Verdict.TAKEN or _yields_to_peer(one, m, event):
         return
     one.conflicts, claim = one.conflicts.heard(m.now_us, event.mac)
-    if claim.defend:
+    if claim.defend or (is_node and event.kind in ANNOUNCEMENTS):
         one.announce(m)
     what = f"{one.place.ip}, which this node holds, is also claimed by {mac_text(event.mac)} on {one.place.interface}"
     remedy = f"find that host: ip neigh | grep {mac_text(event.mac)}, or that MAC in the switch's table"
@@ -367,8 +397,11 @@ def _held_timer(one: FailoverIp, m: Moment, _event: TimerFired) -> None:
         one.announcements = one.announcements.announced(m.now_us)
         one.announce(m)
     if one.dispute is not None and one.dispute.ask_us is not None and m.now_us >= one.dispute.ask_us:
-        one.dispute = Dispute(one.dispute.since_us, None)
-        one.emit(Ask(one.place.interface, one.place.ip))  # does the other node still answer for it?
+        one.dispute = replace(one.dispute, ask_us=None)
+        if m.isolation.is_peer(one.dispute.mac):  # does the other node still have it?
+            one.emit(Ask(one.place.interface, one.place.ip))
+            if not _is_unseen(one, m):
+                one.announce(m)  # its keeper answers that even behind a firewall
 
 
 def _adopted_confirmed(one: FailoverIp, m: Moment, _event: IpInput) -> None:

@@ -5,9 +5,11 @@ If this host has no place for it, the refusal is OCF_ERR_INSTALLED, as IPaddr2's
 
 from __future__ import annotations
 
+from collections.abc import Collection, Iterable, Iterator
+from dataclasses import replace
 from ipaddress import IPv4Interface, ip_network
 
-from standfast.agents.ip.ip_effects import AddressSeen, Interface, NetworkState
+from standfast.agents.ip.ip_effects import AddressSeen, Interface, NetworkState, SourcedRoute
 from standfast.agents.ip.ipaddr2_parameters import LABEL_CHARS_MAX, LEASE_S_MAX, Parameters
 from standfast.base.dataclass import dataclass
 from standfast.base.exit_codes import EXIT_NOT_CONFIGURED, EXIT_NOT_INSTALLED
@@ -70,10 +72,15 @@ def is_routed(place: Place, wanted: Parameters, network: NetworkState) -> bool:
     """Whether answers from the address find the way to their network, as when that network chose the interface.
 
     A /32 has no route of its own: it needs the one that comes with the host's own address, which a DHCP client may have taken
-    away. Where nic= names the interface, the way may be any other.
+    away. If that address has moved to another interface (the card has become a port of a bridge), the route that ours brings
+    along leads nowhere, and hides the right one. Where nic= names the interface, the way may be any other.
     """
     if wanted.nic is not None:
         return True
+    own = (a for a in network.addresses if a.ip != place.ip and is_hosts_own(a) and a.prefix == place.prefix)
+    homes = {a.interface for a in own if wanted.ip in ip_network(f"{a.ip}/{a.prefix}", strict=False)}
+    if homes and place.interface not in homes:
+        return False
     networks = (ip_network(route.network) for route in network.routes if route.interface == place.interface)
     return any(reached.prefixlen < wanted.ip.max_prefixlen and wanted.ip in reached for reached in networks)
 
@@ -119,6 +126,21 @@ def is_hosts_own(seen: AddressSeen) -> bool:
 def other_copies(place: Place, network: NetworkState) -> tuple[AddressSeen, ...]:
     """The copies that we did not put: elsewhere on this host, or there with another prefix length."""
     return tuple(c for c in copies(place.ip, network) if (c.interface, c.prefix) != (place.interface, place.prefix))
+
+
+def routes_to_restore(lost: Iterable[SourcedRoute], held: Collection[str], network: NetworkState) -> Iterator[SourcedRoute]:
+    """Which of the routes that went with failover IPs come back, and how. While the address is `held` (it was put back), all do,
+    unchanged. Otherwise only the host's own do, with the host's own source: without them it would be off its network for good,
+    because IPsrcaddr's stop does nothing once the address is gone. A gateway needs its connected route first."""
+    for route in sorted(lost, key=lambda route: not route.is_connected):
+        if route.source in held:
+            yield route
+        elif route.is_hosts_own and not route.is_connected:
+            yield replace(route, source="")
+        elif route.is_hosts_own:
+            own = (IPv4Interface(f"{a.ip}/{a.prefix}") for a in network.addresses if ":" not in a.ip and is_hosts_own(a))
+            if source := next((str(each.ip) for each in own if str(each.network) == route.network), ""):
+                yield replace(route, source=source)
 
 
 def _best_route(wanted: Parameters, network: NetworkState) -> tuple[str, int] | None:

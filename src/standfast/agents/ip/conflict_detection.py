@@ -38,6 +38,9 @@ REPLY = "reply"
 CLAIMS = (REPLY, "request", "announcement", "advertisement")
 """Kinds of NeighbourHeard that mean: another host has the address."""
 
+ANNOUNCEMENTS = ("announcement", "advertisement")
+"""Of these, the kinds that a program sends. A kernel that merely has an IPv4 address sends none."""
+
 ANSWERS = ("echo", "proxy")
 """Kinds that answer what one host alone was asked."""
 
@@ -92,10 +95,13 @@ class Conflicts:
 
 @dataclass(frozen=True, slots=True)
 class Dispute:
-    """Another node of this cluster holds the address too, since `since_us`; at `ask_us` it is asked whether it still does."""
+    """Another host has claimed the held address since `since_us`, last with `mac`. If that is a node of this cluster, it is asked
+    at `ask_us` whether it still has the address. `announcer` has announced it meanwhile."""
 
     since_us: int
-    ask_us: int | None
+    mac: bytes
+    ask_us: int | None = None
+    announcer: bytes = b""
 
 
 def mac_text(mac: bytes) -> str:
@@ -104,6 +110,9 @@ def mac_text(mac: bytes) -> str:
 
 PROBES = 8
 INTERVAL_US = 10 * US_PER_MS
+PATIENT_INTERVAL_US = 200 * US_PER_MS
+"""The interval on a node that has let go for another one. That node is known to be alive, and a virtual machine that is short of
+processor time leaves eight quick probes unanswered again and again."""
 ANSWERED_INTERVAL_US = 50 * US_PER_MS
 """The interval after a probe while the last one was answered."""
 LATE_US = 100 * US_PER_MS
@@ -133,6 +142,7 @@ class Asking:
 
     due_us: int
     lease_us: int
+    interval_us: int = INTERVAL_US
     unanswered: int = 0
     again: int = 0
     answered_us: int | None = None
@@ -143,8 +153,8 @@ class Asking:
     void: tuple[bytes, ...] = ()
 
     @classmethod
-    def begin(cls, now_us: int, lease_s: int) -> Asking:
-        return cls(now_us, lease_s * US_PER_S)
+    def begin(cls, now_us: int, lease_s: int, *, is_patient: bool = False) -> Asking:
+        return cls(now_us, lease_s * US_PER_S, PATIENT_INTERVAL_US if is_patient else INTERVAL_US)
 
     @property
     def bound_us(self) -> int:
@@ -169,9 +179,9 @@ class Asking:
         `is_node`: the host that is asked alone is another node of this cluster."""
         is_late = self._is_late(now_us)
         if self.to and not is_late and (self.unanswered >= PROBES or (is_node and self._is_unserved(now_us))):
-            return self._without(now_us, self.to)
+            return replace(self._without(now_us, self.to), interval_us=INTERVAL_US)  # it has had its time
         unanswered = 1 if is_late else self.unanswered + 1
-        interval = ANSWERED_INTERVAL_US if self.answered_us is not None and unanswered == 1 else INTERVAL_US
+        interval = ANSWERED_INTERVAL_US if self.answered_us is not None and unanswered == 1 else self.interval_us
         return replace(self, unanswered=unanswered, again=self.again + is_late, due_us=now_us + interval)
 
     def answered(self, now_us: int, mac: bytes, kind: str = REPLY) -> Asking:
@@ -231,7 +241,7 @@ def judge_rival(doubted: Asking | None, now_us: int, mac: bytes, kind: str, *, i
         return doubted, Verdict.CLEAR  # one at a time: two that answer would have each other asked anew without end
     heard = asking.answered(now_us, mac, kind)
     if heard.is_served or (heard.is_confirmed and not is_node):
-        return None, Verdict.TAKEN
+        return heard, Verdict.TAKEN  # remembered, or the reply that is still on its way would begin the questions anew
     return heard, Verdict.ASK if kind == REPLY and heard.to and not heard.is_confirmed else Verdict.CLEAR
 
 

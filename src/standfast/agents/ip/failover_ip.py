@@ -10,7 +10,7 @@ Invariants, which `check` repeats in code:
 from __future__ import annotations
 
 from dataclasses import replace
-from enum import Enum, auto
+from enum import Enum, IntEnum, auto
 
 from standfast.agents.ip.address_place import Place, copies, interface_of, other_copies, shares_prefix_route, speaks_ethernet
 from standfast.agents.ip.conflict_detection import Announcements, Asking, Conflicts, Dispute, Verdict, speaks_against_taking
@@ -69,6 +69,14 @@ class Phase(Enum):
     DROPPING = auto()  # deleted; waiting for the kernel to show that
 
 
+class Standing(IntEnum):
+    """How this node came by the address. Of two members of one view that hold it, the lower one lets go (address_events.py)."""
+
+    NEWCOMER = 0  # it was started here while a split was possible
+    INCUMBENT = 1  # it was here before the last possible split
+    MAJORITY = 2  # this node has been in a majority since the start
+
+
 @dataclass(frozen=True, slots=True)
 class Lease:
     """Renewed at `renewed_us` for `lease_s` seconds (0: the kernel keeps it forever, only the confirmed membership ends).
@@ -124,8 +132,11 @@ class FailoverIp:
         self.is_sure = False  # the last holder's stop is confirmed, or there is no other node
         self.is_here = False  # the kernel had the address before the start, so no other host should
         self.dispute: Dispute | None = None  # with another node that holds it too: see address_events.py
+        self.standing = Standing.MAJORITY
+        self.has_yielded = False  # it is suspended because that node goes first
         self.conflicts = Conflicts()
         self.announcements: Announcements | None = None
+        self.announced_mac = b""
         self.unrouted_us: int | None = None  # since when answers from it have had no way out
         self.wait_us = 0  # the phase's own deadline: membership, confirmation, deletion, adoption, pause (SUSPENDED; 0 for none)
         self.orphan_us: int | None = None  # by then the cluster has to ask for it, or it belongs to no resource any more
@@ -242,6 +253,7 @@ class FailoverIp:
         """A start: wait for a confirmed membership (until `until_us`) and unanswered probes."""
         self.settle(Phase.ASKING, raw, wanted, place)
         self.lease = self.asking = self.announcements = None
+        self.has_yielded = False
         self.reason, self.conflicts, self._readds, self._dropping = "", Conflicts(), (), ()
         self.is_sure, self.is_here, self.is_question, self.wait_us = is_sure, is_here, False, until_us
 
@@ -273,7 +285,7 @@ class FailoverIp:
     def probe(self, m: Moment) -> Verdict | None:
         """Send a probe when one is due; returns what the answers, or their absence, mean by now (None: wait)."""
         if self.asking is None:
-            self.asking = Asking.begin(m.now_us, self.wanted.lease_s)
+            self.asking = Asking.begin(m.now_us, self.wanted.lease_s, is_patient=self.has_yielded)
         verdict = self.asking.verdict(m.now_us)
         if verdict is Verdict.ASK:
             self.asking = self.asking.asked(m.now_us, is_node=m.isolation.is_peer(self.asking.to))
@@ -296,7 +308,7 @@ class FailoverIp:
 
     def take(self, m: Moment) -> None:
         """Put the address up: recorded first, so that no crash leaves an unknown one."""
-        self.asking, self._has_looked = None, False
+        self.asking, self._has_looked, self.has_yielded = None, False, False
         self.phase, self.wait_us = Phase.TAKING, m.now_us + LOOK_AFTER_US
         self._out.append(Remember(self.resource, self.raw))
         if self.wanted.ip.version == 4 and self.place.prefix < 32:
@@ -398,6 +410,8 @@ class FailoverIp:
         if interface is not None and speaks_ethernet(interface):
             self._out.append(Announce(self.place.interface, self.place.ip, interface.mac))
 
+        self.announced_mac = b"" if interface is None else interface.mac
+
     def fail(self, reason: str, rc: int = Rc.UNKNOWN_ERROR) -> None:
         """A start that has put nothing fails; what is being dropped goes on being dropped."""
         if self.phase is not Phase.DROPPING:
@@ -469,7 +483,7 @@ class FailoverIp:
         """Clear everything that belongs to an address that is up or going up."""
         self.asking = self.announcements = self.lease = self._place = self._wanted = self.orphan_us = None
         self.unrouted_us = self.dispute = self.doubted = None
-        self._readds = ()
+        self._readds, self.has_yielded = (), False
 
     def await_proof(self, m: Moment) -> None:
         """The deletions are requested: look, and go on when the kernel's snapshot shows no copy."""

@@ -7,10 +7,22 @@ are in failover_ip.py.
 from __future__ import annotations
 
 from standfast.agents.ip.address_events import ask, step
-from standfast.agents.ip.address_place import Place, copies, find, interface_of, own_copy, speaks_ethernet, trouble
+from standfast.agents.ip.address_place import (
+    Place,
+    copies,
+    find,
+    interface_of,
+    is_hosts_own,
+    own_copy,
+    routes_to_restore,
+    speaks_ethernet,
+    trouble,
+)
 from standfast.agents.ip.conflict_detection import mac_text
-from standfast.agents.ip.failover_ip import FailoverIp, Phase
+from standfast.agents.ip.failover_ip import FailoverIp, Phase, Standing, removed
 from standfast.agents.ip.ip_effects import (
+    COPY_FOUND,
+    AddressSeen,
     Adopt,
     Ask,
     Denied,
@@ -24,6 +36,7 @@ from standfast.agents.ip.ip_effects import (
     Operate,
     PeersChanged,
     Promote,
+    PutRoute,
     Remember,
     Revoked,
     SplitSuspected,
@@ -50,6 +63,7 @@ failed start bans the node, so it is waited for as long as the operation's own t
 
 MARGIN_US = US_PER_S
 """The part of the operation's time for probes and the answer."""
+COPY_AGAIN_US = 5 * US_PER_S  # a network manager may add the address again as soon as it is removed
 ADOPTION_US_MAX = 5 * US_PER_S  # for an adopted address without a kernel lease
 
 
@@ -74,6 +88,7 @@ def _start(one: FailoverIp, m: Moment, op: Operate, wanted: Parameters, place: P
     is_sure = op.handover or not speaks_ethernet(interface)
     until_us = m.now_us + max(MARGIN_US, min(EVIDENCE_WAIT_US, op.timeout_ms * US_PER_MS - MARGIN_US))
     one.begin_asking(op.parameters, wanted, place, until_us=until_us, is_sure=is_sure, is_here=is_here)
+    one.standing = Standing.NEWCOMER if m.isolation.is_split_possible else Standing.MAJORITY
     ask(one, m)
 
 
@@ -98,7 +113,7 @@ def _monitor(one: FailoverIp, m: Moment, op: Operate, wanted: Parameters) -> Non
     one.orphan_us = None
     here = copies(str(wanted.ip), m.network)
     if one.phase is Phase.SUSPENDED:
-        if m.isolation.is_split_possible and not op.probe:
+        if (m.isolation.is_split_possible or one.has_yielded) and not op.probe:
             one.emit(NativeDone(op.run, Rc.DEGRADED, f"{one.place.ip} {SUSPENDED}: {one.reason}"))
         else:  # it is simply not up
             one.emit(NativeDone(op.run, Rc.NOT_RUNNING, one.reason))
@@ -166,6 +181,9 @@ class FailoverIps:
         self._knows_network = False
         self._until_us = 0
         self._resources: dict[str, FailoverIp] = {}
+        self._named: dict[str, str] = {}  # the addresses that the cluster has asked about, and their resources
+        self._copies: tuple[str, ...] = ()  # those of them that are here without a lease
+        self._copies_told_us = -COPY_AGAIN_US
         self._early: Bounded[Operate | Adopt] = Bounded(EARLY_MAX)  # came before the kernel's first snapshot
         self._armed_us: int | None = None
         self._out: list[IpEffect] = []
@@ -185,6 +203,7 @@ class FailoverIps:
             self.late_renewals += sum(one.is_renewed_late(now_us) for one in self._all())
         self._take(now_us, event)
         self._collect()
+        self._tell_of_copies(now_us)
         interfaces = self._surveyed_interfaces()
         self._out += self._isolation.due(now_us, interfaces, self._network)
         self._arm(now_us, interfaces)
@@ -199,6 +218,7 @@ class FailoverIps:
         """The invariants, after a step at `now_us`; raises AssertionError."""
         ips = self._ips()
         assert len(ips) == len(set(ips)), ips
+        assert len(self._named) <= RESOURCES_MAX, len(self._named)
         self._isolation.check()
         for one in self._all():
             one.check(now_us, self._until_us)
@@ -218,11 +238,7 @@ class FailoverIps:
                 for one in self._all():
                     one.revoke(self._moment(now_us), event.reason)
             case NetworkChanged():
-                self._isolation.renew(now_us, self._network, event.state)
-                self._network, self._knows_network = event.state, True
-                self._hand_on(now_us, event)
-                while self._early:
-                    self._ask(now_us, self._early.pop())
+                self._network_changed(now_us, event)
             case NeighbourHeard():
                 self._hand_on(now_us, event, event.ip)
             case PeersChanged(addresses):
@@ -239,10 +255,46 @@ class FailoverIps:
             case _:
                 self._hand_on(now_us, event)
 
+    def _network_changed(self, now_us: int, event: NetworkChanged) -> None:
+        before, self._network, self._knows_network = self._network, event.state, True
+        self._isolation.renew(now_us, before, event.state)
+        self._hand_on(now_us, event)
+        while self._early:
+            self._ask(now_us, self._early.pop())
+
+        lost = (route for route in event.lost_routes if route.source in self._named)
+        held = [one.ip for one in self._all() if one.phase in (Phase.TAKING, Phase.HELD)]
+        self._out += map(PutRoute, routes_to_restore(lost, held, event.state))
+        self._copies = tuple(copy.ip for copy in self._foreign_copies())
+
+    def _foreign_copies(self) -> list[AddressSeen]:
+        """The failover IPs that another program has put where clients find them. One on the loopback (LVS) bothers nobody."""
+        if any(one.phase is Phase.DROPPING for one in self._all()):
+            return []  # a snapshot follows
+        not_ours = self._named.keys() - self._ips()
+        cards = {link.name for link in self._network.interfaces if speaks_ethernet(link)}
+        return [
+            seen for seen in self._network.addresses if seen.ip in not_ours and seen.interface in cards and is_hosts_own(seen)
+        ]
+
+    def _tell_of_copies(self, now_us: int) -> None:
+        """Only the manager knows whether the resource still exists, is managed, and runs on another node."""
+        if self._copies and now_us - self._copies_told_us >= COPY_AGAIN_US:
+            self._copies_told_us = now_us
+            found = (ip for ip in self._copies if ip in self._named and ip not in self._ips())
+            self._out += (NativeChanged(self._named[ip], Rc.OK, f"{ip}{COPY_FOUND}") for ip in found)
+
+    def _remove_copy(self, op: Operate, ip: str) -> None:
+        for copy in [copy for copy in self._foreign_copies() if copy.ip == ip]:
+            what = f"{ip} was added to {copy.interface} by another program while another node holds it, and was removed"
+            remedy = "delete it from this host's network configuration (netplan, interfaces, NetworkManager)"
+            self._out += (Promote(copy.interface), removed(copy), Tell(warning("ip.copy", what, "", remedy, op.resource)))
+        self._out.append(NativeDone(op.run, Rc.OK, ""))
+
     def _denied(self, now_us: int, event: Denied) -> None:
         if isinstance(event.effect, Survey):
             self._isolation.failed(now_us, event.effect.interface)
-        elif not isinstance(event.effect, Look | Promote):
+        elif not isinstance(event.effect, Look | Promote | PutRoute):
             self._hand_on(now_us, event, event.effect.ip)
 
     def _moment(self, now_us: int) -> Moment:
@@ -296,6 +348,10 @@ class FailoverIps:
         m = self._moment(now_us)
         try:
             wanted = parse(event.parameters)
+            self._named.pop(str(wanted.ip), None)
+            self._named[str(wanted.ip)] = event.resource
+            if len(self._named) > RESOURCES_MAX:
+                del self._named[next(iter(self._named))]
             if isinstance(event, Adopt):
                 _adopt(self._of(event.resource), m, event.parameters, wanted)
             elif event.action == "start":
@@ -306,6 +362,8 @@ class FailoverIps:
                 self._monitor(m, event, wanted)
             elif event.action == "validate-all":
                 self._validate(m, event, wanted)
+            elif event.action == "remove-copy":
+                self._remove_copy(event, str(wanted.ip))
             else:
                 self._out.append(NativeDone(event.run, Rc.UNIMPLEMENT_FEATURE, f"IPaddr2 has no action {event.action}"))
         except Refused as refused:

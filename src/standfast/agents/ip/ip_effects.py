@@ -15,6 +15,10 @@ from standfast.base.report import Tell
 NEIGHBOURS_MAX = 16
 """How many neighbours are probed, and remembered, on one interface."""
 
+COPY_FOUND = " is on this node, which does not run it"
+"""Ends the reason of a NativeChanged, after an address that another program has added. If the cluster runs the address on another
+node, the manager answers with the operation remove-copy."""
+
 PROMPT_MS = 100
 """A host that is there has answered by then."""
 
@@ -52,6 +56,19 @@ class Route:
 
 
 @dataclass(frozen=True, slots=True)
+class SourcedRoute:
+    """An IPv4 route with a preferred source (`src`): the kernel deletes it with that address, silently. `is_connected`: it
+    has no gateway. `is_hosts_own`: the host had it before it was given this source, as IPsrcaddr does with the connected and the
+    default route. `details` is all else that it takes to add it again."""
+
+    network: str
+    source: str
+    is_connected: bool
+    is_hosts_own: bool
+    details: bytes = b""
+
+
+@dataclass(frozen=True, slots=True)
 class NetworkState:
     """All that netlink reported, at one instant: the snapshot."""
 
@@ -74,7 +91,8 @@ class Neighbour:
 
 @dataclass(frozen=True, slots=True)
 class Operate:
-    """An operation of the resource: start | stop | monitor | validate-all. `parameters` are IPaddr2's, as configured.
+    """An operation of the resource: start | stop | monitor | validate-all, or remove-copy (see COPY_FOUND).
+    `parameters` are IPaddr2's, as configured.
     `handover`: the last holder's stop is confirmed. `probe`: a monitor that only looks (before any start).
     `namesakes` are the other resources that are configured with this address. `heir`: the address is that resource's from now on,
     for this one is no longer configured, and the cluster is about to ask where the other runs.
@@ -111,9 +129,11 @@ class Operate:
 class NetworkChanged:
     """Netlink reported a change, or a Look was performed (which is always answered, changed or not); `state` is the whole
     snapshot. It is never older than the last PutAddress or DropAddress that was performed: an address that is missing from it has
-    been deleted since. The first of these comes before any Operate or Adopt can be answered."""
+    been deleted since. The first of these comes before any Operate or Adopt can be answered. `lost_routes` have gone with
+    their source address since the last of these."""
 
     state: NetworkState
+    lost_routes: tuple[SourcedRoute, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -155,8 +175,8 @@ class SplitSuspected:
 @dataclass(frozen=True, slots=True)
 class Surveyed:
     """The answer to a Survey. `known` is the kernel's table of neighbours on `interface` by then (those it has a MAC of),
-    `answered` is who answered, each once: of those that were probed, `known`, or seen sending meanwhile. `was_silent`: one of
-    them had been probed in vain for PROMPT_MS."""
+    and the hosts that answered. `answered` names these, each once: of those that were probed, in the table, or seen sending
+    meanwhile. `was_silent`: one of them had been probed in vain for PROMPT_MS."""
 
     interface: str
     known: tuple[Neighbour, ...]
@@ -245,6 +265,13 @@ class DropAddress:
 
 
 @dataclass(frozen=True, slots=True)
+class PutRoute:
+    """Add a route again, unless one is in its place by now. Its `source` may be "" for none."""
+
+    route: SourcedRoute
+
+
+@dataclass(frozen=True, slots=True)
 class EndConnections:
     """Reset the TCP connections of an address that is deleted next: their clients hear it now, and connect to its next host."""
 
@@ -317,7 +344,7 @@ class Remember:
     parameters: tuple[tuple[str, str], ...] | None
 
 
-KernelEffect = PutAddress | DropAddress | EndConnections | Ask | Survey | Announce | Watch | Promote | Look
+KernelEffect = PutAddress | DropAddress | PutRoute | EndConnections | Ask | Survey | Announce | Watch | Promote | Look
 """What runtime/keeper/netlink.Network performs; the rest is for the node."""
 
 IpEffect = KernelEffect | Remember | NativeDone | NativeChanged | SetTimer | Tell

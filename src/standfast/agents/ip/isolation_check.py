@@ -48,6 +48,9 @@ WITNESS_S_MAX = 600
 """A host that exchanged packets with this one so recently should answer now. Wrong only where all left meanwhile: then none needs
 the address, and the first that comes and asks for it gets it back."""
 
+CARDS_MAX = 8
+"""So many MACs are remembered for each other node."""
+
 NAMES_SHOWN_MAX = 4
 
 
@@ -83,7 +86,8 @@ class IsolationCheck:
     peers: tuple[str, ...] = ()
     is_split_possible: bool = False
     _by_interface: dict[str, InterfaceSurvey] = field(default_factory=dict)
-    _peer_macs: dict[str, bytes] = field(default_factory=dict)
+    _peer_macs: dict[bytes, str] = field(default_factory=dict)
+    """The MACs that have answered for a node's address, the latest last."""
     _back_us: dict[str, int] = field(default_factory=dict)
     """When the carrier came back, of the interfaces that this host has now and on which no host has answered since."""
     _silent_us: dict[str, int] = field(default_factory=dict)
@@ -99,11 +103,16 @@ class IsolationCheck:
     def relist(self, peers: tuple[str, ...]) -> None:
         """Another nodelist was applied: who is another node now is no witness any more."""
         self.peers = peers
-        self._peer_macs = {ip: mac for ip, mac in self._peer_macs.items() if ip in peers}
+        self._peer_macs = {mac: ip for mac, ip in self._peer_macs.items() if ip in peers}
+        self._forget_macs()
         for one in self._by_interface.values():
             one.witnesses = tuple(ip for ip in one.witnesses if ip not in peers)
             if not one.witnesses and one.result is SurveyResult.CUT_OFF:
                 one.result = SurveyResult.SILENT
+
+    def _forget_macs(self) -> None:
+        while len(self._peer_macs) > CARDS_MAX * len(self.peers):
+            del self._peer_macs[next(iter(self._peer_macs))]
 
     def due(self, now_us: int, interfaces: tuple[str, ...], network: NetworkState) -> tuple[Survey, ...]:
         """The surveys to begin now, on these interfaces with addresses, and where links settle."""
@@ -114,7 +123,9 @@ class IsolationCheck:
             one = self._by_interface.setdefault(name, InterfaceSurvey(now_us))
             if not one.is_asked and now_us >= one.due_us:
                 one.is_asked = True
-                ips = (*one.witnesses, *self._peers_on(name, network))[:NEIGHBOURS_MAX]
+                # A node of another network answers here, too, if it has a card here (arp_ignore, ip-sysctl): that tells its MAC.
+                peers = (*self._peers_on(name, network), *(ip for ip in self.peers if ":" not in ip))
+                ips = tuple(dict.fromkeys((*one.witnesses, *peers)))[:NEIGHBOURS_MAX]
                 out.append(Survey(name, ips, _WINDOWS_MS.get(one.result, WINDOW_MS) if self.is_split_possible else WINDOW_MS))
         return tuple(out)
 
@@ -133,14 +144,15 @@ class IsolationCheck:
         """Evaluate. `addresses` are the failover IPs of this node, which are no neighbours."""
         for seen in event.known:
             if seen.ip in self.peers:
-                self._peer_macs[seen.ip] = seen.mac
+                self._peer_macs.pop(seen.mac, None)
+                self._peer_macs[seen.mac] = seen.ip
+        self._forget_macs()
         one = self._by_interface.get(event.interface)
         if one is None or not one.is_asked:
             return  # of an earlier possible split
         one.is_asked = False
-        macs = tuple(self._peer_macs.values())
         recent = sorted((seen for seen in event.known if seen.age_s <= WITNESS_S_MAX), key=lambda seen: seen.age_s)
-        there = (*event.answered, *one.witnesses, *(seen.ip for seen in recent if seen.mac not in macs))
+        there = (*event.answered, *one.witnesses, *(seen.ip for seen in recent if not self.is_peer(seen.mac)))
         strangers = dict.fromkeys(ip for ip in there if ip not in self.peers and ip not in addresses)
         one.witnesses = tuple(strangers)[:NEIGHBOURS_MAX]
         if event.was_silent or not event.answered:
@@ -198,7 +210,7 @@ class IsolationCheck:
 
     def is_peer(self, mac: bytes) -> bool:
         """Whether a MAC is known to be another node's of this cluster."""
-        return mac in self._peer_macs.values()
+        return mac in self._peer_macs
 
     def has_peer(self, answered: tuple[str, ...]) -> bool:
         """Whether another node of this cluster is among those that answered."""
@@ -216,7 +228,7 @@ class IsolationCheck:
 
     def check(self) -> None:
         assert self.is_split_possible or self._by_interface.keys() <= self._back_us.keys(), self._by_interface
-        assert len(self._peer_macs) <= len(self.peers), self._peer_macs
+        assert len(self._peer_macs) <= CARDS_MAX * len(self.peers), self._peer_macs
         for one in self._by_interface.values():
             assert len(one.witnesses) <= NEIGHBOURS_MAX, one
             assert not set(one.witnesses) & set(self.peers), one

@@ -15,8 +15,10 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
+import msgspec
+
 from standfast.address_keeper import AddressKeeper, KeeperEffect, KeeperInput, ManagerLost
-from standfast.agents.ip.ip_effects import LateRenewals, ManagerConnected, Remember
+from standfast.agents.ip.ip_effects import LateRenewals, ManagerConnected, NetworkChanged, Remember
 from standfast.base.byte_reader import Malformed
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.message_frames import FrameBuffer
@@ -25,11 +27,13 @@ from standfast.base.report import Report, Tell, error
 from standfast.engine.engine_contract import Reported
 from standfast.engine.engine_protocols import MEMBERSHIP_FRAMES
 from standfast.runtime.keeper.address_keeper_connection import ANSWERS, FRAME_BYTES_MAX, REQUESTS, SOCKET, Holdings
-from standfast.runtime.keeper.netlink import Network
+from standfast.runtime.keeper.netlink import Network, SourcedRoutes
 from standfast.runtime.manager.engine_connection import follow_engine
 
 LAST_REQUESTS_S = 0.05
 """After the signal to end: what a manager sent before it ended is still read."""
+
+ROUTES_FILE = "sourced-routes.json"
 
 IDLE_S = 60.0
 
@@ -49,6 +53,10 @@ class AddressKeeperHost:
         self._hears_engine = hears_engine
         self._ends_when_idle = ends_when_idle
         self._holdings = Holdings(run_dir)
+        self._routes: SourcedRoutes = ()
+        """As in ROUTES_FILE: a lease that ends while no keeper runs takes routes along, too."""
+        with contextlib.suppress(OSError, msgspec.DecodeError):
+            self._routes = msgspec.json.decode((run_dir / ROUTES_FILE).read_bytes(), type=SourcedRoutes)
         self._timer: asyncio.TimerHandle | None = None
         self._manager: asyncio.StreamWriter | None = None
         self._told_renewals: int | None = None
@@ -65,7 +73,7 @@ class AddressKeeperHost:
             loop.add_signal_handler(signal_number, loop.call_later, LAST_REQUESTS_S, self._ended.set)
 
         self._network = Network(loop, self._step, self._tell)
-        self._network.open()
+        self._network.open(self._routes)
         self._perform(self._keeper.start(_now_us()))
 
         path = self._run_dir / SOCKET
@@ -97,6 +105,10 @@ class AddressKeeperHost:
             what = "the address keeper has an internal error and starts again; it keeps the addresses that are up"
             self._tell(error("keeper.bug", what, repr(bug), "report it, with the log"))
             raise SystemExit(1) from bug
+        if isinstance(event, NetworkChanged) and self._network is not None and self._routes != self._network.sourced_routes:
+            self._routes = self._network.sourced_routes
+            with contextlib.suppress(OSError):  # /run is memory
+                (self._run_dir / ROUTES_FILE).write_bytes(msgspec.json.encode(self._routes))
         if isinstance(event, ManagerConnected):
             self._told_renewals = -1 if event.wants_reports else None
         elif isinstance(event, ManagerLost):

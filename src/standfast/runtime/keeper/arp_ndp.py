@@ -467,6 +467,7 @@ class Surveying:
         self._seen: tuple[Neighbour, ...] = ()
         self._asked: dict[str, float] = {}  # when each was asked first
         self._answered: dict[str, None] = {}
+        self._answerers: dict[bytes, Neighbour] = {}  # by MAC: the kernel learns nothing from the answer to a probe
         self._was_silent = False
         self._sockets: dict[int, socket.socket] = {}
         self._timers: list[asyncio.TimerHandle] = []
@@ -493,7 +494,8 @@ class Surveying:
 
     def _end(self) -> None:
         self.close()
-        self._on_end(Surveyed(self._link.name, self._seen, tuple(self._answered), self._was_silent))
+        known = (*self._seen, *self._answerers.values())
+        self._on_end(Surveyed(self._link.name, known, tuple(self._answered), self._was_silent))
 
     def _round(self) -> None:
         """Ask everybody, also neighbours that are new to the kernel since the last round."""
@@ -530,6 +532,8 @@ class Surveying:
         if is_answer and ip in self._asked and (frame[:6] == self._link.mac or own_address(self._own, ip) is None):
             is_first = not self._answered
             self._answered[ip] = None
+            if ip in self._survey.ips and len(self._answerers) < NEIGHBOURS_MAX:
+                self._answerers[frame[6:12]] = Neighbour(ip, frame[6:12], 0)
             self._was_silent |= self._loop.time() - self._asked[ip] >= PROMPT_MS / 1000
             if is_first:
                 self._timers.append(self._loop.call_later(LATER_S, self._end_early))

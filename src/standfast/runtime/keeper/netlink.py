@@ -16,6 +16,7 @@ import socket
 import struct
 import time
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 
 from standfast.agents.ip.ip_effects import (
     AddressSeen,
@@ -33,7 +34,9 @@ from standfast.agents.ip.ip_effects import (
     NetworkState,
     Promote,
     PutAddress,
+    PutRoute,
     Route,
+    SourcedRoute,
     Survey,
     Surveyed,
     Watch,
@@ -51,9 +54,12 @@ DATAGRAMS_MAX = 4096  # read at one go before other work gets a turn
 ANSWER_S_MAX = 2
 DUMP_TRIES = 2  # where things keep changing, what the dump missed is queued
 ROUTES_LATER_S = 0.1
+SOURCED_MAX = 1024  # routes with a preferred source that are followed
 EVENT_INTERVAL_S = 0.005  # between two NetworkChanged that nobody asked for, so that a storm leaves time for other work
 
 NetworkEvent = NetworkChanged | NeighbourHeard | Surveyed | Denied
+
+SourcedRoutes = tuple[tuple[rtnl.RouteKey, SourcedRoute], ...]
 
 _GONE = (errno.EADDRNOTAVAIL, errno.ENODEV, errno.ENOENT)
 
@@ -65,6 +71,8 @@ class Picture:
         self.links: dict[int, Interface] = {}
         self.addresses: dict[tuple[int, str, int], rtnl.Address] = {}
         self.routes: dict[rtnl.ConnectedRoute, None] = {}
+        self.sourced: dict[rtnl.RouteKey, SourcedRoute] = {}
+        self.lost: list[SourcedRoute] = []  # with their source address, and not reported yet
         self.has_stale_routes = False  # the kernel drops routes without a message when a link goes down
 
     def apply(self, kind: int, message: bytes) -> bool:
@@ -74,7 +82,7 @@ class Picture:
         if kind in (rtnl.NEWADDR, rtnl.DELADDR):
             return self._address(kind, message)
         if kind in (rtnl.NEWROUTE, rtnl.DELROUTE):
-            return self._route(kind, message)
+            return self._route(kind, message) | self._sourced_route(kind, message)
         return False
 
     def state(self) -> NetworkState:
@@ -87,6 +95,37 @@ class Picture:
         )
         routes = tuple(Route(r.network, name[r.index], r.metric) for r in self.routes if r.index in name)
         return NetworkState(tuple(self.links.values()), addresses, routes)
+
+    def lose_routes(self) -> None:
+        """As the kernel does, without a message, once the last copy of their source address is gone."""
+        here = {address.ip for address in self.addresses.values()}
+        gone = [key for key, route in self.sourced.items() if route.source not in here]
+        self.lost += map(self.sourced.pop, gone)
+
+    def take_routes(self, dumped: Picture) -> None:
+        """The routes of the main table, as a dump has them."""
+        self.lose_routes()
+        before, self.routes = self.sourced, dumped.routes
+        self.sourced = {key: route for key, route in before.items() if key[0] != rtnl.TABLE_MAIN}
+        for key, route in dumped.sourced.items():
+            self._note(key, route, before.get(key))
+
+    def _sourced_route(self, kind: int, message: bytes) -> bool:
+        found = rtnl.read_sourced_route(message)
+        if found is None:
+            return False
+        key, route = found
+        before = self.sourced.pop(key, None)
+        if kind == rtnl.NEWROUTE and route.source:
+            self._note(key, route, before)
+        return any(each is not None and each.is_hosts_own for each in (before, self.sourced.get(key)))
+
+    def _note(self, key: rtnl.RouteKey, route: SourcedRoute, before: SourcedRoute | None) -> None:
+        """Whose route it is was decided when it got its source."""
+        if before is not None and before.source == route.source:
+            route = replace(route, is_hosts_own=before.is_hosts_own)
+        if len(self.sourced) < SOURCED_MAX:
+            self.sourced[key] = route
 
     def _link(self, kind: int, message: bytes) -> bool:
         link = rtnl.read_link(message)
@@ -110,6 +149,8 @@ class Picture:
         key = (told.index, told.ip, told.prefix)
         if kind == rtnl.DELADDR:
             self.addresses.pop(key, None)
+            if any(route.source == told.ip for route in self.sourced.values()):
+                self.lose_routes()
             return True
         before = self.addresses.get(key)
         self.addresses[key] = told
@@ -147,8 +188,14 @@ class Network:
         self._surveys: dict[str, Surveying] = {}
         self._neighbours = Neighbours(loop, self._interface, self._own_macs, on_event, on_report)
 
-    def open(self) -> None:
+    @property
+    def sourced_routes(self) -> SourcedRoutes:
+        """For the next keeper, in case this one ends."""
+        return tuple(self._picture.sourced.items())
+
+    def open(self, sourced_routes: SourcedRoutes = ()) -> None:
         """Open the sockets, read the state, and plan the first NetworkChanged. Raises OSError where netlink is not allowed."""
+        self._picture.sourced = dict(sourced_routes)
         self._groups = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.NETLINK_ROUTE)
         _enlarge(self._groups)
         self._groups.bind((0, _GROUPS))
@@ -181,10 +228,13 @@ class Network:
                 self._put(effect)
             case DropAddress():
                 self._drop(effect)
+            case PutRoute(route):
+                self._put_route(route)
             case EndConnections():
                 with contextlib.suppress(OSError, Malformed):  # a kernel that cannot leaves them to their clients' patience
                     end_connections(effect.ip)
             case Look():
+                self._follow()  # only a message tells whether a route has replaced another
                 self._read_anew()
                 self._plan_answer()
             case Promote():
@@ -217,25 +267,35 @@ class Network:
         if link is not None:  # a deleted interface took its addresses along
             self._request(drop, rtnl.drop_request(drop, link.index, self._next()))
 
+    def _put_route(self, route: SourcedRoute) -> None:
+        request = rtnl.route_request(route, self._next())
+        code = self._errno_of(request)
+        what = f"the route to {route.network} went with a failover IP"
+        if not code:
+            if route.source and (found := rtnl.read_sourced_route(request)) is not None:
+                self._picture.sourced[found[0]] = route  # its message would not say that it is the host's own
+            self._on_report(notice("net.route", f"{what}, and was put back"))
+        elif code != errno.EEXIST:
+            self._on_report(warning("net.route", f"{what}, and cannot be put back", os.strerror(code), "ip route shows the rest"))
+
     def _request(self, effect: PutAddress | DropAddress, request: bytes) -> None:
-        """Send one request and read its acknowledgement, which the kernel has written before `send` returns."""
-        assert self._requests is not None
-        try:
-            self._requests.send(request)
-            code = self._acknowledged(rtnl.sequence_of(request))
-        except OSError as fault:
-            code = fault.errno or errno.EIO
+        code = self._errno_of(request)
         if code and not (isinstance(effect, DropAddress) and code in _GONE):
             verb = "put" if isinstance(effect, PutAddress) else "delete"
             what = f"cannot {verb} {effect.ip}/{effect.prefix} on {effect.interface}: {os.strerror(code)}"
             self._deny(effect, what, is_permission=code in (errno.EPERM, errno.EACCES))
 
-    def _acknowledged(self, sequence: int) -> int:
+    def _errno_of(self, request: bytes) -> int:
+        """Send one request and read its acknowledgement, which the kernel has written before `send` returns."""
         assert self._requests is not None
-        for _ in range(16):  # answers to a request that timed out earlier may still lie before ours
-            for kind, _flags, message in rtnl.split(self._requests.recv(DATAGRAM_BYTES_MAX)):
-                if kind == rtnl.ERROR and rtnl.sequence_of(message) == sequence:
-                    return rtnl.errno_of(message)
+        try:
+            self._requests.send(request)
+            for _ in range(16):  # answers to a request that timed out earlier may still lie before ours
+                for kind, _flags, message in rtnl.split(self._requests.recv(DATAGRAM_BYTES_MAX)):
+                    if kind == rtnl.ERROR and rtnl.sequence_of(message) == rtnl.sequence_of(request):
+                        return rtnl.errno_of(message)
+        except OSError as fault:
+            return fault.errno or errno.EIO
         return errno.EIO
 
     def _promote(self, interface: str) -> None:
@@ -322,7 +382,8 @@ class Network:
 
     def _tell_network(self) -> None:
         self._told_at = self._loop.time()
-        self._on_event(NetworkChanged(self._picture.state()))
+        lost, self._picture.lost = tuple(self._picture.lost), []
+        self._on_event(NetworkChanged(self._picture.state(), lost))
 
     def _follow(self) -> bool:
         """Read the listening socket empty; whether anything that matters changed."""
@@ -352,7 +413,7 @@ class Network:
         self._follow()
         self._picture.has_stale_routes = False
         try:
-            self._picture.routes = self._dump_routes()
+            self._picture.take_routes(self._dump_routes())
         except (OSError, Malformed) as fault:
             self._say_unread(fault)
         self._tell_network()
@@ -371,17 +432,21 @@ class Network:
         try:
             fresh.links = self._dump(rtnl.GETLINK).links
             fresh.addresses = self._dump(rtnl.GETADDR).addresses
-            fresh.routes = self._dump_routes()
+            routes = self._dump_routes()
         except (OSError, Malformed) as fault:
             self._say_unread(fault)  # the old state stays; the next Look tries again
             return
+        fresh.sourced, fresh.lost = self._picture.sourced, self._picture.lost
+        fresh.take_routes(routes)
         self._picture = fresh
 
     def _say_unread(self, fault: Exception) -> None:
         self._on_report(warning("net.dump", "the kernel's network could not be read", str(fault)))
 
-    def _dump_routes(self) -> dict[rtnl.ConnectedRoute, None]:
-        return self._dump(rtnl.GETROUTE, rtnl.INET).routes | self._dump(rtnl.GETROUTE, rtnl.INET6).routes
+    def _dump_routes(self) -> Picture:
+        dumped = self._dump(rtnl.GETROUTE, rtnl.INET)
+        dumped.routes |= self._dump(rtnl.GETROUTE, rtnl.INET6).routes
+        return dumped
 
     def _dump(self, kind: int, family: int = 0) -> Picture:
         """All of one kind. An interrupted dump is repeated, and taken as it is in the end: the changes are queued anyway."""

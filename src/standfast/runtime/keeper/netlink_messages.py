@@ -1,4 +1,4 @@
-"""Messages of rtnetlink (rtnetlink(7)): four requests, and what the kernel sends. No socket.
+"""Messages of rtnetlink (rtnetlink(7)): five requests, and what the kernel sends. No socket.
 
 Both are on the way of a lease that waits to be renewed, and reading happens for every message of a storm (a host that starts a
 thousand containers): so each costs microseconds here.
@@ -13,7 +13,7 @@ from functools import cache
 from ipaddress import IPv6Address, ip_network
 from socket import AF_INET, AF_INET6, inet_pton
 
-from standfast.agents.ip.ip_effects import DropAddress, Interface, Neighbour, PutAddress
+from standfast.agents.ip.ip_effects import DropAddress, Interface, Neighbour, PutAddress, SourcedRoute
 from standfast.base.byte_reader import Malformed
 from standfast.base.dataclass import dataclass
 
@@ -23,12 +23,14 @@ NEWROUTE, DELROUTE, GETROUTE = 24, 25, 26
 NEWNEIGH, GETNEIGH = 28, 30
 ERROR, DONE = 2, 3  # NLMSG_ERROR, NLMSG_DONE
 
-_REQUEST, _ACK, _DUMP, _REPLACE, _CREATE = 0x1, 0x4, 0x300, 0x100, 0x400
+_REQUEST, _MULTI, _ACK, _DUMP, _REPLACE, _EXCL, _CREATE = 0x1, 0x2, 0x4, 0x300, 0x100, 0x200, 0x400
 DUMP_INTERRUPTED = 0x10  # NLM_F_DUMP_INTR: something changed meanwhile, ask again
 
 _FOREVER = 0xFFFF_FFFF
 INET, INET6 = 2, 10
-_TABLE_MAIN, _UNICAST, _SCOPE_LINK = 254, 1, 253
+TABLE_MAIN, _UNICAST, _SCOPE_LINK = 254, 1, 253
+_BY_KERNEL, _BY_BOOT, _BY_ADMIN, _BY_DHCP = 2, 3, 4, 16  # RTPROT_*; routing daemons have others, and repair their own routes
+_ONLINK = 0x4  # RTNH_F_ONLINK; the other flags of a route are its state
 _OPER_UNKNOWN, _OPER_UP = 0, 6  # RFC 2863 states, include/uapi/linux/if.h
 _IFF_UP = 0x1
 _NODAD, _NOPREFIXROUTE = 0x02, 0x200
@@ -41,7 +43,7 @@ _NLMSGHDR, _NLATTR, _INT = struct.Struct("=IHHII"), struct.Struct("=HH"), struct
 _CACHEINFO = struct.Struct("=IIII")  # struct ifa_cacheinfo
 _IFLA_ADDRESS, _IFLA_IFNAME, _IFLA_OPERSTATE, _IFLA_EXT_MASK = 1, 3, 16, 29
 _IFA_ADDRESS, _IFA_LOCAL, _IFA_LABEL, _IFA_BROADCAST, _IFA_CACHEINFO, _IFA_FLAGS = 1, 2, 3, 4, 6, 8
-_RTA_DST, _RTA_OIF, _RTA_GATEWAY, _RTA_PRIORITY, _RTA_MULTIPATH = 1, 4, 5, 6, 9
+_RTA_DST, _RTA_OIF, _RTA_GATEWAY, _RTA_PRIORITY, _RTA_PREFSRC, _RTA_METRICS, _RTA_MULTIPATH, _RTA_TABLE = 1, 4, 5, 6, 7, 8, 9, 15
 _NDA_DST, _NDA_LLADDR, _NDA_CACHEINFO, _NDA_IFINDEX = 1, 2, 3, 8
 _HAS_MAC = 0x02 | 0x04 | 0x08 | 0x10 | 0x80  # NUD_REACHABLE, STALE, DELAY, PROBE, PERMANENT
 _TICKS_PER_S = 100  # USER_HZ, the same on every architecture that Linux runs our Python on
@@ -67,6 +69,10 @@ class ConnectedRoute:
     network: str
     index: int
     metric: int
+
+
+RouteKey = tuple[int, str, int]
+"""Table, network and metric: what `ip route replace` goes by."""
 
 
 # ---- reading --------------------------------------------------------------------------------------------------------
@@ -127,7 +133,7 @@ def read_route(message: bytes) -> ConnectedRoute | None:
     """A connected network of the main table; None for every other route. Full tables of a router pass by here: what can be told
     from the fixed part of the message is, before the rest is looked at."""
     family, length, _, _, table, _, scope, kind, _ = _fixed(_RTMSG, message)
-    if table != _TABLE_MAIN or kind != _UNICAST or not length or (family == INET and scope != _SCOPE_LINK):
+    if table != TABLE_MAIN or kind != _UNICAST or not length or (family == INET and scope != _SCOPE_LINK):
         return None
     if family not in (INET, INET6):
         return None
@@ -140,6 +146,25 @@ def read_route(message: bytes) -> ConnectedRoute | None:
         raise Malformed("rtm_dst_len", str(fault)) from fault
     metric = _number(told[_RTA_PRIORITY], "RTA_PRIORITY") if _RTA_PRIORITY in told else 0
     return ConnectedRoute(str(network), _number(told[_RTA_OIF], "RTA_OIF"), metric)
+
+
+def read_sourced_route(message: bytes) -> tuple[RouteKey, SourcedRoute] | None:
+    """An IPv4 route that is not a routing daemon's, with the source "" if it has none; otherwise None. It is the host's own if it
+    has replaced one. A dump does not tell that; there the default route and those of the kernel and DHCP count."""
+    family, length, _, tos, table, protocol, scope, kind, flags = _fixed(_RTMSG, message)
+    if family != INET or kind != _UNICAST or protocol not in (_BY_KERNEL, _BY_BOOT, _BY_ADMIN, _BY_DHCP):
+        return None
+    told = _attributes(message, 16 + _RTMSG.size)
+    network = f"{_ip(told.get(_RTA_DST, bytes(4)), INET)}/{length}"
+    source = _ip(told[_RTA_PREFSRC], INET) if _RTA_PREFSRC in told else ""
+    how = _NLMSGHDR.unpack_from(message)[2]
+    is_hosts_own = (not length or protocol in (_BY_KERNEL, _BY_DHCP)) if how & _MULTI else how & _REPLACE
+    kept = (_RTA_DST, _RTA_OIF, _RTA_GATEWAY, _RTA_PRIORITY, _RTA_METRICS, _RTA_MULTIPATH, _RTA_TABLE)
+    details = _RTMSG.pack(INET, length, 0, tos, table, protocol, scope, kind, flags & _ONLINK)
+    details += _packed([(key, told[key]) for key in kept if key in told])
+    table = _number(told[_RTA_TABLE], "RTA_TABLE") if _RTA_TABLE in told else table
+    key = (table, network, _number(told.get(_RTA_PRIORITY, bytes(4)), "RTA_PRIORITY"))
+    return key, SourcedRoute(network, source, scope == _SCOPE_LINK, bool(is_hosts_own), details)
 
 
 def read_neighbour(message: bytes) -> Neighbour | None:
@@ -209,7 +234,7 @@ def dump_request(kind: int, family: int, sequence: int) -> bytes:
         return _request(kind, _DUMP, sequence, _IFINFOMSG.pack(0, 0, 0, 0, 0), [(_IFLA_EXT_MASK, _INT.pack(_SKIP_STATS))])
     if kind == GETADDR:
         return _request(kind, _DUMP, sequence, _IFADDRMSG.pack(family, 0, 0, 0, 0))
-    return _request(kind, _DUMP, sequence, _RTMSG.pack(family, 0, 0, 0, _TABLE_MAIN, 0, 0, _UNICAST, 0))
+    return _request(kind, _DUMP, sequence, _RTMSG.pack(family, 0, 0, 0, TABLE_MAIN, 0, 0, _UNICAST, 0))
 
 
 def neighbours_request(index: int, sequence: int) -> bytes:
@@ -234,6 +259,12 @@ def drop_request(drop: DropAddress, index: int, sequence: int) -> bytes:
     return _request(DELADDR, _ACK, sequence, *_address(drop.ip, drop.prefix, index))
 
 
+def route_request(route: SourcedRoute, sequence: int) -> bytes:
+    """RTM_NEWROUTE that fails with EEXIST if another route is in its place."""
+    source = [(_RTA_PREFSRC, inet_pton(AF_INET, route.source))] if route.source else []
+    return _request(NEWROUTE, _ACK | _CREATE | _EXCL, sequence, route.details, source)
+
+
 def _address(ip: str, prefix: int, index: int) -> tuple[bytes, list[tuple[int, bytes]]]:
     family = INET6 if ":" in ip else INET
     packed = inet_pton(AF_INET6 if family == INET6 else AF_INET, ip)
@@ -241,9 +272,11 @@ def _address(ip: str, prefix: int, index: int) -> tuple[bytes, list[tuple[int, b
 
 
 def _request(kind: int, flags: int, sequence: int, fixed: bytes, attributes: Sequence[tuple[int, bytes]] = ()) -> bytes:
-    """The message's own header and its attributes, each of these padded to four bytes (netlink(7))."""
-    parts = [fixed]
-    for key, value in attributes:
-        parts.append(_NLATTR.pack(_NLATTR.size + len(value), key) + value + bytes(-len(value) % 4))
-    body = b"".join(parts)
+    """`fixed` is the message's own header."""
+    body = fixed + _packed(attributes)
     return _NLMSGHDR.pack(_NLMSGHDR.size + len(body), kind, _REQUEST | flags, sequence, 0) + body
+
+
+def _packed(attributes: Sequence[tuple[int, bytes]]) -> bytes:
+    """Each padded to four bytes (netlink(7))."""
+    return b"".join(_NLATTR.pack(_NLATTR.size + len(value), key) + value + bytes(-len(value) % 4) for key, value in attributes)

@@ -196,7 +196,8 @@ class NetworkSegment:
     def _end(self, node: NodeId, one: RunningSurvey) -> None:
         if self._surveys.get(node) is one:
             del self._surveys[node]
-            self._tell(node, ip.Surveyed(NIC, self.known(node), tuple(one.answered), one.was_silent))
+            answerers = (ip.Neighbour(address, mac_of(self._port(address) or 0), 0) for address in one.answered)
+            self._tell(node, ip.Surveyed(NIC, (*self.known(node), *answerers), tuple(one.answered), one.was_silent))
 
     def known(self, node: NodeId) -> tuple[ip.Neighbour, ...]:
         """The kernel's table of neighbours."""
@@ -213,6 +214,8 @@ class NetworkSegment:
 
     def _port(self, address: str) -> int | None:
         number = int(address.rpartition(".")[2])
+        if address.startswith("10."):  # a node's address on a link of the ring, for which its kernel answers on any card
+            return number if number in self._kernels else None
         if number >= FIRST_CLIENT * 2 and number - FIRST_CLIENT in self.clients:
             return number - FIRST_CLIENT
         node = NodeId(number - 10)
