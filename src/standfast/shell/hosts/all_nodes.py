@@ -171,6 +171,7 @@ def health(session: CommandContext) -> bool:
 def health_faults(session: CommandContext) -> tuple[list[Finding], tuple[Report, ...]]:
     """What is wrong in the cluster, and the errors and warnings about this host and the configuration."""
     from standfast.api.status_json import situation_from_json
+    from standfast.client.address_networks import network_reports
     from standfast.client.host_interfaces import own_link_faults
     from standfast.client.sbd_command import sbd_faults
     from standfast.client.sbd_host import is_watched
@@ -185,12 +186,21 @@ def health_faults(session: CommandContext) -> tuple[list[Finding], tuple[Report,
     configuration = session.cluster.configuration()
     reports = (
         *own_link_faults(),
+        *network_reports(configuration.root, _link_ports()),
         *state_disk_faults(),
         *data_disk_faults(configuration.root),
         *check(configuration, agents, is_two_node=is_two_node, is_watched=is_watched),
         *sbd_faults(configuration.root, has_third_vote=has_third_vote()),
     )
     return wrong, reports
+
+
+def _link_ports() -> set[int]:
+    """None if corosync.conf cannot be read."""
+    try:
+        return {link.port for link in configured_cluster().totem.links}
+    except (OSError, Refused):
+        return set()
 
 
 def state_disk_faults(folder: str = STATE_DIR) -> tuple[Report, ...]:

@@ -1,0 +1,426 @@
+"""Networks as people build them, each after a public report, and played with Standfast and with the real keepalived.
+
+A play builds the network, lets the reported thing happen, and then powers the holder off. After each step a client must be
+served and one host must have the address. The table of networks in docs/failover-ip.md is made of these results.
+
+Where the kernel has no bonding, 802.1Q or VRF, those plays run in Debian's user-mode-linux, which is an ordinary process.
+"""
+
+from __future__ import annotations
+
+import os
+import shlex
+import shutil
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+from standfast.lab import engine_clusters
+from standfast.lab.cluster_stacks import Keepalived, Standfast, online
+from standfast.lab.lab_network import VIP, Host, Lab, is_possible, wait_until
+
+pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(900)]
+
+IS_INSIDE = "User Mode Linux" in Path("/proc/cpuinfo").read_text()
+SLOWER = 4 if IS_INSIDE else 1
+"""Every system call of a process there is traced by another one."""
+
+VIP6, FRONT, ROUTED = "fd00::100", "172.16.91.100", "203.0.113.7"
+OWN = "172.16.0.{n}/24"
+
+KEEPALIVED = """
+vrrp_instance V {{
+  state BACKUP
+  interface {nic}
+  virtual_router_id 51
+  priority {priority}
+  nopreempt
+  virtual_ipaddress {{
+    {address}
+  }}
+}}
+"""
+
+ADVERTISE = """
+import socket, struct, time
+s = socket.socket(socket.AF_INET6, socket.SOCK_RAW, 58)
+s.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_HOPS, 255)
+prefix = struct.pack("!BBBBIII", 3, 4, 64, 0xC0, 86400, 14400, 0) + socket.inet_pton(socket.AF_INET6, "fd00::")
+everybody = ("ff02::1", 0, 0, socket.if_nametoindex("eth0"))
+while True:
+    try: s.sendto(struct.pack("!BBHBBHII", 134, 0, 0, 64, 0, 1800, 0, 0) + prefix, everybody)
+    except OSError: pass
+    time.sleep(1)
+"""
+"""A router's advertisement of fd00::/64, on-link and for SLAAC (RFC 4861 4.2, 4.6.2)."""
+
+PUBLIC_ZONE = """nft 'table inet firewalld { chain filter_INPUT { type filter hook input priority 10;
+iifname lo accept; meta l4proto icmp accept; tcp dport 22 accept; reject with icmpx admin-prohibited; }; }'"""
+"""What firewalld's zone `public` lets in, in the table that it uses, once the connection table has been flushed."""
+
+
+class Play:
+    """Two hosts on one network, with one of the two products."""
+
+    def __init__(self, lab: Lab, network: Network, *, is_standfast: bool) -> None:
+        self.lab, self.network, self.is_standfast = lab, network, is_standfast
+        self.hosts = list(lab.hosts.values())
+        self.stack = Standfast(lab) if is_standfast else Keepalived(lab)
+
+    def each(self, line: str) -> None:
+        for host in self.hosts:
+            self.on(host, line)
+
+    def on(self, host: Host, line: str) -> None:
+        """`{n}` is the last number of the host's own address."""
+        host.type("set -e; " + line.replace("{n}", host.address.rpartition(".")[2]))
+
+    def switch(self, line: str) -> None:
+        self.lab.switch.run(["sh", "-ec", line])
+
+    def client(self, line: str) -> None:
+        self.lab.client.run(["sh", "-ec", line])
+
+    def boot(self) -> None:
+        network = self.network
+        self.stack.prepare()
+        for place, host in enumerate(self.hosts):
+            crm = engine_clusters.CRM.replace(f"ip={VIP} cidr_netmask=32", f"ip={network.address} {network.parameters}")
+            host.write(engine_clusters.CRM_PATH, crm.encode())
+            conf = KEEPALIVED.format(nic=network.nic, priority=100 - place, address=network.address)
+            host.write("/etc/keepalived/keepalived.conf", conf.encode())
+            if IS_INSIDE:
+                slow = engine_clusters.COROSYNC_CONF.replace("version: 2", "version: 2\n  token: 4000")
+                host.write(engine_clusters.CONF_PATH, slow.encode())
+        self.stack.boot()
+        if self.is_standfast:
+            wait_until("both are online", self.stack.is_settled, 60 * SLOWER, 0.5)
+        self.stack.configure()
+
+    def holders(self) -> list[Host]:
+        return [host for host in self.hosts if host.holds(self.network.address)]
+
+    def is_served(self) -> bool:
+        return not self.lab.client.run(["ping", "-c1", "-W1", self.network.address], check=False).returncode
+
+    def outcome(self, within_s: float) -> str:
+        """The word "served" as soon as one host has had the address, and answered, three times in a row; or what is wrong."""
+        end_s, good = time.monotonic() + within_s * SLOWER, 0
+        while True:
+            count = len(self.holders())
+            found = "two holders" if count > 1 else "served" if count and self.is_served() else "unserved"
+            good = good + 1 if found == "served" else 0
+            if good == 3 or (not good and time.monotonic() > end_s):
+                return found
+            time.sleep(0.3)
+
+    def power_off(self, host: Host) -> None:
+        host.signal_all(signal.SIGSTOP)  # first, or one process would see another end, and say goodbye
+        host.signal_all(signal.SIGKILL)
+        host.type("for card in $(ls /proc/sys/net/ipv4/conf); do ip link set $card down; ip addr flush dev $card; done; true")
+        self.hosts.remove(host)
+
+
+@dataclass(frozen=True)
+class Network:
+    """`named` is what `crm cluster health` says of it. `keepalived`: how keepalived comes out of it, unchanged. `within_s` is
+    the time allowed after the event. `needs` is a kind of link that not every kernel has."""
+
+    report: str
+    build: Callable[[Play], object]
+    named: str
+    event: Callable[[Play, Host], object] = lambda _play, _holder: None
+    nic: str = "eth0"
+    address: str = VIP
+    parameters: str = ""
+    keepalived: str = "served"
+    within_s: float = 8
+    needs: str = ""
+
+
+def second_cards(play: Play) -> None:
+    """Both cards of each host lead to the same switch."""
+    play.switch("; ".join(f"ip link set p1-{host.name} master br0" for host in play.hosts))
+    play.each("ip addr flush dev eth1")
+
+
+def bond(play: Play) -> None:
+    second_cards(play)
+    play.each(
+        "ip link add bond0 type bond mode active-backup miimon 100 fail_over_mac active; ip addr flush dev eth0;"
+        "for card in eth0 eth1; do ip link set $card down; ip link set $card master bond0; done;"
+        f"ip link set bond0 up; ip addr add {OWN} dev bond0"
+    )
+
+
+VLAN = "ip link add link eth0 name eth0.91 up type vlan id 91; ip addr add 172.16.91.{n}/24 dev eth0.91"
+
+
+def vlan(play: Play) -> None:
+    play.each(VLAN)
+    play.client(VLAN.format(n=200))
+
+
+def vlans_made_anew(play: Play, holder: Host) -> None:
+    for host in sorted(play.hosts, key=lambda host: host is holder):
+        play.on(host, f"ip link del eth0.91; sleep 1; {VLAN}")
+        time.sleep(2)
+
+
+def vrf(play: Play) -> None:
+    second_cards(play)
+    play.each("ip link add red up type vrf table 10; ip link set eth1 master red; ip addr add 172.16.91.{n}/24 dev eth1")
+    play.client("ip addr add 172.16.91.200/24 dev eth0")
+
+
+INTO_BRIDGE = f"ip link add br1 up type bridge; ip addr flush dev eth0; ip link set eth0 master br1; ip addr add {OWN} dev br1"
+
+
+def guest_joins(play: Play, holder: Host) -> None:
+    """A bridge takes the lowest MAC of its ports."""
+    play.on(holder, "ip link add guest address 00:16:3e:00:00:01 type veth peer name inside; ip link set guest master br1 up")
+
+
+def advertised(play: Play) -> None:
+    play.client("ip addr add fd00::200/64 dev eth0 nodad")
+    router = subprocess.Popen(play.lab.client.command([sys.executable, "-Sc", ADVERTISE]))
+    play.hosts[0].daemons.append(router)  # to be waited for in the end
+    for host in play.hosts:
+        wait_until("SLAAC", lambda host=host: "fd00::" in host.type("ip -6 addr show dev eth0 -tentative"), 20, 0.2)
+
+
+def keeps_its_source(play: Play, holder: Host) -> None:
+    time.sleep(3)  # longer than a lease, which must not end the route of the advertised prefix
+    assert f"src {VIP6} " not in holder.type("ip -6 route get fd00::200")
+    assert "fd00::/64" in holder.type("ip -6 route")
+
+
+def firewalld_starts(play: Play, _holder: Host) -> None:
+    play.each(PUBLIC_ZONE)
+    time.sleep(7 * SLOWER)  # until the standby has given up its start
+
+
+def two_cards(play: Play) -> None:
+    second_cards(play)
+    play.each("ip addr add 172.16.0.1{n}/24 dev eth1")
+
+
+def macvlans(play: Play) -> None:
+    """As containers have them: the parent is not in their namespace."""
+    play.switch("ip link add parent up type veth peer name uplink; ip link set uplink master br0 up")
+    play.each("ip link del eth0")
+    for host in play.hosts:
+        play.switch(f"ip link add link parent name eth0 netns {host.pid} type macvlan mode bridge")
+    play.each(f"ip link set eth0 up; ip addr add {OWN} dev eth0")
+
+
+VXLAN = (
+    "ip link add vx0 up type vxlan id 91 dstport 4789 local 172.16.0.{n}; ip addr add 172.16.91.{n}/24 dev vx0;"
+    "for to in 10 20 200; do [ $to = {n} ] || bridge fdb append 00:00:00:00:00:00 dev vx0 dst 172.16.0.$to; done"
+)
+
+
+def vxlan(play: Play) -> None:
+    play.each(VXLAN)
+    play.client(VXLAN.format(n=200))
+
+
+def card_without_address(play: Play) -> None:
+    second_cards(play)
+    play.client("ip addr add 172.16.91.200/24 dev eth0")
+
+
+NETWORKS = {
+    "bond-changes-its-mac": Network(
+        "github.com/acassen/keepalived/issues/2298",
+        bond,
+        "on bond0, a bond",
+        lambda play, holder: play.lab.cut(holder.name),
+        nic="bond0",
+        needs="bond",
+    ),
+    "bond-down-and-up": Network(
+        "github.com/acassen/keepalived/issues/1112",
+        bond,
+        "on bond0, a bond",
+        lambda play, holder: play.on(holder, "ip link set bond0 down; sleep 6; ip link set bond0 up"),
+        nic="bond0",
+        within_s=20,
+        needs="bond",
+    ),
+    "vlan-made-anew": Network(
+        "github.com/acassen/keepalived/issues/2564",
+        vlan,
+        "on eth0.91, a VLAN",
+        vlans_made_anew,
+        nic="eth0.91",
+        address=FRONT,
+        within_s=20,
+        needs="vlan id 1",
+    ),
+    "vrf": Network(
+        "github.com/acassen/keepalived/issues/1972",
+        vrf,
+        "in the VRF red",
+        nic="eth1",
+        address=FRONT,
+        parameters="nic=eth1 cidr_netmask=24",
+        needs="vrf table 1",
+    ),
+    "bridge-changes-its-mac": Network(
+        "github.com/lxc/lxc/issues/604",
+        lambda play: play.each(INTO_BRIDGE),
+        "on br1, a bridge",
+        guest_joins,
+        nic="br1",
+        within_s=3,
+    ),
+    "card-moves-into-a-bridge": Network(
+        "github.com/kubeovn/kube-ovn/issues/4914",
+        lambda _play: None,
+        "on br1, a bridge",
+        lambda play, _holder: play.each(INTO_BRIDGE),
+        keepalived="unserved",
+        within_s=20,
+    ),
+    "router-advertisements": Network(
+        "github.com/acassen/keepalived/issues/1483",
+        advertised,
+        "router advertisements",
+        keeps_its_source,
+        address=VIP6,
+        parameters="preferred_lft=0",
+    ),
+    "firewalld": Network(
+        "github.com/ClusterLabs/crmsh/pull/1405",
+        lambda _play: None,
+        "firewalld does not let in UDP port 5407",
+        firewalld_starts,
+        keepalived="two holders",
+    ),
+    "two-cards-in-one-network": Network("github.com/metallb/metallb/issues/531", two_cards, "eth0 and eth1 are both in"),
+    "routed-32": Network(
+        "github.com/jpetazzo/pipework/pull/100",
+        lambda play: play.client(f"ip route add {ROUTED}/32 dev eth0"),
+        "outside the networks of eth0",
+        address=ROUTED,
+        parameters="nic=eth0 cidr_netmask=32",
+    ),
+    "macvlan": Network("github.com/acassen/keepalived/issues/1215", macvlans, "on eth0, a macvlan"),
+    "card-without-an-address": Network(
+        "github.com/acassen/keepalived/issues/2219",
+        card_without_address,
+        "outside the networks of eth1",
+        keepalived="unserved",
+        nic="eth1",
+        address=FRONT,
+        parameters="nic=eth1 cidr_netmask=24",
+    ),
+    "vxlan": Network("", vxlan, "on vx0, a VXLAN", nic="vx0", address=FRONT),
+}
+
+
+def kernel_has(kind: str) -> bool:
+    parent = "link one " if kind.startswith("vlan") else ""
+    line = f"ip link add one type veth peer name two && ip link add {parent}name new type {kind}"
+    return not kind or not subprocess.run(["unshare", "-n", "sh", "-c", line], check=False, capture_output=True).returncode
+
+
+INIT = """#!/bin/sh
+export PATH={path} PYTHONDONTWRITEBYTECODE=1 TMPDIR=/mnt
+mount -t proc proc /proc; mount -t sysfs sys /sys; mount -t tmpfs tmpfs /run
+mkdir /dev/shm /run/lib; mount -t tmpfs tmpfs /dev/shm; ln -s {modules} /run/lib/modules; ln -s /proc/self/fd /dev/fd
+modprobe -d /run -a ipv6 veth bridge bonding 8021q vrf overlay
+mount -t tmpfs tmpfs $TMPDIR
+cd {folder}; {python} -m pytest -qsx --color=no -p no:cacheprovider -m thorough {test}; echo "exit code $?"
+echo o > /proc/sysrq-trigger; sleep 10
+"""
+
+
+def play_in_user_mode_linux(test: str, folder: Path) -> None:
+    """Run one test in that kernel, which sees this machine's files, read-only, and has no way to any network."""
+    kernel = shutil.which("linux.uml")
+    if kernel is None or IS_INSIDE:
+        pytest.skip("untested: this kernel lacks that kind of link (apt-get install user-mode-linux gives one that has it)")
+    modules, init = Path(kernel).resolve().parent.parent / "lib/uml/modules", folder / "init"
+    words = {"path": os.environ["PATH"], "modules": modules, "folder": Path.cwd(), "python": sys.executable, "test": test}
+    init.write_text(INIT.format(**{name: shlex.quote(str(word)) for name, word in words.items()}))
+    init.chmod(0o755)
+    root = ["root=/dev/root", "rootfstype=hostfs", "rootflags=/", "ro", f"init={init}"]
+    command = [kernel, "mem=900M", *root, "con=null", "con0=null,fd:1", f"uml_dir={folder}", "quiet"]
+    with subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True, start_new_session=True) as linux:
+        try:
+            printed = linux.communicate(timeout=840)[0]
+        finally:
+            with suppress(ProcessLookupError):
+                os.killpg(linux.pid, signal.SIGKILL)
+    print(printed)
+    assert "1 passed" in printed
+    assert "exit code 0" in printed
+
+
+@contextmanager
+def playing(network: Network, *, is_standfast: bool) -> Iterator[Play]:
+    if not is_possible():
+        pytest.skip("hosts are built out of namespaces: that needs root, unshare and setpriv (package util-linux)")
+    with Lab(list(engine_clusters.NAMES), links=2) as lab:
+        play = Play(lab, network, is_standfast=is_standfast)
+        network.build(play)
+        play.boot()
+        try:
+            yield play
+        finally:
+            for host in lab.hosts.values():
+                print(host.name, play.stack.log(host).read_text(errors="replace")[-2500:], sep=":\n")
+
+
+@pytest.mark.parametrize("name", NETWORKS)
+def test_standfast_serves_with_one_holder_and_names_the_network(
+    name: str, request: pytest.FixtureRequest, tmp_path: Path
+) -> None:
+    network = NETWORKS[name]
+    if not kernel_has(network.needs):
+        play_in_user_mode_linux(request.node.nodeid, tmp_path)
+        return
+    with playing(network, is_standfast=True) as play:
+        assert play.outcome(20) == "served"
+        time.sleep(11 if name.endswith("its-mac") else 0)  # the first announcements would hide a missing one
+        network.event(play, play.holders()[0])
+        assert play.outcome(network.within_s) == "served", network.report
+        (holder,) = play.holders()
+        said = holder.type("crm cluster health", check=False)
+        print(said)
+        assert network.named in said
+
+        play.each("nft flush ruleset || true")
+        wait_until("both are online", lambda: len(online(holder)) == 2, 60 * SLOWER, 0.5)
+        assert play.outcome(20) == "served"
+        play.power_off(play.holders()[0])
+        assert play.outcome(20) == "served"
+
+
+@pytest.mark.parametrize("name", NETWORKS)
+def test_keepalived_on_the_same_network(name: str, request: pytest.FixtureRequest, tmp_path: Path) -> None:
+    network = NETWORKS[name]
+    if reason := Keepalived.missing():
+        pytest.skip(reason)
+    if not kernel_has(network.needs):
+        play_in_user_mode_linux(request.node.nodeid, tmp_path)
+        return
+    with playing(network, is_standfast=False) as play:
+        found = play.outcome(10)
+        if found == "served":
+            time.sleep(6 if name.endswith("its-mac") else 0)  # it announces once more after 5 s
+            network.event(play, play.holders()[0])
+            found = play.outcome(network.within_s)
+        if found == "served":
+            play.power_off(play.holders()[0])
+            found = play.outcome(10)
+        assert found == network.keepalived

@@ -1,0 +1,77 @@
+"""Routes that go with a failover IP, and what `crm cluster health` says about the network under one."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from standfast.agents.ip.address_place import routes_to_restore
+from standfast.agents.ip.ip_effects import AddressSeen, NetworkState, SourcedRoute
+from standfast.client.address_networks import closed_ports, recognise
+
+VIP = "172.16.0.100"
+HOST = NetworkState(addresses=(AddressSeen("eth0", "172.16.0.10", 24, "", None),))
+DEFAULT = SourcedRoute("0.0.0.0/0", VIP, is_connected=False, is_hosts_own=True)
+CONNECTED = SourcedRoute("172.16.0.0/24", VIP, is_connected=True, is_hosts_own=True)
+OF_A_RESOURCE = SourcedRoute("10.9.0.0/16", VIP, is_connected=False, is_hosts_own=False)
+LOST = (DEFAULT, OF_A_RESOURCE, CONNECTED)
+
+
+def test_an_address_that_is_put_back_gets_all_its_routes_and_the_connected_one_first() -> None:
+    assert list(routes_to_restore(LOST, [VIP], HOST)) == [CONNECTED, DEFAULT, OF_A_RESOURCE]
+
+
+def test_without_the_address_the_host_gets_its_own_routes_alone() -> None:
+    assert list(routes_to_restore(LOST, [], HOST)) == [replace(CONNECTED, source="172.16.0.10"), replace(DEFAULT, source="")]
+    assert not list(routes_to_restore([CONNECTED], [], NetworkState())), "the host has no address in that network"
+
+
+def link(name: str = "eth0", master: str = "", **info: object) -> dict[str, Any]:
+    own = [{"local": "172.16.0.10", "prefixlen": 24}]
+    return {"ifname": name, "link_type": "ether", "addr_info": own, "linkinfo": info} | ({"master": master} if master else {})
+
+
+def said(*links: dict[str, Any], **parameters: str) -> list[str]:
+    return [report.code for report in recognise({"vip": {"ip": VIP, **parameters}}, links)]
+
+
+def test_a_plain_card_is_not_mentioned() -> None:
+    assert not said(link())
+    assert not said(link(), ip="no address")
+    assert not said(link(), nic="gone")
+
+
+def test_a_bond_must_monitor_its_ports() -> None:
+    assert said(link("bond0", info_kind="bond", info_data={"miimon": 100})) == ["network.bond"]
+    assert said(link("bond0", info_kind="bond", info_data={"miimon": 0})) == ["network.bond", "network.bond-unwatched"]
+
+
+def test_a_port_of_a_bridge_is_no_place_for_an_address() -> None:
+    assert said(link(master="br0", info_slave_kind="bridge"), nic="eth0") == ["network.port"]
+
+
+def test_in_a_vrf_the_remedy_has_both_parameters() -> None:
+    (report,) = recognise({"vip": {"ip": VIP}}, [link(master="red", info_slave_kind="vrf")])
+    assert report.remedy == "crm resource param vip set nic eth0; crm resource param vip set cidr_netmask 24"
+
+
+def test_a_hundred_addresses_on_one_vlan_are_one_line() -> None:
+    addresses = {f"vip{n}": {"ip": f"172.16.0.{100 + n}"} for n in range(100)}
+    assert len(list(recognise(addresses, [link(info_kind="vlan")]))) == 1
+
+
+@pytest.mark.parametrize(
+    ("rules", "is_closed"),
+    [
+        ("", False),
+        ("tcp dport 5405 accept", True),
+        ("udp dport 54050 accept", True),
+        ("udp dport 5405 ct state { new, untracked } accept", False),
+        ("udp dport 5404-5412 accept", False),
+        ("udp dport { 53, 5405 } accept", False),
+    ],
+)
+def test_firewalld_has_the_port_open_or_not(rules: str, *, is_closed: bool) -> None:
+    assert bool(list(closed_ports(rules, [5405]))) is is_closed
