@@ -140,8 +140,9 @@ def clocks_apart(status: Mapping[str, Any]) -> Iterator[str]:
 
 def taking_long(status: Mapping[str, Any], situation: Situation) -> Iterator[str]:
     """A sentence for each operation that keeps the cluster waiting. `status` is the reply to that verb."""
+    lost = {node.name for node in situation.nodes if not node.online}  # their operations never end, and nothing waits for them
     for each in situation.operations:
-        if each.status != PENDING or each.interval_ms or not each.last_rc_change_s:
+        if each.status != PENDING or each.interval_ms or not each.last_rc_change_s or each.node in lost:
             continue
         now_s = status["now_s"] + (status.get("clocks_ahead_s") or {}).get(each.node, 0)
         taken_s = now_s - each.last_rc_change_s

@@ -219,6 +219,10 @@ def test_an_operation_that_takes_long_is_named_by_the_clock_of_its_host() -> Non
     (told,) = taking_long(status, situation_from_json(status["situation"]))
     assert told.startswith("stop of db on node1 takes long: 30 s so far")
 
+    for node in status["situation"]["nodes"]:
+        node["online"] = node["name"] != "node1"
+    assert not list(taking_long(status, situation_from_json(status["situation"]))), "that host is off"
+
 
 def test_only_one_node_or_resource() -> None:
     text = render(small(), replace(OFFLINE, only_node="node2"))
