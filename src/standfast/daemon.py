@@ -313,6 +313,7 @@ def _run_manager(start: Start) -> int:
         log.report,
         settings.admin_gid,
         passes_on_membership=start.config.own.engine != "embedded",
+        proof_command=_proof_command(start.paths),
     )
 
     async def serve() -> Stop:
@@ -328,6 +329,10 @@ def _run_manager(start: Start) -> int:
     if place is not None:
         place.close()
     return last.exit_code
+
+
+def _proof_command(paths: Paths) -> tuple[str, ...]:
+    return "env", f"STANDFAST_RUN_DIR={paths.run_dir}", sys.executable, sys.argv[0], "rehearse", "--proof", str(paths.config)
 
 
 def _node_settings(start: Start, boot: str, left: tuple[LeftOperation, ...], tell: Callable[[Report], None]) -> NodeSettings:

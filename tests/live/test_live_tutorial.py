@@ -34,6 +34,7 @@ MASKS = (
     (re.compile(r"\bat [A-Z][a-z]{2} +\d+ .*"), "DATE"),
     (re.compile(r"(Ring ID: +\S+?\.)[0-9a-f]+"), r"\1SEQ"),
     (re.compile(r"(join_count \(u32\) = )\d+"), r"\1N"),
+    (re.compile(r"^  \* (The loss of any one host|If \S+ is lost now).*\n?", re.M), ""),  # there after a minute
     (re.compile(r"eth0@if\d+ *"), "eth0 "),
     (re.compile(r"\s+$", re.M), ""),
 )

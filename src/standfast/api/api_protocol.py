@@ -63,6 +63,7 @@ EVENTS = {
     "action": ("node", "through", "resource", "operation", "interval_ms", "state", "rc", "reason"),
     "cib": ("version",),
     "fencing": ("node", "operation", "state", "client", "delegate", "reason"),  # state: pending | success | failed
+    "proof": ("text", "harms", "is_news"),  # the status has another proof; harms: how many; is_news: they are other ones
     "report": ("code", "severity", "text"),  # a line of the log that an administrator should read
 }
 """By `kind`, the fields that an event may have."""
@@ -88,4 +89,7 @@ STATUS_FIELDS = (
     "fencing",  # the history: id, target, action, client, origin, phase, delegate, began_s, completed_s, reason
     "without_journal",  # nodes whose disks take no writes, by name; why, of the one that answers
     "conflicts",  # id, text, remedy: changes that gave way to others, made on the other side of a cut
+    # What the next failure would do; null until the first proof, and for users whom ACLs restrict. text, at_s, is_current,
+    # has_failed?, harms: [[kind, subject, effect, resources: how many]], costs_ms by host, left_out; the rest is internal
+    "proof",
 )

@@ -136,6 +136,8 @@ class Controller:
                 self._tools.asked(event)
             case node_effects.HungUp(connection):
                 self._tools.hung_up(connection)
+            case node_effects.Proved():
+                self._tools.proved(event)
             case node_effects.PlanMade():
                 self._driver.plan_made(event)
             case Finished(ran):

@@ -30,7 +30,7 @@ from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import cib_queries, status_records
 from standfast.controller.local_node import LocalNode
 from standfast.controller.manager_messages import Forget, RemoteOrder
-from standfast.controller.node_effects import Asked, AskPlan
+from standfast.controller.node_effects import Asked, AskPlan, Proved
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.pending_answers import Asker, Json, not_taken
 from standfast.controller.status_records import NodeKey
@@ -58,6 +58,7 @@ class ToolRequests:
         self.replica = replica
         self.out = out
         self.congestion: Congested | None = None
+        self.proof: Json | None = None
         self._verbs = verbs
         self._early: list[tuple[int, Asked]] = []
 
@@ -81,6 +82,10 @@ class ToolRequests:
         for event in over:
             self.asked(event, may_wait=False)
             self._arm()
+
+    def proved(self, event: Proved) -> None:
+        self.proof = event.proof
+        self.out.publish("proof", text=event.proof["text"], harms=len(event.proof["harms"]), is_news=event.is_news)
 
     def hung_up(self, connection: int) -> None:
         self.out.answers.hung_up(connection)
@@ -196,6 +201,7 @@ class ApiRequest:
                 "situation": msgspec.Raw(situation),
                 "fencing": [asdict(record) for record in self.fencing.history.records()],
                 "without_journal": {managers.name(node): reason for node, reason in managers.without_journal.items()},
+                "proof": None if self._is_restricted else self._tools.proof,
             }
         )
 

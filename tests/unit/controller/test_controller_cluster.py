@@ -12,6 +12,7 @@ from standfast.api.api_protocol import EVENTS, STATUS_FIELDS
 from standfast.base.ids import NodeId
 from standfast.cib.journal import recover
 from standfast.controller.api_verbs import VERBS
+from standfast.controller.node_effects import Proved
 from standfast.engine.engine_contract import Quorum, View, ViewId, ViewInstalled
 from standfast.scheduler.plan import schedule
 from standfast.sim.cluster.simulated_kernel import DiskFault
@@ -511,6 +512,9 @@ def test_events_and_status_are_as_documented() -> None:
     rig.configure("n1", "constraints", PREFER_N2)
     rig.install(1, 2)
     rig.ask("n1", "fence.confirm", node="n3")
+    proof = {"text": "The loss of any one host costs 0.4 s", "harms": []}
+    rig.step(rig.host("n2"), Proved(proof))
+    assert [rig.ask(name, "status")["proof"] for name in ("n1", "n2")] == [None, proof]
     told = {kind: set[str]() for kind in EVENTS}
     for event in (answer["event"] for answer in rig.host("n2").answers[number]):
         told[event["kind"]] |= event.keys() - {"kind"}

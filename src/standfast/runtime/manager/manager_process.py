@@ -54,6 +54,7 @@ from standfast.runtime.keeper.address_keeper_connection import KeeperConnection
 from standfast.runtime.local_host import share_priority
 from standfast.runtime.manager import scheduler_process as planning
 from standfast.runtime.manager.cluster_layer_connection import ClusterLayerConnection
+from standfast.runtime.manager.proof_process import ProofProcess
 from standfast.runtime.manager.record_history import HistoryRecorder
 from standfast.runtime.remote_tls import RemoteLines
 
@@ -90,6 +91,7 @@ class ManagerHost:
         admin_gid: int | None,
         *,
         passes_on_membership: bool,
+        proof_command: Sequence[str],
     ) -> None:
         """`cluster_layer` is the connection to it; `admin_gid` is the group that may use the local API beside root;
         `passes_on_membership`: the address keeper has no connection to the cluster layer."""
@@ -106,6 +108,7 @@ class ManagerHost:
         self._timers: dict[str, asyncio.TimerHandle] = {}
         self._api = LineServer(run_dir / "manager.sock", 0o660, self._asked, self._hung_up, group=admin_gid, may_watch=may_watch)
         self._history = HistoryRecorder(node, (state_dir, run_dir), cluster_layer.say, tell)
+        self._proof = ProofProcess(proof_command, self._step, tell)
         self._late_renewals = 0
 
     async def run(self) -> fx.Stop:
@@ -142,6 +145,7 @@ class ManagerHost:
         try:
             return await self._stopped
         finally:
+            self._proof.stop()
             await self._cluster_layer.close()
             for task in tasks:
                 task.cancel()
@@ -162,6 +166,7 @@ class ManagerHost:
             self._tell(error("manager.bug", what, repr(bug), "report it, with the log"))
             raise SystemExit(1) from bug
         self._history.saw(event, effects)
+        self._proof.saw(effects)
 
     def _perform(self, effects: tuple[fx.NodeEffect, ...]) -> None:
         for effect in effects:
@@ -273,6 +278,7 @@ class ManagerHost:
     def _engine_said(self, event: ClientEvent) -> None:
         if isinstance(event, Reported):
             self._history.reported(event.report)
+            self._proof.reported(event.report)
             return
         if self._membership is not None and self._membership.told(event):
             self._keeper.ask(self._membership.current)  # before any work that the event causes here

@@ -1,0 +1,189 @@
+"""Keeps the proof current (compat/failure_proof.py): runs `standfast rehearse --proof` after every change, and daily.
+
+Each node proves for itself and tells no other, so nodes of earlier releases notice nothing. The work is a process of its own that
+runs only on an idle processor, and takes its memory along when it ends. A thread starts it and waits for it, so the manager's
+loop never does. A failure here costs the proof, never the manager.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import signal
+import subprocess
+import time
+from collections.abc import Callable, Iterable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+
+import msgspec
+
+from standfast.base.report import Report, notice
+from standfast.controller.node_effects import Answer, NodeEffect, Proved
+from standfast.runtime.api_server import Json
+from standfast.runtime.local_host import share_priority
+from standfast.runtime.manager.record_history import FOLLOWER
+
+FIRST_S = 60.0
+"""After its own start a host has better things to do."""
+CALM_S = 5.0
+DAY_S = 86_400.0
+SHARE = 0.005
+"""Of one processor, in the long run."""
+SAVED_S_MAX = 30.0
+"""Processor time that quiet hours save up, so that the changes of a working session are proved at once."""
+OUTPUT_BYTES_MAX = 1024 * 1024
+NETWORK_REPORTS = ("links.link-", "quorum.device-", "config.changed")
+"""How the codes begin by which the engine tells of another network, third vote or corosync.conf."""
+
+
+class ProofSchedule:
+    """When the next proof is due. No IO.
+
+    Invariants: none is due during a transition, or within CALM_S of other work. In any span of time, proofs use at most SHARE of
+    it, plus SAVED_S_MAX, plus one proof. Changes that cause no work, such as attributes, never put a proof off.
+    """
+
+    def __init__(self, now_s: float) -> None:
+        self.is_current = False
+        """Whether nothing has changed since the last proof began."""
+        self._is_in_transition = False
+        self._calm_s = self._wanted_s = now_s + FIRST_S
+        self._paid_s = now_s - SAVED_S_MAX / SHARE
+
+    @property
+    def due_s(self) -> float | None:
+        return None if self._is_in_transition else max(self._wanted_s, self._calm_s, self._paid_s)
+
+    def published(self, now_s: float, event: Json) -> bool:
+        """An event of the manager's stream (api/api_protocol.py); returns whether the cluster is busy."""
+        kind = event.get("kind")
+        is_busy = kind in ("view", "action", "fencing") or (kind == "transition" and bool(event["actions"]))
+        if kind in ("view", "transition"):  # a transition whose coordinator is lost never ends
+            self._is_in_transition = is_busy and event.get("state") == "running"
+        if is_busy:
+            self._calm_s = max(self._calm_s, now_s + CALM_S)
+        if is_busy or kind == "cib":
+            self.changed(now_s)
+        return is_busy
+
+    def changed(self, now_s: float) -> None:
+        if self.is_current:
+            self.is_current, self._wanted_s = False, now_s + CALM_S
+
+    def began(self, now_s: float) -> None:
+        self.is_current, self._wanted_s = True, now_s + DAY_S
+
+    def ended(self, now_s: float, used_s: float) -> None:
+        """It has used so much processor time, with or without a result."""
+        self._paid_s = max(self._paid_s, now_s - SAVED_S_MAX / SHARE) + used_s / SHARE
+
+
+class ProofProcess:
+    """Everything runs on the manager's loop, except `_run`. Invariant: one process at a time."""
+
+    def __init__(self, command: Sequence[str], proved: Callable[[Proved], None], tell: Callable[[Report], None]) -> None:
+        """`command` reads the last proof, and prints the next."""
+        self._command = command
+        self._proved = proved
+        self._tell = tell
+        self._schedule = ProofSchedule(time.monotonic())
+        self._proof: Json = {}
+        self._timer: asyncio.TimerHandle | None = None
+        self._is_running = self._is_unwanted = False
+        self._pid: int | None = None
+
+    def saw(self, effects: Iterable[NodeEffect]) -> None:
+        """A step of the node is done, and its effects are performed."""
+        for effect in effects:
+            if isinstance(effect, Answer) and effect.connection == FOLLOWER:
+                if self._schedule.published(time.monotonic(), effect.message.get("event", {})):
+                    self._give_way()
+                self._follow_schedule()
+
+    def reported(self, report: Report) -> None:
+        """A line of the engine's log."""
+        if report.code.startswith(NETWORK_REPORTS):
+            self._schedule.changed(time.monotonic())
+            self._follow_schedule()
+
+    def stop(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        self._give_way()
+
+    def _give_way(self) -> None:
+        self._is_unwanted = True
+        if (pid := self._pid) is not None:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
+
+    def _follow_schedule(self) -> None:
+        loop, due_s = asyncio.get_running_loop(), self._schedule.due_s
+        if self._proof.get("is_current") and not self._schedule.is_current:
+            self._proof = {**self._proof, "is_current": False}
+            loop.call_soon(self._proved, Proved(self._proof))
+        if due_s is not None and not self._is_running and (self._timer is None or due_s < self._timer.when()):
+            if self._timer is not None:
+                self._timer.cancel()
+            self._timer = loop.call_at(due_s, self._begin)
+
+    def _begin(self) -> None:
+        self._timer = None
+        now_s, due_s = time.monotonic(), self._schedule.due_s
+        if due_s is None or now_s < due_s:  # put off since the timer was set
+            self._follow_schedule()
+            return
+        self._schedule.began(now_s)
+        self._is_running, self._is_unwanted = True, False
+        thread = ThreadPoolExecutor(1, "proof", initializer=share_priority)
+        with contextlib.suppress(RuntimeError):  # this host can start no more threads
+            done = asyncio.get_running_loop().run_in_executor(thread, self._run, msgspec.json.encode(self._proof))
+            done.add_done_callback(lambda ran: None if ran.cancelled() else self._ended(*ran.result()))
+            thread.shutdown(wait=False)
+            return
+        self._ended(b"no thread can be started", 1, 0.0)
+
+    def _run(self, last: bytes) -> tuple[bytes, int, float]:
+        """In the thread: the last line that the process printed, its exit code, and its processor time."""
+        try:
+            with os.fdopen(os.memfd_create("proof"), "w+b") as given:
+                given.write(last)
+                given.seek(0)
+                process = subprocess.Popen(
+                    self._command, stdin=given, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, start_new_session=True
+                )
+        except OSError as fault:
+            return str(fault).encode(), 1, 0.0
+        self._pid = process.pid
+        if self._is_unwanted:
+            self._give_way()
+        assert process.stdout is not None
+        with process.stdout:
+            output = process.stdout.read(OUTPUT_BYTES_MAX)
+        os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOWAIT)  # its id stays taken while the loop may signal it
+        self._pid = None
+        _, status, usage = os.wait4(process.pid, 0)
+        process.returncode = os.waitstatus_to_exitcode(status)
+        return output.strip().rpartition(b"\n")[2], process.returncode, usage.ru_utime + usage.ru_stime
+
+    def _ended(self, line: bytes, exit_code: int, used_s: float) -> None:
+        self._is_running = False
+        self._schedule.ended(time.monotonic(), used_s)
+        if not self._is_unwanted:
+            self._take(line, exit_code)
+        self._follow_schedule()
+
+    def _take(self, line: bytes, exit_code: int) -> None:
+        before = self._proof
+        try:
+            found = msgspec.json.decode(line, type=dict)
+        except msgspec.DecodeError:
+            why = line.decode(errors="replace")[-300:] or f"exit code {exit_code}"
+            text = f"The next failure could not be rehearsed: {why}"
+            found = {"harms": [], **before, "costs_ms": {}, "text": text, "has_failed": True}
+        self._proof = {**found, "at_s": int(time.time()), "is_current": self._schedule.is_current}
+        is_news = [harm[:3] for harm in found["harms"]] != [harm[:3] for harm in before.get("harms", ())]
+        if is_news or found.get("has_failed"):
+            self._tell(notice("proof.verdict", found["text"] or "No service runs"))
+        self._proved(Proved(self._proof, is_news))

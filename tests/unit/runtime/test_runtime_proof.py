@@ -1,0 +1,141 @@
+"""When a node proves anew, what that may cost, and how the verdict reaches people."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import random
+from pathlib import Path
+
+import pytest
+from lxml import etree
+
+from standfast.client.cib_file import CibFile
+from standfast.compat import alert_calls
+from standfast.compat.status_text import proof_line
+from standfast.controller.node_effects import Answer, Proved
+from standfast.runtime.manager import proof_process
+from standfast.runtime.manager.proof_process import CALM_S, DAY_S, FIRST_S, ProofProcess, ProofSchedule
+from standfast.runtime.manager.record_history import FOLLOWER
+from standfast.web.cluster_html import sections
+from standfast.web.cluster_view import Sources, view_of
+
+RUNNING = {"kind": "transition", "state": "running", "actions": 3}
+COMPLETE = {**RUNNING, "state": "complete"}
+CHANGE = {"kind": "cib"}
+HARMFUL = {
+    "text": "If alpha is lost now, db stays down",
+    "harms": [["host", "alpha", "stays down", 1]],
+    "costs_ms": {"beta": 400},
+}
+
+
+def proved_at(now_s: float) -> ProofSchedule:
+    schedule = ProofSchedule(0)
+    assert schedule.due_s == FIRST_S
+    schedule.began(now_s)
+    schedule.ended(now_s, 1.0)
+    return schedule
+
+
+def test_a_quiet_cluster_is_proved_once_a_day() -> None:
+    schedule = proved_at(100)
+    for event in ({"kind": "report"}, {"kind": "proof"}, {**COMPLETE, "actions": 0}):
+        assert not schedule.published(200, event)
+    assert (schedule.due_s, schedule.is_current) == (100 + DAY_S, True)
+
+
+@pytest.mark.parametrize("end", [COMPLETE, {"kind": "view"}])
+def test_nothing_is_due_until_a_transition_is_over(end: dict[str, object]) -> None:
+    schedule = proved_at(100)
+    assert schedule.published(200, RUNNING)
+    assert (schedule.due_s, schedule.is_current) == (None, False)
+    schedule.published(900, end)
+    assert schedule.due_s == 900 + CALM_S
+
+
+def test_attributes_that_never_stop_changing_do_not_put_it_off() -> None:
+    schedule = proved_at(100)
+    for now_s in range(200, 204):
+        assert not schedule.published(now_s, CHANGE)
+    assert schedule.due_s == 200 + CALM_S
+
+
+@pytest.mark.parametrize("cost_s_max", [1, 30, 120])
+def test_a_day_of_changes_costs_less_than_one_percent(cost_s_max: int) -> None:
+    chance, schedule, used_s, proofs = random.Random(1), ProofSchedule(0), 0.0, 0
+    for now_s in range(0, int(DAY_S), 10):
+        schedule.published(now_s, CHANGE)
+        if (schedule.due_s or 0) <= now_s:
+            cost_s = chance.uniform(cost_s_max / 2, cost_s_max)
+            schedule.began(now_s)
+            schedule.ended(now_s, cost_s)
+            used_s, proofs = used_s + cost_s, proofs + 1
+    assert 0.004 < used_s / DAY_S < 0.007
+    assert proofs > 3
+
+
+def run(script: str, monkeypatch: pytest.MonkeyPatch, count: int, busy_at: Path | None = None) -> list[Proved]:
+    """What a shell script proves first. The CIB changes after each proof; a transition runs when `busy_at` is there."""
+    monkeypatch.setattr(proof_process, "FIRST_S", 0.0)
+    monkeypatch.setattr(proof_process, "CALM_S", 0.0)
+
+    async def scenario() -> list[Proved]:
+        told: asyncio.Queue[Proved] = asyncio.Queue()
+        process = ProofProcess(("sh", "-c", script), told.put_nowait, lambda _report: None)
+
+        def publish(*events: dict[str, object]) -> None:
+            process.saw([Answer(FOLLOWER, {"event": event}) for event in events])
+
+        publish({"kind": "hello"})
+        if busy_at is not None:
+            while not busy_at.exists():  # noqa: ASYNC110, ASYNC240 - another process makes it
+                await asyncio.sleep(0.01)
+            publish(RUNNING, COMPLETE)
+        found = []
+        for _ in range(count):
+            found.append(await asyncio.wait_for(told.get(), 60))
+            if found[-1].proof["is_current"]:
+                publish(dict(CHANGE))
+        process.stop()
+        return found
+
+    return asyncio.run(scenario())
+
+
+def test_a_verdict_is_news_once_and_outdated_by_a_change(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    told = run(f"cat >> {tmp_path}/given; echo '{json.dumps(HARMFUL)}'", monkeypatch, 3)
+    assert [(each.proof["is_current"], each.is_news) for each in told] == [(True, True), (False, False), (True, False)]
+    assert (tmp_path / "given").read_text().startswith('{}{"text":"If alpha')
+    assert proof_line({"proof": told[0].proof}) == HARMFUL["text"]
+    assert "[outdated: the cluster has changed since " in proof_line({"proof": told[1].proof})
+    assert proof_line({}) == "", "the manager of an earlier release"
+
+
+def test_work_of_the_cluster_ends_a_proof_at_once(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    begun = tmp_path / "begun"
+    script = f"[ -e {begun} ] || {{ : > {begun}; exec sleep 600; }}; echo '{json.dumps(HARMFUL)}'"
+    assert run(script, monkeypatch, 1, begun)[0].proof["text"] == HARMFUL["text"]
+
+
+def test_a_proof_that_fails_says_so(monkeypatch: pytest.MonkeyPatch) -> None:
+    (told,) = run("echo Traceback; echo MemoryError >&2; exit 1", monkeypatch, 1)
+    assert told.proof["text"] == "The next failure could not be rehearsed: MemoryError"
+
+
+def test_the_exporter_and_alert_agents_are_told() -> None:
+
+    alerts = '<alert id="all" path="/a"/><alert id="some" path="/b"><select><select_fencing/></select></alert>'
+    root = etree.fromstring(f"<cib><configuration><alerts>{alerts}</alerts></configuration></cib>")
+    published = {"kind": "proof", "text": HARMFUL["text"], "harms": 1, "is_news": True}
+    (event,) = alert_calls.events_of(published, root, "beta")
+    (agent,) = [agent for agent in alert_calls.agents(root) if agent.wants(event)]
+    assert (agent.id, alert_calls.sentence(agent.environment(event, 0, 1))) == ("all", HARMFUL["text"])
+    assert not list(alert_calls.events_of({**published, "is_news": False}, root, "beta"))
+
+
+def test_the_page_has_the_line() -> None:
+    example = Path(__file__).parents[3] / "docs/examples/web.xml"
+    status = {**CibFile(str(example)).call("status"), "proof": {**HARMFUL, "is_current": True}}
+    view = view_of(Sources(status, etree.parse(example).getroot(), None, None), str)
+    assert f'<p class="notice">{HARMFUL["text"]}</p>' in sections(view)["state"]
