@@ -23,6 +23,14 @@ groups:
         annotations:
           summary: "{{ $labels.resource }} {{ $labels.fault }}"
           remedy: "crm resource why {{ $labels.resource }}"
+      - alert: NextFailureHurts
+        # Not of kind network: with a single link that is how the cluster was built, and crm status says so.
+        expr: max by (job, subject, effect) (standfast_proof_harmed_services{kind!="network"}) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "if {{ $labels.subject }} fails now, a service {{ $labels.effect }}"
+          remedy: "crm what-if all"
       - alert: Failover
         expr: time() - max by (job, resource, from, to, cause) (standfast_last_failover_timestamp_seconds{cause!~"moved|parted"}) < 300
         labels: { severity: warning }

@@ -8,9 +8,11 @@ import re
 from pathlib import Path
 
 import pytest
+from tests.live import earlier_release
 
-from standfast.lab.lab_network import Host, wait_until
+from standfast.lab.lab_network import Host, Lab, is_possible, wait_until
 from standfast.lab.outage_measurements import Rig
+from standfast.lab.play_cluster import PlayStack
 
 pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(600)]
 
@@ -39,6 +41,7 @@ def test_every_node_says_what_the_next_failure_would_do(cluster: Rig) -> None:
     for host in hosts.values():
         assert re.fullmatch(r"The loss of any one host costs [01]\.\d s", verdict(host))
         assert "The loss of" not in host.type("crm_mon -1; crm status xml")
+    assert f'standfast_proof_host_loss_seconds{{node="{holder}"}}' in hosts[other].type("standfast-exporter --once")
 
     harm = f"If {holder} is lost now, ha-vip stays down: "
     planned = hosts[other].type("crm configure", stdin=f"location never ha-vip -inf: {other}\ncommit --plan\n", check=False)
@@ -47,4 +50,20 @@ def test_every_node_says_what_the_next_failure_would_do(cluster: Rig) -> None:
     wait_until("both warn", lambda: all(verdict(host).startswith(harm) for host in hosts.values()), 200, 5)
     for host in hosts.values():
         wait_until("the agent is told", lambda host=host: f"1 {harm}" in host.type("cat /dev/shm/verdicts", check=False), 30, 1)
+    assert 'standfast_proof_harmed_services{effect="stays down",kind="host"' in hosts[holder].type("standfast-exporter --once")
     assert harm in hosts[holder].type("crm what-if all")
+
+
+@pytest.mark.skipif(not is_possible(), reason="network namespaces need root")
+def test_beside_nodes_of_earlier_releases(tmp_path_factory: pytest.TempPathFactory) -> None:
+    with Lab(["one", "two", "three"]) as lab:
+        new, *old = lab.hosts.values()
+        for host, commit in zip(old, (earlier_release.SECOND, "982d6828"), strict=True):
+            host.path = earlier_release.install(commit, tmp_path_factory.mktemp("release"))
+        stack = PlayStack(lab)
+        stack.prepare()
+        stack.boot()
+        stack.configure()
+        wait_until("it has a verdict", lambda: verdict(new), 300, 5)
+        assert re.fullmatch(r"The loss of any one host costs [01]\.\d s.*", verdict(new))
+        assert all("Online: [ one three two ]" in host.type("crm status") and not verdict(host) for host in old)

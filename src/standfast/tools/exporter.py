@@ -152,7 +152,7 @@ class Cluster:
             cib = manager.call("cib.query", scope="constraints")["xml"]
         text = render_xml(status, "crm_mon --output-as=xml")
         families = pacemaker_families(etree.fromstring(text.encode()), etree.fromstring(cib.encode()))
-        return [*families, failed_checks(status), service_faults(status)]
+        return [*families, failed_checks(status), service_faults(status), *proof_families(status)]
 
     def _history(self) -> list[Family]:
         with _connect("manager") as manager:
@@ -218,6 +218,24 @@ def service_faults(status: dict[str, Any]) -> Family:
     samples = [Sample({"resource": lack.resource, "fault": lack.what}, 1.0) for lack in found]
     text = "A service is down, or not promoted as it should be, and nobody has stopped it; crm status has the reason"
     return Family("standfast_service_fault", text, samples)
+
+
+def proof_families(status: dict[str, Any]) -> list[Family]:
+    """What the next failure would do (compat/failure_proof.py); nothing until this node has a proof."""
+    proof = status.get("proof")
+    if not proof:
+        return []
+    harms = [
+        Sample({"kind": kind, "subject": name, "effect": effect}, float(count)) for kind, name, effect, count in proof["harms"]
+    ]
+    costs = [Sample({"node": node}, cost_ms / 1000) for node, cost_ms in proof["costs_ms"].items()]
+    is_current = proof["is_current"] and not proof.get("has_failed")
+    return [
+        Family("standfast_proof_info", "The verdict, as crm status has it", [Sample({"text": proof["text"]}, 1.0)]),
+        Family("standfast_proof_harmed_services", "Services that the loss of a host, a link or a service would harm", harms),
+        Family("standfast_proof_host_loss_seconds", "The longest outage that the loss of a host would cause", costs),
+        Family("standfast_proof_current", "Whether the proof is of the cluster as it is now", [Sample({}, float(is_current))]),
+    ]
 
 
 def _figures() -> list[Family]:

@@ -61,6 +61,18 @@ tests:
           - exp_labels: { severity: critical, job: standfast, resource: db, fault: "runs nowhere" }
             exp_annotations: { summary: "db runs nowhere", remedy: "crm resource why db" }
 
+  - name: the loss of a host would leave a service down
+    interval: 15s
+    input_series:
+      - { series: 'standfast_proof_harmed_services{job="standfast",kind="host",subject="a",effect="stays down"}', values: "1x40" }
+      - { series: 'standfast_proof_harmed_services{job="standfast",kind="network",subject="0",effect="runs twice"}', values: "1x40" }
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: NextFailureHurts
+        exp_alerts:
+          - exp_labels: { severity: warning, job: standfast, subject: a, effect: "stays down" }
+            exp_annotations: { summary: "if a fails now, a service stays down", remedy: "crm what-if all" }
+
   - name: nobody has told Prometheus of a cluster
     interval: 15s
     input_series:

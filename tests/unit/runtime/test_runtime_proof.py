@@ -17,6 +17,7 @@ from standfast.controller.node_effects import Answer, Proved
 from standfast.runtime.manager import proof_process
 from standfast.runtime.manager.proof_process import CALM_S, DAY_S, FIRST_S, ProofProcess, ProofSchedule
 from standfast.runtime.manager.record_history import FOLLOWER
+from standfast.tools.exporter import proof_families
 from standfast.web.cluster_html import sections
 from standfast.web.cluster_view import Sources, view_of
 
@@ -121,9 +122,13 @@ def test_work_of_the_cluster_ends_a_proof_at_once(monkeypatch: pytest.MonkeyPatc
 def test_a_proof_that_fails_says_so(monkeypatch: pytest.MonkeyPatch) -> None:
     (told,) = run("echo Traceback; echo MemoryError >&2; exit 1", monkeypatch, 1)
     assert told.proof["text"] == "The next failure could not be rehearsed: MemoryError"
+    assert proof_families({"proof": told.proof})[-1].samples[0].value == 0
 
 
 def test_the_exporter_and_alert_agents_are_told() -> None:
+    families = {family.name: family.samples for family in proof_families({"proof": {**HARMFUL, "is_current": True}})}
+    assert families["standfast_proof_harmed_services"][0][:2] == ({"kind": "host", "subject": "alpha", "effect": "stays down"}, 1)
+    assert families["standfast_proof_host_loss_seconds"][0][:2] == ({"node": "beta"}, 0.4)
 
     alerts = '<alert id="all" path="/a"/><alert id="some" path="/b"><select><select_fencing/></select></alert>'
     root = etree.fromstring(f"<cib><configuration><alerts>{alerts}</alerts></configuration></cib>")
