@@ -26,10 +26,11 @@ def alone(node: str, at_s: float) -> Entry:
     return entry(node, at_s, "view", members=[node], joined=[], left=[ONE if node == TWO else TWO], quorate=True)
 
 
-def history(cause: str, *more: Entry) -> list[Entry]:
+def history(cause: str, *more: Entry, served_ms: float = 25.0) -> list[Entry]:
     """The second node had the address, which a cluster that starts gives to the first."""
-    facts = {**IP, "from": TWO, "cause": cause, "unserved_ms": 400.0, "phases": [["noticed", 375.0], ["served", 25.0]]}
-    found = [entry(TWO, 10, "taken", **IP, cause="started"), entry(ONE, 100.4, "taken", **facts), *more]
+    facts: dict[str, Any] = {**IP, "from": TWO, "cause": cause, "unserved_ms": 375 + served_ms}
+    facts["phases"] = [["noticed", 375.0], ["served", served_ms]]
+    found = [entry(TWO, 10, "taken", **IP, cause="started"), entry(ONE, 100.375 + served_ms / 1000, "taken", **facts), *more]
     return sorted(found, key=lambda each: each.at_us)
 
 
@@ -75,6 +76,18 @@ def test_what_ends_a_split_brain(change: str) -> None:
     assert was["twice"] == (ONE, TWO)
     assert not changed.get("twice")
     assert text.count("split brain") == 1
+
+
+def test_a_frozen_host_whose_kernel_answered_serves_until_its_address_runs_out() -> None:
+    text, (was,) = played(history("node-lost", alone(ONE, 100.38), alone(TWO, 109), served_ms=1600), "")
+    assert (was["after"], was["twice"], was["away_us"] < 500_000) == ((ONE,), (), True)
+    assert f"the processes of {TWO} stand still" in text
+    assert "served while the kernel has it" in text
+
+
+def test_a_replay_says_when_it_cannot_explain_the_record() -> None:
+    text, _ = played(history("node-lost", alone(ONE, 100.38), entry(TWO, 300, "begun"), served_ms=9000), "")
+    assert "far from the recorded time" in text
 
 
 def test_a_planned_move() -> None:

@@ -182,7 +182,8 @@ def _run(session: CommandContext, services: Sequence[str], probes: Sequence[str]
                     return _ended(session, report, effect)
                 report["moves"].append(effect.facts)
                 _record(session, "drill-move", {"drill": report["drill"], **effect.facts})
-                _tell(session, "  {service}: {from} -> {to}".format_map(effect.facts) + f": {probes_text(effect.facts)}")
+                noticed = probes_text(effect.facts) if effect.facts["arrived"] else "did not arrive"
+                _tell(session, "  {service}: {from} -> {to}: ".format_map(effect.facts) + noticed)
             time.sleep(LOOK_S)
 
 

@@ -19,7 +19,7 @@ from standfast.base.report import Refused, error
 from standfast.compat.failover_drill import PREFIX
 from standfast.compat.move_constraints import BAN, PREFER, Placement
 from standfast.history.failover_list import Failover, ServedWhere, story
-from standfast.history.history_entries import CHECKED, FAILED, HEALED, LOST, PARTED, Entry
+from standfast.history.history_entries import CHECKED, FAILED, HEALED, LOST, MOVED, PARTED, Entry
 from standfast.history.history_text import table
 from standfast.scheduler.explain.explanation import listed
 from standfast.sim.rehearsal_faults import (
@@ -333,6 +333,10 @@ def _field(one: str, other: str, outcome: FaultOutcome | None) -> str:
 
 AGENT_MS = 1000
 """What a start is taken to last if the history has none near the failover."""
+ANSWERING_MS = 1000
+"""An address of a frozen node that took longer was waited for: the kernel there still answered."""
+CLOSE_US = 500 * US_PER_MS
+"""A replay is close to the record within this time, or within half of the recorded one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -397,6 +401,9 @@ def _fault_of(entries: Sequence[Entry], failover: Failover) -> tuple[Fault | Non
         return cut
     lasting_us = min(sign.at_us - failover.began_us, 3 * FROZEN_US)
     fault = Fault("freeze", (source,), f"{source} stands still for {_time_text(lasting_us)}", lasting_us)
+    waits = [dict(facts.get("phases", ())) for facts in addresses if facts.get("from") == source]
+    if any(phases.get("noticed", 0) + phases.get("served", 0) > ANSWERING_MS for phases in waits):
+        fault = Fault("stall", (source,), f"the processes of {source} stand still for {_time_text(lasting_us)}", lasting_us)
     return fault, f"it noticed nothing for {_time_text(sign.at_us - failover.began_us)}, and was not restarted"
 
 
@@ -461,6 +468,12 @@ def replay_text(record: Recorded, plays: Mapping[str, FaultOutcome]) -> str:
     first = next(iter(plays.values())).of(failover.resource)
     if failover.cause not in (PARTED, HEALED) and failover.target not in first.after:
         said.append(f"The replay differs from the record, where {failover.target} took over: do not rely on it.")
+    elif record.fault is not None and record.fault.kind == "stall":
+        said.append("The record counts from the last heartbeat; the replay counts the address as served while the kernel has it.")
+    elif failover.cause in (LOST, MOVED):
+        recorded_us = failover.unserved_ms * US_PER_MS
+        if first.away_us is None or abs(first.away_us - recorded_us) > max(CLOSE_US, recorded_us / 2):
+            said.append("The replay is far from the recorded time: something else happened then, which is not simulated.")
     return "\n".join([f"Played as: {words} ({record.basis}).", "", table(rows), "", *whys, *said])
 
 

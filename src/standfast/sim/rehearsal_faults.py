@@ -130,6 +130,9 @@ def _node(world: RehearsalWorld, fault: Fault, node: NodeId) -> None:
         case "freeze" | "paused":
             world.freeze(node)
             world.at(fault.lasting_us, lambda: world.thaw(node, clock_stood=fault.kind == "paused"))
+        case "stall":
+            world.stop_running(node)
+            world.at(fault.lasting_us, lambda: world.go_on(node))
         case "manager":
             world.kill_manager(node)
         case "engine":
