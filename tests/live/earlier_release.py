@@ -13,8 +13,8 @@ from pathlib import Path
 
 import pytest
 
-FIRST, SECOND = "a252706", "67d3463"
-"""The releases 0.1.0 and 0.2.0."""
+FIRST, SECOND, THIRD = "a252706", "67d3463", "982d6828"
+"""The releases 0.1.0, 0.2.0 and 0.3.0."""
 
 ROOT = Path(__file__).parents[2]
 _COMMAND = "#!{python}\nimport sys\nfrom {module} import {function}\nsys.exit({function}())\n"

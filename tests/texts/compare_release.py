@@ -1,0 +1,165 @@
+"""`python -m tests.texts.compare_release [PATTERN]`: lists the command lines that answer unlike the release and the original.
+
+Each line of calls.txt, crm_calls.txt and release_calls.txt is typed with the last release and with this checkout, on fresh files.
+If the exit status, the CIB or the standard output differs, the installed original is asked too: an answer that became the
+original's is a correction. Any other difference needs a reason in release_differs.txt. New elements, keys and lines in the output
+are no difference.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import subprocess
+import sys
+import tempfile
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from difflib import unified_diff
+from pathlib import Path
+from typing import NamedTuple
+from xml.etree import ElementTree as ET
+
+from tests.live import earlier_release
+from tests.texts.ask_calls import HERE, calls
+from tests.texts.type_lines import FOLDER, Answer
+
+ORIGINALS = "/usr/sbin:/usr/bin:/sbin:/bin"
+_HELP = re.compile(r"(^| )(help|--help|--he|-h|-\?)( |$)")
+"""Help is for people: its exit status counts, and its words do not."""
+_APART = """
+for each in /run /dev/shm /etc/corosync /var/cache /var/log /var/lib/corosync /var/lib/pacemaker \\
+  /var/lib/heartbeat /var/lib/standfast
+do [ ! -d $each ] || mount -t tmpfs tmpfs $each || exit; done
+mkdir /var/log/crmsh /var/cache/crm && "$@"
+"""
+"""With namespaces of its own around it, no line reaches a daemon, a file of a cluster or the network of this host."""
+_ENVIRONMENT = {
+    **dict.fromkeys(("HOME", "TMPDIR", "CIB_shadow_dir", "STANDFAST_RUN_DIR", "STANDFAST_STATE_DIR"), str(FOLDER)),
+    "COROSYNC_MAIN_CONFIG_FILE": str(FOLDER / "corosync.conf"),
+    "CIB_file": "cib.xml",
+    "EDITOR": "/bin/true",
+    "SHELL": "/bin/false",
+    "USER": "root",
+    "LC_ALL": "C.UTF-8",
+    "TZ": "UTC",
+}
+
+
+class Difference(NamedTuple):
+    """A line that the release answered otherwise."""
+
+    line: str
+    released: Answer
+    today: Answer
+    original: Answer
+
+    def aspects(self) -> list[str]:
+        """What is neither the release's nor the original's: `codes`, `changes`, `out`, or a `traceback`."""
+        return [
+            aspect
+            for aspect in lost(self.line, self.released, self.today)
+            if aspect == "traceback" or getattr(self.today, aspect) != getattr(self.original, aspect)
+        ]
+
+    def __str__(self) -> str:
+        then, now = ([*said.out.splitlines(), *said.changes, *said.err.splitlines()] for said in (self.released, self.today))
+        codes = f"released {self.released.codes}, today {self.today.codes}, original {self.original.codes}"
+        shown = [text[:160] for text in unified_diff(then, now, n=0, lineterm="") if not text.startswith("@@")][2:14]
+        return "\n    ".join([f"$ {self.line}", f"{', '.join(self.aspects())}: {codes}", *shown])
+
+
+def lines() -> list[str]:
+    """All that is typed."""
+    return [line for prefix in ("", "crm_", "release_") for group in calls(prefix).values() for line in group]
+
+
+def reasons() -> dict[str, str]:
+    """Line -> why it answers otherwise on purpose."""
+    groups = re.findall(r"^# (.+)\n((?:[^#\n].*\n)+)", (HERE / "release_differs.txt").read_text(), re.MULTILINE)
+    return {line: reason for reason, group in groups for line in group.splitlines()}
+
+
+def answers(python: str, path: str, typed: Sequence[str]) -> dict[str, Answer]:
+    """What the commands on `path` answer. `python` is that of their environment."""
+    user = [] if os.geteuid() == 0 else ["--map-root-user"]
+    unshare = ["unshare", *user, "--net", "--ipc", "--mount", "--pid", "--mount-proc", "--kill-child"]
+    done = subprocess.run(
+        [*unshare, "sh", "-c", _APART, "sh", python, "-m", "tests.texts.type_lines"],
+        cwd=earlier_release.ROOT,
+        env={**_ENVIRONMENT, "PATH": path},
+        input="\n".join(typed),
+        stdout=subprocess.PIPE,
+        text=True,
+        check=True,
+    )
+    return {line: Answer(*said) for line, said in map(json.loads, done.stdout.splitlines())}
+
+
+def differences(typed: Sequence[str], folder: Path) -> list[Difference]:
+    """Between the last release, which is unpacked into `folder`, and this checkout."""
+    release = earlier_release.install(earlier_release.THIRD, folder).partition(":")[0]
+    with ThreadPoolExecutor(2) as pool:
+        released, today = pool.map(
+            lambda commands: answers(f"{commands}/python", f"{commands}:/usr/bin:/bin", typed),
+            (release, Path(sys.executable).parent),
+        )
+    changed = [line for line in typed if lost(line, released[line], today[line])]
+    original = answers(sys.executable, ORIGINALS, changed)
+    return [Difference(line, released[line], today[line], original[line]) for line in changed]
+
+
+def lost(line: str, then: Answer, now: Answer) -> list[str]:
+    """The aspects of the first answer on which a program cannot rely any more."""
+    is_lost = {
+        "codes": then.codes != now.codes,
+        "changes": then.changes != now.changes,
+        "out": not _HELP.search(line) and not _holds_output(then.out, now.out),
+        "traceback": "Traceback (most recent call last)" in now.err,
+    }
+    return [aspect for aspect, is_so in is_lost.items() if is_so]
+
+
+def _holds_output(old: str, new: str) -> bool:
+    with suppress(ET.ParseError):
+        return _holds_xml(ET.fromstring(old), ET.fromstring(new))
+    with suppress(ValueError):
+        return _holds_json(json.loads(old), json.loads(new))
+    there = iter(new.splitlines())
+    return all(text in there for text in old.splitlines())
+
+
+def _holds_xml(old: ET.Element, new: ET.Element) -> bool:
+    """Whether each old element has its like in the new one, in the same order, with all that it had."""
+    if old.tag != new.tag or not old.attrib.items() <= new.attrib.items() or (old.text or "").strip() != (new.text or "").strip():
+        return False
+    there = iter(new)
+    return all(any(_holds_xml(child, other) for other in there) for child in old)
+
+
+def _holds_json(old: object, new: object) -> bool:
+    if isinstance(old, dict) and isinstance(new, dict):
+        return all(key in new and _holds_json(value, new[key]) for key, value in old.items())
+    if isinstance(old, list) and isinstance(new, list):
+        there = iter(new)
+        return all(any(_holds_json(item, other) for other in there) for item in old)
+    return old == new
+
+
+def main(pattern: str = "") -> int:
+    """List what has no reason, among the lines that match `pattern`."""
+    typed = [line for line in lines() if re.search(pattern, line)]
+    with tempfile.TemporaryDirectory() as folder:
+        found = [each for each in differences(typed, Path(folder)) if each.aspects()]
+    unexplained = [each for each in found if each.line not in reasons()]
+    summary = (
+        f"{len(typed)} lines: {len(found)} differ from the release and from the original, {len(unexplained)} without a reason"
+    )
+    print(*unexplained, summary, sep="\n")
+    return bool(unexplained)
+
+
+if __name__ == "__main__":
+    sys.exit(main(*sys.argv[1:]))
