@@ -554,7 +554,7 @@ class Engine:
             quorum=self._quorum.current,
             detector=self._detector,
             links=self._links,
-            votes={node: told.votes for node, told in self._told.items()},
+            votes=self._quorum.member_votes,
             client_attached=self._client.is_attached,
             counters=counters,
             faults=self._faults.shown(now_us),

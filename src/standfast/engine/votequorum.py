@@ -179,6 +179,11 @@ class VoteQuorum:
         return tuple(self._configured)
 
     @property
+    def member_votes(self) -> dict[NodeId, int]:
+        """What each member counts now: an operator or a reload may have changed it since the view began."""
+        return {node: entry.votes for node, entry in self._nodes.items() if entry.state is _NodeState.MEMBER}
+
+    @property
     def has_device(self) -> bool:
         return self._rules.device_votes > 0
 

@@ -298,6 +298,16 @@ def test_orders_that_cannot_be_followed_are_refused() -> None:
             world.give(A, order)
 
 
+def test_every_member_shows_the_votes_that_an_operator_gave_a_node() -> None:
+    world, _ = settled()
+    world.give(A, OperatorCommand("votes", A, 2))
+    world.run(US_PER_S)
+    for host in world.hosts.values():
+        assert host.engine is not None
+        status = host.engine.status(0)
+        assert ([peer.votes for peer in status.peers], status.quorum.votes) == ([2, 1], 3)
+
+
 def test_a_late_timer_is_a_stall_and_is_said() -> None:
     world = CheckedEngines(5, 1)
     engine = Engine(world.config(A), bytes, {})
