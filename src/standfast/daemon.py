@@ -568,7 +568,9 @@ def paths_of(subcommand: str, argv: list[str]) -> Paths:
     if subcommand in ("engine", "keeper"):
         parser.add_argument("--supervised", action="store_true", help="start it again at once when it dies")
     if subcommand == "keeper":
-        parser.add_argument("--ends-when-idle", action="store_true", help="end when no manager is there and no address is held")
+        parser.add_argument(
+            "--ends-when-idle", action="store_true", help="exit when no manager is running and no address is held"
+        )
     given = parser.parse_args(argv)
     return Paths(
         Path(given.config),

@@ -214,7 +214,7 @@ def returning(engine: Mapping[str, Any] | None) -> dict[str, int]:
 
 def _returning_sentence(node: str, seconds: int) -> str:
     """Why a node that can be reached is offline."""
-    return f"{node} is heard again: it is a member in {seconds} s if nothing breaks until then, because it came and went"
+    return f"{node} is reachable again: it rejoins in {seconds} s if nothing breaks until then, because it came and went"
 
 
 def _came_back(situation: Situation) -> list[str]:
@@ -238,7 +238,7 @@ def _clock(second: int) -> str:
 
 def _cut_off_sentence(fault: str) -> str:
     """Why this host fences nobody."""
-    return f"this host is cut off ({fault}): it fences nobody, takes over no service, and waits"
+    return f"this host is cut off ({fault}): it neither fences nor takes over services"
 
 
 def remarks(situation: Situation, engine: Mapping[str, Any] | None) -> list[str]:

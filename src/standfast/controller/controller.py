@@ -153,7 +153,7 @@ class Controller:
             case node_effects.DiskFailed():
                 self._out.add(*self._out.journals.disk_failed(event))
                 what, remedy = (
-                    "the CIB's journal cannot be written: this node goes on without it",
+                    "the CIB's journal cannot be written: this node continues without it",
                     "crm cluster health; df; dmesg",
                 )
                 self._out.log(error("controller.disk-failed", what, event.reason, remedy))
@@ -237,7 +237,7 @@ class Controller:
     def _engine_lost(self, reason: str) -> None:
         quorum = self.managers.quorum
         if quorum is not None and NO_CLUSTER_LAYER in quorum.flags:
-            what = "the cluster layer is there again: this node joins the others"
+            what = "the cluster layer is back: this node joins the others"
             self._out.log(notice("controller.engine-back", what, reason))
         elif self.managers.view is not None:
             what = "this node has lost its view of the cluster, until its engine gives it another"

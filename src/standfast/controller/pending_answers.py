@@ -455,7 +455,7 @@ def _in_no_journal(nodes: list[str]) -> Report:
         "cib.in-no-journal",
         "the change is in force, but no node could write it down: it is lost when they restart",
         f"the disk of {', '.join(nodes)} takes no writes",
-        "mend the disk: the node writes everything down as soon as it can. crm cluster health names the fault",
+        "repair the disk: the node writes everything down as soon as it can. crm cluster health names the fault",
     )
 
 

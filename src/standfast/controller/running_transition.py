@@ -351,7 +351,7 @@ class EarlierTransitions:
         if run is not None:
             self.give_up(run, deadline_us)
         for earlier in self._all:
-            earlier.run.abort("who takes part has changed")
+            earlier.run.abort("the membership has changed")
             earlier.is_awaited = False
         self._drop_ended()
 

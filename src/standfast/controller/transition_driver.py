@@ -110,7 +110,7 @@ class TransitionDriver:
             if before != sender:
                 self._perform(self._coordinator.became_coordinator(self._out.now.us))
             else:
-                self.changed("who takes part has changed")
+                self.changed("the membership has changed")
         else:  # another node may have taken over: its grace was over before this one reported
             self.fencing.lost_coordination()
             self._out.drop_orders()

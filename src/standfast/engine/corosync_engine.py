@@ -285,7 +285,7 @@ class CorosyncEngine(OtherEngine[CorosyncInput, CorosyncEffect]):
     def _end_round(self, now_us: int) -> None:
         assert self._round is not None
         if self._me in self._round.excluded:
-            barred = warning("corosync.barred", "the others went on without this manager", "it did not answer in time")
+            barred = warning("corosync.barred", "the others continued without this manager", "it did not answer in time")
             self._out.append(Tell(barred))
             self._forget()
             self._out.append(RejoinGroup())

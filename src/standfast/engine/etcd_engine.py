@@ -308,7 +308,7 @@ class EtcdEngine(OtherEngine[EtcdInput, EtcdEffect]):
         record = self._record
         if record is None or (int(self._local), self._boot) not in record.members:
             if self.view is not None:
-                self._reopen("the others went on without this node")
+                self._reopen("the others continued without this node")
             else:
                 self._consider(now_us)
             return

@@ -53,7 +53,7 @@ _TROUBLES = (
         "etcd is down, out of reach, or without its own quorum",
         "is etcd up? There: etcdctl endpoint status --cluster",
     ),
-    ("connect call failed", "etcd is not there", "on its host: systemctl start etcd"),
+    ("connect call failed", "etcd is unreachable", "on its host: systemctl start etcd"),
 )
 
 

@@ -116,7 +116,7 @@ class LostNodeWatch:
         elif now_us < self._settled_us:
             fault = "its carrier is back, and its switch may not forward yet"
         if fault and not self.cut_off and self._missing_us:
-            what, why = f"this host is cut off: {fault}", "it fences nobody, takes over no service, and waits"
+            what, why = f"this host is cut off: {fault}", "it neither fences nor takes over services"
             output.tell(warning("engine.cut-off", what, why, "look at its cable, and at the switch"))
         self.cut_off = fault if self._missing_us else ""
         self._tell(output)

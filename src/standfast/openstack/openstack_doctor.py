@@ -145,7 +145,7 @@ def _addresses(desired: DesiredState, found: Survey) -> Iterator[Finding]:
                 why = "Neutron drops what that node sends from the address"
                 yield Finding(error("openstack.missing", what, why, _allow(item)), "allow")
         for lost in waiting_for(desired, item.address, found):
-            detail = "it was taken off for a move that has not ended; in mode exclusive the coordinator goes on with it"
+            detail = "it was taken off for a move that has not ended; in mode exclusive the coordinator resumes it"
             yield Finding(address_moves.apart(lost, item.address, port or address_moves.target(seen, item.address), detail))
 
     yield from _stays_with_node(desired, found)
@@ -153,7 +153,7 @@ def _addresses(desired: DesiredState, found: Survey) -> Iterator[Finding]:
     for port in (port for port in found.strangers if any(port.allows(ip) for ip in addresses)):
         allowed = ", ".join(ip for ip in addresses if port.allows(ip))
         what = f"port {port.id}, which is no node's, allows {allowed}"
-        why = f"whoever sits there ({port.owner or 'nobody'} {port.device}) may take the address over"
+        why = f"the owner of that port ({port.owner or 'nobody'} {port.device}) may take the address over"
         yield Finding(warning("openstack.stranger", what, why, f"openstack port show {port.id}"))
     yield from _routers(desired, found)
 

@@ -550,7 +550,7 @@ def _taken_by(label: str, node: str, by: str) -> Report:
     """The other half of the cluster was first (mode fenced)."""
     what = f"{label} is not given back to {node}: {by} has taken it from its port, and is lost to this node"
     why = "a split cluster: each half took the other for dead; what the other half does now cannot be seen from here"
-    remedy = f"mend the link between them; or, when you know that {by} is off: crm node clearstate {by}"
+    remedy = f"repair the link between them; or, if you know that {by} is off: crm node clearstate {by}"
     return error("openstack.fenced-here", what, why, remedy)
 
 

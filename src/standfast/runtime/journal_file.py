@@ -72,7 +72,7 @@ def write_or_tell(path: Path, data: bytes, tell: Callable[[Report], None]) -> bo
         write_file(path, data)
     except OSError as fault:
         why = fault.strerror or str(fault)
-        tell(error("engine.state-not-written", f"cannot write {path}", why, "free space or mend the disk"))
+        tell(error("engine.state-not-written", f"cannot write {path}", why, "free space or repair the disk"))
         return False
     return True
 

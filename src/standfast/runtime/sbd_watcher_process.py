@@ -240,7 +240,7 @@ class DiskReader:
         while True:
             asked_us = _now_us()
             if (disk.read(0), disk.read(slot_sector(slot))) != before:
-                raise Malformed("disk", "its header or this node's slot was written anew")
+                raise Malformed("disk", "its header or this node's slot was rewritten")
             self._tell(self._look(disk, slot, asked_us))
             time.sleep(max(0.0, header.loop_s - (_now_us() - asked_us) / 1e6))
 

@@ -250,8 +250,8 @@ class Watcher:
         is_on_cluster = bool(self._rules.disks) and self._disks_until_us() <= now_us
         if is_on_cluster and not self._lives_on_cluster:
             why = "the cluster vouches for it" if self._is_running else "the cluster is stopped here"
-            remedy = "mend the disks before other nodes are lost as well: then it would be reset"
-            out.append(Tell(warning("sbd.without-disks", "the disks are lost, and this host goes on", why, remedy)))
+            remedy = "repair the disks before other nodes are lost as well: then it would be reset"
+            out.append(Tell(warning("sbd.without-disks", "the disks are lost, but this host keeps running", why, remedy)))
         self._lives_on_cluster = is_on_cluster
 
     def _warn(self, now_us: int, out: list[Effect]) -> None:

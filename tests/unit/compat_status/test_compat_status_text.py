@@ -153,7 +153,7 @@ def test_a_node_that_is_heard_and_no_member_has_its_reason() -> None:
     status["situation"]["nodes"][1]["online"] = False
     engine = {"peers": [{"node": 2, "probation_ms": 3_300}, {"node": 1, "probation_ms": 0}]}
     text = render({**status, "remarks": remarks(situation_from_json(status["situation"]), engine)})
-    assert "OFFLINE: [ node2 ]\n  * node2 is heard again: it is a member in 4 s if nothing breaks" in text
+    assert "OFFLINE: [ node2 ]\n  * node2 is reachable again: it rejoins in 4 s if nothing breaks" in text
 
 
 def test_a_node_that_came_back_and_a_host_that_is_cut_off_say_what_follows() -> None:
@@ -163,7 +163,7 @@ def test_a_node_that_came_back_and_a_host_that_is_cut_off_say_what_follows() -> 
     engine = {"peers": [], "cut_off": "eth0 has no carrier"}
     clock = ctime_text(NOW_S).split()[3]
     assert remarks(situation, engine) == [
-        "this host is cut off (eth0 has no carrier): it fences nobody, takes over no service, and waits",
+        "this host is cut off (eth0 has no carrier): it neither fences nor takes over services",
         f"node2 was lost and is back: services that have another place go there from {clock} on, or with crm resource move",
     ]
     wrong = [found.what for found in findings({"quorate": True}, situation, engine)]

@@ -79,7 +79,7 @@ def test_a_disk_that_is_made_anew_is_given_up(disk: SbdDisk) -> None:
     def tell(_: Event) -> None:
         SbdDisk(disk.path).create(HEADER)
 
-    with pytest.raises(Malformed, match="written anew"):
+    with pytest.raises(Malformed, match="was rewritten"):
         DiskReader(0, disk.path, "n1", HEADER, tell, lambda: False)._watch(disk)
 
 

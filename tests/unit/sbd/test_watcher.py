@@ -123,7 +123,7 @@ def test_a_lost_disk_does_no_harm_while_the_cluster_is_whole() -> None:
     host.disks[0] = False
     assert host.run(100) == 0
     assert host.told[0] == "/dev/a cannot be watched: gone"
-    assert host.told[1].startswith("the disks are lost, and this host goes on: the cluster vouches for it")
+    assert host.told[1].startswith("the disks are lost, but this host keeps running: the cluster vouches for it")
     host.disks[0] = True
     host.run(5)
     assert host.told[2:] == ["/dev/a can be read again"]

@@ -146,7 +146,7 @@ def test_what_if_a_node_is_lost(cib_file: Path) -> None:
     before = cib_file.read_bytes()
     _, out, _ = on_file().run("what-if", "node", "node1", "down")
     assert out.splitlines() == [
-        "Suppose node1 is lost without a word:",
+        "Suppose node1 crashes:",
         "(quorum is taken to stay as it is: two nodes usually run with two_node or a third opinion)",
         "ha-vip moves from node1 to node2",
         "web moves from node1 to node2",

@@ -379,7 +379,7 @@ def _held_heard(one: FailoverIp, m: Moment, event: NeighbourHeard) -> None:
     if claim.is_first:
         one.emit(Tell(warning("ip.claimed", what, "defended by an announcement", remedy, one.resource)))
     elif claim.report:
-        one.emit(Tell(error("ip.conflict", what, "it goes on after our defence", remedy, one.resource)))
+        one.emit(Tell(error("ip.conflict", what, "it continues after our defence", remedy, one.resource)))
 
 
 def _held_unmanaged(one: FailoverIp, m: Moment, event: LeaveUp) -> None:

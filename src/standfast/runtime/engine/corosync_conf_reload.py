@@ -139,7 +139,7 @@ def take_newer(source: ConfigSource, newer: FileSent, state_dir: Path) -> None:
         write_file(state_dir / VERSION_FILE, write_version(newer.version))
     except OSError as fault:
         what = f"{path}, which the others have changed while this host was away, cannot be written"
-        raise Refused(error("config.not-written", what, fault.strerror or str(fault), "free space or mend the disk")) from None
+        raise Refused(error("config.not-written", what, fault.strerror or str(fault), "free space or repair the disk")) from None
 
 
 class Reloading:

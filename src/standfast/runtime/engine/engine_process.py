@@ -360,7 +360,7 @@ class EngineHost:
             write_file(self._state_dir / name, data)
         except OSError as fault:
             what = f"cannot write {self._state_dir / name}: this node leaves the cluster"
-            remedy = "free space or mend the disk, then start again"
+            remedy = "free space or repair the disk, then start again"
             self._halt(Halt(error("engine.state-not-written", what, fault.strerror or str(fault), remedy)))
             return False
         return True

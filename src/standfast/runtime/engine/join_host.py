@@ -208,4 +208,4 @@ class KeyFiles:
 
 
 def _not_written(path: Path, fault: OSError) -> Report:
-    return error("authkey.not-written", f"cannot write {path}", fault.strerror or str(fault), "free space or mend the disk")
+    return error("authkey.not-written", f"cannot write {path}", fault.strerror or str(fault), "free space or repair the disk")

@@ -304,7 +304,7 @@ class Network:
         try:
             if path.read_text().strip() == "0":
                 path.write_text("1\n")
-                why = "else a failover IP takes others along when it goes"
+                why = "otherwise removing a failover IP removes other addresses too"
                 self._on_report(notice("net.promote", f"{setting} set to 1", why))
         except OSError as fault:
             why = f"{fault.strerror}; when the failover IP goes, other addresses of its subnet may go with it"

@@ -231,7 +231,7 @@ class HistoryRecorder:
             return not done.cancelled()
         if not self._is_failing:
             what = f"the record in {self._state_dir} cannot be written: events are missing in it"
-            self._tell(warning("history.not-written", what, str(fault), "free space or mend the disk"))
+            self._tell(warning("history.not-written", what, str(fault), "free space or repair the disk"))
         self._is_failing = True
         return False
 

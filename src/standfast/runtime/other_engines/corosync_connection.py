@@ -269,7 +269,7 @@ class CorosyncConnection(OtherEngineConnection[CorosyncInput, CorosyncEffect]):
             case RejoinGroup():
                 self._engine = None
                 self._is_rejoining = True  # the daemon is there, and the view that goes on has a place for this manager
-                self._lose("the others went on without this manager", keeps_place=False)
+                self._lose("the others continued without this manager", keeps_place=False)
 
     def _flush(self) -> None:
         """Multicast what waits, in its order, as far as the daemon takes it."""

@@ -279,7 +279,7 @@ class EtcdConnection(OtherEngineConnection[EtcdInput, EtcdEffect]):
         match self._reading.judge(mark, revision, keys):
             case Finding.OTHER_HISTORY:
                 what = "etcd has another history than this node has read: it was restored from a backup"
-                self._tell(warning("etcd.restored", what, "the nodes write themselves down anew; the configuration is theirs"))
+                self._tell(warning("etcd.restored", what, "the nodes register again, and keep their configuration"))
                 self._lose("etcd was restored", keeps_place=True)
                 return
             case Finding.SILENT:

@@ -120,7 +120,7 @@ def _suppose_loss(copy: etree._Element, cluster: Cluster, name: str, event: str)
         injected_events.node_failed(copy, name)
     else:
         injected_events.node_down(copy, name)
-    words = f"Suppose {name} is lost without a word:" if lost else f"Suppose {name} leaves the cluster cleanly:"
+    words = f"Suppose {name} crashes:" if lost else f"Suppose {name} leaves the cluster cleanly:"
     if copy.get("dc-uuid") is not None and cluster.dc is not None and cluster.dc.name == name:
         other = next((node for node in cluster.nodes if node.online and node.name != name), None)
         if other is not None:

@@ -94,7 +94,7 @@ class OpenStackLevel(Level):
             done = work.carry_out(worker, replace(found, addresses=(), revoked=gone, is_whole=False), is_thorough=True)
         return self._tell(done, form, f"{', '.join(gone)}: no node's port allows it")
 
-    @command("doctor [--fix] [-o json] [--cloud NAME] [--nodes A,B]", "say what is wrong on OpenStack's side, and what mends it")
+    @command("doctor [--fix] [-o json] [--cloud NAME] [--nodes A,B]", "say what is wrong on OpenStack's side, and how to fix it")
     def do_doctor(self, call: Call) -> bool:
         """Findings with what, why and the command; --fix mends what can be mended without harm, and looks again."""
         words, form = without_output(call.words)
