@@ -3,22 +3,18 @@
 A play builds the network, lets the reported thing happen, and then powers the holder off. After each step a client must be
 served and one host must have the address. The table of networks in docs/failover-ip.md is made of these results.
 
-Where the kernel has no bonding, 802.1Q or VRF, those plays run in Debian's user-mode-linux, which is an ordinary process.
+The plays with a bond, a VLAN or a VRF are skipped on a kernel without them, and have not run anywhere yet.
 """
 
 from __future__ import annotations
 
-import os
-import shlex
-import shutil
 import signal
 import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass
-from pathlib import Path
 
 import pytest
 
@@ -26,11 +22,7 @@ from standfast.lab import engine_clusters
 from standfast.lab.cluster_stacks import Keepalived, Standfast, online
 from standfast.lab.lab_network import VIP, Host, Lab, is_possible, wait_until
 
-pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(900)]
-
-IS_INSIDE = "User Mode Linux" in Path("/proc/cpuinfo").read_text()
-SLOWER = 4 if IS_INSIDE else 1
-"""Every system call of a process there is traced by another one."""
+pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(300)]
 
 VIP6, FRONT, ROUTED = "fd00::100", "172.16.91.100", "203.0.113.7"
 OWN = "172.16.0.{n}/24"
@@ -96,12 +88,9 @@ class Play:
             host.write(engine_clusters.CRM_PATH, crm.encode())
             conf = KEEPALIVED.format(nic=network.nic, priority=100 - place, address=network.address)
             host.write("/etc/keepalived/keepalived.conf", conf.encode())
-            if IS_INSIDE:
-                slow = engine_clusters.COROSYNC_CONF.replace("version: 2", "version: 2\n  token: 4000")
-                host.write(engine_clusters.CONF_PATH, slow.encode())
         self.stack.boot()
         if self.is_standfast:
-            wait_until("both are online", self.stack.is_settled, 60 * SLOWER, 0.5)
+            wait_until("both are online", self.stack.is_settled, 60, 0.5)
         self.stack.configure()
 
     def holders(self) -> list[Host]:
@@ -112,7 +101,7 @@ class Play:
 
     def outcome(self, within_s: float) -> str:
         """The word "served" as soon as one host has had the address, and answered, three times in a row; or what is wrong."""
-        end_s, good = time.monotonic() + within_s * SLOWER, 0
+        end_s, good = time.monotonic() + within_s, 0
         while True:
             count = len(self.holders())
             found = "two holders" if count > 1 else "served" if count and self.is_served() else "unserved"
@@ -204,7 +193,7 @@ def keeps_its_source(play: Play, holder: Host) -> None:
 
 def firewalld_starts(play: Play, _holder: Host) -> None:
     play.each(PUBLIC_ZONE)
-    time.sleep(7 * SLOWER)  # until the standby has given up its start
+    time.sleep(7)  # until the standby has given up its start
 
 
 def two_cards(play: Play) -> None:
@@ -333,48 +322,17 @@ def kernel_has(kind: str) -> bool:
     return not kind or not subprocess.run(["unshare", "-n", "sh", "-c", line], check=False, capture_output=True).returncode
 
 
-INIT = """#!/bin/sh
-export PATH={path} PYTHONDONTWRITEBYTECODE=1 TMPDIR=/mnt
-mount -t proc proc /proc; mount -t sysfs sys /sys; mount -t tmpfs tmpfs /run
-mkdir /dev/shm /run/lib; mount -t tmpfs tmpfs /dev/shm; ln -s {modules} /run/lib/modules; ln -s /proc/self/fd /dev/fd
-modprobe -d /run -a ipv6 veth bridge bonding 8021q vrf overlay
-mount -t tmpfs tmpfs $TMPDIR
-cd {folder}; {python} -m pytest -qsx --color=no -p no:cacheprovider -m thorough {test}; echo "exit code $?"
-echo o > /proc/sysrq-trigger; sleep 10
-"""
-
-
-def play_in_user_mode_linux(test: str, folder: Path) -> None:
-    """Run one test in that kernel, which sees this machine's files, read-only, and has no way to any network."""
-    kernel = shutil.which("linux.uml")
-    if kernel is None or IS_INSIDE:
-        pytest.skip("untested: this kernel lacks that kind of link (apt-get install user-mode-linux gives one that has it)")
-    modules, init = Path(kernel).resolve().parent.parent / "lib/uml/modules", folder / "init"
-    words = {"path": os.environ["PATH"], "modules": modules, "folder": Path.cwd(), "python": sys.executable, "test": test}
-    init.write_text(INIT.format(**{name: shlex.quote(str(word)) for name, word in words.items()}))
-    init.chmod(0o755)
-    root = ["root=/dev/root", "rootfstype=hostfs", "rootflags=/", "ro", f"init={init}"]
-    command = [kernel, "mem=900M", *root, "con=null", "con0=null,fd:1", f"uml_dir={folder}", "quiet"]
-    with subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True, start_new_session=True) as linux:
-        try:
-            printed = linux.communicate(timeout=840)[0]
-        finally:
-            with suppress(ProcessLookupError):
-                os.killpg(linux.pid, signal.SIGKILL)
-    print(printed)
-    assert "1 passed" in printed
-    assert "exit code 0" in printed
-
-
 @contextmanager
 def playing(network: Network, *, is_standfast: bool) -> Iterator[Play]:
     if not is_possible():
         pytest.skip("hosts are built out of namespaces: that needs root, unshare and setpriv (package util-linux)")
+    if not kernel_has(network.needs):
+        pytest.skip(f"untested: this kernel has no links of the type {network.needs.split()[0]}")
     with Lab(list(engine_clusters.NAMES), links=2) as lab:
         play = Play(lab, network, is_standfast=is_standfast)
         network.build(play)
-        play.boot()
         try:
+            play.boot()
             yield play
         finally:
             for host in lab.hosts.values():
@@ -382,13 +340,8 @@ def playing(network: Network, *, is_standfast: bool) -> Iterator[Play]:
 
 
 @pytest.mark.parametrize("name", NETWORKS)
-def test_standfast_serves_with_one_holder_and_names_the_network(
-    name: str, request: pytest.FixtureRequest, tmp_path: Path
-) -> None:
+def test_standfast_serves_with_one_holder_and_names_the_network(name: str) -> None:
     network = NETWORKS[name]
-    if not kernel_has(network.needs):
-        play_in_user_mode_linux(request.node.nodeid, tmp_path)
-        return
     with playing(network, is_standfast=True) as play:
         assert play.outcome(20) == "served"
         time.sleep(11 if name.endswith("its-mac") else 0)  # the first announcements would hide a missing one
@@ -400,20 +353,17 @@ def test_standfast_serves_with_one_holder_and_names_the_network(
         assert network.named in said
 
         play.each("nft flush ruleset || true")
-        wait_until("both are online", lambda: len(online(holder)) == 2, 60 * SLOWER, 0.5)
+        wait_until("both are online", lambda: len(online(holder)) == 2, 60, 0.5)
         assert play.outcome(20) == "served"
         play.power_off(play.holders()[0])
         assert play.outcome(20) == "served"
 
 
 @pytest.mark.parametrize("name", NETWORKS)
-def test_keepalived_on_the_same_network(name: str, request: pytest.FixtureRequest, tmp_path: Path) -> None:
+def test_keepalived_on_the_same_network(name: str) -> None:
     network = NETWORKS[name]
     if reason := Keepalived.missing():
         pytest.skip(reason)
-    if not kernel_has(network.needs):
-        play_in_user_mode_linux(request.node.nodeid, tmp_path)
-        return
     with playing(network, is_standfast=False) as play:
         found = play.outcome(10)
         if found == "served":
