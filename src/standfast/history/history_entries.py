@@ -371,7 +371,7 @@ def _pair(name: str, value: str, before: str | None) -> str:
 
 
 def _name(item: etree._Element) -> str:
-    return _called(str(item.tag), item.get("uname") or item.get("id", ""))
+    return _called(str(item.tag), item.get("uname") or item.get("id") or "")
 
 
 def _called(tag: str, name: str) -> str:
