@@ -106,7 +106,9 @@ def test_the_whole_cluster_does_what_was_proved(nodes: int, quorum: str, text: s
         assert outcome is not None
         assert set(loss.resources) == {result.service for result in outcome.results if result.away_us is None}
         if not loss.effect:
-            away_ms = max(result.away_us or 0 for result in outcome.results) / 1000
+            # The simulator takes a service for up until its stop has ended. The proof counts from the order, as the history does.
+            stops_ms = {each.service: 700 for each in outcome.results if each.away_us and loss.subject not in each.before}
+            away_ms = max((each.away_us or 0) / 1000 + stops_ms.get(each.service, 0) for each in outcome.results)
             assert loss.cost_ms is not None
             assert loss.cost_ms < away_ms + 150
             assert loss.unmeasured or loss.cost_ms > away_ms - 150
