@@ -109,7 +109,7 @@ def _why_not_running(report: Report) -> list[Finding]:
         pass  # this user may not read the file
     why = "it can't start until the problems above are solved" if faults else "journalctl -u standfast-engine shows why it ended"
     start = Finding.of("the cluster is not running on this node", why, Advice(commands=("crm cluster start",)))
-    return [*map(_of_report, faults), start._replace(is_outage=True)]
+    return [finding._replace(is_outage=True) for finding in (*map(_of_report, faults), start)]
 
 
 def _with_own_view(found: list[Finding], status: dict[str, Any], situation: Situation) -> list[Finding]:
