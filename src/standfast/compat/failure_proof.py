@@ -25,8 +25,9 @@ from standfast.fencing.fencing_devices import alternatives
 from standfast.scheduler import injected_events
 from standfast.scheduler.cluster_options import Role, interval_ms, option_value
 from standfast.scheduler.decision import Action, ActionKind, Plan
-from standfast.scheduler.explain.explain_resource import Question, in_short
+from standfast.scheduler.explain.explain_resource import Question
 from standfast.scheduler.explain.explanation import listed
+from standfast.scheduler.explain.remedies import Advisor
 from standfast.scheduler.explain.what_if import carry_out, suppose_failure
 from standfast.scheduler.memory import Cluster, Resource, walk
 
@@ -326,7 +327,7 @@ class _Rehearsal:
                 whys.setdefault(LOSES_DATA, f"its replica on {stale[0]} is behind")
         effect, names = next(((effect, names) for effect, names in found.items() if names), ("", []))
         if effect == DOWN:
-            why = endings[0].obstacle or in_short(endings[0].question, names[:1])[names[0]][0]
+            why = endings[0].obstacle or Advisor(endings[0].question).why(names[0])
             whys[DOWN] = "; ".join(clause for clause in why.split("; ") if clause != f"{fault.subject} is offline")
         return replace(fault, effect=effect, resources=tuple(names), why=whys.get(effect, ""))
 

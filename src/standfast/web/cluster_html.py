@@ -219,7 +219,7 @@ def _ways(finding: Finding) -> Iterator[Html]:
         yield button_link("Why?", address("resource", name))
         if finding.at_s:
             yield to_preview(Action("cleanup", name), "Clean up …")
-    elif (action := action_of_command(finding.remedy)) is not None:
+    elif (action := action_of_command(" ".join(finding.steps.commands) or finding.remedy)) is not None:
         yield to_preview(action)
 
 

@@ -269,18 +269,6 @@ def explain_of(question: Question, ask: Asking, name: str, trials_max: int = TRI
     return tuple(_explain(question, ask, leaf, trials_max) for leaf in _shown_leaves(ask.cluster, name))
 
 
-def in_short(question: Question, names: Iterable[str]) -> dict[str, tuple[str, str]]:
-    """Why each of these resources does not run, or is not promoted, and what to type. Without those that are not configured."""
-    ask = answer(question)
-    found: dict[str, tuple[str, str]] = {}
-    for name in set(names) & {*names_of(ask.cluster)}:
-        parts = explain_of(question, ask, name, trials_max=0)
-        unled = [replace(part, target="", places=()) for part in parts if any(c.code == UNPROMOTED for c in part.causes)]
-        down = unled or [part for part in parts if not part.nodes] or [*parts]
-        found[name] = down[0].in_short()
-    return found
-
-
 def names_of(cluster: Cluster) -> tuple[str, ...]:
     """The ids of all resources, as they are typed."""
     return tuple(dict.fromkeys(rsc.xml_id or rsc.id for rsc in walk(cluster.resources)))

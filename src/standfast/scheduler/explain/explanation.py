@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 SHORT_MAX = 3
-"""Clauses that are read at a glance; fewer remedies than that are, too."""
+"""Clauses that are read at a glance."""
 
 Edit = Callable[["Element"], None]
 """Changes a copy of the CIB as the command of a remedy would change the real one."""
@@ -124,19 +124,12 @@ class Explanation:
         clauses = [cause.what for cause in self.causes] + _clauses(self.places)
         return f"{self.verdict}: {'; '.join(clauses)}." if clauses else f"{self.verdict}."
 
-    def in_short(self) -> tuple[str, str]:
-        """What keeps it down, and what to type ("": that takes a longer look). Where it waits for another resource, the causes of
-        that one alone."""
-        origins = [cause for cause in self.causes if not cause.blames] or [*self.causes]
-        clauses = [cause.what for cause in origins] + _clauses(map(_in_short, self.places))
-        found = [*origins, *(cause for place in self.places for cause in place.causes if cause.node)]
-        remedies = [*dict.fromkeys(cause.remedy for cause in found if cause.remedy)]
-        cleanup = f"crm resource cleanup {self.resource.partition(':')[0]}"
-        if remedies and all(remedy.startswith(cleanup) for remedy in remedies):
-            remedies = [f"repair what made it fail, then: {cleanup}"]
+    def in_short(self) -> str:
+        """What keeps it down. If it waits for another resource, only the causes of that one."""
         if self.target:
-            clauses, remedies = [f"it is about to start on {self.target}"], []
-        return "; ".join(clauses[:SHORT_MAX]), ", or: ".join(remedies) if len(remedies) < SHORT_MAX else ""
+            return f"it is about to start on {self.target}"
+        origins = [cause for cause in self.causes if not cause.blames] or [*self.causes]
+        return "; ".join([*(cause.what for cause in origins), *_clauses(map(_in_short, self.places))][:SHORT_MAX])
 
 
 def _clauses(places: Iterable[Place]) -> list[str]:

@@ -63,13 +63,18 @@ class Advisor:
         self._trials = TRIALS_MAX if len(self._cluster.nodes) * len(self._cluster.resources) <= LARGE else 0
         self._tried: dict[tuple[Advice, ...], tuple[Advice, Sequence[ResourceForecast]]] = {}
 
-    def about_lack(self, name: str) -> tuple[str, Advice]:
-        """Why a resource does not run, or is not promoted, and what to do."""
-        if name not in self._names:
-            return "", Advice()
+    def why(self, name: str) -> str:
+        """Why a configured resource does not run, or is not promoted."""
         part = self._lacking_part(name)
         is_unled = any(cause.code == UNPROMOTED for cause in part.causes)
-        why = (replace(part, target="", places=()) if is_unled else part).in_short()[0]
+        return (replace(part, target="", places=()) if is_unled else part).in_short()
+
+    def about_lack(self, name: str) -> tuple[str, Advice]:
+        """The same, and what to do."""
+        if name not in self._names:
+            return "", Advice()
+        part, why = self._lacking_part(name), self.why(name)
+        is_unled = any(cause.code == UNPROMOTED for cause in part.causes)
         if part.target and not is_unled:
             return why, Advice()
         offered = {step.advice: step for step in self._steps(part, {name})}

@@ -14,7 +14,7 @@ from standfast.base.releases import NEWEST
 from standfast.base.report import Refused, Report, Severity, error, notice, warning
 from standfast.base.unknown_names import no_such_node
 from standfast.client.daemon_connection import engine_status
-from standfast.client.local_files import CONFIG_FILE, STATE_DIR
+from standfast.client.local_files import CONFIG_FILE, STATE_DIR, is_full
 from standfast.compat.cluster_findings import Finding, findings
 from standfast.compat.corosync_text import device_sentence
 from standfast.compat.crm.configuration_check import check
@@ -28,8 +28,6 @@ ALL, NOW = "--all", "--now"
 
 Json = dict[str, Any]
 ROW = "{:<24} {:<10} {}"
-
-FREE_BYTES_MIN = 1 << 20
 
 DATABASE_BYTES_MIN = 16 << 20
 """PostgreSQL's write-ahead log grows by files of this size."""
@@ -162,6 +160,7 @@ def health(session: CommandContext) -> bool:
         session.output.write(f"WRONG: {finding.what} ({finding.remedy})")
     session.output.say_all(reports)
     if wrong or any(report.severity is Severity.ERROR for report in reports):
+        session.output.info("crm doctor shows the causes, and the commands to type")
         return False
     online = sum(node["online"] for node in session.cluster.status()["situation"]["nodes"])
     session.output.write(f"OK: {online} nodes online, quorum, no failures, no errors in the configuration")
@@ -205,11 +204,7 @@ def _link_ports() -> set[int]:
 
 def state_disk_faults(folder: str = STATE_DIR) -> tuple[Report, ...]:
     """A full disk, which the log may have no room to tell of. Nothing where no node has run."""
-    try:
-        found = os.statvfs(folder)
-    except OSError:
-        return ()
-    if found.f_bavail * found.f_frsize >= FREE_BYTES_MIN:
+    if not is_full(folder):
         return ()
     why = "some room is set aside for changes of the configuration; when it is used up, this node writes down none"
     return (error("health.disk-full", f"the disk under {folder} is full", why, f"free space: df {folder}"),)
