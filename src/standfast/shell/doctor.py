@@ -113,13 +113,13 @@ def _why_not_running(report: Report) -> list[Finding]:
 
 
 def _with_own_view(found: list[Finding], status: dict[str, Any], situation: Situation) -> list[Finding]:
-    """Where nodes are silent although their hosts are up, this host's kernel may know which of the possible causes it is. That
+    """If nodes are missing, this host's kernel may know which of the possible causes it is. That
     cause then comes first, and its advice replaces the guesses about those nodes."""
     engine = engine_status()
     codes = ("links.port-closed", "links.port-silent", "links.other-key")
     silent = {node: fault["code"] for node, fault in absences_of(engine).items() if fault["code"] in codes}
     names = {node.id: node.name for node in situation.nodes}
-    peers = [peer for peer in engine.get("peers", ()) if str(peer["node"]) in silent]
+    peers = [peer for peer in engine.get("peers", ()) if not peer["member"] and peer["node"] != engine["local"] and peer["links"]]
     hosts = {peer["links"][0][0]: names.get(str(peer["node"])) or peer["links"][0][0] for peer in peers}
     try:
         config = configured_cluster() if hosts else None
@@ -129,9 +129,10 @@ def _with_own_view(found: list[Finding], status: dict[str, Any], situation: Situ
         return found
 
     port, who = config.totem.links[0].port, listed(sorted(hosts.values()))
-    if set(silent.values()) == {"links.other-key"}:
+    if keyed := [peer["links"][0][0] for peer in peers if silent.get(str(peer["node"])) == "links.other-key"]:
+        hosts = {host: hosts[host] for host in keyed}
         why, advice = "", _copy(config.totem.keyfile, hosts, is_quorate=status["quorate"])
-        what = f"the authkey of {who} differs from this node's"
+        what = f"the authkey of {listed(sorted(hosts.values()))} differs from this node's"
     elif others := {host: other for host, other in ports_sent_to(hosts).items() if other != port}:
         hosts = {host: hosts[host] for host in others}
         what = f"corosync.conf of {listed(sorted(hosts.values()))} has another port (mcastport) than this node's"
