@@ -50,7 +50,7 @@ def address_of(text: str) -> tuple[str, int]:
     if not colon or text.endswith("]") or (text.count(":") > 1 and not text.startswith("[")):
         host, port = text, str(PORT)
     if not (port.isdecimal() and int(port) < 65536 and _HOST.fullmatch(host)):
-        raise Refused(error("web.usage", f"{text!r} is no address", "", f"--listen 10.0.0.1:{PORT}"), exit_code=EXIT_USAGE)
+        raise Refused(error("web.usage", f"{text!r} is not an address", "", f"--listen 10.0.0.1:{PORT}"), exit_code=EXIT_USAGE)
     return host.strip("[]") or "localhost", int(port)
 
 

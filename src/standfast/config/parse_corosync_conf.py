@@ -230,7 +230,7 @@ def _check_openstack_device(conf: CheckedConf, place: Place) -> None:
             remedy = f"add openstack {{ {name}: ... }}, each on its line"
             conf.wrong("device", f"quorum.device.openstack has no {name}", "", remedy, place)
     if (address := conf.text("quorum.device.openstack.address")) and is_name(address):
-        conf.wrong("device", f"quorum.device.openstack.address {address!r} is no address", "", "", place)
+        conf.wrong("device", f"quorum.device.openstack.address {address!r} is not an address", "", "", place)
     if (engine := conf.text("standfast.engine", "embedded")) != "embedded":
         why = f"engine: {engine} has its own idea of quorum"
         conf.wrong("device", "model: openstack needs engine: embedded", why, "remove one of the two", place)

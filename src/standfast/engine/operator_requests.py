@@ -138,7 +138,7 @@ class OperatorRequests:
         """To all members. Raises Refused when it cannot be carried out."""
         verb, node, value = command.verb, command.node, command.value
         if verb not in VERBS:
-            raise Refused(error("engine.unknown-verb", f"{verb!r} is no order", remedy="one of " + ", ".join(VERBS)))
+            raise Refused(error("engine.unknown-verb", f"{verb!r} is not an order", remedy="one of " + ", ".join(VERBS)))
         if verb == "confirm":
             if self._unconfirmed is None:
                 raise Refused(error("reload.nothing-open", "no change waits to be confirmed"))

@@ -124,7 +124,7 @@ class VoteQuorum:
         if self._rule is _Rule.AUTO_TIE_BREAKER:
             return f"{counted}: exactly half, and the tie-breaker's half is here (auto_tie_breaker)"
         if self._quorate:
-            by = " (two_node: either of two nodes may go on alone)" if self._rules.two_node and needed == 1 else ""
+            by = " (two_node: either of two nodes may run alone)" if self._rules.two_node and needed == 1 else ""
             soon = "; last_man_standing is about to lower the need" if self.next_us is not None and needed > 1 else ""
             return f"{counted}: quorate{by}{soon}"
         if not absent:
@@ -277,7 +277,7 @@ class VoteQuorum:
             return self._refuses_expected(value)
         if verb == "votes":
             return self._refuses_votes(node, value)
-        return error("quorum.unknown-order", f"{verb!r} is no order that quorum knows")
+        return error("quorum.unknown-order", f"{verb!r} is not an order that quorum knows")
 
     def adjust(self, verb: str, node: NodeId, value: int) -> Quorum:
         """An operator's order, in the order of the view's messages on each member: expected_votes (`value`), votes (of
@@ -461,6 +461,6 @@ def lack_of_quorum(reason: str, absent: tuple[str, ...], votes: int, *, waits_fo
     if not absent:
         return warning("quorum.none", what, reason, start)
     override = "corosync-quorumtool -W" if waits_for_all else f"corosync-quorumtool -e {votes}"
-    danger = f"if {missing} ran all the same, both sides would serve the same addresses and change the same data"
-    remedy = f"{start}. Only if that is surely off, and will not come back soon: {override} here; {danger}"
+    danger = f"if {missing} is still running, both sides would serve the same addresses and change the same data"
+    remedy = f"{start}. Only if you are sure that it is off, and will not come back soon: {override} here; {danger}"
     return warning("quorum.none", what, reason, remedy)

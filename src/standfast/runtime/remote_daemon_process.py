@@ -158,7 +158,9 @@ def listen(address: str, port: int) -> socket.socket:
         found = socket.getaddrinfo(address or None, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
     except OSError as fault:
         remedy = "correct PCMK_remote_address"
-        raise Refused(error("remote.no-address", f"{address} is no address", str(fault), remedy), exit_code=EXIT_CONFIG) from None
+        raise Refused(
+            error("remote.no-address", f"{address} is not an address", str(fault), remedy), exit_code=EXIT_CONFIG
+        ) from None
 
     last: OSError | None = None
     for family, kind, protocol, _, place in sorted(found, key=lambda item: item[0] != socket.AF_INET6):

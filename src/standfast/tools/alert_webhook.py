@@ -29,7 +29,7 @@ def main(argv: Sequence[str] | None = None) -> int:
 def _post(environment: Mapping[str, str]) -> None:
     url = environment["CRM_alert_recipient"]
     if not url.startswith(("https://", "http://")):
-        what = f"{url!r} is no address of a web server"
+        what = f"{url!r} is not an address of a web server"
         raise Refused(error("alert.url", what, "", "https://... as the recipient's value"), exit_code=64)
 
     facts = {name.removeprefix(PREFIX): value for name, value in environment.items() if name.startswith(PREFIX)}

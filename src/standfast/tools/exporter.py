@@ -111,7 +111,7 @@ def _address(text: str) -> tuple[str, int]:
     host, _, port = text.rpartition(":")
     if not port.isdecimal() or not 0 < int(port) < 65536:
         remedy = f"--web.listen-address=127.0.0.1:{PORT}"
-        raise Refused(error("exporter.usage", f"{text!r} is no address with a port", "", remedy), exit_code=EXIT_USAGE)
+        raise Refused(error("exporter.usage", f"{text!r} is not an address with a port", "", remedy), exit_code=EXIT_USAGE)
     return host.strip("[]"), int(port)
 
 
@@ -251,7 +251,7 @@ def _figures() -> list[Family]:
     ]
     late = "Renewals of failover IPs that came when half of their lifetime was over"
     waiting = "Resources with an operation that is due and waits, because as many run as may at a time"
-    fsync = "Time that a write of the journal took, its fsync included; whoever changes something waits for it"
+    fsync = "Time that a write of the journal took, its fsync included; every change waits for it"
     return [
         Family("standfast_late_renewals_total", late, [Sample({}, float(figures["late_renewals"]))], "counter"),
         Family("standfast_waiting_operations", waiting, [Sample({}, float(figures["waiting_operations"]))]),

@@ -32,7 +32,7 @@ def test_a_whole_device_is_read() -> None:
     [
         (conf(WHOLE.replace("cloud: lab\n", "")), "quorum.device.openstack has no cloud"),
         (conf(WHOLE.replace("address: 172.16.0.9\n", "")), "quorum.device.openstack has no address"),
-        (conf(WHOLE.replace("172.16.0.9", "172.16.0.999")), "'172.16.0.999' is no address"),
+        (conf(WHOLE.replace("172.16.0.9", "172.16.0.999")), "'172.16.0.999' is not an address"),
         (conf(WHOLE.replace("20000", "10")), "quorum.device.openstack.hold"),
         (conf(WHOLE, nodes=3), "model: openstack is for two nodes"),
         (

@@ -110,7 +110,7 @@ def test_the_life_of_two_nodes() -> None:
     assert cluster.at(1).flags == ("2Node", "Quorate", "WaitForAll")
     cluster.down(1)
     assert cluster.at(2).quorate
-    assert cluster.at(2).reason == "1 of 2 votes, 1 needed: quorate (two_node: either of two nodes may go on alone)"
+    assert cluster.at(2).reason == "1 of 2 votes, 1 needed: quorate (two_node: either of two nodes may run alone)"
     cluster.up(1, partition=1)
     assert cluster.shown() == "2+ | 1-"  # a node that restarts while cut off has to wait
     cluster.join(0, 1)
@@ -315,7 +315,7 @@ def test_expected_votes_by_hand_gives_quorum_to_who_is_left() -> None:
         ("votes", 9, 1, "node 9 has not been seen by this node"),
         ("votes", 2, -1, "-1 votes are not 0 .. 65535"),
         ("votes", 1, 70_000, "70000 votes are not 0 .. 65535"),
-        ("sell", 1, 1, "'sell' is no order that quorum knows"),
+        ("sell", 1, 1, "'sell' is not an order that quorum knows"),
     ],
 )
 def test_orders_that_are_refused_change_nothing(verb: str, node: int, value: int, why: str) -> None:

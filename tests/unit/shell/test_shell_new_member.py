@@ -77,7 +77,7 @@ def test_nobody_is_there_to_agree(session: CommandContext, monkeypatch: pytest.M
     monkeypatch.setattr(create_cluster, "own_networks", own_networks.own_networks)
     with pytest.raises(Refused, match=r"192\.0\.2\.7 is this host's own address"):
         create_cluster.create(session, FirstAddress("192.0.2.7/24"), (), "c", is_agreed=True)
-    with pytest.raises(Refused, match="is no address"):
+    with pytest.raises(Refused, match="is not an address"):
         create_cluster.create(session, FirstAddress("198.51.100/24"), (), "c", is_agreed=True)
 
 

@@ -48,4 +48,4 @@ def test_an_address_that_others_reach_gets_a_certificate(files: tuple[Path, Path
     assert (options.read_text(), certificate.exists()) == ('OPTIONS="--listen [::]:7630"\n', True)
     assert Shell().run("web", "enable", "0.0.0.0")[0]  # the certificate stays
     good, _, err = Shell().run("web", "enable", "here:there")
-    assert (good, "is no address" in err) == (False, True)
+    assert (good, "is not an address" in err) == (False, True)

@@ -222,7 +222,7 @@ def _address(entry: Statement, source: str) -> VirtualAddress:
         address = ip_interface(words[0])
     except ValueError as bad:
         why = "nothing defines the name in it" if "$" in words[0] else str(bad)
-        raise Refused(error("keepalived.address", f"{words[0]!r} is no address", why, "", _at(source, entry.line))) from bad
+        raise Refused(error("keepalived.address", f"{words[0]!r} is not an address", why, "", _at(source, entry.line))) from bad
     return VirtualAddress(address, _after("dev", words), _after("label", words))
 
 

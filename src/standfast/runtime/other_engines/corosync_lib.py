@@ -250,7 +250,7 @@ class Connection:
             case "leave":
                 _check("cfg_try_shutdown", lib.cfg.corosync_cfg_try_shutdown(handles["cfg"], 1 if value else 0))
             case _:
-                raise Unreachable(f"{verb!r} is no order")
+                raise Unreachable(f"{verb!r} is not an order")
 
     def reload(self) -> None:
         """Let the daemons of all nodes read their corosync.conf again."""

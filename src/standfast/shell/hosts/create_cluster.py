@@ -177,7 +177,7 @@ def _failover_ip(text: str) -> Interface | None:
     try:
         return ipaddress.ip_interface(text)
     except ValueError:
-        what = f"{text[:60]!r} is no address"
+        what = f"{text[:60]!r} is not an address"
         raise Refused(error("cluster.vip", what, "", "write for example --vip 172.16.0.100/24")) from None
 
 
