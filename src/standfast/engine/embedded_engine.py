@@ -49,7 +49,7 @@ from standfast.engine.links.links import Links, Message
 from standfast.engine.lost_nodes import LostNodeWatch
 from standfast.engine.manager_liveness import GracefulLeave, ManagerEvent, ManagerLiveness
 from standfast.engine.membership import Installed, Membership
-from standfast.engine.membership_lease import Acknowledgements, StallRecovery, ThirdVote
+from standfast.engine.membership_lease import Acknowledgements, StallRecovery
 from standfast.engine.operator_requests import OperatorRequests
 from standfast.engine.packet_format import (
     ENTRY_OVERHEAD_BYTES,
@@ -69,6 +69,7 @@ from standfast.engine.packet_format import (
 )
 from standfast.engine.quorum_settings import QUORUM_FILE, PeerVotes, read_quorum, write_remembered
 from standfast.engine.reachability import ReachabilityTable
+from standfast.engine.third_vote import ThirdVote
 from standfast.engine.total_order import Ordering
 from standfast.engine.view_numbers import SEQ_FILE
 from standfast.engine.votequorum import VoteQuorum, leaving

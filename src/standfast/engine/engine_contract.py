@@ -8,7 +8,7 @@ Guarantees, tested for every provider by one conformance suite:
 * At most one quorate view at a time, unless the user asked otherwise (`two_node` with a cut, expected_votes set by hand).
 A client that stood still may be told late of one that is over: nobody confirms its membership there, nor delivers what it sends.
 * `Stable(seq)`: every member of the view holds all messages up to `seq` of that view.
-* With a quorum device (membership_lease.py) the device confirms a node that is alone, and its confirmation may come before the
+* With a quorum device (third_vote.py) the device confirms a node that is alone, and its confirmation may come before the
 view without the peer.
 * `MembershipConfirmed(until_us)`: until that instant (CLOCK_MONOTONIC of this host, which processes of one host share) no other
   view can have been agreed without this node, as far as the members can be trusted to keep time within the lease. A node that
