@@ -80,7 +80,7 @@ def _become(command: str, out: Path, err: Path) -> NoReturn:
     code = 1
     try:
         os.chdir(FOLDER)
-        for number, path in enumerate((os.devnull, out, err)):
+        for number, path in enumerate((Path(os.devnull), out, err)):
             os.dup2(os.open(path, os.O_RDWR | os.O_APPEND), number)
         signal.alarm(COMMAND_S_MAX)
         words = [] if _NEEDS_SHELL.search(_QUOTED.sub("", command)) else shlex.split(command)
