@@ -148,3 +148,22 @@ def test_ovn_answers_for_a_peer_and_for_the_gateway_that_nobody_can_reach(ovn: C
     assert arp_answer(ovn, rig, PEER) == rig.cloud.answers_arp(NET, PEER) != ""
     assert arp_answer(ovn, rig, GATEWAY, to=ROUTER_MAC) == ROUTER_MAC
     assert arp_answer(ovn, rig, VIP) == rig.cloud.answers_arp(NET, VIP) == ""
+
+
+def test_without_pairs_ovns_router_asks_for_an_address_only_if_its_own_port_is_disabled(ovn: Central) -> None:
+    """Otherwise it sends to that port's MAC, whoever holds the address."""
+    rig = Rig()
+    for port in rig.nodes.values():
+        rig.cloud.ports[port]["port_security_enabled"] = False
+    rig.want(VIP)
+    rig.run(15)
+    own = rig.cloud.ports[rig.cloud.holder(NET, VIP)]
+
+    def has_static_entry() -> bool:
+        mirror(ovn, rig.cloud)
+        flows = ovn.run("ovn-sbctl", f"--db=unix:{ovn.folder}/sb.sock", "lflow-list", "router").splitlines()
+        return any("arp_resolve" in flow and own["mac_address"] in flow for flow in flows)
+
+    assert not has_static_entry()
+    own["admin_state_up"] = True
+    assert has_static_entry()

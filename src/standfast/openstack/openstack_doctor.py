@@ -194,7 +194,7 @@ def _no_port(item: DesiredAddress, network: str, found: Survey) -> Finding:
 def _answering(item: DesiredAddress, port: Port, *, is_mendable: bool) -> Finding:
     what = f"OVN may answer ARP for {item.label} itself, with the MAC of port {port.id}"
     why = "that port has port security and the nodes' ports have none; from Yoga to 2023.1 the address can't start then"
-    remedy = f"openstack port set --no-security-group --disable-port-security {port.id}"
+    remedy = f"openstack port set --disable --no-security-group --disable-port-security {port.id}"
     return Finding(warning("openstack.own-port-answers", what, why, remedy), "allow" if is_mendable else "")
 
 
@@ -386,6 +386,6 @@ def _consequences(kind: Json, desired: DesiredState, *, has_third_vote: bool) ->
     if kind["port_security"] in ("off", "partly on"):
         yield "A node without port security needs no pair, and can send from any address."
         if kind["driver"] == "OVN":
-            yield "OVN's routers and floating IPs follow a failover IP only to ports with a pair: switch port security on."
+            yield "Without pairs OVN doesn't treat a failover IP as virtual. Test that its floating IP follows it."
     if kind["dhcp"] in ("on", "partly on") and desired.mode is Mode.EXCLUSIVE:
         yield "DHCP serves one address per port and subnet, so the holder gets the failover IP as a pair, not as a fixed IP."

@@ -300,7 +300,7 @@ def test_a_port_made_by_hand_for_which_ovn_answers_is_named_and_left_alone(rig: 
     rig.run("allow ha-vip")
     good, _, err = rig.run("doctor --fix")
     assert not good
-    assert f"openstack port set --no-security-group --disable-port-security {by_hand}" in err
+    assert f"openstack port set --disable --no-security-group --disable-port-security {by_hand}" in err
     assert rig.cloud.ports[by_hand]["port_security_enabled"]
 
 
