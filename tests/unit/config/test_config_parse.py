@@ -327,8 +327,8 @@ def test_one_key_changes_and_the_rest_stays() -> None:
     for path, value, said in [
         ("totem.token", "5\n6", "cannot be"),
         ("nodelist.node[3].name", "a", "there is no node"),
-        ("", "1", "no path"),
-        ("totem.a b", "1", "no path"),
+        ("", "1", "not a path"),
+        ("totem.a b", "1", "not a path"),
     ]:
         with pytest.raises(Refused, match=said):
             set_value(text, path, value)
