@@ -24,7 +24,7 @@ crm corosync set totem.token 4000
 crm corosync set standfast.silence_floor_ms 3000
 crm resource param ha-vip set lease 8
 """
-"""An emulated host is ten times slower, and stands still for a second now and then. docs/configuration.md, "Hosts that stall"."""
+"""An emulated host is slow, and stands still for a second now and then. docs/configuration.md, "Hosts that stall"."""
 
 SETTLED_S = 600.0
 """Emulated hosts are slow, and a host may have to boot."""
