@@ -82,8 +82,7 @@ def lab() -> Iterator[Lab]:
     with Lab(NAMES) as made:
         stack = PlayStack(made)
         stack.prepare()
-        for host in made.hosts.values():
-            host.type("crm cluster start")
+        stack.boot_as_a_user()
         stack.configure()
         yield made
 

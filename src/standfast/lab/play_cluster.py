@@ -18,7 +18,7 @@ from standfast.base.exit_codes import EXIT_DISCONNECTED, EXIT_USAGE
 from standfast.base.report import Refused, error
 from standfast.lab import engine_clusters
 from standfast.lab.cluster_stacks import Standfast
-from standfast.lab.lab_network import Host, Lab, wait_until
+from standfast.lab.lab_network import Lab, wait_until
 
 NODES_MAX = 9
 FOLDER_VARIABLE = "STANDFAST_PLAY_DIR"
@@ -55,9 +55,10 @@ class PlayStack(Standfast):
             host.write(engine_clusters.CONF_PATH, conf.encode())
             host.write(engine_clusters.CRM_PATH, crm.encode())
 
-    def boot_host(self, host: Host) -> None:
-        """As a user does, so that `crm cluster stop` works there."""
-        host.type("crm cluster start")
+    def boot_as_a_user(self) -> None:
+        """By `crm cluster start`, so that `crm cluster stop` works there."""
+        for host in self.lab.hosts.values():
+            host.type("crm cluster start")
 
 
 def describe(lab: Lab, path: str) -> str:

@@ -141,7 +141,7 @@ def _run(nodes: int) -> int:
             stack = PlayStack(lab)
             _say(f"Starting {nodes} hosts ...\n")
             stack.prepare()
-            stack.boot()
+            stack.boot_as_a_user()
             stack.configure()
             wait_until("the failover IP is up", lab.holders, ONLINE_S)
             _greet(lab)
