@@ -24,6 +24,8 @@ PRIVATE_FILE = 0o600
 PRIVATE_FOLDER = 0o700
 ROOM_BYTES = 4 << 20
 """Hundreds of changes of an ordinary configuration."""
+LEFT_BYTES = 256 << 10
+"""The journal never sets the last of the disk aside: an engine that cannot create its few small files does not start."""
 SECTOR_BYTES = 512
 """A disk writes so much whole or not at all."""
 _FULL = (errno.ENOSPC, errno.EDQUOT)
@@ -176,7 +178,12 @@ class JournalFile:
 
     def _set_room_aside(self) -> None:
         """Blocks behind the end of the file, without changing its size; none on a file system that has no such thing (NFS)."""
-        end, room = ctypes.c_long(os.fstat(self._handle).st_size), ctypes.c_long(ROOM_BYTES)
+        file, disk = os.fstat(self._handle), os.fstatvfs(self._handle)
+        missing_bytes = file.st_size + ROOM_BYTES - file.st_blocks * SECTOR_BYTES
+        if missing_bytes > 0 and disk.f_blocks and missing_bytes + LEFT_BYTES > disk.f_bfree * disk.f_frsize:
+            self.is_cramped = True
+            return
+        end, room = ctypes.c_long(file.st_size), ctypes.c_long(ROOM_BYTES)
         refused = ctypes.CDLL(None, use_errno=True).fallocate(self._handle, _KEEP_SIZE, end, room)
         self.is_cramped = bool(refused) and ctypes.get_errno() in _FULL
 
