@@ -117,7 +117,7 @@ def test_a_host_that_went_back_too_far_is_named_with_what_to_do(pair: Pair, tmp_
     pair.install(two, earlier_release.install(earlier_release.FIRST, tmp_path))
     wait_until("it is named", lambda: "two runs a release that is too old" in one.type("crm status", check=False), 60, 0.5)
     for said in (one.type("crm status", check=False), one.type("crm cluster health", check=False)):
-        assert "install the other nodes' release on two, and start it again" in said
+        assert "install the other nodes' release on two, and start it again" in said, said
         assert "crm cluster start there" not in said
     pair.install(two, pair.release)
     wait_until("all are online", pair.stack.is_settled, 60, 0.2)

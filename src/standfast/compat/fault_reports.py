@@ -61,8 +61,14 @@ def fault_reports(engine: Engine, nodes: Mapping[str, str], policy: str = "") ->
     known = {called: name for called, name in names.items() if called and name and name != called}
     shown = [_named(each, known) for each in faults[:SHOWN_MAX]]
     if policy == "ignore":  # the engine's own text is for someone whose services have stopped
-        calm = Severity.INFO, WITHOUT_QUORUM, "", "to have a spare node again, start the missing ones"
-        shown = [Report(each.code, *calm) if each.code == "quorum.none" else each for each in shown]
+        is_too_old = any(each["code"] == "links.old-release" for each in faults)  # to start such a node would be wrong
+        remedy = "to have a spare node again, start the missing ones"
+        shown = [
+            Report(each.code, Severity.INFO, WITHOUT_QUORUM, "", each.remedy if is_too_old else remedy)
+            if each.code == "quorum.none"
+            else each
+            for each in shown
+        ]
     if len(faults) > SHOWN_MAX:
         more = f"{len(faults) - SHOWN_MAX} more faults between the nodes"
         shown.append(Report("links.more", Severity.WARNING, more, "", "corosync-cfgtool -s shows all links"))
