@@ -246,9 +246,11 @@ INCIDENTS = (
 
 
 @pytest.fixture(autouse=True)
-def only_the_rig(monkeypatch: pytest.MonkeyPatch) -> None:
+def only_the_rig(monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> None:
     """Neither the daemons nor the agents of the machine that runs the tests."""
     parameters = tuple(map(Parameter, ("ip", "nic")))
+    request.addfinalizer(agent_lookup.agents.cache_clear)
+    agent_lookup.agents.cache_clear()
     monkeypatch.setattr(agent_lookup, "installed", lambda _class, _provider, name: AgentMetadata(name, parameters=parameters))
     for module in (doctor, all_nodes):
         monkeypatch.setattr(module, "engine_status", dict)
