@@ -22,7 +22,7 @@ BUSY_SERVICES = 32
 def unserved_s(rig: Rig, since_s: float) -> float:
     """The longest time without an answer since then; all of them came from one host."""
     assert len(rig.probe.served_by(since_s)) == 1
-    outage_s = rig.probe.outage_s(since_s)
+    outage_s = rig.probe.unanswered_s(since_s)
     assert outage_s is not None
     return outage_s
 

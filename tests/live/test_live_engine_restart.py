@@ -95,7 +95,7 @@ def test_an_engine_that_is_started_again_moves_nothing(daemons: tuple[Rig, Daemo
         case = f"{sign.name} on {host.name}, away for {away_s} s and its start"
         assert rig.probe.served_by(since_s) == [holder.name], case
         assert rig.watch.lost_s(holder.name, since_s) is None, f"{case}: the address was taken down"
-        assert (rig.probe.outage_s(since_s) or 9) < GAP_S_MAX, case
+        assert (rig.probe.unanswered_s(since_s) or 9) < GAP_S_MAX, case
         assert [starts(each) for each in hosts] == before, f"{case}: the service was started again"
         assert "1 of 2 votes" not in stack.log(other).read_text(), f"{case}: there was a view without the node"
 
@@ -124,7 +124,7 @@ def test_a_unit_whose_program_starts_slowly_moves_nothing(daemons: tuple[Rig, Da
             assert len(holder.named(f"sf-{daemon}")) == 1, case
             assert rig.probe.served_by(since_s) == [holder.name], case
             assert rig.watch.lost_s(holder.name, since_s) is None, f"{case}: the address was taken down"
-            assert (rig.probe.outage_s(since_s) or 9) < GAP_S_MAX, case
+            assert (rig.probe.unanswered_s(since_s) or 9) < GAP_S_MAX, case
 
 
 @pytest.mark.thorough

@@ -411,8 +411,8 @@ while True:
     if select.select([s], [], [], max(0, due - time.monotonic()))[0]:
         try: data = s.recv(2048)
         except OSError: continue
-        sent = struct.unpack("!Qd", data[:16])[1]
-        sys.stdout.write(f"{time.monotonic():.6f} {sent:.6f} {data[16:].decode()}\n"); sys.stdout.flush()
+        which, sent = struct.unpack("!Qd", data[:16])
+        sys.stdout.write(f"{time.monotonic():.6f} {sent:.6f} {data[16:].decode()} {which}\n"); sys.stdout.flush()
 """
 
 
@@ -423,6 +423,8 @@ class Answered:
     at_s: float
     asked_s: float
     host: str
+    number: int = 0
+    """Of the question."""
 
 
 def in_order_asked(answers: Iterable[Answered]) -> list[Answered]:
@@ -468,6 +470,12 @@ class Probe:
         times = [a.at_s for a in self.answers(since_s - 0.2)]
         return max((b - a for a, b in itertools.pairwise(times)), default=None)
 
+    def unanswered_s(self, since_s: float) -> float | None:
+        """For how long at most the questions since then got no answer at all. Unlike `outage_s` it leaves out the time for which
+        the machine ran neither the client nor the host that answers."""
+        numbers = sorted(a.number for a in self.answers(since_s - 0.2))
+        return max(((b - a) * self.interval_s for a, b in itertools.pairwise(numbers)), default=None)
+
     def wait_steady(self, timeout_s: float, not_from: str = "", span_s: float = 0.5) -> str:
         """The host that answers, and alone, for `span_s`; "" when the timeout came first."""
         end_s = time.monotonic() + timeout_s
@@ -490,8 +498,8 @@ class Probe:
     def _read(self) -> None:
         assert self._process.stdout is not None
         for line in self._process.stdout:
-            at, asked, host = line.split()
+            at, asked, host, number = line.split()
             with self._lock:
-                self._answers.append(Answered(float(at), float(asked), host))
+                self._answers.append(Answered(float(at), float(asked), host, int(number)))
                 if len(self._answers) > 2 * KEPT:
                     del self._answers[:KEPT]
