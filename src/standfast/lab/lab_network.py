@@ -473,7 +473,7 @@ class Probe:
     def unanswered_s(self, since_s: float) -> float | None:
         """For how long at most the questions since then got no answer at all. Unlike `outage_s` it leaves out the time for which
         the machine ran neither the client nor the host that answers."""
-        numbers = sorted(a.number for a in self.answers(since_s - 0.2))
+        numbers = sorted(a.number for a in self.answers(since_s - 0.2) if a.asked_s >= since_s - 0.2)
         return max(((b - a) * self.interval_s for a, b in itertools.pairwise(numbers)), default=None)
 
     def wait_steady(self, timeout_s: float, not_from: str = "", span_s: float = 0.5) -> str:
