@@ -7,7 +7,7 @@ An incident with a `source` is modelled on that public question or report.
 from __future__ import annotations
 
 import subprocess
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
@@ -246,14 +246,15 @@ INCIDENTS = (
 
 
 @pytest.fixture(autouse=True)
-def only_the_rig(monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> None:
+def only_the_rig(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     """Neither the daemons nor the agents of the machine that runs the tests."""
     parameters = tuple(map(Parameter, ("ip", "nic")))
-    request.addfinalizer(agent_lookup.agents.cache_clear)
     agent_lookup.agents.cache_clear()
     monkeypatch.setattr(agent_lookup, "installed", lambda _class, _provider, name: AgentMetadata(name, parameters=parameters))
     for module in (doctor, all_nodes):
         monkeypatch.setattr(module, "engine_status", dict)
+    yield
+    agent_lookup.agents.cache_clear()
 
 
 def take(site: Site, step: Step) -> None:
