@@ -73,7 +73,7 @@ class AgentClass(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Agent:
-    """`class[:provider]:type`, such as ocf:heartbeat:IPaddr2; provider is "" but for ocf."""
+    """`class[:provider]:type`, such as ocf:heartbeat:IPaddr2; provider is "" except for ocf."""
 
     standard: AgentClass
     provider: str

@@ -153,7 +153,7 @@ CLAIM_US = 60 * US_PER_S
 """A host that has not claimed this node's address for so long has given it up."""
 
 REPEAT_US = 60 * US_PER_S
-"""What comes and goes is told of so often at most."""
+"""A fault that comes and goes is reported at most this often."""
 
 _RULES = "nft list ruleset, firewall-cmd --list-all or ufw status shows the rules"
 

@@ -59,7 +59,7 @@ class Route:
 class SourcedRoute:
     """An IPv4 route with a preferred source (`src`): the kernel deletes it with that address, silently. `is_connected`: it
     has no gateway. `is_hosts_own`: the host had it before it was given this source, as IPsrcaddr does with the connected and the
-    default route. `details` is all else that it takes to add it again."""
+    default route. `details` is the rest of what it takes to add it again."""
 
     network: str
     source: str
