@@ -26,7 +26,7 @@ from standfast.engine.engine_contract import (
     ViewId,
     ViewInstalled,
 )
-from standfast.lab.engine_clusters import LEASE_MS, Cluster, Life
+from standfast.lab.engine_clusters import LEASE_MS, EngineCluster, Life
 
 PLACES = 1 << 62
 """Beyond every place of an order."""
@@ -135,7 +135,7 @@ class History:
                 assert all(node in view.members for node in view.joined)
 
 
-class RecordedCluster(Cluster):
+class RecordedCluster(EngineCluster):
     """A live cluster with the history of all its clients."""
 
     def __init__(self, engine: str, count: int = 3, links: int = 1) -> None:

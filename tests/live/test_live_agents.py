@@ -18,7 +18,7 @@ from jeepney import Header, HeaderFields, Message, MessageType, Parser
 from jeepney.low_level import Endianness
 
 from standfast.base.effects import SetTimer, TimerFired
-from standfast.base.operations import Agent, AgentClass, AgentExited, EndAgent, Fault, OpStatus, Request, RunAgent
+from standfast.base.operations import Agent, AgentClass, AgentExited, EndAgent, OpStatus, ProcessFault, Request, RunAgent
 from standfast.base.report import Refused
 from standfast.client import installed_agents
 from standfast.executor import agent_environment
@@ -288,13 +288,13 @@ async def test_stop_kills_without_an_answer(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("text", "mode", "fault", "words"),
     [
-        (None, 0, Fault.MISSING, "No such file or directory"),
-        ("exit 0", 0o644, Fault.DENIED, "chmod 755"),
-        ("#!/no/such/interpreter\n", 0o755, Fault.MISSING, "interpreter"),
-        ("", 0o755, Fault.MISSING, "#!/bin/sh"),
+        (None, 0, ProcessFault.MISSING, "No such file or directory"),
+        ("exit 0", 0o644, ProcessFault.DENIED, "chmod 755"),
+        ("#!/no/such/interpreter\n", 0o755, ProcessFault.MISSING, "interpreter"),
+        ("", 0o755, ProcessFault.MISSING, "#!/bin/sh"),
     ],
 )
-def test_what_cannot_be_started_says_why(tmp_path: Path, text: str | None, mode: int, fault: Fault, words: str) -> None:
+def test_what_cannot_be_started_says_why(tmp_path: Path, text: str | None, mode: int, fault: ProcessFault, words: str) -> None:
     async def run() -> None:
         async with bench(tmp_path) as b:
             path = str(tmp_path / "nothing") if text is None else b.script(text, mode=mode)
@@ -312,7 +312,7 @@ async def test_an_environment_that_the_kernel_does_not_take(tmp_path: Path) -> N
     async with bench(tmp_path) as b:
         b.start(b.script("exit 0"), values=tuple((f"V{i}", "x" * 100_000) for i in range(40)))
         ended = await b.answer()
-        assert (ended.rc, ended.fault) == (None, Fault.OTHER)
+        assert (ended.rc, ended.fault) == (None, ProcessFault.OTHER)
         assert "too long" in ended.failure
 
 
@@ -375,7 +375,7 @@ async def test_a_runner_starts_ends_and_answers_as_the_processes_themselves(tmp_
     assert (await asyncio.wait_for(answers.get(), 10)).rc == -signal.SIGTERM
     assert not runner.end(EndAgent(2, force=True))
     runner.run(RunAgent(3, (str(tmp_path / "none"),), ()))
-    assert (await asyncio.wait_for(answers.get(), 10)).fault is Fault.MISSING
+    assert (await asyncio.wait_for(answers.get(), 10)).fault is ProcessFault.MISSING
     runner.close()
     await asyncio.wait_for(serving, 10)
 
@@ -606,11 +606,11 @@ async def test_jobs_that_fail_time_out_or_never_end(tmp_path: Path) -> None:
         systemd.results["nginx.service"] = "failed"
         unit(b, "start")
         ended = await b.answer()
-        assert (ended.rc, ended.fault) == (None, Fault.OTHER)
+        assert (ended.rc, ended.fault) == (None, ProcessFault.OTHER)
         assert ended.failure == "systemd start job for nginx.service failed with result 'failed'"
         systemd.results["nginx.service"] = "timeout"
         unit(b, "start")
-        assert (await b.answer()).fault is Fault.TIMED_OUT
+        assert (await b.answer()).fault is ProcessFault.TIMED_OUT
         systemd.hang = True
         run = unit(b, "stop")
         await asyncio.sleep(0.1)
@@ -625,14 +625,14 @@ async def test_units_that_do_not_exist_or_are_not_ours(tmp_path: Path) -> None:
     async with Systemd(tmp_path / "bus") as systemd, bench(tmp_path) as b:
         systemd.error = ("org.freedesktop.systemd1.NoSuchUnit", "Unit nginx.service not found.")
         unit(b, "start")
-        assert (await b.answer()).fault is Fault.MISSING
+        assert (await b.answer()).fault is ProcessFault.MISSING
         unit(b, "stop")
         assert (await b.answer()).rc == 0
         systemd.error = ("org.freedesktop.DBus.Error.AccessDenied", "no")
         unit(b, "stop")
-        assert (await b.answer()).fault is Fault.DENIED
+        assert (await b.answer()).fault is ProcessFault.DENIED
         unit(b, "reload")
-        assert (await b.answer()).fault is Fault.UNSUPPORTED
+        assert (await b.answer()).fault is ProcessFault.UNSUPPORTED
 
 
 @live
@@ -643,7 +643,7 @@ async def test_a_bus_that_is_absent_or_goes_away_and_comes_back(tmp_path: Path) 
         assert b.answers.empty(), "it is asked again"
         b.processes.perform(EndAgent(run, force=False))
         ended = await b.answer()
-        assert (ended.rc, ended.fault) == (None, Fault.UNANSWERED)
+        assert (ended.rc, ended.fault) == (None, ProcessFault.UNANSWERED)
         assert "is dbus running" in ended.failure
         assert str(tmp_path / "bus") in ended.failure
         unit(b, "start")
@@ -695,7 +695,7 @@ async def test_a_unit_that_stays_between_two_states_has_answered(tmp_path: Path)
         await asyncio.sleep(0.05)
         b.processes.perform(EndAgent(run, force=False))
         ended = await b.answer()
-        assert (ended.fault, ended.failure) == (Fault.TIMED_OUT, "nginx.service is still activating")
+        assert (ended.fault, ended.failure) == (ProcessFault.TIMED_OUT, "nginx.service is still activating")
 
 
 @live
@@ -719,7 +719,7 @@ async def test_where_no_systemd_runs_a_unit_is_not_installed_and_stopped(tmp_pat
         for verb in ("status", "start"):
             unit(b, verb)
             ended = await b.answer()
-            assert (ended.fault, ended.failure) == (Fault.MISSING, "no systemd runs on this node")
+            assert (ended.fault, ended.failure) == (ProcessFault.MISSING, "no systemd runs on this node")
         unit(b, "stop")
         assert (await b.answer()).rc == 0
 
@@ -736,7 +736,7 @@ async def test_a_bus_that_speaks_nonsense(tmp_path: Path) -> None:
         run = unit(b, "status")
         await asyncio.sleep(0.1)
         b.processes.perform(EndAgent(run, force=False))
-        assert (await b.answer()).fault is Fault.UNANSWERED
+        assert (await b.answer()).fault is ProcessFault.UNANSWERED
 
 
 # ---- without a cluster ----------------------------------------------------------------------------------------------

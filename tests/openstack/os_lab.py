@@ -12,7 +12,7 @@ from standfast.lab.lab_network import wait_until
 from standfast.openstack import neutron_api
 from standfast.openstack.cloud_reports import CloudMemory, RoundOutcome
 from standfast.openstack.neutron_api import Port
-from standfast.openstack.openstack_effects import Json, Reply, Request, Service, read_reply
+from standfast.openstack.openstack_effects import HttpRequest, Json, Reply, Service, read_reply
 from standfast.openstack.reconcile_round import Round
 from standfast.openstack.wanted_addresses import DesiredAddress, DesiredNode, DesiredState
 from standfast.runtime.cloud_worker import Cloud
@@ -35,7 +35,7 @@ class Session:
         self.wire: list[str] = []
         self._threads = ThreadPoolExecutor(4)
 
-    def ask(self, batch: tuple[Request, ...]) -> tuple[Reply, ...]:
+    def ask(self, batch: tuple[HttpRequest, ...]) -> tuple[Reply, ...]:
         import requests as http
 
         original = http.Session.send
@@ -52,12 +52,12 @@ class Session:
         finally:
             http.Session.send = original  # type: ignore[method-assign, unused-ignore]
 
-    def call(self, request: Request) -> Json:
+    def call(self, request: HttpRequest) -> Json:
         (reply,) = self.ask((request,))
         assert 200 <= reply.status < 300, (str(request), reply)
         return reply.body or {}
 
-    def _one(self, request: Request) -> Reply:
+    def _one(self, request: HttpRequest) -> Reply:
         given = {
             "service": str(request.service),
             "method": request.method,
@@ -103,7 +103,7 @@ class OpenStackLab:
     def set_pairs(self, port: Port, *ips: str) -> None:
         """Somebody else writes the whole list, without If-Match, as Terraform and the CLI do."""
         body = {"port": {"allowed_address_pairs": [{"ip_address": ip} for ip in ips]}}
-        self.owner.call(Request(Service.NETWORK, "PUT", f"/v2.0/ports/{port.id}", body=body))
+        self.owner.call(HttpRequest(Service.NETWORK, "PUT", f"/v2.0/ports/{port.id}", body=body))
 
     def clean(self) -> None:
         for port in self.ports().values():
@@ -140,7 +140,7 @@ class OwnNetwork(OpenStackLab):
         for port in (port for port in found if not port.owner.startswith("network:")):  # those go with the network
             (reply,) = self.owner.ask((neutron_api.delete_port(port),))
             assert reply.status in (204, 404), reply  # 404: a cluster's last call was still on its way
-        self.owner.call(Request(Service.NETWORK, "DELETE", f"/v2.0/networks/{self._network}"))
+        self.owner.call(HttpRequest(Service.NETWORK, "DELETE", f"/v2.0/networks/{self._network}"))
 
     def ports(self) -> dict[str, Port]:
         found = neutron_api.ports(self.owner.call(neutron_api.list_ports("network_id", [self._network])))
@@ -148,7 +148,7 @@ class OwnNetwork(OpenStackLab):
         return {names[port.addresses[0]]: port for port in sorted(found, key=lambda p: p.addresses) if port.addresses[0] in names}
 
     def _make(self, kind: str, body: Json) -> Json:
-        return self.owner.call(Request(Service.NETWORK, "POST", f"/v2.0/{kind}", body=body))
+        return self.owner.call(HttpRequest(Service.NETWORK, "POST", f"/v2.0/{kind}", body=body))
 
 
 def go(session: Session, desired: DesiredState, memory: CloudMemory | None = None, *, is_thorough: bool = True) -> RoundOutcome:

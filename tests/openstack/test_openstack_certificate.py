@@ -12,7 +12,7 @@ from os_lab import VIP, OpenStackLab, Session
 from os_tls import certificates
 
 from standfast.openstack import neutron_api
-from standfast.openstack.openstack_effects import Fault
+from standfast.openstack.openstack_effects import HttpFault
 from standfast.openstack.wanted_addresses import DesiredAddress
 from standfast.shell.hosts.openstack_commands import carry_out
 
@@ -27,7 +27,7 @@ def test_an_expired_certificate_is_named_and_a_new_one_is_enough(tmp_path: Path,
         monkeypatch.setenv("OS_CLIENT_CONFIG_FILE", str(tmp_path / "clouds.yaml"))
         api.break_down("certificate")
         (reply,) = Session("tls").ask((neutron_api.list_network("extensions"),))
-        assert reply.fault is Fault.TLS
+        assert reply.fault is HttpFault.TLS
         assert "expired" in reply.detail
         # The server writes its side down when its own half of the handshake is over, which may be after ours.
         over = time.monotonic() + 10

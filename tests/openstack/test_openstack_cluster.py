@@ -17,7 +17,7 @@ from standfast.lab.lab_network import Host
 from standfast.lab.outage_measurements import Rig
 from standfast.lab.port_relay import Relay
 from standfast.openstack import neutron_api
-from standfast.openstack.openstack_effects import Request, Service
+from standfast.openstack.openstack_effects import HttpRequest, Service
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(900), pytest.mark.filterwarnings("ignore")]
 LOG = "/var/log/corosync/corosync.log"
@@ -98,7 +98,7 @@ def test_nodes_and_resources_come_change_and_go(cloud: OpenStackLab, tmp_path: P
     relay = Relay(tmp_path, (base, base + 1, base + 2))
     network = next(iter(cloud.ports().values())).network
     body = {"port": {"network_id": network, "name": "node-c"}}
-    third = neutron_api.the_port(cloud.owner.call(Request(Service.NETWORK, "POST", "/v2.0/ports", body=body)))
+    third = neutron_api.the_port(cloud.owner.call(HttpRequest(Service.NETWORK, "POST", "/v2.0/ports", body=body)))
     try:
         with Rig(OneMore) as rig:
             changes(cloud, rig, relay, third.id)

@@ -10,7 +10,7 @@ import pytest
 from os_lab import PATIENCE_S, OpenStackLab
 
 from standfast.openstack import neutron_api
-from standfast.openstack.openstack_effects import Request, Service
+from standfast.openstack.openstack_effects import HttpRequest, Service
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(900), pytest.mark.filterwarnings("ignore")]
 AGENT = Path(sys.executable).parent / "fence_openstack"
@@ -33,7 +33,7 @@ def server(cloud: OpenStackLab, name: str = "node-b") -> str:
 
 
 def reboots(cloud: OpenStackLab, own: str) -> int:
-    body = cloud.owner.call(Request(Service.COMPUTE, "GET", f"/servers/{own}/os-instance-actions"))
+    body = cloud.owner.call(HttpRequest(Service.COMPUTE, "GET", f"/servers/{own}/os-instance-actions"))
     return sum(item["action"] == "reboot" for item in neutron_api.objects(body, "instanceActions"))
 
 

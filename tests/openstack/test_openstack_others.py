@@ -14,7 +14,7 @@ from standfast.openstack.cloud_reports import CloudMemory
 from standfast.openstack.cloud_survey import look, until_right
 from standfast.openstack.neutron_api import Port
 from standfast.openstack.openstack_doctor import examine
-from standfast.openstack.openstack_effects import Json, Request, Service
+from standfast.openstack.openstack_effects import HttpRequest, Json, Service
 from standfast.openstack.wanted_addresses import DesiredAddress, DesiredState
 from standfast.shell.hosts.openstack_commands import drive
 
@@ -25,7 +25,7 @@ NEIGHBOURS = "0123456789abcdef" * 2
 
 
 def make_port(session: Session, **fields: object) -> Port:
-    return neutron_api.the_port(session.call(Request(Service.NETWORK, "POST", "/v2.0/ports", body={"port": fields})))
+    return neutron_api.the_port(session.call(HttpRequest(Service.NETWORK, "POST", "/v2.0/ports", body={"port": fields})))
 
 
 def findings(cloud: OpenStackLab, desired: DesiredState, here: tuple[str, ...] = ()) -> dict[str, str]:
@@ -46,7 +46,7 @@ def test_pairs_come_back_when_port_security_does(cloud: OpenStackLab) -> None:
     off = {"port_security_enabled": False, "security_groups": [], "allowed_address_pairs": []}
     on = {"port_security_enabled": True, "security_groups": list(port.security_groups)}
     for fields in (off, on):
-        cloud.owner.call(Request(Service.NETWORK, "PUT", f"/v2.0/ports/{port.id}", body={"port": fields}))
+        cloud.owner.call(HttpRequest(Service.NETWORK, "PUT", f"/v2.0/ports/{port.id}", body={"port": fields}))
         outcome = go(cloud.owner, cloud.desired(HA), memory, is_thorough=False)
         assert not outcome.troubles
     assert cloud.ports()["node-a"].allows(VIP)
@@ -85,7 +85,7 @@ def test_an_address_that_another_server_may_send_from_is_left_to_it(cloud: OpenS
 def test_a_full_quota_is_named_and_the_address_allowed(cloud: OpenStackLab, admin: Session) -> None:
     project = next(iter(cloud.ports().values())).project
     used = len(neutron_api.ports(cloud.owner.call(neutron_api.list_network("ports"))))
-    admin.call(Request(Service.NETWORK, "PUT", f"/v2.0/quotas/{project}", body={"quota": {"port": used}}))
+    admin.call(HttpRequest(Service.NETWORK, "PUT", f"/v2.0/quotas/{project}", body={"quota": {"port": used}}))
     try:
         done = drive(cloud.owner, until_right(cloud.desired(HA, is_whole=False)))
         assert [report.code for report in done.troubles] == ["openstack.no-reservation"]
@@ -93,7 +93,7 @@ def test_a_full_quota_is_named_and_the_address_allowed(cloud: OpenStackLab, admi
         assert all(port.allows(VIP) for port in cloud.ports().values())
         assert "quota" in findings(cloud, cloud.desired(HA))["openstack.no-reservation"]
     finally:
-        admin.call(Request(Service.NETWORK, "DELETE", f"/v2.0/quotas/{project}"))
+        admin.call(HttpRequest(Service.NETWORK, "DELETE", f"/v2.0/quotas/{project}"))
     go(cloud.owner, cloud.desired(HA))
     assert cloud.vip() is not None
 
@@ -108,7 +108,7 @@ def test_a_floating_ip_of_a_node_is_mentioned_once_and_never_for_ipv6(cloud: Ope
     port = cloud.ports()["node-a"]
     outside = cloud.owner.call(neutron_api.list_network("networks", ("router:external", "true")))["networks"][0]["id"]
     body: Json = {"floatingip": {"floating_network_id": outside, "port_id": port.id}}
-    made = cloud.owner.call(Request(Service.NETWORK, "POST", neutron_api.FLOATING_IPS, body=body))["floatingip"]["id"]
+    made = cloud.owner.call(HttpRequest(Service.NETWORK, "POST", neutron_api.FLOATING_IPS, body=body))["floatingip"]["id"]
     try:
         second, sixth = DesiredAddress("172.16.0.101", "second"), DesiredAddress("2001:db8::9", "sixth")
         go(cloud.owner, cloud.desired(HA, second, sixth))
@@ -117,7 +117,7 @@ def test_a_floating_ip_of_a_node_is_mentioned_once_and_never_for_ipv6(cloud: Ope
         assert sum(report.code == "openstack.floating-ip" for report in said) == 1
         assert not any("2001:db8::9" in report.remedy and "floating" in report.remedy for report in said)
     finally:
-        cloud.owner.call(Request(Service.NETWORK, "DELETE", f"{neutron_api.FLOATING_IPS}/{made}"))
+        cloud.owner.call(HttpRequest(Service.NETWORK, "DELETE", f"{neutron_api.FLOATING_IPS}/{made}"))
 
 
 def test_a_region_that_does_not_exist_is_said_with_what_helps(

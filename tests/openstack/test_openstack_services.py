@@ -13,7 +13,7 @@ from os_lab import NODES, VIP, OpenStackLab, Session, cli, go
 from standfast.openstack import neutron_api
 from standfast.openstack.cloud_reports import CloudMemory
 from standfast.openstack.cloud_survey import look
-from standfast.openstack.openstack_effects import Request, Service
+from standfast.openstack.openstack_effects import HttpRequest, Service
 from standfast.openstack.wanted_addresses import DesiredAddress, Mode
 from standfast.shell.hosts.openstack_commands import carry_out, drive
 
@@ -109,7 +109,7 @@ def test_a_command_about_one_address_leaves_the_others_alone(cloud: OpenStackLab
 def test_pairs_go_with_the_resource_where_a_person_made_the_port(cloud: OpenStackLab) -> None:
     network = next(iter(cloud.ports().values())).network
     body = {"port": {"network_id": network, "fixed_ips": [{"ip_address": VIP}], "name": "made by hand"}}
-    made = neutron_api.the_port(cloud.owner.call(Request(Service.NETWORK, "POST", "/v2.0/ports", body=body)))
+    made = neutron_api.the_port(cloud.owner.call(HttpRequest(Service.NETWORK, "POST", "/v2.0/ports", body=body)))
     try:
         go(cloud.owner, cloud.desired(HA))
         assert all(port.allows(VIP) for port in cloud.ports().values())
@@ -163,7 +163,7 @@ def test_port_security_off_needs_no_pair(cloud: OpenStackLab) -> None:
         assert not go(cloud.owner, cloud.desired(HA)).troubles
         assert cloud.ports()["node-a"].pairs == ()
     finally:
-        cloud.owner.call(Request(Service.NETWORK, "PUT", f"/v2.0/ports/{port.id}", body={"port": secure}))
+        cloud.owner.call(HttpRequest(Service.NETWORK, "PUT", f"/v2.0/ports/{port.id}", body={"port": secure}))
 
 
 def test_exclusive_moves_the_address_and_neutron_admits_one_owner(cloud: OpenStackLab) -> None:
@@ -201,10 +201,10 @@ def test_exclusive_takes_a_floating_ip_along(cloud: OpenStackLab) -> None:
     assert vip is not None
     outside = cloud.owner.call(neutron_api.list_network("networks", ("router:external", "true")))["networks"][0]["id"]
     body = {"floatingip": {"floating_network_id": outside, "port_id": vip.id, "fixed_ip_address": VIP, "description": "web"}}
-    made = cloud.owner.call(Request(Service.NETWORK, "POST", neutron_api.FLOATING_IPS, body=body))["floatingip"]["id"]
+    made = cloud.owner.call(HttpRequest(Service.NETWORK, "POST", neutron_api.FLOATING_IPS, body=body))["floatingip"]["id"]
 
     def leads_to() -> tuple[str | None, str | None, str]:
-        shown = cloud.owner.call(Request(Service.NETWORK, "GET", f"{neutron_api.FLOATING_IPS}/{made}"))["floatingip"]
+        shown = cloud.owner.call(HttpRequest(Service.NETWORK, "GET", f"{neutron_api.FLOATING_IPS}/{made}"))["floatingip"]
         return shown["port_id"], shown["fixed_ip_address"], shown["description"]
 
     try:
@@ -235,4 +235,4 @@ def test_exclusive_takes_a_floating_ip_along(cloud: OpenStackLab) -> None:
             go(cloud.owner, holding, CloudMemory())
         assert leads_to() == (cloud.ports()["node-b"].id, VIP, "web"), "the same address again"
     finally:
-        cloud.owner.call(Request(Service.NETWORK, "DELETE", f"{neutron_api.FLOATING_IPS}/{made}"))
+        cloud.owner.call(HttpRequest(Service.NETWORK, "DELETE", f"{neutron_api.FLOATING_IPS}/{made}"))

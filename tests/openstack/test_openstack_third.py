@@ -22,7 +22,7 @@ from standfast.lab.outage_measurements import Rig
 from standfast.lab.port_relay import Relay
 from standfast.openstack import neutron_api
 from standfast.openstack.openstack_effects import Call, Replied
-from standfast.openstack.third_vote_lock import Arbiter, ArbiterInput, Asked, Lock, Together
+from standfast.openstack.third_vote_lock import Arbiter, ArbiterInput, Lock, PeerLost, Together
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(900), pytest.mark.filterwarnings("ignore")]
 LOCK_IP = "172.16.0.9"
@@ -136,7 +136,7 @@ def test_the_lock_is_played_for_thirty_times_and_has_one_winner_each_time(own_ne
                 each.opinions.clear()
             start_s = time.monotonic()
             for each in chance.sample((one, two), 2):
-                each.say(Asked(now_us() + LEASE_US))
+                each.say(PeerLost(now_us() + LEASE_US))
             wait_until(f"race {number} has a winner", lambda: one.wins() or two.wins(), PATIENCE_S)
             winner, loser = (one, two) if one.wins() else (two, one)
             wait_until(f"race {number} has a loser", loser.loses, PATIENCE_S)

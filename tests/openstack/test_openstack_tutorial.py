@@ -26,7 +26,7 @@ from standfast.lab.outage_measurements import Rig
 from standfast.lab.port_relay import Relay
 from standfast.openstack import neutron_api
 from standfast.openstack.neutron_api import Port
-from standfast.openstack.openstack_effects import Request, Service
+from standfast.openstack.openstack_effects import HttpRequest, Service
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(900), pytest.mark.filterwarnings("ignore")]
 
@@ -56,7 +56,7 @@ def rig(cloud: OpenStackLab, tmp_path: Path) -> Iterator[Rig]:
 
 def new_port(cloud: OpenStackLab, network: str, ip: str, ends: contextlib.ExitStack) -> Port:
     fields = {"network_id": network, "fixed_ips": [{"ip_address": ip}]}
-    port = neutron_api.the_port(cloud.owner.call(Request(Service.NETWORK, "POST", neutron_api.PORTS, body={"port": fields})))
+    port = neutron_api.the_port(cloud.owner.call(HttpRequest(Service.NETWORK, "POST", neutron_api.PORTS, body={"port": fields})))
     ends.callback(cloud.owner.call, neutron_api.delete_port(replace(port, revision=None)))
     return port
 

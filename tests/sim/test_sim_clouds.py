@@ -15,7 +15,7 @@ from tests.sim.world.faulty_neutron import ApiFault, FaultyNeutron
 
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.openstack.neutron_api import PORTS, list_ports
-from standfast.openstack.openstack_effects import Call, Fault, Replied, Request, Service
+from standfast.openstack.openstack_effects import Call, HttpFault, HttpRequest, Replied, Service
 from standfast.sim.cluster.simulated_kernel import ADDRESS
 
 ONE = NodeId(1)
@@ -33,7 +33,7 @@ class Asker:
         self.machine.feed = self.answers.append  # type: ignore[method-assign, assignment]
         self.count = 0
 
-    def asks(self, request: Request) -> tuple[int, Fault | None, Any]:
+    def asks(self, request: HttpRequest) -> tuple[int, HttpFault | None, Any]:
         """(status, fault, body) of the answer."""
         self.count += 1
         self.neutron.perform(self.machine, Call("reconciler", self.count, "sim", request))
@@ -43,13 +43,13 @@ class Asker:
         reply = event.reply
         return reply.status, reply.fault, reply.body
 
-    def reads(self) -> Request:
+    def reads(self) -> HttpRequest:
         return list_ports("id", [self.neutron.ports[ONE]])
 
-    def writes(self, *ips: str) -> Request:
+    def writes(self, *ips: str) -> HttpRequest:
         own = self.neutron.ports[ONE]
         fields = {"allowed_address_pairs": [{"ip_address": ip} for ip in ips]}
-        return Request(Service.NETWORK, "PUT", f"{PORTS}/{own}", body={"port": fields})
+        return HttpRequest(Service.NETWORK, "PUT", f"{PORTS}/{own}", body={"port": fields})
 
 
 @pytest.mark.parametrize(
@@ -57,16 +57,16 @@ class Asker:
     [
         (ApiFault.WORKS, (200,), (None,), True),
         (ApiFault.SLOW, (200,), (None,), True),
-        (ApiFault.AWAY, (0,), (Fault.UNREACHABLE,), False),
-        (ApiFault.HANGS, (0,), (Fault.TIMEOUT,), False),
-        (ApiFault.LOSES, (0, 502), (Fault.TIMEOUT, None), True),
+        (ApiFault.AWAY, (0,), (HttpFault.UNREACHABLE,), False),
+        (ApiFault.HANGS, (0,), (HttpFault.TIMEOUT,), False),
+        (ApiFault.LOSES, (0, 502), (HttpFault.TIMEOUT, None), True),
         (ApiFault.BUSY, (429, 503), (None,), False),
-        (ApiFault.HTML, (0,), (Fault.NOT_JSON,), False),
+        (ApiFault.HTML, (0,), (HttpFault.NOT_JSON,), False),
         (ApiFault.LOCKED, (401,), (None,), False),
     ],
 )
 def test_what_is_wrong_with_the_api_and_what_becomes_of_a_write(
-    api_fault: ApiFault, status: tuple[int, ...], fault: tuple[Fault | None, ...], *, is_written: bool
+    api_fault: ApiFault, status: tuple[int, ...], fault: tuple[HttpFault | None, ...], *, is_written: bool
 ) -> None:
     asker = Asker()
     asker.neutron.api_fault = api_fault

@@ -34,7 +34,7 @@ from standfast.compat.simulation_text import preamble, score_lines, text_of
 from standfast.scheduler.graph_text import write_graph
 from standfast.scheduler.iso8601_dates import parse_date
 from standfast.scheduler.plan import schedule
-from standfast.scheduler.simulate import Request, Simulation, simulate
+from standfast.scheduler.simulate import Scenario, Simulation, simulate
 
 SUITE = Path(__file__).resolve().parents[3] / "shared" / "scheduler-suite"
 DIFFERS = Path(__file__).with_name("differs.txt")
@@ -84,7 +84,7 @@ def simulated(name: str, arguments: list[str]) -> tuple[etree._Element, Simulati
     """A case's CIB, and what `crm_simulate -S` makes of it."""
     root = etree.parse(SUITE / "xml" / f"{name}.xml").getroot()
     before = etree.tostring(root)
-    request = Request(date=arguments[1], date_s=parse_date(arguments[1]) or 0) if arguments else Request()
+    request = Scenario(date=arguments[1], date_s=parse_date(arguments[1]) or 0) if arguments else Scenario()
     found = simulate(root, request, NOW_S)
     assert etree.tostring(root) == before, "the CIB was changed"
     return root, found

@@ -22,7 +22,7 @@ from tests.repeats import repeats
 from standfast.compat.simulation_text import text_of
 from standfast.scheduler.cluster_options import OPTIONS
 from standfast.scheduler.plan import broken, decide, unpack
-from standfast.scheduler.simulate import Request, simulate
+from standfast.scheduler.simulate import Scenario, simulate
 
 TOOL = shutil.which("crm_simulate", path="/usr/sbin:/usr/bin")
 # Beginnings of names of cases in which 3.x decides otherwise than 2.1 does, or says it otherwise.
@@ -70,7 +70,7 @@ def original(cluster: Cluster, path: Path) -> list[str]:
 
 
 def ours(cluster: Cluster) -> list[str]:
-    return squeezed(text_of(simulate(etree.fromstring(cluster.xml()), Request(), NOW_S)))
+    return squeezed(text_of(simulate(etree.fromstring(cluster.xml()), Scenario(), NOW_S)))
 
 
 def difference(name: str, cluster: Cluster, path: Path) -> list[str]:

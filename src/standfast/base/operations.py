@@ -49,7 +49,7 @@ class OpStatus(IntEnum):
     NOT_INSTALLED = 7
 
 
-class Fault(StrEnum):
+class ProcessFault(StrEnum):
     """Why a process or a unit's job gave no exit code of its own."""
 
     NONE = "none"
@@ -153,7 +153,7 @@ class AgentExited:
     stdout: bytes
     stderr: bytes
     failure: str = ""
-    fault: Fault = Fault.NONE
+    fault: ProcessFault = ProcessFault.NONE
     load: float = 0.0
     """This host's load of the last minute, as `uptime` tells it."""
 

@@ -30,7 +30,7 @@ _STEP = re.compile(r"/([A-Za-z_][\w.-]*)(?:\[@id='([^'/]*)'\])?")
 PATH_STEPS_MAX = 64
 
 
-class Order(Enum):
+class AttributeOrder(Enum):
     """What a difference in the order of attributes is: nothing, a change, or a change that lists the attributes that moved."""
 
     IGNORED = "ignored"
@@ -52,7 +52,7 @@ def element_patchset(before: Element, after: Element, *, with_digest: bool) -> E
     if compact_xml(before) == compact_xml(after):
         return None
     # As Pacemaker: in a CIB the order of attributes is no difference, unless our own digest would see one.
-    ways = (Order.IGNORED, Order.KEPT) if with_digest else (Order.LISTED,)
+    ways = (AttributeOrder.IGNORED, AttributeOrder.KEPT) if with_digest else (AttributeOrder.LISTED,)
     for order in ways:
         patchset = _frame(before, after, with_digest=with_digest)
         patchset.extend([*_deletions(before, after), *_others(before, after, order)])
@@ -83,9 +83,9 @@ def _deletions(old: Element, new: Element) -> Iterator[Element]:
             yield _change("delete", _path(child))
 
 
-def _others(old: Element, new: Element, order: Order) -> Iterator[Element]:
+def _others(old: Element, new: Element, order: AttributeOrder) -> Iterator[Element]:
     """All the other changes, in the new document's order."""
-    if old.items() != new.items() and (order is not Order.IGNORED or dict(old.items()) != dict(new.items())):
+    if old.items() != new.items() and (order is not AttributeOrder.IGNORED or dict(old.items()) != dict(new.items())):
         yield _modify(old, new, order)
     pairs = _pair(old, new)
     moved = _moved(list(old), list(new), pairs)
@@ -141,10 +141,10 @@ def _moved(old: list[Element], new: list[Element], pairs: dict[Element, Element]
     return moved
 
 
-def _modify(old: Element, new: Element, order: Order = Order.KEPT) -> Element:
+def _modify(old: Element, new: Element, order: AttributeOrder = AttributeOrder.KEPT) -> Element:
     change = _change("modify", _path(new))
     changes = etree.SubElement(change, "change-list")
-    moved = _moved_attributes(old.items(), new.items()) if order is Order.LISTED else frozenset()
+    moved = _moved_attributes(old.items(), new.items()) if order is AttributeOrder.LISTED else frozenset()
     for name, value in new.items():
         if old.get(name) != value or name in moved:
             etree.SubElement(changes, "change-attr", {"name": name, "operation": "set", "value": value})

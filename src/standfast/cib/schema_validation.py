@@ -23,7 +23,7 @@ NO_SCHEMA: Final = "none"
 """`validate-with="none"`: nothing is checked."""
 
 
-class Fault(NamedTuple):
+class Violation(NamedTuple):
     """One way in which a document is not what its schema asks for. `code` is the noun of a report's code."""
 
     element: Element
@@ -54,7 +54,7 @@ def conforms(root: Element, version: str) -> bool:
     return not faults(root, version, limit=1)
 
 
-def faults(root: Element, version: str, limit: int = FAULTS_MAX) -> list[Fault]:
+def faults(root: Element, version: str, limit: int = FAULTS_MAX) -> list[Violation]:
     """The faults of a `cib` element, in the document's order, at most `limit`."""
     return _Walk(grammar(version), limit).document(root)
 
@@ -67,11 +67,11 @@ class _Walk:
         self._limit = limit
         self._ids: dict[str, Element] = {}
         self._references: list[tuple[Element, str, str]] = []
-        self.found: list[Fault] = []
+        self.found: list[Violation] = []
 
-    def document(self, root: Element) -> list[Fault]:
+    def document(self, root: Element) -> list[Violation]:
         if root.tag != "cib":
-            return [Fault(root, "not-a-cib", f"the outermost element is <{root.tag!s}>, not <cib>", "")]
+            return [Violation(root, "not-a-cib", f"the outermost element is <{root.tag!s}>, not <cib>", "")]
         waiting = [(root, "cib")]
         while waiting and len(self.found) < self._limit:
             element, definition = waiting.pop()
@@ -194,7 +194,7 @@ class _Walk:
 
     def _say(self, element: Element, code: str, what: str, remedy: str) -> None:
         if len(self.found) < self._limit:
-            self.found.append(Fault(element, code, what, remedy))
+            self.found.append(Violation(element, code, what, remedy))
 
 
 def label(element: Element) -> str:
@@ -288,7 +288,7 @@ def schema_of(root: Element) -> str | None:
     return None
 
 
-def as_report(fault: Fault, where: str) -> Report:
+def as_report(fault: Violation, where: str) -> Report:
     """`WHERE:LINE: <rsc_location id=loc1>: node=...: no such attribute (remedy)`."""
     place = f"{where}:{fault.line}" if fault.line else where
     return error(f"cib.{fault.code}", f"{label(fault.element)}: {fault.what}", "", fault.remedy, place)

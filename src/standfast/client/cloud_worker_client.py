@@ -12,7 +12,7 @@ import time
 from typing import Any
 
 from standfast.base.report import Refused, error
-from standfast.openstack.openstack_effects import CALL_TIMEOUT_MS, Fault, Reply, Request, read_reply, write_request
+from standfast.openstack.openstack_effects import CALL_TIMEOUT_MS, HttpFault, HttpRequest, Reply, read_reply, write_request
 
 MARGIN_S = 5.0
 """Time added to a call's own limit, because the libraries have to be imported first."""
@@ -30,7 +30,7 @@ class CloudWorker:
             [sys.executable, "-m", "standfast.runtime.cloud_worker"], stdin=subprocess.PIPE, stdout=subprocess.PIPE
         )
 
-    def ask(self, batch: tuple[Request, ...], timeout_ms: int = CALL_TIMEOUT_MS) -> tuple[Reply, ...]:
+    def ask(self, batch: tuple[HttpRequest, ...], timeout_ms: int = CALL_TIMEOUT_MS) -> tuple[Reply, ...]:
         """All of a batch at once; the replies in its order. What is not answered in time counts as a timeout."""
         numbers = range(self.calls + 1, self.calls + 1 + len(batch))
         lines = b"".join(write_request(n, self._cloud, request, timeout_ms) for n, request in zip(numbers, batch, strict=True))
@@ -45,7 +45,7 @@ class CloudWorker:
             raise Refused(dead) from gone
 
         found = self._read(set(numbers), time.monotonic() + timeout_ms / 1000 + MARGIN_S)
-        late = Reply(fault=Fault.TIMEOUT, detail=f"no answer within {timeout_ms / 1000:g} s")
+        late = Reply(fault=HttpFault.TIMEOUT, detail=f"no answer within {timeout_ms / 1000:g} s")
         return tuple(found.get(number, late) for number in numbers)
 
     def _read(self, wanted: set[int], until: float) -> dict[int, Reply]:

@@ -22,7 +22,7 @@ TARGET = "node1"
 """Some agents check their parameters only for a target: any name does, as in Pacemaker's fencing library."""
 
 
-class Answer(NamedTuple):
+class AgentOutput(NamedTuple):
     """What an agent returned and printed."""
 
     code: int
@@ -38,7 +38,7 @@ def installed() -> list[str]:
     return sorted(found | {OWN} if os.access(_path(OWN), os.X_OK) else found)
 
 
-def ask(agent: str, action: str, parameters: Mapping[str, str], timeout_s: float = TIMEOUT_S) -> Answer:
+def ask(agent: str, action: str, parameters: Mapping[str, str], timeout_s: float = TIMEOUT_S) -> AgentOutput:
     """Run one action. Raises Refused (5) for an agent that is not here."""
     path = _path(agent)
     if "/" in agent or not os.access(path, os.X_OK):
@@ -47,11 +47,11 @@ def ask(agent: str, action: str, parameters: Mapping[str, str], timeout_s: float
     try:
         done = subprocess.run([path], input=lines, capture_output=True, text=True, timeout=timeout_s, check=False)
     except subprocess.TimeoutExpired:
-        return Answer(EXIT_TIMEOUT, "", f"{agent} did not answer within {timeout_s:g} s\n")
-    return Answer(done.returncode, done.stdout, done.stderr)
+        return AgentOutput(EXIT_TIMEOUT, "", f"{agent} did not answer within {timeout_s:g} s\n")
+    return AgentOutput(done.returncode, done.stdout, done.stderr)
 
 
-def check(agent: str, parameters: Mapping[str, str], timeout_s: float = TIMEOUT_S) -> Answer:
+def check(agent: str, parameters: Mapping[str, str], timeout_s: float = TIMEOUT_S) -> AgentOutput:
     """Have an agent check parameters (`validate-all`); those that the cluster itself reads (pcmk_*) are not the agent's."""
     own = {name: value for name, value in parameters.items() if not name.startswith("pcmk_") and name != "provides"}
     if not (target := parameters.get("pcmk_host_argument")):

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 NAME_CHARS_MAX = 200
 
 
-class Cluster(Protocol):
+class CibAccess(Protocol):
     """Access to the real CIB: a manager's connection, or a CIB file."""
 
     def call(self, verb: str, **arguments: Any) -> dict[str, Any]:
@@ -86,7 +86,7 @@ def _drop(path: str) -> None:
         os.unlink(path)
 
 
-def copy_of(cluster: Cluster) -> str:
+def copy_of(cluster: CibAccess) -> str:
     """The XML of the real CIB, its status too: a draft can be simulated."""
     xml: str = cluster.call("cib.query")["xml"]
     return xml
@@ -112,7 +112,7 @@ def delete(name: str) -> None:
         raise _failed(path, fault) from None
 
 
-def commit(name: str, cluster: Cluster, client: str, *, whole: bool = False) -> None:
+def commit(name: str, cluster: CibAccess, client: str, *, whole: bool = False) -> None:
     """Make the draft's configuration the cluster's. Raises Refused as cib.apply does.
 
     What others changed since the draft was made stays. Raises Refused (`crm.conflict`) where they changed the same objects. A
@@ -137,7 +137,7 @@ def commit(name: str, cluster: Cluster, client: str, *, whole: bool = False) -> 
         _put(_base_path(name), draft)
 
 
-def _unchanged_version(name: str, base: str, cluster: Cluster) -> str:
+def _unchanged_version(name: str, base: str, cluster: CibAccess) -> str:
     """The version of the cluster's CIB. Raises Refused (103) if its configuration is not that of `base` any more."""
     from lxml import etree
 
@@ -149,7 +149,7 @@ def _unchanged_version(name: str, base: str, cluster: Cluster) -> str:
     return str(found.get("version", ""))
 
 
-def _merge(name: str, before: Configuration, mine: Configuration, cluster: Cluster, arguments: dict[str, str]) -> None:
+def _merge(name: str, before: Configuration, mine: Configuration, cluster: CibAccess, arguments: dict[str, str]) -> None:
     from standfast.compat.crm.configuration_changes import commit, merge
 
     def present() -> Configuration:
@@ -182,7 +182,7 @@ def _configuration(xml: str, version: str = "") -> Configuration:
     return Configuration(root, version)
 
 
-def difference(name: str, cluster: Cluster) -> str:
+def difference(name: str, cluster: CibAccess) -> str:
     """What the draft changes, as a patchset; "" when nothing."""
     from lxml import etree
 

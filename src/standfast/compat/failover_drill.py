@@ -183,7 +183,7 @@ def constraints_of(root: Element) -> dict[str, int]:
 # ---- the drill ----------------------------------------------------------------------------------------------------------
 
 
-class Asked(NamedTuple):
+class ProbeTimes(NamedTuple):
     """A probe asked at `asked_s`, and had an answer at `answered_s`; None if it had none before it asked again."""
 
     probe: str
@@ -198,7 +198,7 @@ class Seen(NamedTuple):
     situation: Situation
     findings: Sequence[Finding]
     is_at_rest: bool
-    asked: Sequence[Asked] = ()
+    asked: Sequence[ProbeTimes] = ()
 
 
 class Failed(NamedTuple):
@@ -397,7 +397,7 @@ class Drill:
         found = (*root.iterfind("configuration/resources/*"), *root.iterfind("configuration/constraints/*"))
         return [etree.tostring(each) for each in found if not each.get("id", "").startswith(PREFIX + self._mark)]
 
-    def _listen(self, asked: Iterable[Asked]) -> None:
+    def _listen(self, asked: Iterable[ProbeTimes]) -> None:
         """A silence lasts from the first question without an answer to the next answer. One that is shorter than the longest
         pause between two questions may be missed: on a busy host a probe waits for the processor, too."""
         for probe, asked_s, answered_s in asked:

@@ -18,11 +18,11 @@ from standfast.compat.status_text_parts import FULL as FULL_VIEW
 from standfast.compat.status_text_parts import cluster_option, maintenance_notice
 from standfast.compat.status_text_resources import nodes_section, resources_section
 from standfast.scheduler.decision import Load, Plan, Score
-from standfast.scheduler.injected_events import Injections as Injections  # noqa: PLC0414 - callers need it with Asked
+from standfast.scheduler.injected_events import Injections as Injections  # noqa: PLC0414 - callers need it with SimulateOptions
 from standfast.scheduler.injected_events import Note
 from standfast.scheduler.iso8601_dates import parse_date
 from standfast.scheduler.placement.score_changes import score_text
-from standfast.scheduler.simulate import Request, Simulation, simulate
+from standfast.scheduler.simulate import Scenario, Simulation, simulate
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +35,7 @@ class Wanted:
 
 
 @dataclass(frozen=True, slots=True)
-class Asked:
+class SimulateOptions:
     """The options of crm_simulate. `plan` and `run` are -R and -S, `failing` -F, `date` -t; `is_saved` says that the CIB is
     not the live one, and private parameters may have been blanked; `attributes` and `failures` are -A and -c."""
 
@@ -53,7 +53,7 @@ class Asked:
 
 def report(cib: etree._Element, now_s: int) -> tuple[Plan, list[str]]:
     """Plan, carry out on a copy, and print all of it as `crm_simulate -S` does."""
-    found = simulate(cib, Request(), now_s)
+    found = simulate(cib, Scenario(), now_s)
     assert found.plan is not None
     return found.plan, [*preamble(cib), *text_of(found)]
 
@@ -66,7 +66,7 @@ def preamble(cib: etree._Element) -> list[str]:
     return [f"Schema validation of configuration is disabled ({why})"]
 
 
-def text_of(found: Simulation, asked: Asked = Asked(Injections())) -> list[str]:  # noqa: B008 - frozen
+def text_of(found: Simulation, asked: SimulateOptions = SimulateOptions(Injections())) -> list[str]:  # noqa: B008 - frozen
     """The lines of the whole report."""
     wanted, clock = asked.wanted, [found.clock] if found.clock else []
     lines = list(clock)
@@ -92,7 +92,7 @@ def text_of(found: Simulation, asked: Asked = Asked(Injections())) -> list[str]:
     return lines
 
 
-def _status(situation: Situation, asked: Asked) -> list[str]:
+def _status(situation: Situation, asked: SimulateOptions) -> list[str]:
     """crm_mon's sections, one level deeper than it has them."""
     sections = [nodes_section(situation, FULL_VIEW), resources_section(situation, FULL_VIEW)]
     sections += _sections(situation, asked)
@@ -186,7 +186,7 @@ def _allocation_text(item: Score | Load) -> str:
     return f"{item.function}: {item.resource} allocation score on {item.node}: {points}"
 
 
-def run(cib: etree._Element, asked: Asked, now_s: int, utc_offset_s: int = 0) -> Simulation:
+def run(cib: etree._Element, asked: SimulateOptions, now_s: int, utc_offset_s: int = 0) -> Simulation:
     """Simulate; `utc_offset_s` applies to dates without a zone.
 
     Raises Refused: 64 for an invalid date, 105 for a node that does not exist.
@@ -196,7 +196,7 @@ def run(cib: etree._Element, asked: Asked, now_s: int, utc_offset_s: int = 0) ->
         what = f"{asked.date!r} is not a date"
         raise Refused(error("simulate.date", what, "ISO 8601 is understood", "2026-11-22 17:30:00"), exit_code=EXIT_USAGE)
 
-    request = Request(
+    request = Scenario(
         asked.injections,
         asked.failing,
         plan=asked.plan or asked.run,
@@ -223,7 +223,7 @@ def unpacking_errors(cib: etree._Element, now_s: int) -> list[Report]:
     return [report for report in notices_of_unpacking(cib, now_s) if report.severity is Severity.ERROR]
 
 
-def text(found: Simulation, asked: Asked) -> str:
+def text(found: Simulation, asked: SimulateOptions) -> str:
     return "".join(f"{line}\n" for line in text_of(found, asked))
 
 
@@ -232,7 +232,7 @@ def summary(found: Simulation) -> list[str]:
     return [] if found.plan is None else _summary_lines(found.plan)
 
 
-def _sections(situation: Situation, asked: Asked) -> list[list[str]]:
+def _sections(situation: Situation, asked: SimulateOptions) -> list[list[str]]:
     """Attributes, fail counts and failures."""
     if not asked.attributes and not asked.failures:
         return []

@@ -8,7 +8,7 @@ from __future__ import annotations
 from standfast.base.cluster_status import Situation
 from standfast.compat.date_text import Date, ctime_text
 from standfast.compat.result_xml import Tree, begin_result, end_result
-from standfast.compat.simulation_text import Asked, allocations, complaints
+from standfast.compat.simulation_text import SimulateOptions, allocations, complaints
 from standfast.compat.status_text_parts import View
 from standfast.compat.status_xml import status_body
 from standfast.scheduler.decision import Change, Load
@@ -17,7 +17,7 @@ from standfast.scheduler.placement.score_changes import score_text
 from standfast.scheduler.simulate import Simulation
 
 
-def render_simulation(found: Simulation, asked: Asked, request: str, code: int = 0, date: Date = ctime_text) -> str:
+def render_simulation(found: Simulation, asked: SimulateOptions, request: str, code: int = 0, date: Date = ctime_text) -> str:
     """The whole document. `request` is the command line, `code` the exit code."""
     tree = begin_result(request)
     view = View(headers=False, attributes=asked.attributes, fail_counts=asked.failures, failures=asked.failures)
@@ -60,7 +60,7 @@ def _notes(tree: Tree, notes: tuple[Note, ...]) -> None:
             tree.leaf(note.element, **dict(note.attributes))
 
 
-def _allocations(tree: Tree, found: Simulation, asked: Asked) -> None:
+def _allocations(tree: Tree, found: Simulation, asked: SimulateOptions) -> None:
     assert found.plan is not None
     wanted = asked.wanted
     if not wanted.scores and not wanted.utilization:

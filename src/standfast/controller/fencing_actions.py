@@ -325,7 +325,7 @@ class FencingActions:
     def _step(self, event: fencing_effects.RequestInput) -> None:
         for effect in self._requests.step(self._out.now.us, event):
             match effect:
-                case fencing_effects.Order(node, job) if (target := self._managers.id_of(node)) is not None:
+                case fencing_effects.AssignJob(node, job) if (target := self._managers.id_of(node)) is not None:
                     self._out.propose(order=RunFencing(target, job))
                 case fencing_effects.CallBack(node, name, reason) if (target := self._managers.id_of(node)) is not None:
                     self._out.propose(order=CancelFencing(target, name, reason))

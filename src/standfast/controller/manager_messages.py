@@ -192,7 +192,7 @@ SINCE_LEVEL: dict[type, int] = dict.fromkeys((RemoteOrder, RemoteOperationEnded)
 """Events and orders that older managers cannot read, and the level from which on they are sent (base/releases.py)."""
 
 
-class Entry(msgspec.Struct, frozen=True, omit_defaults=True):
+class Attachment(msgspec.Struct, frozen=True, omit_defaults=True):
     """What a message carries beside its change: an order, an event, the sender's own action that is done when it is delivered."""
 
     order: Order | None = None
@@ -210,7 +210,7 @@ class ManagerMessage(msgspec.Struct, frozen=True):
     """One ordered message between managers.
 
     `sender` and `number` name it (a client's answer waits for its own). `view` is the sequence of the view it was sent in: in any
-    other one some messages are void, for everybody alike (Entry.is_of_one_view).
+    other one some messages are void, for everybody alike (Attachment.is_of_one_view).
     `change` is an encoded cib Change, or empty. `expected` says that the change is bookkeeping of the plan in flight.
     `action` is the id of the coordinator's own action that is done when this is delivered, or 0. `base`, where given, is the
     `admin_epoch.epoch` that the change was made for: in any other configuration it is refused, by everybody alike.
@@ -230,12 +230,12 @@ class ManagerMessage(msgspec.Struct, frozen=True):
     base: str = ""
     holds: tuple[int, int, int, int] | None = None
     asks: bool = False
-    more: tuple[Entry, ...] = ()
+    more: tuple[Attachment, ...] = ()
 
     @property
-    def entries(self) -> tuple[Entry, ...]:
+    def entries(self) -> tuple[Attachment, ...]:
         """All its entries, in order."""
-        return (Entry(self.order, self.event, self.action), *self.more)
+        return (Attachment(self.order, self.event, self.action), *self.more)
 
 
 _ENCODE = msgspec.msgpack.Encoder().encode

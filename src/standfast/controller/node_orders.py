@@ -185,7 +185,7 @@ def _runs_elsewhere(root: Element, place: NodeKey, resource: str) -> bool:
 
 
 def report_operation(
-    node: NodeId, name: str, result: Result, entries: tuple[lrm_rsc_op.Entry, ...], remote: str = ""
+    node: NodeId, name: str, result: Result, entries: tuple[lrm_rsc_op.LrmRscOp, ...], remote: str = ""
 ) -> OperationReport | None:
     """`entries` is what own_status.py keeps of it; `remote` is the remote node where it ran, to which `node` has the
     connection. None when nobody waits for it."""

@@ -17,7 +17,7 @@ from standfast.cib.change_format import Change, Origin, encode_change
 from standfast.cib.cib_effects import Message, encode_message
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import manager_messages
-from standfast.controller.manager_messages import SINCE_LEVEL, Entry, ManagerMessage, RemoteOperationEnded
+from standfast.controller.manager_messages import SINCE_LEVEL, Attachment, ManagerMessage, RemoteOperationEnded
 from standfast.controller.node_effects import Answer, NodeEffect, Now, ToEngine
 from standfast.controller.pending_answers import JournalConfirmations, Line, PendingAnswers
 from standfast.controller.present_managers import PresentManagers
@@ -50,7 +50,7 @@ class _Proposal:
     """Something of the controller's own, before it is sent."""
 
     changes: tuple[StatusChange, ...]
-    entry: Entry
+    entry: Attachment
     expected: bool
 
 
@@ -108,18 +108,18 @@ class OutgoingMessages:
             return
         if self._managers.missing:  # nothing waits while the members of a new view come together
             self.flush()
-            self._send_together((_Proposal(changes, Entry(order, event, action), expected),))
+            self._send_together((_Proposal(changes, Attachment(order, event, action), expected),))
             return
 
         leaves_us = self.now.us + (GATHER_US if may_wait else 0)
         if self._leaves_us is None or leaves_us < self._leaves_us:
             self._leaves_us = leaves_us
             self._effects.append(SetTimer(leaves_us, FLUSH))
-        self._proposals.append(_Proposal(changes, Entry(order, event, action), expected))
+        self._proposals.append(_Proposal(changes, Attachment(order, event, action), expected))
 
     def flush(self) -> None:
-        """Send what was proposed: events first, then orders. What is void in another view (Entry.is_of_one_view) takes nothing
-        else with it."""
+        """Send what was proposed: events first, then orders. What is void in another view (Attachment.is_of_one_view) takes
+        nothing else with it."""
         proposals, self._proposals, self._leaves_us = self._proposals, [], None
         for has_order in (False, True):
             row = [p for p in proposals if (p.entry.order is not None) is has_order]
@@ -172,17 +172,17 @@ class OutgoingMessages:
         """A message of the present view, after all that was proposed; returns its number. Raises Refused for a change that is too
         large."""
         self.flush()
-        return self._send(change, Entry(order), base=base, asks=asks)
+        return self._send(change, Attachment(order), base=base, asks=asks)
 
     def send_sign(self) -> int:
         """An empty message at once, which is only to come back; what was proposed may wait for more. Returns its number."""
-        return self._send(None, Entry())
+        return self._send(None, Attachment())
 
     def _send(
         self,
         change: Change | None,
-        entry: Entry,
-        more: tuple[Entry, ...] = (),
+        entry: Attachment,
+        more: tuple[Attachment, ...] = (),
         *,
         expected: bool = False,
         base: str = "",

@@ -41,7 +41,7 @@ class LocalOperations:
     """
 
     def __init__(self) -> None:
-        self._entries: dict[str, dict[str, lrm_rsc_op.Entry]] = {}
+        self._entries: dict[str, dict[str, lrm_rsc_op.LrmRscOp]] = {}
         self._agents: dict[str, tuple[str, str, str]] = {}
         self._under_way: set[str] = set()
 
@@ -60,7 +60,7 @@ class LocalOperations:
         self._under_way.add(request.transition_key)
         self._keep(request, lrm_rsc_op.pending(request, node, now_s))
 
-    def note(self, result: Result, node: str) -> tuple[lrm_rsc_op.Entry, ...]:
+    def note(self, result: Result, node: str) -> tuple[lrm_rsc_op.LrmRscOp, ...]:
         """Keep what a result leaves; returns the new entries (none for what is not recorded)."""
         self._under_way.discard(result.request.transition_key)
         made = lrm_rsc_op.entries(result, node, result.metadata)
@@ -76,7 +76,7 @@ class LocalOperations:
         self._under_way.discard(request.transition_key)
         return self.forget(request.resource)
 
-    def _keep(self, request: Request, made: tuple[lrm_rsc_op.Entry, ...]) -> None:
+    def _keep(self, request: Request, made: tuple[lrm_rsc_op.LrmRscOp, ...]) -> None:
         if made and (request.resource in self._entries or len(self._entries) < RESOURCES_MAX):
             kept = self._entries.setdefault(request.resource, {})
             for entry in made:  # to the end, where the CIB has it too: announced again, the history is the same text
@@ -126,13 +126,13 @@ class LocalOperations:
         )
 
 
-def _failed_last(resource: str, entries: tuple[lrm_rsc_op.Entry, ...]) -> bool:
+def _failed_last(resource: str, entries: tuple[lrm_rsc_op.LrmRscOp, ...]) -> bool:
     """Whether the newest operation is that which failed: a failure stays in the history after the recovery."""
     failure = next((entry for entry in entries if entry.id == f"{resource}_last_failure_0"), None)
     return failure is not None and entries[-1].get("call-id") == failure.get("call-id")
 
 
-def is_promoted(last: lrm_rsc_op.Entry | Element | None) -> bool:
+def is_promoted(last: lrm_rsc_op.LrmRscOp | Element | None) -> bool:
     """Whether the last single operation left its resource promoted, or found it so."""
     ends = {("promote", str(int(Rc.OK))), ("monitor", str(int(Rc.RUNNING_PROMOTED)))}
     return last is not None and (last.get("operation"), last.get("rc-code")) in ends

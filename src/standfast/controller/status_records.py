@@ -30,7 +30,7 @@ from standfast.controller.manager_messages import OperationEnded
 from standfast.controller.present_managers import PresentManagers
 from standfast.engine.layer_outage import NO_CLUSTER_LAYER
 from standfast.executor import lrm_rsc_op
-from standfast.executor.lrm_rsc_op import Entry
+from standfast.executor.lrm_rsc_op import LrmRscOp
 from standfast.fencing.fencing_devices import ATTRIBUTE
 from standfast.scheduler.cluster_options import OUT_OF_CLUSTER, option_value
 from standfast.scheduler.decision import Plan
@@ -154,7 +154,7 @@ class HistoryRecord:
     name: str
     resource: str
     agent: tuple[str, str, str]
-    entries: tuple[Entry, ...]
+    entries: tuple[LrmRscOp, ...]
 
 
 StatusChange = Operation | HistoryRecord

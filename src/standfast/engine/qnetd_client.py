@@ -30,7 +30,7 @@ from standfast.base.effects import SetTimer, ThirdVoteAnswer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.base.report import Tell, notice, warning
 from standfast.engine.engine_contract import DeviceStatus
-from standfast.engine.qnetd_messages import LOWEST, Answer, Heuristics, Vote
+from standfast.engine.qnetd_messages import LOWEST, Heuristics, ServerMessage, Vote
 from standfast.engine.qnetd_session import Identity, Membership, Over, Session, Stage, is_common, vote_for
 
 GRACE_US = 500 * US_PER_MS
@@ -275,7 +275,7 @@ class QnetdClient:
                 self._out.append(Tell(warning("quorum.device-old", what, "", remedy)))
         self._renew()
 
-    def _voted(self, answer: Answer, view: Membership) -> None:
+    def _voted(self, answer: ServerMessage, view: Membership) -> None:
         if self._common_us is None and is_common(answer, view):
             self._common_us = self._now_us
         vote = vote_for(answer, view)

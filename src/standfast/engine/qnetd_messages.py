@@ -170,7 +170,7 @@ def tie_breaker_of(word: str) -> TieBreaker:
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class ServerMessage:
     """A message of the server; what it did not say is None."""
 
     kind: Kind
@@ -277,7 +277,7 @@ class Stream:
     def __init__(self) -> None:
         self._held = b""
 
-    def feed(self, data: bytes) -> list[Answer]:
+    def feed(self, data: bytes) -> list[ServerMessage]:
         """The messages that are complete now. Raises Malformed."""
         self._held += data
         answers = []
@@ -301,11 +301,11 @@ def read_options(body: bytes) -> list[tuple[int, bytes]]:
     return found
 
 
-def read_answer(kind: int, body: bytes) -> Answer:
+def read_answer(kind: int, body: bytes) -> ServerMessage:
     """One message without its header. Raises Malformed."""
     found = dict(read_options(body))
     ring = found.get(Option.RING)
-    return Answer(
+    return ServerMessage(
         _known(Kind, kind, "type"),
         _number(found, Option.NUMBER, 4),
         _choice(Tls, found, Option.TLS, 1),

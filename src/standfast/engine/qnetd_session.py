@@ -14,7 +14,7 @@ from standfast.base.byte_reader import Malformed
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.engine import qnetd_messages as messages
-from standfast.engine.qnetd_messages import Answer, Heuristics, Kind, ListKind, Ring, ServerError, TieBreaker, Tls, Vote
+from standfast.engine.qnetd_messages import Heuristics, Kind, ListKind, Ring, ServerError, ServerMessage, TieBreaker, Tls, Vote
 
 HEARTBEAT_MS = 1_000
 """The shortest that a server accepts unless it is told otherwise (heartbeat_interval_min). It gives up a node that is silent
@@ -133,7 +133,7 @@ class Session:
         self.is_encrypted = True
         self._introduce(now_us, view)
 
-    def received(self, now_us: int, data: bytes, view: Membership, heuristics: Heuristics) -> list[Answer]:
+    def received(self, now_us: int, data: bytes, view: Membership, heuristics: Heuristics) -> list[ServerMessage]:
         """Bytes of the server; gives the answers that have a vote."""
         try:
             answers = self._stream.feed(data)
@@ -142,7 +142,7 @@ class Session:
         self._heard_us = now_us
         return [answer for answer in answers if self._heard(now_us, answer, view, heuristics)]
 
-    def _heard(self, now_us: int, answer: Answer, view: Membership, heuristics: Heuristics) -> bool:
+    def _heard(self, now_us: int, answer: ServerMessage, view: Membership, heuristics: Heuristics) -> bool:
         if answer.error:
             raise Over(f"it refuses: {answer.error.name.lower().replace('_', ' ')}", REMEDIES.get(answer.error, ""))
         if answer.kind is Kind.VOTE_INFO:
@@ -213,11 +213,11 @@ class Session:
         assert self.stage is Stage.UP or self._number <= 3
 
 
-def is_common(answer: Answer, view: Membership) -> bool:
+def is_common(answer: ServerMessage, view: Membership) -> bool:
     """Whether the server has taken this view of several nodes into account."""
     return answer.list_kind is ListKind.MEMBERSHIP and answer.ring == view.ring and len(view.nodes) > 1
 
 
-def vote_for(answer: Answer, view: Membership) -> Vote:
+def vote_for(answer: ServerMessage, view: Membership) -> Vote:
     """The vote, as far as it is for this view. One for an older view says nothing."""
     return answer.vote if answer.vote is not None and answer.ring == view.ring else Vote.NO_CHANGE

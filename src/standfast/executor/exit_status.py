@@ -15,7 +15,7 @@ from standfast.base.dataclass import dataclass
 from standfast.base.exit_codes import OCF_TEXT
 from standfast.base.fencing_configuration import last_reason
 from standfast.base.ids import US_PER_MS
-from standfast.base.operations import AgentClass, AgentExited, Fault, OpStatus, Rc, Request
+from standfast.base.operations import AgentClass, AgentExited, OpStatus, ProcessFault, Rc, Request
 from standfast.base.report import Report, error
 from standfast.executor.agent_metadata import visible
 from standfast.executor.executor_effects import Result
@@ -101,11 +101,11 @@ def _of_fence_agent(exited: AgentExited) -> Outcome:
     return Outcome(OpStatus.ERROR, Rc.UNKNOWN_ERROR, reason)
 
 
-_FAULTS: dict[Fault, tuple[OpStatus, Rc]] = {
-    Fault.MISSING: (OpStatus.NOT_INSTALLED, Rc.NOT_INSTALLED),
-    Fault.DENIED: (OpStatus.ERROR, Rc.INSUFFICIENT_PRIV),
-    Fault.TIMED_OUT: (OpStatus.TIMEOUT, Rc.UNKNOWN_ERROR),
-    Fault.UNSUPPORTED: (OpStatus.ERROR, Rc.UNIMPLEMENT_FEATURE),
+_FAULTS: dict[ProcessFault, tuple[OpStatus, Rc]] = {
+    ProcessFault.MISSING: (OpStatus.NOT_INSTALLED, Rc.NOT_INSTALLED),
+    ProcessFault.DENIED: (OpStatus.ERROR, Rc.INSUFFICIENT_PRIV),
+    ProcessFault.TIMED_OUT: (OpStatus.TIMEOUT, Rc.UNKNOWN_ERROR),
+    ProcessFault.UNSUPPORTED: (OpStatus.ERROR, Rc.UNIMPLEMENT_FEATURE),
 }
 
 

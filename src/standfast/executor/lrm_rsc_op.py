@@ -47,7 +47,7 @@ PENDING_RC = 193
 
 
 @dataclass(frozen=True, slots=True)
-class Entry:
+class LrmRscOp:
     """One `lrm_rsc_op`: its attributes in Pacemaker's order, `id` first. It replaces the entry of the same id in the same
     `lrm_resource` as a whole."""
 
@@ -103,7 +103,7 @@ def has_failed(result: Result) -> bool:
     return is_failure(result.status, result.rc, expected_rc(result.request.transition_key))
 
 
-def entries(result: Result, node: str, metadata: AgentMetadata | None = None) -> tuple[Entry, ...]:
+def entries(result: Result, node: str, metadata: AgentMetadata | None = None) -> tuple[LrmRscOp, ...]:
     """What `result` leaves in the history of its resource on `node`; () for a cancelled one and for what is not recorded.
 
     `metadata` is the agent's, None where it could not be had: then there are no digests for reload."""
@@ -113,10 +113,10 @@ def entries(result: Result, node: str, metadata: AgentMetadata | None = None) ->
     has_remark = is_full(result) or result.reason.startswith(ALSO_CLAIMED)
     reason = result.reason if ids[0].endswith("_last_failure_0") or has_remark else ""
     shared = (*_attributes(result, node, reason), *_digests(result.request, metadata))
-    return tuple(Entry((("id", name), *shared)) for name in ids)
+    return tuple(LrmRscOp((("id", name), *shared)) for name in ids)
 
 
-def pending(request: Request, node: str, now_s: int) -> tuple[Entry, ...]:
+def pending(request: Request, node: str, now_s: int) -> tuple[LrmRscOp, ...]:
     """The entry of an operation that has been asked for and not answered (`record-pending`), () for what is not recorded."""
     result = Result(request, PENDING_CALL_ID, OpStatus.PENDING, PENDING_RC, "", now_s, now_s, 0, 0)
     return entries(result, node)

@@ -9,7 +9,7 @@ from enum import Enum, auto
 
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS
-from standfast.base.operations import AgentClass, AgentExited, Fault, OpStatus, Request
+from standfast.base.operations import AgentClass, AgentExited, OpStatus, ProcessFault, Request
 from standfast.executor.exit_status import Outcome
 
 
@@ -94,7 +94,7 @@ class Run:
     def lacks_script(self, event: AgentExited) -> bool:
         """Whether this is class `service` and there is no init script of that name: then it is a systemd unit."""
         is_service = self.job is not None and self.job.request.agent.standard is AgentClass.SERVICE
-        return is_service and self.kind is RunKind.AGENT and event.rc is None and event.fault is Fault.MISSING
+        return is_service and self.kind is RunKind.AGENT and event.rc is None and event.fault is ProcessFault.MISSING
 
 
 @dataclass(slots=True, eq=False)

@@ -20,7 +20,7 @@ from __future__ import annotations
 from standfast.base.agent_names import ALSO_CLAIMED
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, US_PER_S
-from standfast.base.operations import AgentClass, AgentExited, Fault, OpStatus, Rc, Request
+from standfast.base.operations import AgentClass, AgentExited, OpStatus, ProcessFault, Rc, Request
 from standfast.executor.exit_status import Outcome
 from standfast.executor.operation_queues import Job, OperationQueue, Run, RunKind
 
@@ -145,5 +145,7 @@ def _is_unanswered(run: Run, job: Job, outcome: Outcome) -> bool:
 def _could_not_ask(exited: AgentExited, *, is_repeated: bool) -> bool:
     """A probe may find that the agent is not installed. A monitor has found it there before."""
     if exited.rc is None:
-        return exited.fault in (Fault.OTHER, Fault.UNANSWERED) or (exited.fault is Fault.MISSING and is_repeated)
+        return exited.fault in (ProcessFault.OTHER, ProcessFault.UNANSWERED) or (
+            exited.fault is ProcessFault.MISSING and is_repeated
+        )
     return exited.rc < 0 or exited.rc in _COULD_NOT_RUN

@@ -158,7 +158,7 @@ RunnerInput = Run | Recall | Go | GiveUp | AgentExited | TimerFired
 
 
 @dataclass(frozen=True, slots=True)
-class Order:
+class AssignJob:
     """Have `node` carry out a job."""
 
     node: str
@@ -213,7 +213,7 @@ class Finished:
     ran: Ran
 
 
-RequestEffect = Order | CallBack | Began | Ended | SetTimer | Tell
+RequestEffect = AssignJob | CallBack | Began | Ended | SetTimer | Tell
 RunnerEffect = AboutToAct | RunAgent | EndAgent | Finished | SetTimer | Tell
 
 

@@ -22,6 +22,7 @@ from standfast.base.report import Report, Tell, notice, warning
 from standfast.fencing import fencing_devices
 from standfast.fencing.fencing_devices import Step
 from standfast.fencing.fencing_effects import (
+    AssignJob,
     Began,
     CallBack,
     Confirmed,
@@ -29,7 +30,6 @@ from standfast.fencing.fencing_effects import (
     Heard,
     Job,
     Members,
-    Order,
     Ran,
     RequestEffect,
     RequestInput,
@@ -202,7 +202,7 @@ class Requests:
         self._present = present
         for request in list(self._requests.values()):
             if request.job is not None and request.node in present:
-                self._out.append(Order(request.node, request.job))
+                self._out.append(AssignJob(request.node, request.job))
             else:
                 self._step_failed(request, f"{request.node} was lost while it fenced {request.want.target}")
         for request in list(self._requests.values()):
@@ -264,7 +264,7 @@ class Requests:
         patience_ms = job.timeout_ms * 12 // 10 + max(0, job.delay_ms) + self._delay_max_ms(device) + ANSWER_MARGIN_MS
         request.answer_by_us = self._now_us + patience_ms * 1000
         request.delayed = True
-        self._out.append(Order(node, job))
+        self._out.append(AssignJob(node, job))
 
     def _step_done(self, request: _Request) -> None:
         request.step += 1

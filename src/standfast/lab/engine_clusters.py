@@ -278,7 +278,7 @@ class Client:
                 self.life.events.append((fields["at_us"], decode_event(bytes.fromhex(fields["encoded"]))))
 
 
-class Cluster:
+class EngineCluster:
     """Nodes with one engine and a client each. Use as a context manager. `begin` makes the record of what a client is told."""
 
     def __init__(self, engine: str, count: int = 3, links: int = 1, begin: Callable[[NodeId], Life] = Life) -> None:

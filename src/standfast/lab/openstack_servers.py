@@ -23,7 +23,7 @@ from standfast.lab.namespaces import Space, ending_with_parent
 from standfast.lab.port_relay import Relay
 from standfast.openstack import neutron_api
 from standfast.openstack.neutron_api import Port
-from standfast.openstack.openstack_effects import Json, Request, Service
+from standfast.openstack.openstack_effects import HttpRequest, Json, Service
 
 CLOUD, ADMIN = "lab-owner", "lab-admin"
 NETWORK = "lan"
@@ -58,7 +58,7 @@ class Project:
         finally:
             self._ends.close()
 
-    def call(self, request: Request) -> Json:
+    def call(self, request: HttpRequest) -> Json:
         """One call that has to succeed. Raises RuntimeError."""
         (reply,) = self.worker.ask((request,))
         if not 200 <= reply.status < 300:
@@ -70,15 +70,15 @@ class Project:
         self.clean()
         self._wait_for_compute()
         network = self.call(neutron_api.list_network("networks", ("name", NETWORK)))["networks"][0]["id"]
-        flavor = self.call(Request(Service.COMPUTE, "GET", "/flavors"))["flavors"][0]["id"]
-        detail = self.call(Request(Service.COMPUTE, "GET", "/servers/detail"))
+        flavor = self.call(HttpRequest(Service.COMPUTE, "GET", "/flavors"))["flavors"][0]["id"]
+        detail = self.call(HttpRequest(Service.COMPUTE, "GET", "/servers/detail"))
         image = detail["servers"][0]["image"]["id"]
         for host in self._lab.hosts.values():
             port: Json = {"network_id": network, "name": f"{host.name}-eth0", "fixed_ips": [{"ip_address": host.address}]}
-            made = self.call(Request(Service.NETWORK, "POST", neutron_api.PORTS, body={"port": port}))
+            made = self.call(HttpRequest(Service.NETWORK, "POST", neutron_api.PORTS, body={"port": port}))
             own = self._ids[host.name] = made["port"]["id"]
             server: Json = {"name": host.name, "flavorRef": flavor, "imageRef": image, "networks": [{"port": own}]}
-            self.call(Request(Service.COMPUTE, "POST", "/servers", body={"server": server}))
+            self.call(HttpRequest(Service.COMPUTE, "POST", "/servers", body={"server": server}))
         wait_until("both servers are ACTIVE", lambda: self._states() == {"ACTIVE"}, ACTIVE_S, 0.2)
 
     def enrol(self) -> None:
@@ -109,7 +109,7 @@ class Project:
     def overwrite_pairs(self, name: str, *ips: str) -> None:
         """Somebody else writes the whole list of a host's port, without If-Match, as Terraform does."""
         body: Json = {"port": {"allowed_address_pairs": [{"ip_address": ip} for ip in ips]}}
-        self.call(Request(Service.NETWORK, "PUT", f"{neutron_api.PORTS}/{self._ids[name]}", body=body))
+        self.call(HttpRequest(Service.NETWORK, "PUT", f"{neutron_api.PORTS}/{self._ids[name]}", body=body))
 
     def forget_vips(self) -> None:
         """No port of ours."""
@@ -120,7 +120,7 @@ class Project:
         """No server and port of these hosts, of now or of a run that was killed, and no port of ours."""
         names = tuple(self._lab.hosts)
         for own, _ in neutron_api.servers(self.call(neutron_api.list_servers(names))):
-            self.call(Request(Service.COMPUTE, "DELETE", f"/servers/{own}"))
+            self.call(HttpRequest(Service.COMPUTE, "DELETE", f"/servers/{own}"))
         wait_until(
             "the servers are gone",
             lambda: not neutron_api.servers(self.call(neutron_api.list_servers(names))),
@@ -135,7 +135,7 @@ class Project:
     def _wait_for_compute() -> None:
         """nova-compute reports itself up 5 s after its start for the first time (INITIAL_REPORTING_DELAY): until then the
         scheduler uses its report from before the lab was last ended, takes it for down, and every server becomes ERROR."""
-        request = Request(Service.COMPUTE, "GET", "/os-services", (("binary", "nova-compute"),))
+        request = HttpRequest(Service.COMPUTE, "GET", "/os-services", (("binary", "nova-compute"),))
         with CloudWorker(ADMIN) as worker:
 
             def is_up() -> bool:
@@ -145,7 +145,7 @@ class Project:
             wait_until("nova-compute is up", is_up, ACTIVE_S, 0.2)
 
     def _states(self) -> set[str]:
-        body = self.call(Request(Service.COMPUTE, "GET", "/servers/detail"))
+        body = self.call(HttpRequest(Service.COMPUTE, "GET", "/servers/detail"))
         states = {server["status"] for server in body["servers"] if server["name"] in self._lab.hosts}
         if "ERROR" in states:
             faults = {

@@ -31,7 +31,7 @@ from standfast.base.dataclass import dataclass
 from standfast.base.report import Report, error, notice, warning
 from standfast.openstack import neutron_api
 from standfast.openstack.neutron_api import Port, Verdict, verdict
-from standfast.openstack.openstack_effects import Batches, ClosedPorts, Json, Request, Service
+from standfast.openstack.openstack_effects import Batches, ClosedPorts, HttpRequest, Json, Service
 from standfast.openstack.port_changes import Action, Drop, Mark, Seen, SetPort, Trouble, mark_of, unmarked, with_mark
 from standfast.openstack.wanted_addresses import DesiredNode, DesiredState, Mode
 
@@ -195,12 +195,12 @@ def _leaving(actions: Iterable[Action]) -> list[tuple[Port, str, tuple[str, ...]
     return found
 
 
-def _lead(floating: FloatingIp, to: tuple[str, str] | None, description: str) -> Request:
+def _lead(floating: FloatingIp, to: tuple[str, str] | None, description: str) -> HttpRequest:
     """Lead it to an address of a port, or nowhere."""
     fields: Json = {"port_id": None} if to is None else {"port_id": to[0], "fixed_ip_address": to[1]}
     fields["description"] = description
     path = f"{neutron_api.FLOATING_IPS}/{floating.id}"
-    return Request(Service.NETWORK, "PUT", path, body={"floatingip": fields}, revision=floating.revision, lane=WRITE_LANE)
+    return HttpRequest(Service.NETWORK, "PUT", path, body={"floatingip": fields}, revision=floating.revision, lane=WRITE_LANE)
 
 
 def _word(cluster: str) -> str:
@@ -268,7 +268,7 @@ def is_closed(port: Port, addresses: Iterable[str], local: str) -> bool:
     return mark is not None and mark.by == local and not any(lets_through(port, ip) for ip in addresses)
 
 
-def write(port: Port, node: str, addresses: tuple[str, ...], local: str, *, may_write_pairs: bool = True) -> Request:
+def write(port: Port, node: str, addresses: tuple[str, ...], local: str, *, may_write_pairs: bool = True) -> HttpRequest:
     """The request that blocks a port. One that has to be down stays so until the node is back or a person says that it is off."""
     less = tuple(ip for ip in addresses if port.allows(ip))
     rest = replace(port, pairs=port.with_pairs(less=less))

@@ -9,7 +9,7 @@ from standfast.base.dataclass import dataclass
 from standfast.base.report import Report, error, notice, warning
 from standfast.openstack import address_moves, neutron_api
 from standfast.openstack.neutron_api import Port, Subnet, Verdict, address
-from standfast.openstack.openstack_effects import ClosedPorts, Fault, Reply, Service
+from standfast.openstack.openstack_effects import ClosedPorts, HttpFault, Reply, Service
 from standfast.openstack.port_changes import Action, Claim, Drop, MakeVip, Mark, Seen, SetPort, Silence, Trouble
 
 
@@ -59,7 +59,7 @@ class RoundOutcome:
     outage: Verdict | None = None
     detail: str = ""
     retry_after_s: int | None = None
-    fault: Fault | None = None
+    fault: HttpFault | None = None
     """With an outage: what went wrong on the way to the cloud."""
     calls: int = 0
     writes: int = 0
@@ -210,12 +210,12 @@ def _could_not(action: Action) -> str:
 _REGIONS = "openstack --os-cloud NAME catalog list shows the regions: name one of them in clouds.yaml (region_name)"
 _HOST_NAME = "let auth_url in clouds.yaml name the host as its certificate does; a URL of the catalogue is the cloud's"
 REMEDIES = (
-    (Fault.SETTINGS, "", "openstack --os-cloud NAME token issue, on this node, with a NAME of its clouds.yaml"),
-    (Fault.NO_ENDPOINT, "", _REGIONS),
-    (Fault.TLS, "expired", "have the service's certificate renewed; if it is a new one, set this node's clock"),
-    (Fault.TLS, "not yet valid", "set this node's clock"),
-    (Fault.TLS, "mismatch", _HOST_NAME),
-    (Fault.TLS, "", "name the certificate of the authority that signed it in clouds.yaml, on each node: cacert: FILE"),
+    (HttpFault.SETTINGS, "", "openstack --os-cloud NAME token issue, on this node, with a NAME of its clouds.yaml"),
+    (HttpFault.NO_ENDPOINT, "", _REGIONS),
+    (HttpFault.TLS, "expired", "have the service's certificate renewed; if it is a new one, set this node's clock"),
+    (HttpFault.TLS, "not yet valid", "set this node's clock"),
+    (HttpFault.TLS, "mismatch", _HOST_NAME),
+    (HttpFault.TLS, "", "name the certificate of the authority that signed it in clouds.yaml, on each node: cacert: FILE"),
 )
 """What helps, by the fault and a word of its detail (of a certificate OpenSSL's own); the first that fits."""
 BY_HAND = {
@@ -230,7 +230,7 @@ def outage(outcome: RoundOutcome, lasts_s: int = 0) -> Report:
     what = "OpenStack gives no usable answer" + (f" since {lasts_s} s" if lasts_s else "")
     what += ": addresses stay as they are, and are looked after when it answers again"
     remedy = _remedy(Service.NETWORK, outcome.fault, outcome.detail)
-    if outcome.fault in (Fault.SETTINGS, Fault.NO_ENDPOINT):
+    if outcome.fault in (HttpFault.SETTINGS, HttpFault.NO_ENDPOINT):
         what = "OpenStack cannot be asked with the settings of this node"
         return error("openstack.settings", what, outcome.detail, remedy)
     if outcome.outage is Verdict.REFUSED:
@@ -250,6 +250,6 @@ def unread_remedy(service: Service, answer: Verdict, reply: Reply) -> str:
     return _remedy(service, reply.fault, reply.detail)
 
 
-def _remedy(service: Service, fault: Fault | None, detail: str) -> str:
+def _remedy(service: Service, fault: HttpFault | None, detail: str) -> str:
     fitting = (remedy for kind, word, remedy in REMEDIES if kind is fault and word in detail)
     return next(fitting, BY_HAND[service])

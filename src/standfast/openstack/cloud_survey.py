@@ -15,7 +15,7 @@ from standfast.openstack import address_moves, cloud_reports, neutron_api
 from standfast.openstack.address_moves import FloatingIp, target
 from standfast.openstack.cloud_reports import CloudMemory, RoundOutcome, outage
 from standfast.openstack.neutron_api import Port, Verdict, verdict
-from standfast.openstack.openstack_effects import Batches, Json, Reply, Request, Service
+from standfast.openstack.openstack_effects import Batches, HttpRequest, Json, Reply, Service
 from standfast.openstack.port_changes import Seen, home_of, own_port, owners_of, plan
 from standfast.openstack.reconcile_round import DVR_OWNER, Round
 from standfast.openstack.wanted_addresses import DesiredAddress, DesiredState, Mode
@@ -73,7 +73,7 @@ def look(desired: DesiredState, memory: CloudMemory, *, is_deep: bool) -> Batche
 
     vips = [port for item in desired.addresses for port in seen.vips.get(item.address, ())]
     groups = dict.fromkeys(group for port in seen.ports.values() for group in port.security_groups)
-    batch: dict[str, Request] = {
+    batch: dict[str, HttpRequest] = {
         "networks": neutron_api.list_network("networks", *(("id", network) for network in seen.networks)),
         "floatingips": neutron_api.list_network("floatingips", *(("port_id", p.id) for p in (*seen.ports.values(), *vips))),
     }
@@ -91,10 +91,10 @@ def look(desired: DesiredState, memory: CloudMemory, *, is_deep: bool) -> Batche
     return found
 
 
-def _deeper(desired: DesiredState, seen: Seen) -> dict[str, Request]:
+def _deeper(desired: DesiredState, seen: Seen) -> dict[str, HttpRequest]:
     networks = seen.networks
     owners = [("device_owner", DVR_OWNER), ("device_owner", OVN_OWNER), ("device_owner", DHCP_OWNER)]
-    batch: dict[str, Request] = {
+    batch: dict[str, HttpRequest] = {
         "extensions": neutron_api.list_network("extensions", ("fields", "alias")),
         "routers": neutron_api.list_ports("network_id", networks, *owners),
     }
@@ -103,13 +103,13 @@ def _deeper(desired: DesiredState, seen: Seen) -> dict[str, Request]:
         batch["strangers"] = neutron_api.list_strangers(networks)
     for port in list(seen.ports.values()):
         if port.device:
-            batch[f"server {port.device}"] = Request(Service.COMPUTE, "GET", f"/servers/{port.device}")
+            batch[f"server {port.device}"] = HttpRequest(Service.COMPUTE, "GET", f"/servers/{port.device}")
 
     project = next((port.project for port in seen.ports.values() if port.project), "")
     if project:
         batch["quota"] = neutron_api.list_network(f"quotas/{project}/details.json")
-    batch["server groups"] = Request(Service.COMPUTE, "GET", "/os-server-groups")
-    batch["version"] = Request(Service.COMPUTE, "GET", "/")
+    batch["server groups"] = HttpRequest(Service.COMPUTE, "GET", "/os-server-groups")
+    batch["version"] = HttpRequest(Service.COMPUTE, "GET", "/")
     trial = next((port for port in seen.ports.values() if port.has_port_security is not False and port.revision), None)
     if trial is not None and desired.addresses:
         # A write with a revision that is long gone: 403 where the policy forbids it, else 412, and nothing is changed.
@@ -119,7 +119,7 @@ def _deeper(desired: DesiredState, seen: Seen) -> dict[str, Request]:
     return batch
 
 
-def _take(found: Survey, name: str, request: Request, reply: Reply) -> None:
+def _take(found: Survey, name: str, request: HttpRequest, reply: Reply) -> None:
     answer = verdict(request, reply)
     if name == "trial":
         if answer is Verdict.FORBIDDEN:

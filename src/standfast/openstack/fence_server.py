@@ -26,7 +26,7 @@ from standfast.base.report import Refused, error
 from standfast.base.xml_escape import escape
 from standfast.openstack import neutron_api
 from standfast.openstack.neutron_api import Port, Verdict, verdict
-from standfast.openstack.openstack_effects import CALL_TIMEOUT_MS, Json, Reply, Request, Service
+from standfast.openstack.openstack_effects import CALL_TIMEOUT_MS, HttpRequest, Json, Reply, Service
 
 POLL_MS = 500
 STEP_MS = 20_000
@@ -42,7 +42,7 @@ _MARK = re.compile(r" ?\[standfast off\]")
 class Ask:
     """Make these calls at once."""
 
-    requests: tuple[Request, ...]
+    requests: tuple[HttpRequest, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +66,7 @@ Steps = Generator[Ask | Pause, tuple[int, tuple[Reply, ...]], T]
 
 
 @dataclass(frozen=True, slots=True)
-class Order:
+class ServerAction:
     """What is to be done to which server (a UUID or a name). `network` is first, enough or off."""
 
     action: str
@@ -103,7 +103,7 @@ class _RefusedError(Exception):
 class _Fencing:
     """One fencing under way."""
 
-    order: Order
+    order: ServerAction
     server: Server
     ports: tuple[Port, ...] = ()
     remarks: list[str] = field(default_factory=list)
@@ -115,11 +115,11 @@ class _Fencing:
     """Whether an earlier attempt has left ports down: the result of its orders is not known."""
 
 
-def fence(order: Order) -> Steps[FenceResult]:
+def fence(order: ServerAction) -> Steps[FenceResult]:
     try:
         match order.action:
             case "monitor":
-                yield from _one(Request(Service.COMPUTE, "GET", "/servers", (("limit", "1"),)))
+                yield from _one(HttpRequest(Service.COMPUTE, "GET", "/servers", (("limit", "1"),)))
                 return FenceResult(0)
             case "list" | "list-status":
                 return (yield from _list(order.action))
@@ -138,7 +138,7 @@ def fence(order: Order) -> Steps[FenceResult]:
 # ---- the steps ----------------------------------------------------------------------------------------------------------
 
 
-def _down(order: Order) -> Steps[FenceResult]:
+def _down(order: ServerAction) -> Steps[FenceResult]:
     fencing = _Fencing(order, (yield from _find(order.server)))
     if order.action == "off" and fencing.server.is_off:
         return FenceResult(0, remarks=(f"{fencing.server.name} is off already",))
@@ -276,14 +276,14 @@ def _unproven(fencing: _Fencing, what: str, waited_ms: int, *, is_earlier: bool 
 # ---- on, status, list -----------------------------------------------------------------------------------------------------
 
 
-def _on(order: Order) -> Steps[FenceResult]:
+def _on(order: ServerAction) -> Steps[FenceResult]:
     fencing = _Fencing(order, (yield from _find(order.server)))
     yield from _lift(fencing)
     is_on = fencing.server.is_on or (yield from _start(fencing))
     return FenceResult(0 if is_on else 1, remarks=tuple(fencing.remarks))
 
 
-def _status(order: Order) -> Steps[FenceResult]:
+def _status(order: ServerAction) -> Steps[FenceResult]:
     server = yield from _find(order.server)
     if server.is_off:
         return FenceResult(2)
@@ -299,7 +299,7 @@ def _status(order: Order) -> Steps[FenceResult]:
 
 
 def _list(action: str) -> Steps[FenceResult]:
-    body = yield from _one(Request(Service.COMPUTE, "GET", "/servers/detail", (("limit", str(LISTED_MAX)),)))
+    body = yield from _one(HttpRequest(Service.COMPUTE, "GET", "/servers/detail", (("limit", str(LISTED_MAX)),)))
     lines = []
     for item in neutron_api.objects(body, "servers"):
         name, status = neutron_api.text(item, "name").replace(",", " "), neutron_api.text(item, "status")
@@ -319,12 +319,12 @@ def _find(wanted: str) -> Steps[Server]:
         if len(found) != 1:
             raise _RefusedError(f"{len(found) or 'no'} servers are called {wanted}; name the UUID in pcmk_host_map")
         own = found[0][0]
-    return _server((yield from _one(Request(Service.COMPUTE, "GET", f"/servers/{own}"))))
+    return _server((yield from _one(HttpRequest(Service.COMPUTE, "GET", f"/servers/{own}"))))
 
 
 def _look(own: str) -> Steps[Server | None]:
     """The server as it is now; None while there is no answer."""
-    request = Request(Service.COMPUTE, "GET", f"/servers/{own}")
+    request = HttpRequest(Service.COMPUTE, "GET", f"/servers/{own}")
     _, (reply,) = yield Ask((request,))
     return _server(reply.body) if verdict(request, reply) is Verdict.DONE and reply.body is not None else None
 
@@ -338,7 +338,7 @@ def _ports(own: str) -> Steps[tuple[Port, ...]]:
 def _accept(fencing: _Fencing, what: str, body: Json, limit_ms: int) -> Steps[bool]:
     """Order it. A lost answer counts as accepted: it may have been. Where Nova is still at work on what an earlier attempt has
     ordered (409), the end of that is waited for, and then it is ordered again."""
-    request = Request(Service.COMPUTE, "POST", f"/servers/{fencing.server.id}/action", body=body)
+    request = HttpRequest(Service.COMPUTE, "POST", f"/servers/{fencing.server.id}/action", body=body)
     _, (reply,) = yield Ask((request,))
     answer = verdict(request, reply)
     if answer is Verdict.CONFLICT and not fencing.was_accepted:
@@ -373,7 +373,7 @@ def _earlier_order_ends(fencing: _Fencing, what: str, limit_ms: int) -> Steps[bo
 
 def _actions(own: str) -> Steps[tuple[str, ...] | None]:
     """The ids of the recorded reboots; None where they cannot be read, at the second try either."""
-    request = Request(Service.COMPUTE, "GET", f"/servers/{own}/os-instance-actions")
+    request = HttpRequest(Service.COMPUTE, "GET", f"/servers/{own}/os-instance-actions")
     _, (reply,) = yield Ask((request,))
     if verdict(request, reply) in neutron_api.OUTAGES:
         _, (reply,) = yield Ask((request,))
@@ -391,7 +391,7 @@ def _is_recorded(own: str, before: tuple[str, ...] | None) -> Steps[bool]:
     fresh = [name for name in now or () if name not in before]
     if not fresh:
         return False
-    request = Request(Service.COMPUTE, "GET", f"/servers/{own}/os-instance-actions/{fresh[0]}")
+    request = HttpRequest(Service.COMPUTE, "GET", f"/servers/{own}/os-instance-actions/{fresh[0]}")
     _, (reply,) = yield Ask((request,))
     if verdict(request, reply) is not Verdict.DONE or reply.body is None:
         return True  # the action is there, and its task has come and gone
@@ -400,7 +400,7 @@ def _is_recorded(own: str, before: tuple[str, ...] | None) -> Steps[bool]:
     return all(event.get("result") in ("Success", None) and event.get("finish_time") for event in events)
 
 
-def _one(request: Request) -> Steps[Json]:
+def _one(request: HttpRequest) -> Steps[Json]:
     _, (reply,) = yield Ask((request,))
     if verdict(request, reply) is not Verdict.DONE or reply.body is None:
         raise _RefusedError(f"{request}: {neutron_api.detail(reply)}")
@@ -468,7 +468,7 @@ PARAMETERS = (
 class FenceSettings:
     """How to reach the cloud, and what to do there. `auth` are keystoneauth's parameters; empty with a `cloud` or an `openrc`."""
 
-    order: Order
+    order: ServerAction
     cloud: str = ""
     openrc: str = ""
     auth_type: str = ""
@@ -505,7 +505,7 @@ def settings(raw: dict[str, str]) -> FenceSettings:
     step_ms = _seconds(given, "step_timeout", _seconds(given, "power_timeout", STEP_MS))
     server = given.get("uuid") or given.get("plug") or given.get("nodename", "")
     made = FenceSettings(
-        Order(action, server, network, step_ms),
+        ServerAction(action, server, network, step_ms),
         given.get("cloud", ""),
         given.get("openrc", ""),
         region=given.get("region_name", ""),

@@ -16,7 +16,7 @@ from typing import Any, TypeVar
 
 from standfast.base.byte_reader import Malformed
 from standfast.base.dataclass import dataclass
-from standfast.openstack.openstack_effects import Fault, Json, Reply, Request, Service
+from standfast.openstack.openstack_effects import HttpFault, HttpRequest, Json, Reply, Service
 
 PORTS = "/v2.0/ports"
 FLOATING_IPS = "/v2.0/floatingips"
@@ -28,45 +28,45 @@ _OF_STRANGERS = ("id", "project_id", "mac_address", "device_owner", "device_id",
 """What matters of the ports that are no node's: a network can have thousands."""
 
 
-def list_ports(name: str, values: Iterable[str], *more: tuple[str, str], lane: str = "") -> Request:
+def list_ports(name: str, values: Iterable[str], *more: tuple[str, str], lane: str = "") -> HttpRequest:
     wanted = tuple(dict.fromkeys(values))[:FILTERS_MAX]
-    return Request(Service.NETWORK, "GET", PORTS, (*((name, value) for value in wanted), *more), lane=lane)
+    return HttpRequest(Service.NETWORK, "GET", PORTS, (*((name, value) for value in wanted), *more), lane=lane)
 
 
-def list_ports_with(addresses: Iterable[str]) -> Request:
+def list_ports_with(addresses: Iterable[str]) -> HttpRequest:
     """Ports that have one of these fixed addresses, in any network that the project sees."""
     return list_ports("fixed_ips", (f"ip_address={ip}" for ip in addresses))
 
 
-def list_strangers(networks: Iterable[str]) -> Request:
+def list_strangers(networks: Iterable[str]) -> HttpRequest:
     """All ports of networks, to find those that may send from an address: Neutron takes no filter by pair (400, "invalid
     attribute for filtering"). An address waits for this, once in its life: so this does not wait for other calls."""
     return list_ports("network_id", networks, *(("fields", name) for name in _OF_STRANGERS), lane="strangers")
 
 
-def list_subnets(networks: Iterable[str], lane: str = "") -> Request:
+def list_subnets(networks: Iterable[str], lane: str = "") -> HttpRequest:
     query = tuple(("network_id", network) for network in dict.fromkeys(networks))
-    return Request(Service.NETWORK, "GET", "/v2.0/subnets", query[:FILTERS_MAX], lane=lane)
+    return HttpRequest(Service.NETWORK, "GET", "/v2.0/subnets", query[:FILTERS_MAX], lane=lane)
 
 
-def list_network(kind: str, *filters: tuple[str, str]) -> Request:
+def list_network(kind: str, *filters: tuple[str, str]) -> HttpRequest:
     """Any other list of Neutron: networks, extensions, floatingips, security-groups, ..."""
-    return Request(Service.NETWORK, "GET", f"/v2.0/{kind}", filters)
+    return HttpRequest(Service.NETWORK, "GET", f"/v2.0/{kind}", filters)
 
 
-def list_servers(names: Iterable[str]) -> Request:
+def list_servers(names: Iterable[str]) -> HttpRequest:
     """Servers of exactly these names (Nova's filter is a regular expression)."""
     escaped = "|".join(re.sub(r"[^\w-]", r"\\\g<0>", name) for name in dict.fromkeys(names))
-    return Request(Service.COMPUTE, "GET", "/servers", (("name", f"^({escaped})$"),))
+    return HttpRequest(Service.COMPUTE, "GET", "/servers", (("name", f"^({escaped})$"),))
 
 
-def make_vip_port(network: str, ip: str, cluster: str, name: str, description: str) -> Request:
+def make_vip_port(network: str, ip: str, cluster: str, name: str, description: str) -> HttpRequest:
     """The address's own port, which reserves it, carries its floating IP, and lets OVN treat it as virtual. Without `ip`, in a
     subnet that refuses to fix it, the port only notes in its description that the address is ours."""
     return _make_port(network, ip, name, VIP_OWNER, cluster, description)
 
 
-def _make_port(network: str, ip: str, name: str, owner: str, device: str, description: str) -> Request:
+def _make_port(network: str, ip: str, name: str, owner: str, device: str, description: str) -> HttpRequest:
     """Unbound and down, like Octavia's."""
     port: Json = {
         "network_id": network,
@@ -77,17 +77,17 @@ def _make_port(network: str, ip: str, name: str, owner: str, device: str, descri
         "description": description,
         "admin_state_up": False,
     }
-    return Request(Service.NETWORK, "POST", PORTS, body={"port": port})
+    return HttpRequest(Service.NETWORK, "POST", PORTS, body={"port": port})
 
 
-def change_port(port: Port, lane: str = "", **fields: object) -> Request:
+def change_port(port: Port, lane: str = "", **fields: object) -> HttpRequest:
     """Change fields of a port, if its revision is still the one that was read."""
-    return Request(Service.NETWORK, "PUT", f"{PORTS}/{port.id}", body={"port": fields}, revision=port.revision, lane=lane)
+    return HttpRequest(Service.NETWORK, "PUT", f"{PORTS}/{port.id}", body={"port": fields}, revision=port.revision, lane=lane)
 
 
 def set_port(
     port: Port, lane: str, pairs: tuple[Pair, ...] | None = None, fixed_ips: tuple[FixedIp, ...] | None = None, **more: object
-) -> Request:
+) -> HttpRequest:
     """Replace the whole list of pairs, of fixed addresses, or both (Neutron has no way to add one); `more` are other fields."""
     fields: Json = {}
     if pairs is not None:
@@ -102,28 +102,28 @@ def set_port(
     return change_port(port, lane, **fields, **more)
 
 
-def delete_port(port: Port) -> Request:
-    return Request(Service.NETWORK, "DELETE", f"{PORTS}/{port.id}")
+def delete_port(port: Port) -> HttpRequest:
+    return HttpRequest(Service.NETWORK, "DELETE", f"{PORTS}/{port.id}")
 
 
-def make_lock(network: str, ip: str, holder: str, text: str) -> Request:
+def make_lock(network: str, ip: str, holder: str, text: str) -> HttpRequest:
     """The third vote's lock: whoever gets a port with this address has it. Neutron's unique key admits one."""
     return _make_port(network, ip, "standfast-lock", LOCK_OWNER, holder, text)
 
 
-def find_lock(network: str, ip: str) -> Request:
-    return Request(Service.NETWORK, "GET", PORTS, (("network_id", network), ("fixed_ips", f"ip_address={ip}")))
+def find_lock(network: str, ip: str) -> HttpRequest:
+    return HttpRequest(Service.NETWORK, "GET", PORTS, (("network_id", network), ("fixed_ips", f"ip_address={ip}")))
 
 
-def renew_lock(own: str, text: str) -> Request:
+def renew_lock(own: str, text: str) -> HttpRequest:
     """Renew it: its holder is alive. A write, because a read may be answered by a replica that lags; without a revision, because
     the id is enough: a lock that was taken over has another one."""
-    return Request(Service.NETWORK, "PUT", f"{PORTS}/{own}", body={"port": {"description": text}})
+    return HttpRequest(Service.NETWORK, "PUT", f"{PORTS}/{own}", body={"port": {"description": text}})
 
 
-def drop_lock(own: str) -> Request:
+def drop_lock(own: str) -> HttpRequest:
     """Delete this very lock, and no later one."""
-    return Request(Service.NETWORK, "DELETE", f"{PORTS}/{own}")
+    return HttpRequest(Service.NETWORK, "DELETE", f"{PORTS}/{own}")
 
 
 # ---- answers as typed values -----------------------------------------------------------------------------------------
@@ -401,8 +401,8 @@ OUTAGES = frozenset({Verdict.REFUSED, Verdict.BUSY, Verdict.UNKNOWN})
 """Verdicts that leave the question open: the whole cloud is left alone for a while."""
 
 
-def verdict(request: Request, reply: Reply) -> Verdict:
-    if reply.fault is Fault.CREDENTIALS:
+def verdict(request: HttpRequest, reply: Reply) -> Verdict:
+    if reply.fault is HttpFault.CREDENTIALS:
         return Verdict.REFUSED
     if reply.fault is not None or reply.status == 0:
         return Verdict.UNKNOWN

@@ -14,7 +14,7 @@ from standfast.base.report import Report, Severity, error, notice, warning
 from standfast.openstack import address_moves, cloud_reports, neutron_api
 from standfast.openstack.cloud_survey import Survey, floating_of, waiting_for
 from standfast.openstack.neutron_api import Network, Port, is_single
-from standfast.openstack.openstack_effects import Json, Request, Service
+from standfast.openstack.openstack_effects import HttpRequest, Json, Service
 from standfast.openstack.port_changes import Seen, answers_in_vain, home_of, is_fixed_on_holder, is_ours, own_port, plan
 from standfast.openstack.wanted_addresses import ALLOW, DesiredAddress, DesiredState, Mode
 
@@ -35,7 +35,7 @@ class Finding:
 
     report: Report
     mend: str = ""
-    request: Request | None = None
+    request: HttpRequest | None = None
 
 
 def examine(desired: DesiredState, found: Survey, udp_ports: tuple[int, ...], here: tuple[str, ...] = ()) -> list[Finding]:
@@ -280,7 +280,7 @@ def _blocked(node: str, port: Port, peer: str, source: Port, udp: int) -> Findin
         rule["remote_ip_prefix"] = source.addresses[0] if source.addresses else ""
         origin = f"--remote-ip {rule['remote_ip_prefix']}"
     remedy = f"openstack security group rule create --ethertype {version} --protocol udp --dst-port {udp} {origin} {group}"
-    request = Request(Service.NETWORK, "POST", "/v2.0/security-group-rules", body={"security_group_rule": rule})
+    request = HttpRequest(Service.NETWORK, "POST", "/v2.0/security-group-rules", body={"security_group_rule": rule})
     return Finding(error("openstack.udp-blocked", what, why, remedy), "rule" if group else "", request if group else None)
 
 

@@ -25,7 +25,7 @@ class Service(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Request:
+class HttpRequest:
     """One HTTP request. `path` begins with the version (`/v2.0/ports`); `revision` becomes `If-Match: revision_number=N`; `lane`
     is the node that the call is charged to ("" is the asking node): at most one call a second and node."""
 
@@ -46,7 +46,7 @@ class Request:
         return f"{self.method} {self.path}"
 
 
-class Fault(StrEnum):
+class HttpFault(StrEnum):
     """Why there is no usable answer."""
 
     TIMEOUT = "timeout"
@@ -66,12 +66,12 @@ class Reply:
 
     status: int = 0
     body: Json | None = None
-    fault: Fault | None = None
+    fault: HttpFault | None = None
     detail: str = ""
     retry_after_s: int | None = None
 
 
-Batch = tuple[Request, ...]
+Batch = tuple[HttpRequest, ...]
 Batches = Generator[Batch, tuple[Reply, ...], T]
 """Work in the cloud without IO: it yields requests that may be made at once, and is sent their replies."""
 
@@ -93,7 +93,7 @@ class Call:
     owner: str
     number: int
     cloud: str
-    request: Request
+    request: HttpRequest
     timeout_ms: int = CALL_TIMEOUT_MS
 
 
@@ -222,12 +222,12 @@ def _object(data: bytes) -> dict[str, object]:
 # ---- cloud worker protocol -------------------------------------------------------------------------------------------
 
 
-def write_request(number: int, cloud: str, request: Request, timeout_ms: int) -> bytes:
+def write_request(number: int, cloud: str, request: HttpRequest, timeout_ms: int) -> bytes:
     given = {"id": number, "cloud": cloud, **request_fields(request, timeout_ms)}
     return json.dumps(given, separators=(",", ":")).encode() + b"\n"
 
 
-def request_fields(request: Request, timeout_ms: int) -> Json:
+def request_fields(request: HttpRequest, timeout_ms: int) -> Json:
     """What runtime/cloud_worker.py wants to know of a call."""
     given: Json = {
         "service": str(request.service),
@@ -249,7 +249,7 @@ def read_reply(given: Json) -> Reply:
     return Reply(
         int(given.get("status") or 0),
         body if isinstance(body, dict) else None,
-        Fault(fault) if fault else None,
+        HttpFault(fault) if fault else None,
         str(given.get("detail") or ""),
         given.get("retry_after_s"),
     )

@@ -19,12 +19,12 @@ from standfast.openstack.openstack_effects import (
     Batches,
     Call,
     ClosedPorts,
-    Fault,
+    HttpFault,
+    HttpRequest,
     Moved,
     Owned,
     Replied,
     Reply,
-    Request,
     Taken,
 )
 from standfast.openstack.port_changes import owners_of
@@ -99,8 +99,8 @@ class Reconciler:
         self._owned: Owned | None = None
         self._taken = Taken()
 
-        self._waiting: list[tuple[int, Request]] = []
-        self._flying: dict[int, tuple[Request, int]] = {}  # by number, with its deadline
+        self._waiting: list[tuple[int, HttpRequest]] = []
+        self._flying: dict[int, tuple[HttpRequest, int]] = {}  # by number, with its deadline
         self._answers: dict[int, Reply] = {}
         self._number = 0
 
@@ -233,7 +233,7 @@ class Reconciler:
             self._begin_round(now_us, desired)
         for number, (_, until_us) in list(self._flying.items()):
             if now_us >= until_us:
-                self._replied(now_us, number, Reply(fault=Fault.TIMEOUT, detail="no answer from the worker"))
+                self._replied(now_us, number, Reply(fault=HttpFault.TIMEOUT, detail="no answer from the worker"))
         for number, request in list(self._waiting):
             lane = request.lane or self._local
             if now_us >= self._lanes.free_at(lane):

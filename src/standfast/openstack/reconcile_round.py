@@ -20,7 +20,7 @@ from standfast.base.report import Report
 from standfast.openstack import address_moves, cloud_reports, neutron_api
 from standfast.openstack.cloud_reports import CloudMemory, RoundOutcome
 from standfast.openstack.neutron_api import OUTAGES, VIP_OWNER, Port, Subnet, Verdict, is_single, verdict
-from standfast.openstack.openstack_effects import Batch, Batches, ClosedPorts, Fault, Json, Reply, Request
+from standfast.openstack.openstack_effects import Batch, Batches, ClosedPorts, HttpFault, HttpRequest, Json, Reply
 from standfast.openstack.port_changes import (
     RESERVATION,
     Action,
@@ -141,13 +141,13 @@ class Round:
         if not names or self.memory.server_of_name:
             return
         ((_, reply, answer),) = yield from self._call((neutron_api.list_servers(names),))
-        if answer in OUTAGES and reply.fault not in (Fault.SETTINGS, Fault.NO_ENDPOINT):
+        if answer in OUTAGES and reply.fault not in (HttpFault.SETTINGS, HttpFault.NO_ENDPOINT):
             raise self._outage(answer, reply)
         if answer is Verdict.DONE:  # else these credentials may not ask Nova, which is needed for nothing else
             for own, name in neutron_api.servers(reply.body):
                 self.memory.server_of_name[name] = own
 
-    def _port_requests(self) -> list[Request]:
+    def _port_requests(self) -> list[HttpRequest]:
         ids: list[str] = []
         macs: list[str] = []
         servers: list[str] = []
@@ -300,7 +300,7 @@ class Round:
                 return (item.address, "") in self._blocked
         return False
 
-    def _request(self, action: Action) -> Request:
+    def _request(self, action: Action) -> HttpRequest:
         match action:
             case MakeVip(item, network, kept, is_fixed):
                 name = f"standfast-{item.resource or item.address}"
@@ -340,7 +340,7 @@ class Round:
             outcome.moved += [(ip, action.node) for ip in action.gives if holders.get(ip) == action.node]
         self._confirm()
 
-    def _was_refused(self, action: Action, request: Request, reply: Reply, answer: Verdict) -> None:
+    def _was_refused(self, action: Action, request: HttpRequest, reply: Reply, answer: Verdict) -> None:
         seen = self.outcome.seen
         if answer is Verdict.GONE and isinstance(action, Drop):
             seen.remove(action.port.id)
@@ -443,7 +443,7 @@ class Round:
             return
 
         touched: dict[str, str] = {}
-        batch: dict[str, Request] = {}
+        batch: dict[str, HttpRequest] = {}
         for item in self.desired.addresses:
             if item.holder and self.memory.touched.get(item.address) != item.holder:
                 networks = {port.network for port in self.outcome.seen.vips.get(item.address, ())}
@@ -485,14 +485,14 @@ class Round:
 
     # ---- asking ------------------------------------------------------------------------------------------------------
 
-    def _call(self, batch: Batch) -> Batches[list[tuple[Request, Reply, Verdict]]]:
+    def _call(self, batch: Batch) -> Batches[list[tuple[HttpRequest, Reply, Verdict]]]:
         """Make the calls at once, and count them."""
         replies = (yield batch) if batch else ()
         self.outcome.calls += len(batch)
         self.outcome.writes += sum(request.is_write for request in batch)
         return [(request, reply, verdict(request, reply)) for request, reply in zip(batch, replies, strict=True)]
 
-    def _ask(self, batch: list[Request]) -> Batches[list[Json]]:
+    def _ask(self, batch: list[HttpRequest]) -> Batches[list[Json]]:
         """The bodies of a batch of reads. Raises _OutageError."""
         bodies: list[Json] = []
         for _, reply, answer in (yield from self._call(tuple(batch))):

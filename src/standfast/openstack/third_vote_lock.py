@@ -10,7 +10,7 @@ lock, answer or none. No revision decides anything: If-Match is no compare-and-s
 
 When may the winner begin? Two kinds of right can be left on the other side:
 
-* that of the common view: it ends by itself; the engine says when (`Asked.free_us`: one lease after the view without the
+* that of the common view: it ends by itself; the engine says when (`PeerLost.free_us`: one lease after the view without the
   peer);
 * that of a lock. Its last renewal was answered by a server that still had the old port, so before ours was made, so before we
   were told: `hold`, and a margin for clocks of different rates, after our own success is enough, however late anything arrives.
@@ -34,7 +34,7 @@ from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.base.report import Tell, error, notice, warning
 from standfast.openstack import neutron_api
 from standfast.openstack.neutron_api import Verdict, detail, verdict
-from standfast.openstack.openstack_effects import Call, Json, Replied, Reply, Request
+from standfast.openstack.openstack_effects import Call, HttpRequest, Json, Replied, Reply
 
 OWNER = "arbiter"
 WARM_US = 45 * US_PER_S
@@ -59,7 +59,7 @@ class Lock:
 
 
 @dataclass(frozen=True, slots=True)
-class Asked:
+class PeerLost:
     """The peer is lost. What it had by the common view ends at `free_us`; None where the view before this was no common one."""
 
     free_us: int | None
@@ -70,7 +70,7 @@ class Together:
     """A view with the peer: nobody needs the lock. Before the first event nothing is asked of Neutron."""
 
 
-ArbiterInput = Asked | Together | Replied | TimerFired
+ArbiterInput = PeerLost | Together | Replied | TimerFired
 ArbiterEffect = Call | SetTimer | Tell | ThirdVoteAnswer
 
 
@@ -109,7 +109,7 @@ class Arbiter:
         self.state = LockState.TOGETHER
         self._now_us = 0
         self._number = 0
-        self._open: tuple[_LockCall, int, Request, str] | None = None  # what, when sent, the request, the port's id
+        self._open: tuple[_LockCall, int, HttpRequest, str] | None = None  # what, when sent, the request, the port's id
         self._due_us: int | None = None
         self._again_us = AGAIN_US_MIN
         self._hops = 0
@@ -125,7 +125,7 @@ class Arbiter:
         self._now_us = now_us
         self._lapse()
         match event:
-            case Asked(free_us):
+            case PeerLost(free_us):
                 self._asked(free_us)
             case Together():
                 self._together()

@@ -29,7 +29,7 @@ _UNFIT_FOR_XML = re.compile(r"[^\t\n\r\x20-\uD7FF\uE000-\uFFFD\U00010000-\U0010F
 
 
 @dataclass(frozen=True, slots=True)
-class Asked:
+class DaemonRequest:
     """A request. `about` are the attributes of the resource that it is about."""
 
     operation: str
@@ -44,7 +44,7 @@ class Asked:
 
 
 @dataclass(frozen=True, slots=True)
-class Order:
+class ClientOperation:
     """An operation that a client wants to be run. `text` is its own, and goes back with each result."""
 
     client: int
@@ -55,12 +55,12 @@ class Order:
     request: Request
 
 
-def asked(message: Element) -> Asked | None:
+def asked(message: Element) -> DaemonRequest | None:
     """What a client says; None for what is no request."""
     if message.tag not in ("lrmd_command", "lrmd_ipc_proxy") or not message.get("lrmd_op"):
         return None
     about = message.find("lrmd_calldata/lrmd_rsc")
-    return Asked(
+    return DaemonRequest(
         operation=message.get("lrmd_op", ""),
         number=number_of(message.get("lrmd_remote_msg_id")),
         options=number_of(message.get("lrmd_callopt")),
@@ -69,7 +69,7 @@ def asked(message: Element) -> Asked | None:
     )
 
 
-def agent_of(asked: Asked) -> Agent | None:
+def agent_of(asked: DaemonRequest) -> Agent | None:
     """The agent of a resource that is introduced; None for a class that does not run on remote hosts."""
     try:
         standard = AgentClass(asked.about.get("lrmd_class", ""))
@@ -80,7 +80,7 @@ def agent_of(asked: Asked) -> Agent | None:
     return Agent(standard, asked.about.get("lrmd_provider", ""), asked.about.get("lrmd_type", ""))
 
 
-def order_of(asked: Asked, client: int, call_id: int, agent: Agent) -> Order:
+def order_of(asked: DaemonRequest, client: int, call_id: int, agent: Agent) -> ClientOperation:
     """The operation that is to be run. Parameters of the cluster (CRM_meta_...) and of the agent come together."""
     attributes = asked.message.find("lrmd_calldata/lrmd_rsc/attributes")
     values = {} if attributes is None else {str(name): str(value) for name, value in attributes.attrib.items()}
@@ -97,7 +97,7 @@ def order_of(asked: Asked, client: int, call_id: int, agent: Agent) -> Order:
         transition_key=str(call_id),
         start_delay_ms=asked.duration_ms("lrmd_rsc_start_delay"),
     )
-    return Order(client, call_id, asked.about.get("lrmd_rsc_userdata_str", ""), asked.options, attributes, request)
+    return ClientOperation(client, call_id, asked.about.get("lrmd_rsc_userdata_str", ""), asked.options, attributes, request)
 
 
 def reply(rc: int, call_id: int, **more: str) -> Element:
@@ -110,7 +110,7 @@ def notice(operation: str, **more: str) -> Element:
     return element("lrmd_notify", lrmd_origin="standfast", lrmd_op=operation, **more)
 
 
-def result_notice(order: Order, result: Result, output: str, *, is_deleted: bool) -> Element:
+def result_notice(order: ClientOperation, result: Result, output: str, *, is_deleted: bool) -> Element:
     """How an operation ended. `is_deleted`: its resource is not known any more."""
     request = order.request
     found = notice(

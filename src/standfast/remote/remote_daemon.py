@@ -33,17 +33,17 @@ from standfast.remote import command_requests
 from standfast.remote.client_requests import (
     AcceptNobody,
     AnswerCaller,
-    Asked,
     CallerAsked,
     CallerLeft,
     ClientCame,
     ClientLeft,
+    ClientOperation,
     ClientSaid,
     DaemonEffect,
     DaemonInput,
+    DaemonRequest,
     ForProcesses,
     HangUp,
-    Order,
     Stop,
     Terminate,
     ToClient,
@@ -163,7 +163,7 @@ class RemoteDaemon:
 
     # ---- their requests ---------------------------------------------------------------------------------------------
 
-    def _answer(self, client: int, asked: Asked) -> None:
+    def _answer(self, client: int, asked: DaemonRequest) -> None:
         self._call_id += 1
         if asked.message.tag == "lrmd_ipc_proxy":
             self._answer_about_session(client, asked)
@@ -175,10 +175,10 @@ class RemoteDaemon:
         self._send(client, answer(self, client, asked), asked.number, "reply")
         self._out.insert(begin, self._out.pop())  # first the answer, then what follows from the request
 
-    def _refuse(self, _client: int, _asked: Asked) -> Element:
+    def _refuse(self, _client: int, _asked: DaemonRequest) -> Element:
         return requests.reply(requests.UNSUPPORTED, self._call_id)
 
-    def _register(self, client: int, asked: Asked) -> Element:
+    def _register(self, client: int, asked: DaemonRequest) -> Element:
         known = self._clients[client]
         known.name = asked.message.get("lrmd_clientname") or "a client without a name"
         is_way = asked.message.get("lrmd_is_ipc_provider") == "true"
@@ -192,11 +192,11 @@ class RemoteDaemon:
             more["node_start_state"] = self._start_state
         return requests.reply(0, self._call_id, **more)
 
-    def _poke(self, _client: int, asked: Asked) -> Element:
+    def _poke(self, _client: int, asked: DaemonRequest) -> Element:
         self._tell_done(asked, 0)
         return requests.reply(0, self._call_id)
 
-    def _introduce(self, _client: int, asked: Asked) -> Element:
+    def _introduce(self, _client: int, asked: DaemonRequest) -> Element:
         resource, agent = asked.about.get("lrmd_rsc_id", ""), requests.agent_of(asked)
         if agent is None or not resource:
             return requests.reply(requests.INVALID, self._call_id)
@@ -208,7 +208,7 @@ class RemoteDaemon:
         self._tell_done(asked, 0)
         return requests.reply(0, self._call_id)
 
-    def _describe(self, _client: int, asked: Asked) -> Element:
+    def _describe(self, _client: int, asked: DaemonRequest) -> Element:
         resource = asked.about.get("lrmd_rsc_id", "")
         known = self._known.get(resource)
         if known is None:
@@ -218,7 +218,7 @@ class RemoteDaemon:
             about["lrmd_provider"] = known.agent.provider
         return requests.reply(0, self._call_id, **about)
 
-    def _forget(self, _client: int, asked: Asked) -> Element:
+    def _forget(self, _client: int, asked: DaemonRequest) -> Element:
         resource = asked.about.get("lrmd_rsc_id", "")
         rc = requests.IN_PROGRESS if self._operations.is_busy(resource) else 0
         if self._known.pop(resource, None) is not None:
@@ -226,7 +226,7 @@ class RemoteDaemon:
         self._tell_done(asked, rc)
         return requests.reply(rc, self._call_id)
 
-    def _execute(self, client: int, asked: Asked) -> Element:
+    def _execute(self, client: int, asked: DaemonRequest) -> Element:
         known = self._known.get(asked.about.get("lrmd_rsc_id", ""))
         if known is None:
             return requests.reply(requests.NO_SUCH, self._call_id)
@@ -236,7 +236,7 @@ class RemoteDaemon:
         self._take(self._operations.order(self._now_us, self._wall_s, order))
         return requests.reply(self._call_id, self._call_id)
 
-    def _cancel(self, _client: int, asked: Asked) -> Element:
+    def _cancel(self, _client: int, asked: DaemonRequest) -> Element:
         resource, action = asked.about.get("lrmd_rsc_id", ""), asked.about.get("lrmd_rsc_action", "")
         if resource not in self._known:
             return requests.reply(requests.NO_SUCH, self._call_id)
@@ -247,7 +247,7 @@ class RemoteDaemon:
         self._take(effects)
         return requests.reply(0, self._call_id)
 
-    def _list_repeated(self, _client: int, asked: Asked) -> Element:
+    def _list_repeated(self, _client: int, asked: DaemonRequest) -> Element:
         wanted = asked.about.get("lrmd_rsc_id", "")
         if wanted and wanted not in self._known:
             return requests.reply(requests.NO_SUCH, self._call_id)
@@ -260,12 +260,12 @@ class RemoteDaemon:
                 found.append(element("lrmd_rsc_op", lrmd_rsc_action=request.action, **about))
         return answer
 
-    def _tell_done(self, asked: Asked, rc: int) -> None:
+    def _tell_done(self, asked: DaemonRequest, rc: int) -> None:
         """All clients hear of some requests."""
         about = {"lrmd_rc": str(rc), "lrmd_callid": str(self._call_id), "lrmd_rsc_id": asked.about.get("lrmd_rsc_id", "")}
         self._tell_all(requests.notice(asked.operation, **about))
 
-    _ANSWERS: ClassVar[dict[str, Callable[[RemoteDaemon, int, Asked], Element]]] = {
+    _ANSWERS: ClassVar[dict[str, Callable[[RemoteDaemon, int, DaemonRequest], Element]]] = {
         "register": _register,
         "lrmd_rsc_poke": _poke,
         "lrmd_rsc_register": _introduce,
@@ -279,7 +279,7 @@ class RemoteDaemon:
 
     # ---- commands of this host, and its end ---------------------------------------------------------------------------
 
-    def _answer_about_session(self, client: int, asked: Asked) -> None:
+    def _answer_about_session(self, client: int, asked: DaemonRequest) -> None:
         self._send(client, requests.reply(0, self._call_id), asked.number, "reply")
         what = asked.message.get("lrmd_ipc_op")
         if what == "shutdown_nack" and self._is_stopping:
@@ -366,7 +366,7 @@ Repeated = tuple[str, str, int]
 class OrderEnded:
     """How an order ended; that of a repeated operation goes on unless it was cancelled. `output` is what the agent printed."""
 
-    order: Order
+    order: ClientOperation
     result: ex.Result
     output: str
 
@@ -384,12 +384,12 @@ class OrderedOperations:
     def __init__(self, settings: Settings) -> None:
         self.timer_us: int | None = None
         self._executor = Executor(settings, PARALLEL_MAX, own_action_limit=PARALLEL_MAX)
-        self._orders: dict[int, Order] = {}
+        self._orders: dict[int, ClientOperation] = {}
         self._repeated: dict[Repeated, int] = {}
         self._resources: dict[int, str] = {}
         """What each run of an agent is for."""
 
-    def order(self, now_us: int, wall_s: int, order: Order) -> _Effects:
+    def order(self, now_us: int, wall_s: int, order: ClientOperation) -> _Effects:
         """Run an operation. What its resource repeats until then ends, unless this changes nothing there."""
         request = order.request
         out: _Effects = []
@@ -415,7 +415,7 @@ class OrderedOperations:
             out += self.cancel(now_us, wall_s, key) or ()
         return out
 
-    def repeated(self) -> tuple[Order, ...]:
+    def repeated(self) -> tuple[ClientOperation, ...]:
         return tuple(self._orders[call_id] for call_id in self._repeated.values())
 
     def is_busy(self, resource: str) -> bool:
@@ -453,7 +453,7 @@ class OrderedOperations:
 
         return out
 
-    def _ended(self, result: ex.Result) -> Order | None:
+    def _ended(self, result: ex.Result) -> ClientOperation | None:
         """Whose result this is; None where another order has taken its place."""
         call_id = int(result.request.transition_key)
         order = self._orders.get(call_id)

@@ -37,7 +37,7 @@ from pathlib import Path
 from typing import IO, Any
 from urllib.parse import parse_qsl, urlsplit
 
-from standfast.openstack.openstack_effects import DATA_BYTES_MAX, Fault, Identity, Json, own_identity
+from standfast.openstack.openstack_effects import DATA_BYTES_MAX, HttpFault, Identity, Json, own_identity
 from standfast.runtime.supervisor import call_process
 
 DETAIL_CHARS_MAX = 300
@@ -153,7 +153,7 @@ def _whole(adapter: Any, given: Json) -> Json:
         for name, each in page["body"].items():
             if isinstance(each, list) and not name.endswith("_links"):
                 answer["body"].setdefault(name, []).extend(each)
-    return _no_answer(Fault.TIMEOUT, f"a list of over {PAGES_MAX} pages")
+    return _no_answer(HttpFault.TIMEOUT, f"a list of over {PAGES_MAX} pages")
 
 
 def _send(adapter: Any, given: Json) -> Any:
@@ -191,7 +191,7 @@ def _send(adapter: Any, given: Json) -> Any:
 
 def _answer(response: Any) -> Json:
     body: Any = None
-    fault: Fault | None = None
+    fault: HttpFault | None = None
     detail = ""
     if response.content:
         with contextlib.suppress(ValueError):
@@ -199,26 +199,26 @@ def _answer(response: Any) -> Json:
         if not isinstance(body, dict):
             body, kind = None, response.headers.get("Content-Type", "no type")
             detail = f"not JSON but {kind}"
-            fault = Fault.NOT_JSON if response.status_code < 400 else None
+            fault = HttpFault.NOT_JSON if response.status_code < 400 else None
 
     retry = response.headers.get("Retry-After", "")
     retry_after_s = int(retry) if retry.isdigit() and len(retry) < 7 else None
     return {"status": response.status_code, "body": body, "fault": fault, "detail": detail, "retry_after_s": retry_after_s}
 
 
-def _no_answer(fault: Fault, detail: str) -> Json:
+def _no_answer(fault: HttpFault, detail: str) -> Json:
     return {"status": 0, "body": None, "fault": fault, "detail": detail, "retry_after_s": None}
 
 
 def _fault(raised: Exception) -> Json:
     """What went wrong on the way, as one of our fault names."""
     if isinstance(raised, _SettingsError):
-        return _no_answer(Fault.SETTINGS, _short(str(raised)))
+        return _no_answer(HttpFault.SETTINGS, _short(str(raised)))
     names = [cls.__name__ for cls in type(raised).__mro__]
-    kind = next((meant for name, meant in _KINDS if name in names), Fault.LIBRARY)
-    text = str(raised) if kind is not Fault.LIBRARY or names[0].endswith("Error") else ""
+    kind = next((meant for name, meant in _KINDS if name in names), HttpFault.LIBRARY)
+    text = str(raised) if kind is not HttpFault.LIBRARY or names[0].endswith("Error") else ""
     status = getattr(raised, "http_status", 0)
-    if kind is Fault.UNREACHABLE and isinstance(status, int) and status >= 500:
+    if kind is HttpFault.UNREACHABLE and isinstance(status, int) and status >= 500:
         text = f"Keystone answers HTTP {status}"
     return _no_answer(kind, _distrusted(raised) or _short(" ".join(f"{names[0]}: {text}".split())))
 
@@ -242,24 +242,24 @@ def _short(detail: str) -> str:
 
 
 _KINDS = (
-    ("ModuleNotFoundError", Fault.SETTINGS),
-    ("Unauthorized", Fault.CREDENTIALS),
-    ("NotFound", Fault.CREDENTIALS),  # so Keystone answers for an application credential that was deleted
-    ("SSLFailure", Fault.TLS),
-    ("SSLError", Fault.TLS),
-    ("ConnectTimeout", Fault.TIMEOUT),
-    ("Timeout", Fault.TIMEOUT),
-    ("ConnectionError", Fault.UNREACHABLE),
-    ("ConnectFailure", Fault.UNREACHABLE),
-    ("RetriableConnectionFailure", Fault.UNREACHABLE),
-    ("HttpError", Fault.UNREACHABLE),
-    ("DiscoveryFailure", Fault.UNREACHABLE),
-    ("EndpointNotFound", Fault.NO_ENDPOINT),
-    ("CatalogException", Fault.SETTINGS),
-    ("ConfigException", Fault.SETTINGS),
-    ("AuthPluginException", Fault.SETTINGS),
-    ("ClientException", Fault.UNREACHABLE),
-    ("OSError", Fault.UNREACHABLE),
+    ("ModuleNotFoundError", HttpFault.SETTINGS),
+    ("Unauthorized", HttpFault.CREDENTIALS),
+    ("NotFound", HttpFault.CREDENTIALS),  # so Keystone answers for an application credential that was deleted
+    ("SSLFailure", HttpFault.TLS),
+    ("SSLError", HttpFault.TLS),
+    ("ConnectTimeout", HttpFault.TIMEOUT),
+    ("Timeout", HttpFault.TIMEOUT),
+    ("ConnectionError", HttpFault.UNREACHABLE),
+    ("ConnectFailure", HttpFault.UNREACHABLE),
+    ("RetriableConnectionFailure", HttpFault.UNREACHABLE),
+    ("HttpError", HttpFault.UNREACHABLE),
+    ("DiscoveryFailure", HttpFault.UNREACHABLE),
+    ("EndpointNotFound", HttpFault.NO_ENDPOINT),
+    ("CatalogException", HttpFault.SETTINGS),
+    ("ConfigException", HttpFault.SETTINGS),
+    ("AuthPluginException", HttpFault.SETTINGS),
+    ("ClientException", HttpFault.UNREACHABLE),
+    ("OSError", HttpFault.UNREACHABLE),
 )
 """Exceptions of openstacksdk, keystoneauth and requests by name, the first that fits: the libraries need not be imported to
 tell."""
@@ -449,7 +449,7 @@ class Worker:
         try:
             answer = work(given)
         except Exception as bug:
-            answer = _no_answer(Fault.LIBRARY, repr(bug)[:DETAIL_CHARS_MAX])
+            answer = _no_answer(HttpFault.LIBRARY, repr(bug)[:DETAIL_CHARS_MAX])
         data = json.dumps({"id": given["id"], **answer}, separators=(",", ":")).encode() + b"\n"
         with self._lock:
             self._out.write(data)

@@ -12,9 +12,18 @@ from collections.abc import Callable
 from standfast.base.effects import SetTimer, ThirdVoteAnswer, TimerFired
 from standfast.base.report import Report, Tell, error
 from standfast.engine.engine_effects import AskThirdVote, ReleaseThirdVote
-from standfast.openstack.openstack_effects import Call, Fault, Identity, Replied, Reply, read_identity, read_reply, write_request
+from standfast.openstack.openstack_effects import (
+    Call,
+    HttpFault,
+    Identity,
+    Replied,
+    Reply,
+    read_identity,
+    read_reply,
+    write_request,
+)
 from standfast.openstack.openstack_node import Identified, Identify
-from standfast.openstack.third_vote_lock import Arbiter, ArbiterInput, Asked, Together
+from standfast.openstack.third_vote_lock import Arbiter, ArbiterInput, PeerLost, Together
 
 IDLE_S = 120.0
 HUNG_S = 15.0
@@ -131,7 +140,7 @@ class CloudWorkerConnection:
 
 def _nothing(effect: Call | Identify, reason: str) -> Replied | Identified:
     if isinstance(effect, Call):
-        return Replied(effect.owner, effect.number, Reply(fault=Fault.LIBRARY, detail=reason))
+        return Replied(effect.owner, effect.number, Reply(fault=HttpFault.LIBRARY, detail=reason))
     return Identified(Identity())
 
 
@@ -153,7 +162,7 @@ class ThirdVoteConnection:
         self._timer: asyncio.TimerHandle | None = None
 
     def perform(self, effect: AskThirdVote | ReleaseThirdVote) -> None:
-        self._step(Asked(effect.free_us) if isinstance(effect, AskThirdVote) else Together())
+        self._step(PeerLost(effect.free_us) if isinstance(effect, AskThirdVote) else Together())
 
     def status(self) -> None:
         """The lock has none of its own: what Neutron said is in the quorum's reason."""

@@ -409,7 +409,7 @@ class Effect(IntEnum):
     INDETERMINATE = 112
 
 
-class Answer(NamedTuple):
+class Evaluation(NamedTuple):
     """`why` is the reason when there is no result; `is_spec`: the rule has a date_spec, which has no range."""
 
     effect: Effect
@@ -417,7 +417,7 @@ class Answer(NamedTuple):
     is_spec: bool = False
 
 
-def check_rule(root: Element, rule_id: str, now_s: int) -> Answer:
+def check_rule(root: Element, rule_id: str, now_s: int) -> Evaluation:
     """Whether a rule of a `cib` element is in effect, as `crm_rule --check` says, with Pacemaker's limits and messages.
 
     The rule must have exactly one date_expression. A date_spec must name years and no moon, because nothing else distinguishes
@@ -425,20 +425,20 @@ def check_rule(root: Element, rule_id: str, now_s: int) -> Answer:
     """
     found = [rule for rule in root.iter("rule") if rule.get("id") == rule_id]
     if not found:
-        return Answer(Effect.NO_SUCH, "Rule not found")
+        return Evaluation(Effect.NO_SUCH, "Rule not found")
     if len(found) > 1:
-        return Answer(Effect.CONFIG, "Found more than one rule with matching ID")
+        return Evaluation(Effect.CONFIG, "Found more than one rule with matching ID")
     dates = list(found[0].iter("date_expression"))
     if len(dates) != 1:
         why = "Rule does not have a date expression" if not dates else "Rule has more than one date expression"
-        return Answer(Effect.UNIMPLEMENTED, why)
+        return Evaluation(Effect.UNIMPLEMENTED, why)
     expression = dates[0]
     spec = expression.find("date_spec")
     if expression.get("operation") == "date_spec" and (spec is None or not spec.get("years") or spec.get("moon") is not None):
-        return Answer(Effect.UNIMPLEMENTED, "Rule must either not use date_spec, or use date_spec with years= but not moon=")
+        return Evaluation(Effect.UNIMPLEMENTED, "Rule must either not use date_spec, or use date_spec with years= but not moon=")
     effect = _effect(expression, now_s)
     why = "Error parsing rule" if effect is Effect.INDETERMINATE else ""
-    return Answer(effect, why, expression.get("operation") == "date_spec")
+    return Evaluation(effect, why, expression.get("operation") == "date_spec")
 
 
 def _effect(expression: Element, now_s: int) -> Effect:

@@ -50,7 +50,7 @@ class Execution:
 
 
 @dataclass(frozen=True, slots=True)
-class Request:
+class Scenario:
     """What to simulate.
 
     `failing` are operations (RSC_TASK_INTERVALMS@NODE=RC) that fail when the plan is carried out; `date` is a moment to pretend,
@@ -87,7 +87,7 @@ class Simulation:
         return self.cib if self.outcome is None else self.outcome.cib
 
 
-def simulate(cib: etree._Element, request: Request, now_s: int) -> Simulation:
+def simulate(cib: etree._Element, request: Scenario, now_s: int) -> Simulation:
     """Inject, plan and carry out, as far as requested. `cib` is not changed; `now_s` dates what is injected.
 
     Raises Refused for a node to inject that does not exist.
@@ -118,7 +118,7 @@ def execution_date(cib: etree._Element) -> int | None:
     return parse_int(cib.get("execution-date"))
 
 
-def _clock(cib: etree._Element, request: Request, now_s: int) -> tuple[int, str]:
+def _clock(cib: etree._Element, request: Scenario, now_s: int) -> tuple[int, str]:
     """The second that counts as now, and the line that reports it where it is not the real time."""
     if request.date:
         return request.date_s, f"Setting effective cluster time: {request.date}"

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 from standfast.base.dataclass import dataclass
 from standfast.base.exit_codes import EXIT_OLD
 from standfast.base.report import Refused, error
-from standfast.shell.running_cluster import ATTEMPTS_MAX, Cluster
+from standfast.shell.running_cluster import ATTEMPTS_MAX, RunningCluster
 from standfast.shell.shell_output import Output
 
 if TYPE_CHECKING:
@@ -52,13 +52,13 @@ class CommandContext:
     def __init__(
         self,
         output: Output,
-        cluster: Cluster | None = None,
+        cluster: RunningCluster | None = None,
         options: Options | None = None,
         now_s: Callable[[], float] = time.time,
     ) -> None:
         """`now_s` is the wall clock, for lifetimes and the dates of the status."""
         self.output = output
-        self.cluster = cluster if cluster is not None else Cluster()
+        self.cluster = cluster if cluster is not None else RunningCluster()
         self.cluster.remark = output.say_all
         self.options = options if options is not None else Options()
         self.now_s = now_s

@@ -16,7 +16,7 @@ from standfast.base.report import Refused, Report, Severity, error
 if TYPE_CHECKING:
     from standfast.compat.crm.lexer import Statement
     from standfast.shell.command_context import CommandContext
-    from standfast.shell.running_cluster import Cluster
+    from standfast.shell.running_cluster import RunningCluster
     from standfast.shell.shell_output import Output
 
 
@@ -173,7 +173,7 @@ class Level:
         return self.session.output
 
     @property
-    def cluster(self) -> Cluster:
+    def cluster(self) -> RunningCluster:
         return self.session.cluster
 
     @property

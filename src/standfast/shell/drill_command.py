@@ -31,7 +31,7 @@ from standfast.client.local_files import chosen_file
 from standfast.compat import failover_drill as drills
 from standfast.compat.cluster_findings import findings
 from standfast.compat.crm.configuration import Configuration, top_of
-from standfast.compat.failover_drill import PASSED, PING, REFUSED, Asked, Constrain, Done, Drill, Moved, Seen, Trip
+from standfast.compat.failover_drill import PASSED, PING, REFUSED, Constrain, Done, Drill, Moved, ProbeTimes, Seen, Trip
 from standfast.compat.failure_proof import HOST
 from standfast.history.history_entries import shortened
 from standfast.history.history_text import drill_sentence, probes_text, table
@@ -238,7 +238,7 @@ class Probes:
     """A client on this host: a thread for each probe asks until it is no longer wanted. Only the last ASKED_MAX are kept."""
 
     def __init__(self) -> None:
-        self._asked: deque[Asked] = deque(maxlen=ASKED_MAX)
+        self._asked: deque[ProbeTimes] = deque(maxlen=ASKED_MAX)
         self._ends: dict[str, threading.Event] = {}
 
     def ask(self, probes: Sequence[str]) -> None:
@@ -249,7 +249,7 @@ class Probes:
             self._ends[probe] = threading.Event()
             threading.Thread(target=self._work, args=(probe, self._ends[probe]), daemon=True).start()
 
-    def taken(self) -> list[Asked]:
+    def taken(self) -> list[ProbeTimes]:
         return [self._asked.popleft() for _ in range(len(self._asked))]
 
     def close(self) -> None:
@@ -263,7 +263,7 @@ class Probes:
             ask = _pinger(probe.removeprefix(PING), stack) if is_ping else lambda: _connects(probe)
             while not end.is_set():
                 asked_s = time.monotonic()
-                self._asked.append(Asked(probe, asked_s, time.monotonic() if ask() else None))
+                self._asked.append(ProbeTimes(probe, asked_s, time.monotonic() if ask() else None))
                 end.wait(asked_s + (PING_S if is_ping else CONNECT_S) - time.monotonic())
 
 

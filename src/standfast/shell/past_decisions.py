@@ -233,10 +233,10 @@ def configuration_at(session: CommandContext, word: str) -> str:
 
 def status_at(session: CommandContext, word: str) -> str:
     """Where everything was before the decision, as crm_simulate -x shows it."""
-    from standfast.compat.simulation_text import Asked, Injections, run, text
+    from standfast.compat.simulation_text import Injections, SimulateOptions, run, text
 
     now_s = int(session.now_s())
-    asked = Asked(Injections(), plan=False, run=False, is_saved=False)
+    asked = SimulateOptions(Injections(), plan=False, run=False, is_saved=False)
     return text(run(document_at(session, word), asked, now_s, time.localtime(now_s).tm_gmtoff), asked)
 
 

@@ -56,7 +56,7 @@ def connect_past_drafts(timeout_s: float) -> ManagerConnection:
     return CibFile(path) if path else Connection("manager", timeout_s=timeout_s)
 
 
-class Cluster:
+class RunningCluster:
     """One connection for each call, so that a daemon that was restarted meanwhile does not matter."""
 
     def __init__(self, connect: Connect = _connect_to_manager) -> None:

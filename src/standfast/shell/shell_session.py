@@ -17,7 +17,7 @@ from standfast.client.local_files import CIB_SHADOW
 from standfast.client.own_links import explained
 from standfast.shell.command_context import CommandContext, Options
 from standfast.shell.command_table import Call, Command, Level
-from standfast.shell.running_cluster import Cluster
+from standfast.shell.running_cluster import RunningCluster
 from standfast.shell.shell_output import Output
 
 if TYPE_CHECKING:
@@ -61,7 +61,7 @@ class Session(CommandContext):
     def __init__(
         self,
         output: Output,
-        cluster: Cluster | None = None,
+        cluster: RunningCluster | None = None,
         options: Options | None = None,
         now_s: Callable[[], float] = time.time,
     ) -> None:

@@ -26,13 +26,15 @@ _LOUD = frozenset((Severity.ERROR, Severity.WARNING, Severity.CRITICAL))
 
 def simulate(session: CommandContext, cib: etree._Element, words: Sequence[str], *, carries_out: bool = True) -> bool:
     """What the cluster would do about a CIB, carried out on a copy, in crm_simulate's words."""
-    from standfast.compat.simulation_text import Asked, Injections, Wanted, complaints, dot_text, run, summary, text
+    from standfast.compat.simulation_text import Injections, SimulateOptions, Wanted, complaints, dot_text, run, summary, text
 
     unknown = [word for word in words if word not in WORDS and not re.fullmatch("v+", word)]
     if unknown:
         raise usage_refused(USAGE, f"{unknown[0]!r} is not understood")
     loudness = max((len(word) for word in words if word.startswith("v")), default=2)
-    asked = Asked(Injections(), run=carries_out, is_saved=False, wanted=Wanted("scores" in words, "utilization" in words))
+    asked = SimulateOptions(
+        Injections(), run=carries_out, is_saved=False, wanted=Wanted("scores" in words, "utilization" in words)
+    )
     found = run(cib, asked, *_now(session))
     assert found.plan is not None
     session.output.say_all(report for report in found.plan.notices if loudness > 2 or report.severity in _LOUD)
@@ -57,13 +59,13 @@ def scheduler_reports(session: CommandContext, configuration: Configuration) -> 
     """Faults against the schema; with none, errors and warnings of the scheduler about a configuration alone, whatever the
     cluster's state is."""
     from standfast.cib.schema_validation import shape_reports
-    from standfast.compat.simulation_text import Asked, Injections, configuration_complaints, run
+    from standfast.compat.simulation_text import Injections, SimulateOptions, configuration_complaints, run
 
     root = _as_cib(configuration)
     faults = shape_reports(root, "configuration")
     if faults:
         return faults
-    found = run(root, Asked(Injections(), run=False), int(session.now_s()), time.localtime(session.now_s()).tm_gmtoff)
+    found = run(root, SimulateOptions(Injections(), run=False), int(session.now_s()), time.localtime(session.now_s()).tm_gmtoff)
     assert found.plan is not None
     return configuration_complaints(found)
 
@@ -87,11 +89,13 @@ def ignored_resources(
 
 def scores(session: CommandContext) -> str:
     """The scores of the live cluster (or of CIB_file), and utilization where there is any, as `crm_simulate -sUQ` has them."""
-    from standfast.compat.simulation_text import Asked, Injections, Wanted, run, text
+    from standfast.compat.simulation_text import Injections, SimulateOptions, Wanted, run, text
 
     cib = session.cluster.cib()
     has_utilization = cib.find("configuration//utilization") is not None
-    asked = Asked(Injections(), run=False, is_saved=False, wanted=Wanted(scores=True, utilization=has_utilization, quiet=True))
+    asked = SimulateOptions(
+        Injections(), run=False, is_saved=False, wanted=Wanted(scores=True, utilization=has_utilization, quiet=True)
+    )
     return text(run(cib, asked, *_now(session)), asked)
 
 

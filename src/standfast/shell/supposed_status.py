@@ -132,11 +132,11 @@ def save(found: SupposedStatus, target: str, configuration: etree._Element | Non
 
 def suppose(session: CommandContext, change: str, **events: Any) -> SupposedStatus:
     """Let something have happened; `events` are fields of Injections, `change` names it to people. Raises Refused."""
-    from standfast.compat.simulation_text import Asked, Injections, run
+    from standfast.compat.simulation_text import Injections, SimulateOptions, run
 
     found = supposed(session)
     now_s = int(found.root.get("execution-date") or session.now_s())
-    asked = Asked(Injections(**events), plan=False, run=False)
+    asked = SimulateOptions(Injections(**events), plan=False, run=False)
     done = run(found.root, asked, now_s, time.localtime(now_s).tm_gmtoff)
     wrong = next((note.text for note in done.notes or () if note.is_error), "")
     if wrong:

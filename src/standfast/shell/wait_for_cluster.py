@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from standfast.base.report import Refused
-from standfast.shell.running_cluster import WAIT_S_MAX, Cluster
+from standfast.shell.running_cluster import WAIT_S_MAX, RunningCluster
 from standfast.shell.shell_output import Output
 
 Json = dict[str, Any]
@@ -29,7 +29,7 @@ LAST_LINES_S = 0.5
 class Progress:
     """A line on stderr for each action that starts or ends, between `start` and `stop`, and for what takes long."""
 
-    def __init__(self, cluster: Cluster, output: Output, reminder_s: float = REMINDER_S) -> None:
+    def __init__(self, cluster: RunningCluster, output: Output, reminder_s: float = REMINDER_S) -> None:
         self._cluster = cluster
         self._output = output
         self._reminder_s = reminder_s
@@ -109,7 +109,7 @@ def line_of(event: Json) -> str:
     return ""
 
 
-def wait_for_rest(cluster: Cluster, output: Output, timeout_s: float = WAIT_S_MAX) -> bool:
+def wait_for_rest(cluster: RunningCluster, output: Output, timeout_s: float = WAIT_S_MAX) -> bool:
     """Wait until nothing is under way; says so when that took too long."""
     try:
         if cluster.wait(timeout_s):

@@ -31,7 +31,7 @@ from standfast.base.exit_codes import EXIT_INTERRUPTED, EXIT_USAGE
 from standfast.engine.engine_contract import ViewInstalled
 from standfast.lab import engine_clusters
 from standfast.lab.cluster_stacks import ON_ENGINES, STACKS, Stack
-from standfast.lab.engine_clusters import Client, Cluster
+from standfast.lab.engine_clusters import Client, EngineCluster
 from standfast.lab.lab_network import is_possible
 from standfast.lab.namespaces import enter_user_namespace
 from standfast.lab.outage_measurements import FAULTS, MEASURES, BusyHost, Measure, idle_run, one_run
@@ -77,7 +77,7 @@ def _console(width: int) -> Console:
 
 def _measured(engine: str, members: int) -> list[Row]:
     rows: list[Row] = []
-    with Cluster(engine, members) as cluster:
+    with EngineCluster(engine, members) as cluster:
         cluster.agree(*cluster.names, timeout_s=60)
         sender = cluster.clients[cluster.names[-1]]
         _fill(cluster, sender, "64 50 4")  # connections and caches are warm
@@ -89,7 +89,7 @@ def _measured(engine: str, members: int) -> list[Row]:
     return rows
 
 
-def _fill(cluster: Cluster, sender: Client, words: str) -> dict[str, Any]:
+def _fill(cluster: EngineCluster, sender: Client, words: str) -> dict[str, Any]:
     done = len(sender.filled)
     sender.send(f"fill {words}")
     cluster.wait(f"fill {words}", lambda: len(sender.filled) > done, WAIT_S)
@@ -134,7 +134,7 @@ def _corosync_s(nodes: int) -> float:
 def _bench_membership(nodes: int, runs: int, *, is_json: bool) -> int:
     """Measure and print; 1 when a median misses the goal."""
     rows: list[Row] = []
-    with Cluster("embedded", nodes) as cluster:
+    with EngineCluster("embedded", nodes) as cluster:
         started_s = cluster.agree(*cluster.names, timeout_s=START_S)
         _tell(f"{nodes} nodes have one view {started_s:.1f} s after the last was started")
         for run in range(runs):
@@ -151,7 +151,7 @@ def _bench_membership(nodes: int, runs: int, *, is_json: bool) -> int:
     return int(any(statistics.median(_times(rows, fault)) > GOAL_S for fault in MEMBERSHIP_FAULTS))
 
 
-def _lost(cluster: Cluster, victim: str, fault: str) -> float:
+def _lost(cluster: EngineCluster, victim: str, fault: str) -> float:
     """Do it, wait for the others, and bring the host back; the seconds until the last of them had the view."""
     others = [name for name in cluster.names if name != victim]
     start_us = time.monotonic_ns() // 1000

@@ -74,7 +74,7 @@ def _work(argv: Sequence[str]) -> int:
         say(HELP if "help" in options else f"standfast-exporter {__version__}\n")
         return 0
     registry = CollectorRegistry()
-    registry.register(Cluster(registry))
+    registry.register(ClusterCollector(registry))
     if "once" in options:
         from prometheus_client import generate_latest
 
@@ -115,7 +115,7 @@ def _address(text: str) -> tuple[str, int]:
     return host.strip("[]"), int(port)
 
 
-class Cluster:
+class ClusterCollector:
     """What is collected for each scrape. Scrapes may run side by side: they share the histogram alone."""
 
     def __init__(self, registry: CollectorRegistry) -> None:

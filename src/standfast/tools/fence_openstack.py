@@ -17,7 +17,7 @@ from typing import Any
 
 from standfast.base.report import Refused, error
 from standfast.openstack.fence_server import NAME, Ask, FenceResult, FenceSettings, fence, metadata, settings
-from standfast.openstack.openstack_effects import Reply, Request, read_reply, request_fields
+from standfast.openstack.openstack_effects import HttpRequest, Reply, read_reply, request_fields
 from standfast.tools.tool_runner import run_tool, say
 
 INPUT_BYTES_MAX = 1 << 20
@@ -96,7 +96,7 @@ def carry_out(wanted: FenceSettings) -> FenceResult:
     steps = fence(wanted.order)
     with ThreadPoolExecutor(4) as threads:
 
-        def call(request: Request) -> Reply:
+        def call(request: HttpRequest) -> Reply:
             return read_reply(cloud.call(request_fields(request, wanted.call_timeout_ms)))
 
         try:

@@ -20,7 +20,7 @@ from standfast.compat.crm.lexer import statements
 from standfast.compat.crm.statement_parser import keyword_named
 from standfast.shell.agent_lookup import agents, providers
 from standfast.shell.editing.configure_session import EditState
-from standfast.shell.running_cluster import Cluster, ManagerConnection
+from standfast.shell.running_cluster import ManagerConnection, RunningCluster
 from standfast.shell.shell_output import Output
 from standfast.shell.shell_session import Session
 from standfast.shell.why_and_what_if import question_of_now
@@ -78,7 +78,7 @@ def configure(connection: ManagerConnection, text: str) -> tuple[Committed | Non
 def undo(connection: ManagerConnection, committed: Committed) -> None:
     """Take a commit back as one change. What it added goes, also if it was stopped or moved since; what else others have changed
     stays. Raises Refused where they have changed the same objects as the commit."""
-    cluster = Cluster(lambda _timeout_s: connection)
+    cluster = RunningCluster(lambda _timeout_s: connection)
     before = {item.ident for item in committed.before.objects()}
     whole = (*grammar_tables.RESOURCE_KEYWORDS, *grammar_tables.CONSTRAINT_KEYWORDS)  # and not a set, to which others add, too
     added = [item.ident for item in committed.after.objects() if item.ident not in before and item.keyword in whole]
@@ -163,7 +163,7 @@ def _session(connection: ManagerConnection) -> tuple[Session, io.StringIO]:
     """A shell on this connection, and the buffer that gets all it says."""
     said = io.StringIO()
     output = Output(said, said, is_interactive=False, environment={"NO_COLOR": "1"})
-    return Session(output, Cluster(lambda _timeout_s: connection)), said
+    return Session(output, RunningCluster(lambda _timeout_s: connection)), said
 
 
 class CibCopy(CibFile):

@@ -65,7 +65,7 @@ class PageRoutes:
         self._is_secure = is_secure
         self._files = {path: (_HERE / path[1:]).read_bytes() for path in FILES}
 
-    async def answer(self, request: Request) -> Response:
+    async def answer(self, request: PageRequest) -> Response:
         if request.method == "GET" and request.path in FILES:
             return Response(200, self._files[request.path], FILES[request.path], {"Cache-Control": "max-age=300"})
         if request.method not in ("GET", "POST"):
@@ -94,7 +94,7 @@ class PageRoutes:
         except Refused as refused:
             return Response(409, page(refused.reports[0].what, visitor, detail_html.refusal_page(refused)))
 
-    async def _log_in(self, request: Request) -> Response:
+    async def _log_in(self, request: PageRequest) -> Response:
         cookie = self._logins.redeem(self._now_s(), request.form.get("ticket", ""))
         if cookie is None:
             await asyncio.sleep(WRONG_TICKET_S)
@@ -104,13 +104,13 @@ class PageRoutes:
         value = f"{self._cookie_name(request)}={cookie}; Path=/; Max-Age={SESSION_S:.0f}; HttpOnly; SameSite=Strict{secure}"
         return Response(303, headers={"Location": "/", "Set-Cookie": value})
 
-    def _cookie_name(self, request: Request) -> str:
+    def _cookie_name(self, request: PageRequest) -> str:
         """Cookies do not tell ports apart, and a person may have a tunnel to each node (RFC 6265, section 8.5)."""
         port = request.host.rpartition(":")[2]
         name = f"standfast-{port if port.isdecimal() else 'page'}"
         return f"__Host-{name}" if self._is_secure else name
 
-    async def _show(self, request: Request, access: UserAccess, visitor: Visitor) -> Response:
+    async def _show(self, request: PageRequest, access: UserAccess, visitor: Visitor) -> Response:
         match request.path.split("/")[1:]:
             case [""]:
                 view = await access.reader.view()
@@ -137,7 +137,7 @@ class PageRoutes:
         )
 
     @staticmethod
-    async def _do(request: Request, access: UserAccess, visitor: Visitor) -> Response:
+    async def _do(request: PageRequest, access: UserAccess, visitor: Visitor) -> Response:
         if request.path == "/configure":
             return await _configure(request, access, visitor)
         if request.path == "/undo":
@@ -180,13 +180,13 @@ async def _failover(access: UserAccess, visitor: Visitor, ident: str) -> Respons
     )
 
 
-async def _preview(request: Request, access: UserAccess, visitor: Visitor) -> Response:
+async def _preview(request: PageRequest, access: UserAccess, visitor: Visitor) -> Response:
     action = action_of(request.query)
     plan = await access.command(crm_commands.preview, action.words)
     return Response(200, page(action.label, visitor, detail_html.preview_page(action, visitor, plan)))
 
 
-async def _configure(request: Request, access: UserAccess, visitor: Visitor) -> Response:
+async def _configure(request: PageRequest, access: UserAccess, visitor: Visitor) -> Response:
     """First the preview of what was typed; `step` says what then: commit, or edit."""
     text = request.form.get("text", "").replace("\r\n", "\n")
     step = request.form.get("step", "")
@@ -205,7 +205,7 @@ async def _configure(request: Request, access: UserAccess, visitor: Visitor) -> 
     return Response(200, page("Add", visitor, detail_html.typed_done(visitor, committed, said)))
 
 
-async def _undo(request: Request, access: UserAccess, visitor: Visitor) -> Response:
+async def _undo(request: PageRequest, access: UserAccess, visitor: Visitor) -> Response:
     """Take back what was committed last; a form that stands open from an earlier commit does nothing."""
     committed = access.committed
     if committed is None or committed.after.version != request.form.get("version", ""):
@@ -216,7 +216,7 @@ async def _undo(request: Request, access: UserAccess, visitor: Visitor) -> Respo
 
 
 @dataclass(frozen=True, slots=True)
-class Request:
+class PageRequest:
     """One request, parsed. `origin` is that of the page that sent it, as far as the browser says so."""
 
     method: str
@@ -243,7 +243,7 @@ class Response:
     stream: AsyncIterator[bytes] | None = None
 
 
-Handle = Callable[[Request], Awaitable[Response]]
+Handle = Callable[[PageRequest], Awaitable[Response]]
 
 
 class HttpServer:
@@ -303,7 +303,7 @@ class HttpServer:
             writer.close()
 
 
-async def _request(connection: h11.Connection, reader: asyncio.StreamReader) -> Request | None:
+async def _request(connection: h11.Connection, reader: asyncio.StreamReader) -> PageRequest | None:
     """The next request; None at the end of the connection. Raises RemoteProtocolError."""
     head: h11.Request | None = None
     body = b""
@@ -324,7 +324,7 @@ async def _request(connection: h11.Connection, reader: asyncio.StreamReader) -> 
             return None
 
 
-def _parsed(head: h11.Request, body: bytes) -> Request:
+def _parsed(head: h11.Request, body: bytes) -> PageRequest:
     headers = {name.decode("latin-1"): value.decode("latin-1") for name, value in head.headers}
     try:
         target = urlsplit(head.target.decode("ascii"))
@@ -336,7 +336,7 @@ def _parsed(head: h11.Request, body: bytes) -> Request:
     pairs = (pair.strip().partition("=") for pair in headers.get("cookie", "").split(";"))
     cookies = {name: value for name, _, value in pairs}
     method = head.method.decode("ascii")
-    return Request(method, unquote(target.path), query, form, cookies, headers.get("host", ""), headers.get("origin", ""))
+    return PageRequest(method, unquote(target.path), query, form, cookies, headers.get("host", ""), headers.get("origin", ""))
 
 
 async def _answer(

@@ -11,12 +11,12 @@ from types import SimpleNamespace
 
 from standfast.base.byte_reader import Malformed
 from standfast.openstack import openstack_effects, neutron_api
-from standfast.openstack.openstack_effects import Request, Service
+from standfast.openstack.openstack_effects import HttpRequest, Service
 from standfast.openstack.neutron_api import DETAIL_CHARS_MAX, Verdict, detail, verdict
 from standfast.openstack.openstack_effects import read_reply
 from standfast.runtime.cloud_worker import Cloud
 
-REQUESTS = tuple(Request(service, method, "/v2.0/ports") for service in Service for method in ("GET", "PUT", "DELETE"))
+REQUESTS = tuple(HttpRequest(service, method, "/v2.0/ports") for service in Service for method in ("GET", "PUT", "DELETE"))
 CARDS = (("lo", "00:00:00:00:00:00"), ("eth0", "fa:16:3e:7d:f5:fe"))
 DICTIONARY = (
     b"NeutronError",

@@ -31,7 +31,7 @@ from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.openstack import wanted_addresses
 from standfast.openstack.cloud_survey import Done, until_right
 from standfast.openstack.neutron_api import is_single
-from standfast.openstack.openstack_effects import CALL_TIMEOUT_MS, Call, Fault, Identity, Nic, Replied, Reply, Request
+from standfast.openstack.openstack_effects import CALL_TIMEOUT_MS, Call, HttpFault, HttpRequest, Identity, Nic, Replied, Reply
 from standfast.openstack.openstack_node import Identified, Identify
 from standfast.openstack.wanted_addresses import DesiredAddress
 from standfast.sim.cluster.simulated_kernel import ADDRESS, NETWORK, NIC, address_of, mac_of
@@ -122,23 +122,23 @@ class FaultyNeutron:
             took_us = self._chance.between(1_000, 9_000) * US_PER_MS
         reply = self._refusal(call.request)
         if reply is not None:
-            is_hung = reply.fault is Fault.TIMEOUT
+            is_hung = reply.fault is HttpFault.TIMEOUT
             self._answer(machine, call.timeout_ms * US_PER_MS if is_hung else took_us, Replied(call.owner, call.number, reply))
             return
         life, api_fault = machine.life, self.api_fault
         self._world.at(took_us // 2, lambda: self._take_effect(machine, life, call, took_us // 2, api_fault))
 
-    def _refusal(self, request: Request) -> Reply | None:
+    def _refusal(self, request: HttpRequest) -> Reply | None:
         """The answer where nothing is done; None where the request reaches the service."""
         match self.api_fault:
             case ApiFault.AWAY:
-                return Reply(fault=Fault.UNREACHABLE, detail="connection refused")
+                return Reply(fault=HttpFault.UNREACHABLE, detail="connection refused")
             case ApiFault.HANGS:
-                return Reply(fault=Fault.TIMEOUT, detail="no answer")
+                return Reply(fault=HttpFault.TIMEOUT, detail="no answer")
             case ApiFault.BUSY:
                 return Reply(self._chance.choice((429, 503)), retry_after_s=self._chance.between(1, 5))
             case ApiFault.HTML:
-                return Reply(fault=Fault.NOT_JSON, detail="<html>")
+                return Reply(fault=HttpFault.NOT_JSON, detail="<html>")
             case ApiFault.LOCKED:
                 return Reply(401, {"error": {"message": "The request you have made requires authentication."}})
             case ApiFault.CONFLICTS if request.is_write and self._chance.happens(500):
@@ -148,7 +148,7 @@ class FaultyNeutron:
             case _:
                 return None
 
-    def answer(self, machine: CheckedHost, request: Request) -> Reply:
+    def answer(self, machine: CheckedHost, request: HttpRequest) -> Reply:
         """The result of a request that a command makes, which somebody typed on a host. It is about another address."""
         self._is_typed = True
         try:
@@ -156,13 +156,13 @@ class FaultyNeutron:
         finally:
             self._is_typed = False
 
-    def _carry_out(self, machine: CheckedHost, request: Request, api_fault: ApiFault) -> Reply:
+    def _carry_out(self, machine: CheckedHost, request: HttpRequest, api_fault: ApiFault) -> Reply:
         if not request.is_write:
             return self._read(request, is_stale=api_fault is ApiFault.STALE)
         reply = self._write(machine, request)
         if api_fault is ApiFault.LOSES:
             self.lost += 1
-            return Reply(502) if self._chance.happens(500) else Reply(fault=Fault.TIMEOUT, detail="no answer")
+            return Reply(502) if self._chance.happens(500) else Reply(fault=HttpFault.TIMEOUT, detail="no answer")
         return reply
 
     def _take_effect(self, machine: CheckedHost, life: int, call: Call, rest_us: int, api_fault: ApiFault) -> None:
@@ -170,7 +170,7 @@ class FaultyNeutron:
         if machine.life == life:
             self._answer(machine, rest_us, Replied(call.owner, call.number, reply))
 
-    def _read(self, request: Request, *, is_stale: bool) -> Reply:
+    def _read(self, request: HttpRequest, *, is_stale: bool) -> Reply:
         now = self.cloud.ports
         if is_stale and self._before != now:
             self.lagged += 1
@@ -179,7 +179,7 @@ class FaultyNeutron:
         self.cloud.ports = now
         return reply
 
-    def _write(self, machine: CheckedHost, request: Request) -> Reply:
+    def _write(self, machine: CheckedHost, request: HttpRequest) -> Reply:
         before = copy.deepcopy(self.cloud.ports)
         try:
             reply = self.cloud.carry_out(request)
@@ -218,7 +218,7 @@ class FaultyNeutron:
         life = machine.life
         self._world.at(after_us, lambda: machine.feed(event) if machine.life == life else None)
 
-    def _paced(self, machine: CheckedHost, request: Request) -> None:
+    def _paced(self, machine: CheckedHost, request: HttpRequest) -> None:
         now_us = machine.now.us
         key = (machine.id, machine.life, request.lane or machine.name)
         last_us = self._called_us.get(key)
@@ -372,7 +372,7 @@ class CloudUsers:
         self,
         machine: CheckedHost,
         life: int,
-        steps: Generator[tuple[Request, ...], tuple[Reply, ...], Done],
+        steps: Generator[tuple[HttpRequest, ...], tuple[Reply, ...], Done],
         answers: tuple[Reply, ...],
         ended: Callable[[Done], None],
     ) -> None:
@@ -387,7 +387,7 @@ class CloudUsers:
             return
 
         replies = tuple(self._api.answer(machine, request) for request in batch)
-        is_hung = any(reply.fault is Fault.TIMEOUT for reply in replies)
+        is_hung = any(reply.fault is HttpFault.TIMEOUT for reply in replies)
         took_ms = CALL_TIMEOUT_MS if is_hung else self._chance.between(20, 300)
         self._world.at(took_ms * US_PER_MS, lambda: self._go_on(machine, life, steps, replies, ended))
 

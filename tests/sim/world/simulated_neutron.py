@@ -19,7 +19,7 @@ from ipaddress import ip_address, ip_network
 from tests.sim.world.engine_invariants import InvariantViolated
 
 from standfast.openstack.neutron_api import VIP_OWNER
-from standfast.openstack.openstack_effects import Json, Reply, Request
+from standfast.openstack.openstack_effects import HttpRequest, Json, Reply
 
 PAIRS_MAX = 10
 
@@ -45,7 +45,7 @@ class FakeCloud:
         self.driver = "ovs"
         """Or ovn, as Neutron from Yoga to 2023.1 sets it up."""
         self.microversion = "2.95"
-        self._faults: list[Callable[[Request], Reply | None]] = []
+        self._faults: list[Callable[[HttpRequest], Reply | None]] = []
         self._number = 0
 
     # ---- making it ---------------------------------------------------------------------------------------------------
@@ -124,13 +124,13 @@ class FakeCloud:
             return ""
         return "" if any(ip in self.pairs(own) for own in self.ports) else str(port["mac_address"])
 
-    def inject(self, fault: Callable[[Request], Reply | None]) -> None:
+    def inject(self, fault: Callable[[HttpRequest], Reply | None]) -> None:
         """Answer with what `fault` gives, once for each call of this, for the first request for which it gives something."""
         self._faults.append(fault)
 
     # ---- answering ---------------------------------------------------------------------------------------------------
 
-    def call(self, request: Request) -> Reply:
+    def call(self, request: HttpRequest) -> Reply:
         """The answer to a request."""
         self.log.append(str(request))
         for fault in list(self._faults):
@@ -140,7 +140,7 @@ class FakeCloud:
                 return reply
         return self.carry_out(request)
 
-    def carry_out(self, request: Request) -> Reply:
+    def carry_out(self, request: HttpRequest) -> Reply:
         """The same without faults: what a fault does that lets the write through and loses the answer."""
         what = request.path.strip("/").split("/")
         if request.path == "/":
@@ -173,7 +173,7 @@ class FakeCloud:
             items = [item for item in items if any(_matches(item, name, value) for value in values)]
         return self._ok({kind.replace("-", "_"): [self._shown(item) for item in items]})
 
-    def _change(self, request: Request, own: str) -> Reply:
+    def _change(self, request: HttpRequest, own: str) -> Reply:
         fields: Json = copy.deepcopy((request.body or {}).get("port", {}))
         if any(word in self.forbidden for word in (request.method, *fields)):
             return _error(403, "PolicyNotAuthorized", f"(rule:{request.method.lower()}_port) is disallowed by policy")
@@ -245,7 +245,7 @@ class FakeCloud:
         self._write(port, fields)
         return self._ok({"port": self._shown(port)})
 
-    def _lead(self, request: Request, own: str) -> Reply:
+    def _lead(self, request: HttpRequest, own: str) -> Reply:
         """Lead a floating IP to an address of a port, or nowhere."""
         fields: Json = copy.deepcopy((request.body or {}).get("floatingip", {}))
         found = next((item for item in self.others.get("floatingips", ()) if item["id"] == own), None)
@@ -331,7 +331,7 @@ class WatchedCloud(FakeCloud):
         """Ids of the nodes' ports."""
         self.stays: Callable[[], Iterable[tuple[str, str]]] = tuple
 
-    def carry_out(self, request: Request) -> Reply:
+    def carry_out(self, request: HttpRequest) -> Reply:
         """The answer to a request. Raises InvariantViolated."""
         if not request.is_write:
             return super().carry_out(request)

@@ -169,7 +169,7 @@ def test_a_scrape_answers_in_time_whatever_hangs(monkeypatch: pytest.MonkeyPatch
         hung.listen()
         registry = CollectorRegistry()
         begun_s = time.monotonic()
-        registry.register(exporter.Cluster(registry))  # it collects at once
+        registry.register(exporter.ClusterCollector(registry))  # it collects at once
         text = generate_latest(registry).decode()
     assert time.monotonic() - begun_s < 2 * (exporter.ANSWER_S + 1)
     assert 'ha_cluster_scrape_success{collector="pacemaker"} 0.0' in text
@@ -226,7 +226,7 @@ def test_what_the_daemons_count(monkeypatch: pytest.MonkeyPatch) -> None:
 
     monkeypatch.setattr(exporter, "Connection", Manager)
     registry = CollectorRegistry()
-    registry.register(exporter.Cluster(registry))
+    registry.register(exporter.ClusterCollector(registry))
     families = {family.name: family for family in text_string_to_metric_families(generate_latest(registry).decode())}
     fsync = families["standfast_journal_fsync_seconds"]
     assert fsync.type == "histogram"
@@ -245,7 +245,7 @@ def test_without_a_cluster_it_answers_and_says_that_nothing_could_be_had(
 
     monkeypatch.setattr(exporter, "Connection", refuse)
     registry = CollectorRegistry()
-    registry.register(exporter.Cluster(registry))
+    registry.register(exporter.ClusterCollector(registry))
     text = generate_latest(registry).decode()
     assert [
         f'ha_cluster_scrape_success{{collector="{name}"}} 0.0' in text for name in ("pacemaker", "corosync", "history", "node")

@@ -15,7 +15,7 @@ from standfast.base.operations import AgentExited, RunAgent
 from standfast.client.daemon_connection import refusal
 from standfast.controller.node_effects import PreparePlans
 from standfast.shell.command_files import run_text
-from standfast.shell.running_cluster import Cluster
+from standfast.shell.running_cluster import RunningCluster
 from standfast.shell.shell_output import Output
 from standfast.shell.shell_session import Session
 from standfast.web.cluster_view import Sources, view_of
@@ -125,7 +125,7 @@ class Site(Rig):
         """Whether it went well, the exit code that a command has of its own, and all that it printed."""
         said = io.StringIO()
         output = Output(said, said, is_interactive=False, environment={})
-        session = Session(output, Cluster(lambda _timeout_s: _Link(self, node)), now_s=lambda: self.now.wall_s)
+        session = Session(output, RunningCluster(lambda _timeout_s: _Link(self, node)), now_s=lambda: self.now.wall_s)
         return session.run_words(words), session.verdict, said.getvalue()
 
     def type(self, *lines: str) -> None:
@@ -145,7 +145,7 @@ class Site(Rig):
 
     def define(self, text: str) -> None:
         said = io.StringIO()
-        session = Session(Output(said, said, is_interactive=False, environment={}), Cluster(lambda _s: _Link(self, "n1")))
+        session = Session(Output(said, said, is_interactive=False, environment={}), RunningCluster(lambda _s: _Link(self, "n1")))
         session.options.is_forced = True
         session.enter(["configure"])
         assert run_text(session, f"{text}\ncommit\n", "FILE"), said.getvalue()
@@ -157,7 +157,7 @@ class Site(Rig):
 
     def page(self, node: str) -> str:
         """What the page says needs attention."""
-        cluster = Cluster(lambda _timeout_s: _Link(self, node))
+        cluster = RunningCluster(lambda _timeout_s: _Link(self, node))
         view = view_of(Sources(cluster.status(), cluster.cib(), None, ()), str)
         return "\n".join(f"{each.finding.what} ({each.finding.remedy})" for each in view.troubles)
 

@@ -11,7 +11,7 @@ from test_controller_openstack import IP
 from tests.repeats import repeats
 
 from standfast.agents.ip import ip_effects as ip
-from standfast.openstack.openstack_effects import Fault, Reply
+from standfast.openstack.openstack_effects import HttpFault, Reply
 
 
 class Owning(Watched):
@@ -62,7 +62,7 @@ def test_a_planned_move_waits_for_the_port() -> None:
 def test_with_the_api_away_nothing_moves_and_it_goes_on_afterwards() -> None:
     rig = up()
     works = rig.cloud.call
-    rig.cloud.call = lambda _request: Reply(fault=Fault.UNREACHABLE, detail="refused")  # type: ignore[method-assign, assignment]
+    rig.cloud.call = lambda _request: Reply(fault=HttpFault.UNREACHABLE, detail="refused")  # type: ignore[method-assign, assignment]
     rig.kill(1)
     rig.run(100)
     assert not rig.holders()

@@ -11,7 +11,7 @@ from tests.repeats import repeats
 
 from standfast.agents.ip import ip_effects as ip
 from standfast.base.ids import NodeId
-from standfast.openstack.openstack_effects import Fault, Reply
+from standfast.openstack.openstack_effects import HttpFault, Reply
 
 FENCED = {"stonith_enabled": "false", "no_quorum_policy": "stop", "openstack_cloud": "lab", "openstack_mode": "fenced"}
 
@@ -93,7 +93,7 @@ def test_nothing_else_waits() -> None:
 
 def test_with_the_api_away_the_address_stays_down_and_it_is_said_why() -> None:
     rig = up()
-    rig.cloud.call = lambda _request: Reply(fault=Fault.UNREACHABLE, detail="refused")  # type: ignore[method-assign, assignment]
+    rig.cloud.call = lambda _request: Reply(fault=HttpFault.UNREACHABLE, detail="refused")  # type: ignore[method-assign, assignment]
     rig.kill(1)
     rig.run(200)
     assert not [name for name in rig.holders() if name != "n1"]
@@ -105,7 +105,7 @@ def test_with_the_api_away_the_address_stays_down_and_it_is_said_why() -> None:
 def test_when_the_api_is_back_the_address_starts() -> None:
     rig = up()
     works = rig.cloud.call
-    rig.cloud.call = lambda _request: Reply(fault=Fault.UNREACHABLE, detail="refused")  # type: ignore[method-assign, assignment]
+    rig.cloud.call = lambda _request: Reply(fault=HttpFault.UNREACHABLE, detail="refused")  # type: ignore[method-assign, assignment]
     rig.kill(1)
     rig.run(200)
     rig.cloud.call = works  # type: ignore[method-assign]
@@ -170,7 +170,7 @@ def test_the_api_goes_away_at_every_call_and_comes_back(answers: int) -> None:
 
     def call(request: Any) -> Reply:
         left[0] -= 1
-        return works(request) if left[0] > 0 else Reply(fault=Fault.TIMEOUT)
+        return works(request) if left[0] > 0 else Reply(fault=HttpFault.TIMEOUT)
 
     rig.cloud.call = call  # type: ignore[method-assign]
     rig.kill(1)

@@ -7,7 +7,7 @@ from typing import Any
 from node_rig import VIP, Host, Rig, options
 from tests.sim.world.simulated_neutron import FakeCloud
 
-from standfast.openstack.openstack_effects import Call, Fault, Identity, Nic, Replied, Reply
+from standfast.openstack.openstack_effects import Call, HttpFault, Identity, Nic, Replied, Reply
 from standfast.openstack.openstack_node import Identified, Identify
 
 IP = "172.16.0.100"
@@ -113,7 +113,7 @@ def test_an_api_error_neither_moves_nor_stops_the_address() -> None:
     rig = up()
     rig.run(12)
     before = list(rig.ran)
-    rig.cloud.call = lambda _request: Reply(fault=Fault.UNREACHABLE, detail="refused")  # type: ignore[method-assign, assignment]
+    rig.cloud.call = lambda _request: Reply(fault=HttpFault.UNREACHABLE, detail="refused")  # type: ignore[method-assign, assignment]
     rig.run(300)
     assert rig.ran == before
     assert len(rig.holders()) == 1

@@ -14,8 +14,8 @@ from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.engine.engine_contract import MembershipConfirmed, Quorum, QuorumChanged, View, ViewInstalled
 from standfast.engine.engine_effects import AskThirdVote, EngineEffect, ReleaseThirdVote, ToClient
 from standfast.engine.quorum_settings import QuorumSettings
-from standfast.openstack.openstack_effects import Call, Fault, Replied, Reply
-from standfast.openstack.third_vote_lock import OWNER, Arbiter, ArbiterInput, Asked, Lock, Together
+from standfast.openstack.openstack_effects import Call, HttpFault, Replied, Reply
+from standfast.openstack.third_vote_lock import OWNER, Arbiter, ArbiterInput, Lock, PeerLost, Together
 
 A, B = NodeId(1), NodeId(2)
 NAMES = {A: "a", B: "b"}
@@ -60,7 +60,7 @@ class Pair:
         now_us = self.world.now_us
         match effect:
             case AskThirdVote(free_us):
-                self.soon(0, lambda: self.step(node, Asked(free_us)))
+                self.soon(0, lambda: self.step(node, PeerLost(free_us)))
             case ReleaseThirdVote():
                 self.soon(0, lambda: self.step(node, Together()))
             case ToClient(ViewInstalled(view, quorum)):
@@ -84,7 +84,7 @@ class Pair:
             match effect:
                 case Call(_, number, _, request):
                     self.calls.append(str(request))
-                    reply = Reply(fault=Fault.TIMEOUT) if self.is_away[node] else self.cloud.call(request)
+                    reply = Reply(fault=HttpFault.TIMEOUT) if self.is_away[node] else self.cloud.call(request)
                     self.soon(self.latency_us[node], lambda n=number, r=reply: self.step(node, Replied(OWNER, n, r)))  # type: ignore[misc]
                 case SetTimer(at_us):
                     self.timers[node] += 1

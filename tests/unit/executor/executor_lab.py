@@ -12,10 +12,10 @@ from standfast.base.operations import (
     AgentExited,
     EndAgent,
     EndNative,
-    Fault,
     NativeChanged,
     NativeDone,
     OpStatus,
+    ProcessFault,
     Request,
     RunAgent,
     RunNative,
@@ -139,7 +139,7 @@ def _event(words: list[str]) -> ExecutorInput:
         stderr = f"ocf-exit-reason:{options['reason']}\n" if "reason" in options else ""
         return AgentExited(int(plain[0]), int(options["rc"]), b"", stderr.encode())
     if verb == "broken":
-        return AgentExited(int(plain[0]), None, b"", b"", options["text"], Fault(options["fault"]))
+        return AgentExited(int(plain[0]), None, b"", b"", options["text"], ProcessFault(options["fault"]))
     if verb == "answered":
         return NativeDone(int(plain[0]), int(options["rc"]), options.get("reason", ""))
     if verb == "changed":

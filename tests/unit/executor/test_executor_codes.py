@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from standfast.base.exit_codes import EXECUTION_TEXT
-from standfast.base.operations import AgentClass, AgentExited, Fault, OpStatus, Rc
+from standfast.base.operations import AgentClass, AgentExited, OpStatus, ProcessFault, Rc
 from standfast.executor import exit_status
 from standfast.executor.agent_metadata import REASON_CHARS_MAX
 from standfast.executor.exit_status import Outcome
@@ -87,7 +87,7 @@ def test_init_scripts(action: str, table: dict[int, int]) -> None:
     assert {rc: exit_status.lsb_to_ocf(action, rc) for rc in table} == table
 
 
-def exited(rc: int | None, stderr: bytes = b"", failure: str = "", fault: Fault = Fault.NONE) -> AgentExited:
+def exited(rc: int | None, stderr: bytes = b"", failure: str = "", fault: ProcessFault = ProcessFault.NONE) -> AgentExited:
     return AgentExited(1, rc, b"", stderr, failure, fault)
 
 
@@ -103,11 +103,11 @@ def exited(rc: int | None, stderr: bytes = b"", failure: str = "", fault: Fault 
         (AgentClass.SYSTEMD, exited(7, failure="failed"), Outcome(OpStatus.DONE, 7, "failed")),
         (AgentClass.OCF, exited(-9), Outcome(OpStatus.ERROR, 1, "Resource agent interrupted by Killed signal")),
         (AgentClass.OCF, exited(-200), Outcome(OpStatus.ERROR, 1, "Resource agent interrupted by Unknown signal 200 signal")),
-        (AgentClass.OCF, exited(None, failure="gone", fault=Fault.MISSING), Outcome(OpStatus.NOT_INSTALLED, 5, "gone")),
-        (AgentClass.OCF, exited(None, failure="no", fault=Fault.DENIED), Outcome(OpStatus.ERROR, 4, "no")),
-        (AgentClass.SYSTEMD, exited(None, failure="t", fault=Fault.TIMED_OUT), Outcome(OpStatus.TIMEOUT, 1, "t")),
-        (AgentClass.SYSTEMD, exited(None, failure="u", fault=Fault.UNSUPPORTED), Outcome(OpStatus.ERROR, 3, "u")),
-        (AgentClass.OCF, exited(None, failure="o", fault=Fault.OTHER), Outcome(OpStatus.ERROR, 1, "o")),
+        (AgentClass.OCF, exited(None, failure="gone", fault=ProcessFault.MISSING), Outcome(OpStatus.NOT_INSTALLED, 5, "gone")),
+        (AgentClass.OCF, exited(None, failure="no", fault=ProcessFault.DENIED), Outcome(OpStatus.ERROR, 4, "no")),
+        (AgentClass.SYSTEMD, exited(None, failure="t", fault=ProcessFault.TIMED_OUT), Outcome(OpStatus.TIMEOUT, 1, "t")),
+        (AgentClass.SYSTEMD, exited(None, failure="u", fault=ProcessFault.UNSUPPORTED), Outcome(OpStatus.ERROR, 3, "u")),
+        (AgentClass.OCF, exited(None, failure="o", fault=ProcessFault.OTHER), Outcome(OpStatus.ERROR, 1, "o")),
     ],
 )
 def test_outcomes(standard: AgentClass, ended: AgentExited, outcome: Outcome) -> None:

@@ -242,7 +242,7 @@ def test_same_entries_as_crm_simulate(tmp_path: Path, failing: tuple[str, ...]) 
     xml, _ = simulate(tmp_path, parameters, "", *failing)
     theirs = etree.fromstring(xml.encode()).findall(".//lrm_rsc_op")
     assert theirs
-    made: dict[str, lrm_rsc_op.Entry] = {}
+    made: dict[str, lrm_rsc_op.LrmRscOp] = {}
     for op in sorted(theirs, key=lambda op: int(op.get("call-id", "0"))):
         action, interval_ms = op.get("operation", ""), int(op.get("interval", "0"))
         timeout_ms = 15_000 if action == "monitor" else 20_000

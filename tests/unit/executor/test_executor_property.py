@@ -17,10 +17,10 @@ from standfast.base.operations import (
     AgentExited,
     EndAgent,
     EndNative,
-    Fault,
     NativeChanged,
     NativeDone,
     OpStatus,
+    ProcessFault,
     RunAgent,
     RunNative,
 )
@@ -111,7 +111,7 @@ class Host(RuleBasedStateMachine):
         if self.living:
             run = sorted(self.living)[which % len(self.living)]
             self.living.pop(run)
-            self.step(AgentExited(run, None, b"", b"", "not there", Fault.MISSING))
+            self.step(AgentExited(run, None, b"", b"", "not there", ProcessFault.MISSING))
             self.step(NativeDone(run, 5, ""))
 
     def end(self, run: int, rc: int) -> None:

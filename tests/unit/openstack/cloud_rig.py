@@ -9,7 +9,7 @@ from tests.sim.world.simulated_neutron import FakeCloud
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_S
 from standfast.base.report import Report, Tell
-from standfast.openstack.openstack_effects import Call, ClosedPorts, Moved, Nic, Owned, Replied, Reply, Request, Taken
+from standfast.openstack.openstack_effects import Call, ClosedPorts, HttpRequest, Moved, Nic, Owned, Replied, Reply, Taken
 from standfast.openstack.port_reconciler import OWNER, DesiredStateChanged, Event, Reconciler
 from standfast.openstack.wanted_addresses import DesiredAddress, DesiredNode, DesiredState
 
@@ -30,7 +30,7 @@ class Rig:
         self.machine = Reconciler(seed=7)
         self.timer_us: int | None = None
         self.coming: list[tuple[int, int, Reply]] = []
-        self.made: list[tuple[int, Request]] = []
+        self.made: list[tuple[int, HttpRequest]] = []
         self.reports: list[Report] = []
         self.moved: list[tuple[str, str]] = []
         self.closed: list[ClosedPorts] = []

@@ -13,8 +13,8 @@ from tests.sim.world.simulated_neutron import FakeCloud
 from standfast.base.effects import SetTimer, ThirdVoteAnswer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.base.report import Report, Tell
-from standfast.openstack.openstack_effects import Call, Fault, Replied, Reply, Request
-from standfast.openstack.third_vote_lock import OWNER, Arbiter, ArbiterInput, Asked, Lock, LockState, Together
+from standfast.openstack.openstack_effects import Call, HttpFault, HttpRequest, Replied, Reply
+from standfast.openstack.third_vote_lock import OWNER, Arbiter, ArbiterInput, Lock, LockState, PeerLost, Together
 
 NET, ADDRESS = "net-1", "172.16.0.200"
 LOCK = Lock("lab", NET, ADDRESS, hold_ms=5_000)
@@ -80,7 +80,7 @@ class Talk:
                 self.say(TimerFired())
 
     def lose_peer(self) -> None:
-        self.say(Asked(self.now_us + LEASE_US))
+        self.say(PeerLost(self.now_us + LEASE_US))
 
     @property
     def codes(self) -> list[str]:
@@ -150,21 +150,21 @@ def test_a_lock_that_is_not_renewed_is_taken_over_by_id_and_used_a_hold_later() 
 
 def test_a_life_that_never_saw_the_peer_waits_a_hold_even_with_a_free_lock() -> None:
     talk = Talk()
-    talk.say(Asked(None))
+    talk.say(PeerLost(None))
     talk.run(0.1)
     assert talk.opinions[-1].from_us > talk.now_us + HOLD_S * US_PER_S
 
 
 def test_a_lost_answer_to_the_post_is_cleared_up_by_looking() -> None:
     talk = Talk()
-    lost: list[Request] = []
+    lost: list[HttpRequest] = []
 
-    def lose(request: Request) -> Reply | None:
+    def lose(request: HttpRequest) -> Reply | None:
         if request.method != "POST":
             return None
         lost.append(request)
         talk.cloud.carry_out(request)
-        return Reply(fault=Fault.TIMEOUT)
+        return Reply(fault=HttpFault.TIMEOUT)
 
     talk.cloud.inject(lose)
     talk.lose_peer()
@@ -224,8 +224,8 @@ def test_an_address_in_use_by_something_else_is_left_alone_and_named() -> None:
         Reply(409, {"NeutronError": {"type": "OverQuota", "message": "Quota exceeded"}}),
         Reply(409, {"NeutronError": {"type": "IpAddressAlreadyAllocated", "message": "taken"}}),
         Reply(429, retry_after_s=1),
-        Reply(fault=Fault.CREDENTIALS),
-        Reply(fault=Fault.NOT_JSON),
+        Reply(fault=HttpFault.CREDENTIALS),
+        Reply(fault=HttpFault.NOT_JSON),
     ],
     ids=str,
 )
@@ -252,7 +252,7 @@ def test_interrupted_after_any_call_it_holds_the_lock_in_the_end(calls: int, how
         talk.run(0.01)
     if how == "restart":
         talk = Talk(dead.cloud, life="2", now_us=talk.now_us)
-        talk.say(Asked(None))
+        talk.say(PeerLost(None))
     elif how == "together":
         talk.say(Together())
         talk.run(0.03)
@@ -341,7 +341,7 @@ class Model:
             return int(self.chance.uniform(0.5, 12) * US_PER_S)
         return int(self.chance.expovariate(1 / 0.08) * US_PER_S)
 
-    def send(self, side: Side, number: int, request: Request, _timeout_ms: int) -> None:
+    def send(self, side: Side, number: int, request: HttpRequest, _timeout_ms: int) -> None:
         if self.is_api_away[side.name] or self.chance.random() < 0.05:
             return
         self.post(self.delay_us(request.method), "arrives", (side, side.lives, number, request))
@@ -379,7 +379,7 @@ class Model:
         was_pair, side.is_pair = side.is_pair, False
         side.was_pair = True
         side.opinion = side.opinion if not was_pair else ThirdVoteAnswer(0, 0, "")
-        side.say(self.now_us, Asked(now_us + LEASE_US + LEASE_US // 100 if was_pair else None))
+        side.say(self.now_us, PeerLost(now_us + LEASE_US + LEASE_US // 100 if was_pair else None))
 
     def happens(self) -> None:
         chance, side = self.chance.random(), self.chance.choice(self.sides)

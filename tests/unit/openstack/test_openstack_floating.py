@@ -10,7 +10,7 @@ from tests.sim.world.simulated_neutron import FakeCloud
 
 from standfast.openstack.cloud_survey import cloud_status
 from standfast.openstack.openstack_doctor import examine
-from standfast.openstack.openstack_effects import Fault, Reply, Request
+from standfast.openstack.openstack_effects import HttpFault, HttpRequest, Reply
 from standfast.openstack.port_reconciler import DesiredStateChanged, Reconciler
 from standfast.openstack.wanted_addresses import DesiredAddress, Mode
 from standfast.shell.hosts.openstack_commands import survey
@@ -23,7 +23,7 @@ class Worker:
         self.calls = 0
         self._cloud = cloud
 
-    def ask(self, batch: tuple[Request, ...]) -> tuple[Reply, ...]:
+    def ask(self, batch: tuple[HttpRequest, ...]) -> tuple[Reply, ...]:
         self.calls += len(batch)
         return tuple(self._cloud.call(request) for request in batch)
 
@@ -39,13 +39,13 @@ def lose_answers(rig: Rig, number: int) -> None:
     """From the write of that number on, whatever is asked is carried out, and the answer does not come."""
     writes = 0
 
-    def lost(request: Request) -> Reply | None:
+    def lost(request: HttpRequest) -> Reply | None:
         nonlocal writes
         writes += request.is_write
         if writes < number:
             return None
         rig.cloud.carry_out(request)
-        return Reply(fault=Fault.TIMEOUT)
+        return Reply(fault=HttpFault.TIMEOUT)
 
     rig.cloud.inject(lost)
 

@@ -11,7 +11,7 @@ from tests.sim.world.engine_invariants import InvariantViolated
 from tests.sim.world.simulated_neutron import WatchedCloud
 
 from standfast.openstack.neutron_api import is_single
-from standfast.openstack.openstack_effects import Json, Reply, Request, Service
+from standfast.openstack.openstack_effects import HttpRequest, Json, Reply, Service
 from standfast.openstack.wanted_addresses import DesiredAddress, Mode
 from standfast.shell.hosts.openstack_commands import carry_out
 
@@ -27,7 +27,7 @@ class Commands:
         self.calls = 0
         self._rig = rig
 
-    def ask(self, batch: tuple[Request, ...]) -> tuple[Reply, ...]:
+    def ask(self, batch: tuple[HttpRequest, ...]) -> tuple[Reply, ...]:
         self.calls += len(batch)
         return tuple(self._rig.cloud.call(request) for request in batch)
 
@@ -147,5 +147,5 @@ def test_a_write_that_harms_others_is_found() -> None:
         cloud.carry_out(port_request("DELETE", foreign, {}))
 
 
-def port_request(method: str, own: str, fields: Json) -> Request:
-    return Request(Service.NETWORK, method, f"/v2.0/ports/{own}", body={"port": fields})
+def port_request(method: str, own: str, fields: Json) -> HttpRequest:
+    return HttpRequest(Service.NETWORK, method, f"/v2.0/ports/{own}", body={"port": fields})

@@ -10,8 +10,8 @@ from lxml import etree
 from tests.sim.world.simulated_neutron import FakeCloud
 
 from standfast.base.report import Refused
-from standfast.openstack.fence_server import NAME, Ask, FenceResult, Order, Pause, fence, metadata, settings
-from standfast.openstack.openstack_effects import Fault, Reply, Request
+from standfast.openstack.fence_server import NAME, Ask, FenceResult, Pause, ServerAction, fence, metadata, settings
+from standfast.openstack.openstack_effects import HttpFault, HttpRequest, Reply
 
 NODE = "5e5c0f3a-1111-4222-8333-944444444444"
 
@@ -30,15 +30,15 @@ class Nova:
         self.recorded: list[dict[str, Any]] = []
         self.done: list[str] = []
         self.now_ms = 0
-        self.cut: Callable[[Request], bool] = lambda _request: False
+        self.cut: Callable[[HttpRequest], bool] = lambda _request: False
 
     @property
     def is_port_up(self) -> bool:
         return self.neutron.ports[self.port].get("admin_state_up") is not False
 
-    def call(self, request: Request) -> Reply:
+    def call(self, request: HttpRequest) -> Reply:
         if self.cut(request):
-            return Reply(fault=Fault.TIMEOUT)
+            return Reply(fault=HttpFault.TIMEOUT)
         if request.service == "network":
             return self.neutron.call(request)
         what = request.path.split("/")
@@ -80,7 +80,7 @@ class Nova:
                 self.done.append(name)
 
 
-def run(nova: Nova, order: Order, cut_after: int = 10**6) -> FenceResult:
+def run(nova: Nova, order: ServerAction, cut_after: int = 10**6) -> FenceResult:
     steps = fence(order)
     step: Ask | Pause = next(steps)
     for count in range(10_000):
@@ -102,7 +102,7 @@ def run(nova: Nova, order: Order, cut_after: int = 10**6) -> FenceResult:
 
 def test_a_reboot_is_done_when_nova_has_written_it_down() -> None:
     nova = Nova("reboot")
-    result = run(nova, Order("reboot", NODE))
+    result = run(nova, ServerAction("reboot", NODE))
     assert result.rc == 0
     assert nova.done == ["reboot"]
     assert nova.is_port_up, "its network is back"
@@ -113,13 +113,13 @@ def test_the_ports_are_down_before_the_reboot_is_asked_for() -> None:
     nova = Nova("reboot")
     order, was_up = nova.order, []
     nova.order = lambda name: was_up.append(nova.is_port_up) or order(name)  # type: ignore[method-assign, func-returns-value]
-    run(nova, Order("reboot", NODE))
+    run(nova, ServerAction("reboot", NODE))
     assert was_up == [False]
 
 
 def test_a_dead_hypervisor_is_no_success_and_is_named() -> None:
     nova = Nova()
-    result = run(nova, Order("reboot", NODE))
+    result = run(nova, ServerAction("reboot", NODE))
     assert result.rc == 1
     assert any("accepted the hard reboot, and after 20 s it is not done" in text for text in result.remarks)
     assert any("hypervisor is probably dead" in text for text in result.remarks)
@@ -127,17 +127,17 @@ def test_a_dead_hypervisor_is_no_success_and_is_named() -> None:
     assert nova.now_ms < 50_000, "within stonith-timeout"
     nova = Nova()
     nova.host = "DOWN"
-    assert any("its hypervisor is DOWN" in text for text in run(nova, Order("off", NODE)).remarks)
+    assert any("its hypervisor is DOWN" in text for text in run(nova, ServerAction("off", NODE)).remarks)
 
 
 def test_a_second_attempt_waits_for_what_the_first_has_ordered() -> None:
     """Nova answers 409 while it gives the guest 60 s to shut down: the guest runs, and its ports have to stay down."""
     nova = Nova("os-stop")
-    assert run(nova, Order("off", NODE, stop_ms=0)).rc == 1, "killed by stonith-timeout, say"
+    assert run(nova, ServerAction("off", NODE, stop_ms=0)).rc == 1, "killed by stonith-timeout, say"
     nova.due = ["os-stop", 100]
     lift, was_up = nova.neutron.call, []
     nova.neutron.call = lambda request: was_up.append((nova.status, nova.is_port_up)) or lift(request)  # type: ignore[method-assign, func-returns-value]
-    result = run(nova, Order("off", NODE))
+    result = run(nova, ServerAction("off", NODE))
     assert result.rc == 0
     assert nova.done == ["os-stop"]
     assert ("ACTIVE", True) not in was_up
@@ -146,12 +146,12 @@ def test_a_second_attempt_waits_for_what_the_first_has_ordered() -> None:
 
 def test_a_guest_that_was_cut_off_before_stays_so_when_the_next_attempt_is_refused() -> None:
     nova = Nova()
-    assert run(nova, Order("off", NODE)).rc == 1
+    assert run(nova, ServerAction("off", NODE)).rc == 1
     assert not nova.is_port_up
-    assert run(nova, Order("off", NODE)).rc == 1, "the same order is still under way"
+    assert run(nova, ServerAction("off", NODE)).rc == 1, "the same order is still under way"
     assert not nova.is_port_up
     nova.task, nova.refuses = "", ("os-stop", "reboot")
-    result = run(nova, Order("reboot", NODE))
+    result = run(nova, ServerAction("reboot", NODE))
     assert result.rc == 1
     assert not nova.is_port_up
     assert f"openstack port set --enable opens them ({nova.port})" in result.remarks[-1]
@@ -167,26 +167,26 @@ def test_a_stop_has_the_time_that_nova_gives_the_guest() -> None:
         return answer
 
     nova.order = slow  # type: ignore[method-assign]
-    assert run(nova, Order("off", NODE)).rc == 0
+    assert run(nova, ServerAction("off", NODE)).rc == 0
     assert nova.now_ms > 60_000
 
 
 def test_ports_that_are_down_are_enough_where_it_is_said_so() -> None:
     nova = Nova()
-    result = run(nova, Order("off", NODE, network="enough"))
+    result = run(nova, ServerAction("off", NODE, network="enough"))
     assert result.rc == 0
     assert not nova.is_port_up
-    assert run(nova, Order("status", NODE, network="enough")).rc == 2
-    assert run(nova, Order("status", NODE)).rc == 0
+    assert run(nova, ServerAction("status", NODE, network="enough")).rc == 2
+    assert run(nova, ServerAction("status", NODE)).rc == 0
     nova.task, nova.obeys = "", ("os-start",)
-    assert run(nova, Order("on", NODE, network="enough")).rc == 0
+    assert run(nova, ServerAction("on", NODE, network="enough")).rc == 0
     assert nova.is_port_up
 
 
 def test_whoever_may_not_reboot_stops_and_starts() -> None:
     nova = Nova("os-stop", "os-start")
     nova.refuses = ("reboot",)
-    result = run(nova, Order("reboot", NODE))
+    result = run(nova, ServerAction("reboot", NODE))
     assert result.rc == 0
     assert nova.done == ["os-stop", "os-start"]
     assert nova.is_port_up
@@ -195,7 +195,7 @@ def test_whoever_may_not_reboot_stops_and_starts() -> None:
 def test_refused_by_all_leaves_everything_as_it_was() -> None:
     nova = Nova()
     nova.refuses = ("reboot", "os-stop")
-    result = run(nova, Order("reboot", NODE))
+    result = run(nova, ServerAction("reboot", NODE))
     assert result.rc == 1
     assert nova.is_port_up
     assert any("Policy doesn't allow reboot" in text for text in result.remarks)
@@ -211,30 +211,30 @@ def test_a_reboot_that_is_written_down_as_failed_is_none() -> None:
             nova.recorded[-1]["events"] = [{"result": "Error", "finish_time": "now"}]
 
     nova.work = fails  # type: ignore[method-assign]
-    result = run(nova, Order("reboot", NODE))
+    result = run(nova, ServerAction("reboot", NODE))
     assert result.rc == 0
     assert nova.done == ["reboot", "os-stop", "os-start"], "the next rung"
 
 
 def test_off_on_status_list_monitor() -> None:
     nova = Nova("os-stop", "os-start")
-    assert run(nova, Order("status", NODE)).rc == 0
-    assert run(nova, Order("off", NODE)).rc == 0
-    assert run(nova, Order("status", NODE)).rc == 2
-    assert run(nova, Order("off", NODE)).rc == 0
+    assert run(nova, ServerAction("status", NODE)).rc == 0
+    assert run(nova, ServerAction("off", NODE)).rc == 0
+    assert run(nova, ServerAction("status", NODE)).rc == 2
+    assert run(nova, ServerAction("off", NODE)).rc == 0
     assert nova.done == ["os-stop"]
-    assert run(nova, Order("on", "node-a")).rc == 0
-    assert run(nova, Order("list")).output == f"{NODE},node-a\n"
-    assert run(nova, Order("monitor")).rc == 0
+    assert run(nova, ServerAction("on", "node-a")).rc == 0
+    assert run(nova, ServerAction("list")).output == f"{NODE},node-a\n"
+    assert run(nova, ServerAction("monitor")).rc == 0
     nova.status = "PAUSED"
-    assert run(nova, Order("status", NODE)).rc == 1
+    assert run(nova, ServerAction("status", NODE)).rc == 1
 
 
 def test_a_server_that_is_not_there_is_not_fenced() -> None:
     wrong = NODE.replace("5", "6")
-    assert run(Nova("reboot"), Order("off", wrong)).rc == 1
+    assert run(Nova("reboot"), ServerAction("off", wrong)).rc == 1
     other = Nova("reboot")
-    result = run(other, Order("reboot", "db-1"))
+    result = run(other, ServerAction("reboot", "db-1"))
     assert result.rc == 1
     assert "no servers are called db-1" in result.remarks[0]
 
@@ -243,7 +243,7 @@ def test_a_server_that_is_not_there_is_not_fenced() -> None:
 @pytest.mark.parametrize("obeys", [("reboot",), (), ("os-stop",)])
 def test_the_api_goes_away_at_every_call(calls: int, obeys: tuple[str, ...]) -> None:
     nova = Nova(*obeys)
-    result = run(nova, Order("reboot", NODE), cut_after=calls)
+    result = run(nova, ServerAction("reboot", NODE), cut_after=calls)
     if result.rc == 0:
         assert nova.done, "success needs a deed"
     assert result.rc == 0 or result.remarks
@@ -254,13 +254,13 @@ OLD = {"login": "admin", "passwd": "s3cret", "auth-url": "http://k:5000/v3", "pr
 
 def test_the_parameters_of_the_known_agent_work_unedited() -> None:
     found = settings(OLD)
-    assert found.order == Order("off", NODE)
+    assert found.order == ServerAction("off", NODE)
     assert found.auth["username"] == "admin"
     assert found.auth["project_name"] == "ha"
     assert found.auth["user_domain_name"] == "Default"
     assert "s3cret" not in repr(found)
     assert settings({"cloud": "lab", "uuid": NODE, "plug": "n1", "nodename": "n1"}).order.server == NODE
-    assert settings({"cloud": "lab", "nodename": "n1"}).order == Order("reboot", "n1")
+    assert settings({"cloud": "lab", "nodename": "n1"}).order == ServerAction("reboot", "n1")
 
 
 @pytest.mark.parametrize(("value", "is_insecure"), [("", False), ("0", False), ("false", False), ("1", True), ("true", True)])
@@ -289,7 +289,7 @@ def test_an_order_that_was_lost_and_a_record_that_cannot_be_read_prove_nothing()
     """ACTIVE with no task is also what a server looks like that never heard of the reboot."""
     nova = Nova("reboot", "os-stop")
     nova.cut = lambda request: request.method == "POST" or "os-instance-actions" in request.path
-    result = run(nova, Order("reboot", NODE))
+    result = run(nova, ServerAction("reboot", NODE))
     assert result.rc == 1
     assert nova.done == []
     assert "Nova accepted the hard reboot" not in " ".join(result.remarks)
@@ -298,17 +298,17 @@ def test_an_order_that_was_lost_and_a_record_that_cannot_be_read_prove_nothing()
 def test_a_record_that_cannot_be_read_leaves_the_task_as_proof_where_nova_took_the_order() -> None:
     nova = Nova("reboot")
     nova.cut = lambda request: "os-instance-actions" in request.path
-    assert run(nova, Order("reboot", NODE)).rc == 0
+    assert run(nova, ServerAction("reboot", NODE)).rc == 0
     assert nova.done == ["reboot"]
 
 
 def test_a_server_in_error_is_rebooted_and_one_that_ends_there_is_not() -> None:
     nova = Nova("reboot")
     nova.status = "ERROR"
-    assert run(nova, Order("reboot", NODE)).rc == 0
+    assert run(nova, ServerAction("reboot", NODE)).rc == 0
     nova = Nova()
     nova.work = lambda: vars(nova).update(status="ERROR", task="")  # type: ignore[method-assign]
     nova.refuses = ("os-stop",)
-    result = run(nova, Order("reboot", NODE))
+    result = run(nova, ServerAction("reboot", NODE))
     assert result.rc == 1
     assert "the hard reboot has ended in ERROR" in result.remarks

@@ -13,7 +13,7 @@ from lxml import etree
 from standfast.base.byte_reader import Malformed
 from standfast.openstack import neutron_api, openstack_effects, wanted_addresses
 from standfast.openstack.neutron_api import Verdict, verdict
-from standfast.openstack.openstack_effects import Fault, Reply, Request, Service
+from standfast.openstack.openstack_effects import HttpFault, HttpRequest, Reply, Service
 from standfast.openstack.port_changes import description_of, kept_of
 from standfast.openstack.port_reconciler import PAUSE_MAX_US, RETRY_AFTER_MAX_US, BackOff, Lanes
 
@@ -130,7 +130,7 @@ def test_any_attribute_is_read(text: str) -> None:
 
 
 def test_a_request_goes_as_a_line_and_carries_no_credentials() -> None:
-    request = Request(Service.NETWORK, "PUT", "/v2.0/ports/x", (("a", "b"),), {"port": {}}, 3)
+    request = HttpRequest(Service.NETWORK, "PUT", "/v2.0/ports/x", (("a", "b"),), {"port": {}}, 3)
     assert json.loads(openstack_effects.write_request(4, "lab", request, 1000)) == {
         "id": 4, "cloud": "lab", "service": "network", "method": "PUT", "path": "/v2.0/ports/x", "query": [["a", "b"]],
         "timeout_ms": 1000, "body": {"port": {}}, "revision": 3,
@@ -140,14 +140,14 @@ def test_a_request_goes_as_a_line_and_carries_no_credentials() -> None:
 def test_a_reply_comes_as_a_line() -> None:
     given = {"id": 1, "status": 429, "body": None, "fault": None, "detail": "", "retry_after_s": 7}
     assert openstack_effects.read_reply(given) == Reply(429, None, None, "", 7)
-    assert openstack_effects.read_reply({"status": 0, "fault": "tls", "detail": "expired"}).fault is Fault.TLS
+    assert openstack_effects.read_reply({"status": 0, "fault": "tls", "detail": "expired"}).fault is HttpFault.TLS
     assert openstack_effects.read_identity({"server": UUID, "nics": [["eth0", "m", ""]]}).nics[0].name == "eth0"
 
 
 # ---- the table of answers -----------------------------------------------------------------------------------------------
 
 GET = neutron_api.list_ports("id", ["x"])
-DELETE = Request(Service.NETWORK, "DELETE", "/v2.0/ports/x")
+DELETE = HttpRequest(Service.NETWORK, "DELETE", "/v2.0/ports/x")
 
 
 def neutron(status: int, kind: str) -> Reply:
@@ -158,11 +158,11 @@ def neutron(status: int, kind: str) -> Reply:
     ("reply", "meant"),
     [
         (Reply(200, {"ports": []}), Verdict.DONE),
-        (Reply(200, None, Fault.NOT_JSON), Verdict.UNKNOWN),
+        (Reply(200, None, HttpFault.NOT_JSON), Verdict.UNKNOWN),
         (neutron(400, "AllowedAddressPairExhausted"), Verdict.FULL),
         (neutron(400, "DuplicateAddressPairInRequest"), Verdict.BAD),
         (Reply(401, {"error": {"message": "x"}}), Verdict.REFUSED),
-        (Reply(fault=Fault.CREDENTIALS), Verdict.REFUSED),
+        (Reply(fault=HttpFault.CREDENTIALS), Verdict.REFUSED),
         (neutron(403, "PolicyNotAuthorized"), Verdict.FORBIDDEN),
         (neutron(404, "PortNotFound"), Verdict.GONE),
         (neutron(409, "IpAddressAlreadyAllocated"), Verdict.TAKEN),
@@ -176,7 +176,7 @@ def neutron(status: int, kind: str) -> Reply:
         (Reply(503), Verdict.UNKNOWN),
         (Reply(500), Verdict.UNKNOWN),
         (Reply(302), Verdict.UNKNOWN),
-        (Reply(fault=Fault.TIMEOUT), Verdict.UNKNOWN),
+        (Reply(fault=HttpFault.TIMEOUT), Verdict.UNKNOWN),
         (Reply(), Verdict.UNKNOWN),
     ],
 )
@@ -189,7 +189,7 @@ def test_a_request_that_no_access_rule_lists_says_nothing_of_the_others() -> Non
     reply = Reply(401, {"error": {"message": "The request you have made requires authentication."}})
     assert verdict(neutron_api.list_servers(["n1"]), reply) is Verdict.FORBIDDEN
     assert verdict(DELETE, reply) is Verdict.FORBIDDEN
-    assert verdict(neutron_api.list_servers(["n1"]), Reply(fault=Fault.CREDENTIALS)) is Verdict.REFUSED
+    assert verdict(neutron_api.list_servers(["n1"]), Reply(fault=HttpFault.CREDENTIALS)) is Verdict.REFUSED
 
 
 def test_a_deletion_needs_no_body() -> None:

@@ -10,18 +10,18 @@ import pytest
 from cloud_rig import NET, VIP, Rig
 
 from standfast.base.ids import US_PER_S
-from standfast.openstack.openstack_effects import Fault, Reply, Request
+from standfast.openstack.openstack_effects import HttpFault, HttpRequest, Reply
 from standfast.openstack.port_reconciler import DesiredStateChanged, Look
 from standfast.openstack.wanted_addresses import DesiredAddress, DesiredNode, Mode
 
-HTML = Reply(200, None, Fault.NOT_JSON, "not JSON but text/html")
+HTML = Reply(200, None, HttpFault.NOT_JSON, "not JSON but text/html")
 
 
-def always(reply: Reply) -> Callable[[Request], Reply | None]:
+def always(reply: Reply) -> Callable[[HttpRequest], Reply | None]:
     return lambda _request: reply
 
 
-def on(method: str, reply: Reply) -> Callable[[Request], Reply | None]:
+def on(method: str, reply: Reply) -> Callable[[HttpRequest], Reply | None]:
     return lambda request: reply if request.method == method else None
 
 
@@ -231,9 +231,9 @@ def test_an_address_that_neutron_fixes_on_no_port_is_allowed_all_the_same_and_gi
 # ---- the table of errors ------------------------------------------------------------------------------------------------
 
 OUTAGES = {
-    "no answer": Reply(fault=Fault.TIMEOUT, detail="ReadTimeout"),
-    "away": Reply(fault=Fault.UNREACHABLE, detail="refused"),
-    "expired certificate": Reply(fault=Fault.TLS, detail="certificate has expired"),
+    "no answer": Reply(fault=HttpFault.TIMEOUT, detail="ReadTimeout"),
+    "away": Reply(fault=HttpFault.UNREACHABLE, detail="refused"),
+    "expired certificate": Reply(fault=HttpFault.TLS, detail="certificate has expired"),
     "401 after renewal": Reply(401, {"error": {"message": "Unauthorized", "code": 401}}),
     "429": Reply(429, None, None, "", 20),
     "500": error(500),
@@ -280,7 +280,7 @@ def test_credentials_that_may_not_ask_nova_look_after_ports_all_the_same() -> No
 def test_a_write_whose_answer_is_lost_is_looked_after_before_it_is_repeated(name: str) -> None:
     rig = Rig()
 
-    def takes_effect(request: Request) -> Reply | None:
+    def takes_effect(request: HttpRequest) -> Reply | None:
         if not request.is_write:
             return None
         rig.cloud.carry_out(request)
@@ -309,7 +309,7 @@ def test_a_hung_api_is_given_up_and_asked_again() -> None:
 def test_412_is_read_again_and_no_pair_of_the_other_is_lost() -> None:
     rig = Rig()
 
-    def sneak(request: Request) -> Reply | None:
+    def sneak(request: HttpRequest) -> Reply | None:
         if request.method == "PUT" and request.path.endswith(rig.nodes["a"]):
             rig.cloud.set_pairs(rig.nodes["a"], "10.1.1.1")
             return rig.cloud.carry_out(request)
@@ -388,7 +388,7 @@ def test_a_full_list_is_named_and_the_other_node_gets_its_pair() -> None:
 def test_404_on_a_port_that_was_just_deleted_is_no_disaster() -> None:
     rig = Rig()
 
-    def vanish(request: Request) -> Reply | None:
+    def vanish(request: HttpRequest) -> Reply | None:
         if request.method == "PUT" and request.path.endswith(rig.nodes["b"]):
             del rig.cloud.ports[rig.nodes["b"]]
             return rig.cloud.carry_out(request)
@@ -456,7 +456,7 @@ def test_a_reading_that_is_older_than_one_before_is_not_acted_on() -> None:
 def test_a_lost_race_for_the_address_is_reported_and_gives_nobody_a_pair() -> None:
     rig = Rig()
 
-    def race(request: Request) -> Reply | None:
+    def race(request: HttpRequest) -> Reply | None:
         if request.method == "POST":
             rig.cloud.add_port(NET, VIP, "someone")
             return rig.cloud.carry_out(request)
@@ -550,7 +550,7 @@ def test_an_address_that_a_node_had_before_is_left_alone_and_named() -> None:
 def test_a_cloud_that_no_file_names_is_no_outage_of_the_cloud() -> None:
     rig = Rig()
     for _ in range(50):
-        rig.cloud.inject(lambda _: Reply(fault=Fault.SETTINGS, detail="ConfigException: Cloud lab was not found."))
+        rig.cloud.inject(lambda _: Reply(fault=HttpFault.SETTINGS, detail="ConfigException: Cloud lab was not found."))
     rig.want(VIP)
     rig.run(40)
     (said,) = [report for report in rig.reports if report.code == "openstack.settings"]
@@ -562,7 +562,9 @@ def test_a_cloud_that_no_file_names_is_no_outage_of_the_cloud() -> None:
 def test_a_cloud_that_was_misspelt_and_then_named_rightly_is_said_to_answer() -> None:
     rig = Rig()
     for _ in range(3):
-        rig.cloud.inject(lambda _: Reply(fault=Fault.SETTINGS, detail="no cloud lba in /etc/openstack/clouds.yaml; it has lab"))
+        rig.cloud.inject(
+            lambda _: Reply(fault=HttpFault.SETTINGS, detail="no cloud lba in /etc/openstack/clouds.yaml; it has lab")
+        )
     rig.want(VIP, cloud="lba")
     rig.run(4)
     rig.want(VIP, cloud="lbb")

@@ -8,7 +8,7 @@ import pytest
 from cloud_rig import NET, VIP, Rig
 
 from standfast.base.ids import US_PER_S
-from standfast.openstack.openstack_effects import ClosedPorts, Fault, Reply, Request
+from standfast.openstack.openstack_effects import ClosedPorts, HttpFault, HttpRequest, Reply
 from standfast.openstack.port_reconciler import DesiredStateChanged
 from standfast.openstack.wanted_addresses import DesiredState, Mode
 
@@ -100,7 +100,7 @@ def test_port_security_that_is_off_and_a_right_that_is_missing_set_the_port_down
 def test_nothing_is_known_while_the_cloud_is_away_and_it_says_why() -> None:
     rig = FencedRig()
     works = rig.cloud.call
-    rig.cloud.call = lambda _request: Reply(fault=Fault.UNREACHABLE, detail="refused")  # type: ignore[method-assign, assignment]
+    rig.cloud.call = lambda _request: Reply(fault=HttpFault.UNREACHABLE, detail="refused")  # type: ignore[method-assign, assignment]
     rig.lose()
     rig.run(60)
     assert not any(said.done for said in rig.closed)
@@ -113,7 +113,7 @@ def test_nothing_is_known_while_the_cloud_is_away_and_it_says_why() -> None:
 def test_an_answer_that_says_done_is_not_believed() -> None:
     rig = FencedRig()
 
-    def lies(request: Request) -> Reply | None:
+    def lies(request: HttpRequest) -> Reply | None:
         if request.method != "PUT":
             return None
         port = dict(rig.cloud.ports[rig.nodes["b"]], allowed_address_pairs=[], description="[standfast fenced by a 9]")
@@ -133,12 +133,12 @@ def test_a_write_that_was_lost_on_the_way_comes_too_late_after_the_severing() ->
     rig = FencedRig()
     rig.lose()
     rig.run(5)
-    late: list[Request] = []
+    late: list[HttpRequest] = []
 
-    def delays(request: Request) -> Reply | None:
+    def delays(request: HttpRequest) -> Reply | None:
         if request.method == "PUT":
             late.append(request)
-            return Reply(fault=Fault.TIMEOUT)
+            return Reply(fault=HttpFault.TIMEOUT)
         return None
 
     rig.cloud.inject(delays)

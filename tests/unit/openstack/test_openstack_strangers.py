@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from cloud_rig import NET, VIP, Rig
 
-from standfast.openstack.openstack_effects import Reply, Request, Taken
+from standfast.openstack.openstack_effects import HttpRequest, Reply, Taken
 from standfast.openstack.wanted_addresses import DesiredAddress, Mode
 
 
@@ -14,7 +14,7 @@ def test_port_security_may_be_switched_off_and_on_again() -> None:
     rig = Rig()
     port = rig.cloud.ports[rig.nodes["a"]]
 
-    def switched_off_before(request: Request) -> Reply | None:
+    def switched_off_before(request: HttpRequest) -> Reply | None:
         if str(request) != f"PUT /v2.0/ports/{rig.nodes['a']}":
             return None
         port["port_security_enabled"] = False

@@ -17,7 +17,7 @@ from tests.sim.world.simulated_neutron import FakeCloud
 
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S
-from standfast.openstack.openstack_effects import Call, Nic, Replied, Reply, Request
+from standfast.openstack.openstack_effects import Call, HttpRequest, Nic, Replied, Reply
 from standfast.openstack.port_reconciler import OWNER, DesiredStateChanged, Event, Reconciler
 from standfast.openstack.wanted_addresses import DesiredAddress, DesiredNode, DesiredState
 
@@ -68,7 +68,7 @@ class Neutron:
         wait_us = self.chance.randint(5, 400) * US_PER_MS if wait_us is None else wait_us
         self.queue.append((self.now_us + wait_us, self.serial, step))
 
-    def arrives(self, cluster: str, number: int, request: Request) -> None:
+    def arrives(self, cluster: str, number: int, request: HttpRequest) -> None:
         if not (self.has_gap and request.method == "PUT"):
             self.answers(cluster, number, self.stores(request))
             return
@@ -79,7 +79,7 @@ class Neutron:
         unchecked = replace(request, revision=None)
         self.later(lambda: self.answers(cluster, number, self.stores(unchecked)))
 
-    def stores(self, request: Request) -> Reply:
+    def stores(self, request: HttpRequest) -> Reply:
         held = {own: set(self.cloud.pairs(own)) & self.foreign[own] for own in self.foreign}
         reply = self.cloud.carry_out(request)
         self.conflicts += reply.status == 412

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from standfast.openstack.openstack_effects import Fault
+from standfast.openstack.openstack_effects import HttpFault
 from standfast.runtime.cloud_worker import Cloud
 
 exceptions = pytest.importorskip("keystoneauth1.exceptions")
@@ -14,9 +14,9 @@ exceptions = pytest.importorskip("keystoneauth1.exceptions")
 
 @pytest.mark.parametrize(
     ("raised", "meant"),
-    [("Unauthorized", Fault.CREDENTIALS), ("NotFound", Fault.CREDENTIALS), ("ServiceUnavailable", Fault.UNREACHABLE)],
+    [("Unauthorized", HttpFault.CREDENTIALS), ("NotFound", HttpFault.CREDENTIALS), ("ServiceUnavailable", HttpFault.UNREACHABLE)],
 )
-def test_what_keystone_says_has_a_meaning(monkeypatch: pytest.MonkeyPatch, raised: str, meant: Fault) -> None:
+def test_what_keystone_says_has_a_meaning(monkeypatch: pytest.MonkeyPatch, raised: str, meant: HttpFault) -> None:
     """NotFound (404) is what it says of an application credential that was deleted."""
 
     def refuse(*_: object) -> None:

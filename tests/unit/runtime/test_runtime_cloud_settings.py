@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from standfast.openstack.openstack_effects import Fault
+from standfast.openstack.openstack_effects import HttpFault
 from standfast.runtime.cloud_worker import Cloud
 
 pytest.importorskip("openstack.config")
@@ -52,7 +52,7 @@ def ask(cloud: str = "lab") -> dict[str, Any]:
 def test_a_broken_file_is_named_with_the_place_and_without_a_word_of_it(file: Path, text: str, told: str) -> None:
     file.write_text(text)
     answer = ask()
-    assert (answer["fault"], answer["detail"]) == (Fault.SETTINGS, f"{file} {told}")
+    assert (answer["fault"], answer["detail"]) == (HttpFault.SETTINGS, f"{file} {told}")
 
 
 def test_a_file_that_is_absent_a_folder_or_binary(file: Path) -> None:
@@ -62,14 +62,14 @@ def test_a_file_that_is_absent_a_folder_or_binary(file: Path) -> None:
     file.rmdir()
     file.write_bytes(b"clouds: \xff\xfe")
     assert ask()["detail"] == f"{file} is not UTF-8 text"
-    assert ask("envvars")["fault"] is Fault.SETTINGS
+    assert ask("envvars")["fault"] is HttpFault.SETTINGS
 
 
 def test_a_name_that_is_not_in_it_is_told_beside_those_that_are(file: Path) -> None:
     file.write_text(GOOD)
     assert ask("lba")["detail"] == f"no cloud lba in {file}; it has bare, lab"
-    assert ask("bare")["fault"] is Fault.SETTINGS
-    assert ask()["fault"] is Fault.UNREACHABLE, "the file is in order, and nobody answers there"
+    assert ask("bare")["fault"] is HttpFault.SETTINGS
+    assert ask()["fault"] is HttpFault.UNREACHABLE, "the file is in order, and nobody answers there"
 
 
 def test_of_several_files_the_one_is_told_of_that_is_read(tmp_path: Path, file: Path, monkeypatch: pytest.MonkeyPatch) -> None:

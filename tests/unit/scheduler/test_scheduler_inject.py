@@ -14,7 +14,7 @@ from standfast.base.report import Refused
 from standfast.scheduler import injected_events as events
 from standfast.scheduler.injected_events import Injections, Note, OperationSpec, parse_operation
 from standfast.scheduler.plan import unpack
-from standfast.scheduler.simulate import Request, Simulation, simulate
+from standfast.scheduler.simulate import Scenario, Simulation, simulate
 
 NOW_S = 1_782_000_000
 
@@ -44,12 +44,12 @@ CIB = """
 
 def settled() -> etree._Element:
     """Both nodes came, the ticket was granted, everything was started."""
-    request = Request(Injections(nodes_up=("n1", "n2"), tickets_granted=("east",)))
+    request = Scenario(Injections(nodes_up=("n1", "n2"), tickets_granted=("east",)))
     return simulate(etree.fromstring(CIB), request, NOW_S).result
 
 
 def told(root: etree._Element, *, failing: tuple[str, ...] = (), **wanted: object) -> Simulation:
-    return simulate(root, Request(Injections(**wanted), failing), NOW_S)  # type: ignore[arg-type]
+    return simulate(root, Scenario(Injections(**wanted), failing), NOW_S)  # type: ignore[arg-type]
 
 
 def changes(found: Simulation) -> list[str]:
@@ -168,7 +168,7 @@ def test_an_operation_that_is_told_to_fail_stops_the_rest() -> None:
 def test_a_failure_for_an_instance_matches_under_both_names() -> None:
     for name in ("ping", "ping:0", "PING"):
         root = etree.fromstring(CIB)
-        request = Request(Injections(nodes_up=("n1", "n2")), (f"{name}_start_0@n1=5", "ping_start_0@n1=x"))
+        request = Scenario(Injections(nodes_up=("n1", "n2")), (f"{name}_start_0@n1=5", "ping_start_0@n1=x"))
         found = simulate(root, request, NOW_S)
         assert found.outcome is not None
         text = "\n".join(note.text for note in found.outcome.notes)
@@ -217,7 +217,7 @@ def test_any_spec_and_ticket_is_answered(text: str, spec: str, quorum: str) -> N
     xml_safe = "".join(char for char in text if char.isprintable())
     wanted = Injections(quorum, tickets_granted=(xml_safe,), operations=(spec, text))
     try:
-        found = simulate(root, Request(wanted, (spec, text)), NOW_S)
+        found = simulate(root, Scenario(wanted, (spec, text)), NOW_S)
     except Refused as refused:
         assert refused.exit_code == 105  # noqa: PT017
         return

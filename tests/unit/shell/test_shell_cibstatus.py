@@ -104,14 +104,14 @@ def test_alone_on_a_command_line_it_says_that_nothing_comes_of_it(shell: Shell) 
 
 
 def test_a_draft_keeps_what_one_command_line_supposed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, shell: Shell) -> None:
-    from standfast.shell.running_cluster import Cluster
+    from standfast.shell.running_cluster import RunningCluster
     from standfast.shell.shell_session import Session
 
     file = tmp_path / "cib.xml"
     file.write_bytes(etree.tostring(shell.manager.tree()))
     monkeypatch.setenv("CIB_file", str(file))
     for words in (("node", "test-node-1", "offline"), ("simulate", "actions", "nograph")):
-        shell.session = Session(shell.output, Cluster(), now_s=shell.session.now_s)
+        shell.session = Session(shell.output, RunningCluster(), now_s=shell.session.now_s)
         good, out, err = shell.run("cibstatus", *words)
         assert good, err
     assert "Start      ha-vip     ( test-node-2 )" in out

@@ -14,7 +14,7 @@ from lxml import etree
 from standfast.base.report import Refused
 from standfast.compat import failover_drill as drills
 from standfast.compat.cluster_findings import Finding, findings
-from standfast.compat.failover_drill import Asked, Constrain, Done, Drill, Failed, Interrupted, Moved, Seen
+from standfast.compat.failover_drill import Constrain, Done, Drill, Failed, Interrupted, Moved, ProbeTimes, Seen
 from standfast.compat.move_constraints import Placement
 from standfast.scheduler import injected_events
 from standfast.scheduler.current_status import situation_of
@@ -87,7 +87,7 @@ class World:
         answers = self.places()["ip"] == before and before in self.reached
         situation = situation_of(self.question().unpack())
         wrong = [*findings({"quorate": True}, situation), *self.wrong]
-        asked = [Asked(PING, self.now_s, self.now_s if answers else None)]
+        asked = [ProbeTimes(PING, self.now_s, self.now_s if answers else None)]
         for effect in self.drill.step(self.now_s, Seen(self.question(), situation, wrong, not was_busy, asked)):
             if isinstance(effect, Done):
                 return effect

@@ -14,7 +14,7 @@ from standfast.runtime.manager.scheduler_process import Archive
 from standfast.scheduler.plan import schedule
 from standfast.scheduler.simulate import execute
 from standfast.shell import past_decisions
-from standfast.shell.running_cluster import Cluster
+from standfast.shell.running_cluster import RunningCluster
 
 if TYPE_CHECKING:
     from tests.unit.shell.shell_rig import NOW_S, SESSION, FakeManager, Shell
@@ -53,7 +53,7 @@ BAN = '<rsc_location id="cli-ban-ha-vip-on-node1" rsc="ha-vip" node="node1" scor
 def on_file() -> Shell:
     """A shell that asks what it would ask outside of tests: the file that CIB_file names."""
     shell = Shell()
-    shell.session.cluster = Cluster()
+    shell.session.cluster = RunningCluster()
     return shell
 
 

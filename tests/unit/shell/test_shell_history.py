@@ -14,7 +14,7 @@ from standfast.base.report import Refused, error
 from standfast.client import history_source
 from standfast.history.history_entries import FILE, SCHEMA, Entry, row_of
 from standfast.shell.prompt import run_line
-from standfast.shell.running_cluster import Cluster
+from standfast.shell.running_cluster import RunningCluster
 from standfast.shell.shell_output import Output
 from standfast.shell.shell_session import Session
 
@@ -51,7 +51,7 @@ class Recording(FakeManager):
 def typed(line: str, manager: FakeManager | None = None) -> tuple[bool, str, str]:
     out, err = io.StringIO(), io.StringIO()
     session = Session(
-        Output(out, err, is_interactive=False), Cluster((manager or Recording()).connect), now_s=lambda: float(NOW_S)
+        Output(out, err, is_interactive=False), RunningCluster((manager or Recording()).connect), now_s=lambda: float(NOW_S)
     )
     return session.run_words(line.split()), out.getvalue(), err.getvalue()
 
@@ -79,7 +79,7 @@ def test_a_death_is_named_though_the_life_before_it_began_long_ago() -> None:
 
 def test_a_limit_holds_for_what_is_typed_after_it() -> None:
     out, err = io.StringIO(), io.StringIO()
-    session = Session(Output(out, err, is_interactive=False), Cluster(Recording().connect), now_s=lambda: float(NOW_S))
+    session = Session(Output(out, err, is_interactive=False), RunningCluster(Recording().connect), now_s=lambda: float(NOW_S))
     for line, seen in (("limit 45s", 1), ("limit 26h 45s", 2), ("limit 40s 50s", 0), ("refresh", 0), ("limit", 3)):
         assert run_line(session, f"history {line}")
         out.seek(0), out.truncate()

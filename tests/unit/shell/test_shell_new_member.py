@@ -18,7 +18,7 @@ from standfast.shell.hosts import cluster_members, create_cluster, node_services
 from standfast.shell.hosts.create_cluster import FirstAddress, followed_check
 from standfast.shell.hosts.other_nodes import NodeResult
 from standfast.shell.levels import corosync as level_corosync
-from standfast.shell.running_cluster import Cluster
+from standfast.shell.running_cluster import RunningCluster
 from standfast.shell.shell_output import Output
 
 DEBIAN = """totem {
@@ -49,7 +49,7 @@ def session(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> CommandContext:
         monkeypatch.setattr(module, "CONFIG_FILE", str(tmp_path / "corosync.conf"))
     monkeypatch.setattr(cluster_members, "KEYFILE", str(tmp_path / "authkey"))
     monkeypatch.setattr(cluster_members, "STATE_DIR", str(tmp_path / "state"))
-    return CommandContext(Output(is_interactive=False, environment={}), Cluster(nobody))  # type: ignore[arg-type]
+    return CommandContext(Output(is_interactive=False, environment={}), RunningCluster(nobody))  # type: ignore[arg-type]
 
 
 def test_a_bare_host_and_debians_example_are_no_cluster(session: CommandContext, tmp_path: Path) -> None:

@@ -11,7 +11,7 @@ from lxml import etree
 from tests.sim.world.simulated_neutron import FakeCloud
 
 from standfast.base.report import Refused, error
-from standfast.openstack.openstack_effects import Fault, Reply, Request
+from standfast.openstack.openstack_effects import HttpFault, HttpRequest, Reply
 from standfast.shell.hosts.openstack_commands import property_change
 from standfast.shell.levels.openstack import OpenStackLevel
 
@@ -39,7 +39,7 @@ class Worker:
         self.cloud = cloud
         self.calls = 0
 
-    def ask(self, batch: tuple[Request, ...]) -> tuple[Reply, ...]:
+    def ask(self, batch: tuple[HttpRequest, ...]) -> tuple[Reply, ...]:
         self.calls += len(batch)
         return tuple(self.cloud.call(request) for request in batch)
 
@@ -239,15 +239,15 @@ def test_an_outage_is_said_and_changes_nothing(rig: Rig) -> None:
         ("IP address mismatch, certificate is not valid for '10.0.0.1'", "auth_url"),
         ("unable to get local issuer certificate", "cacert: FILE"),
     ):
-        rig.cloud.inject(lambda _request, detail=detail: Reply(fault=Fault.TLS, detail=detail))  # type: ignore[misc]
+        rig.cloud.inject(lambda _request, detail=detail: Reply(fault=HttpFault.TLS, detail=detail))  # type: ignore[misc]
         good, _, err = rig.run("allow ha-vip")
         assert not good
         assert detail in err
         assert remedy in err
     for _ in ("compute", "network"):
-        rig.cloud.inject(lambda _request: Reply(fault=Fault.NO_ENDPOINT, detail="the catalogue has no endpoint"))
+        rig.cloud.inject(lambda _request: Reply(fault=HttpFault.NO_ENDPOINT, detail="the catalogue has no endpoint"))
     assert "region_name" in rig.run("status")[2]
-    rig.cloud.inject(lambda _request: Reply(fault=Fault.CREDENTIALS, detail="Unauthorized"))
+    rig.cloud.inject(lambda _request: Reply(fault=HttpFault.CREDENTIALS, detail="Unauthorized"))
     good, _, err = rig.run("status")
     assert not good
     assert "does not accept the credentials" in err
@@ -384,10 +384,10 @@ def test_the_clusters_datagrams_are_blocked_and_let_in(rig: Rig) -> None:
     assert not good
     assert "UDP port 5405" in err
     assert "--remote-group sg sg" in err
-    made: list[Request] = []
+    made: list[HttpRequest] = []
     original = rig.cloud.carry_out
 
-    def rules(request: Request) -> Reply:
+    def rules(request: HttpRequest) -> Reply:
         if request.path.endswith("security-group-rules"):
             made.append(request)
             rig.cloud.others["security-groups"] = [GROUP]
@@ -521,9 +521,9 @@ def test_a_port_of_somebody_else_is_not_shown_as_the_addresss_own(rig: Rig) -> N
 @pytest.mark.parametrize(
     ("answer", "helps"),
     [
-        (Reply(fault=Fault.TIMEOUT, detail="ReadTimeout"), "mend: openstack server list, with the same credentials"),
-        (Reply(fault=Fault.NO_ENDPOINT, detail="no compute endpoint"), "region_name"),
-        (Reply(fault=Fault.TLS, detail="unable to get local issuer certificate"), "cacert: FILE"),
+        (Reply(fault=HttpFault.TIMEOUT, detail="ReadTimeout"), "mend: openstack server list, with the same credentials"),
+        (Reply(fault=HttpFault.NO_ENDPOINT, detail="no compute endpoint"), "region_name"),
+        (Reply(fault=HttpFault.TLS, detail="unable to get local issuer certificate"), "cacert: FILE"),
         (Reply(401, {"error": {"message": "not you"}}), "with access rules"),
         (Reply(403, {"forbidden": {"message": "not you"}}), "with access rules"),
     ],
@@ -532,7 +532,7 @@ def test_what_nova_does_not_tell_is_said_once_with_what_helps(rig: Rig, answer: 
     rig.run("allow ha-vip")
     original = rig.cloud.carry_out
 
-    def silent(request: Request) -> Reply:
+    def silent(request: HttpRequest) -> Reply:
         if not request.path.startswith(("/servers/", "/os-server-groups")):
             return original(request)
         return replace(answer, detail=f"{answer.detail} for {request.path}")
@@ -550,7 +550,7 @@ def test_no_anti_affinity_and_one_hypervisor(rig: Rig) -> None:
     assert codes(rig) == ["openstack.anti-affinity"]
     original = rig.cloud.carry_out
 
-    def together(request: Request) -> Reply:
+    def together(request: HttpRequest) -> Reply:
         reply = original(request)
         if request.path.startswith("/servers/"):
             assert reply.body is not None

@@ -22,7 +22,7 @@ from pathlib import Path
 
 from standfast.base.agent_names import DISKS, SBD_AGENT
 from standfast.base.dataclass import dataclass
-from standfast.base.operations import AgentExited, EndAgent, Fault, RunAgent
+from standfast.base.operations import AgentExited, EndAgent, ProcessFault, RunAgent
 from standfast.base.report import Refused
 from standfast.client.sbd_host import read_settings
 from standfast.client.secret_files import FOLDER, MARK, SecretMissing, read_secret
@@ -104,12 +104,12 @@ class AgentProcesses:
     def run(self, effect: RunAgent) -> None:
         """Start the agent; the answer comes by `exited`, also when it cannot be started."""
         if len(self._children) >= PROCESSES_MAX:
-            self._fail(effect.run, f"{PROCESSES_MAX} agents run already", Fault.OTHER)
+            self._fail(effect.run, f"{PROCESSES_MAX} agents run already", ProcessFault.OTHER)
             return
         try:
             self._children[effect.run] = self._start(by_way_of_the_proof(with_disks(with_secrets(effect))))
         except SecretMissing as missing:
-            self._fail(effect.run, str(missing), Fault.OTHER)
+            self._fail(effect.run, str(missing), ProcessFault.OTHER)
         except OSError as failed:
             self._fail(effect.run, *_explained(effect.argv[0], failed))
 
@@ -172,7 +172,7 @@ class AgentProcesses:
             self._loop.add_reader((out_read, err_read)[which], self._read, child, which)
         return child
 
-    def _fail(self, run: int, text: str, fault: Fault) -> None:
+    def _fail(self, run: int, text: str, fault: ProcessFault) -> None:
         self._loop.call_soon(self._exited, AgentExited(run, None, b"", b"", text, fault))
 
     # ---- output -----------------------------------------------------------------------------------------------------
@@ -308,21 +308,21 @@ def _close_all(descriptors: list[int]) -> None:
 
 
 _FAULTS = {
-    errno.ENOENT: Fault.MISSING,
-    errno.ENOTDIR: Fault.MISSING,
-    errno.EISDIR: Fault.MISSING,
-    errno.ENOEXEC: Fault.MISSING,
-    errno.EINVAL: Fault.MISSING,
-    errno.EACCES: Fault.DENIED,
-    errno.EPERM: Fault.DENIED,
+    errno.ENOENT: ProcessFault.MISSING,
+    errno.ENOTDIR: ProcessFault.MISSING,
+    errno.EISDIR: ProcessFault.MISSING,
+    errno.ENOEXEC: ProcessFault.MISSING,
+    errno.EINVAL: ProcessFault.MISSING,
+    errno.EACCES: ProcessFault.DENIED,
+    errno.EPERM: ProcessFault.DENIED,
 }
 """What an errno of exec means (Pacemaker's services__handle_exec_error); anything else is a fault of this host."""
 
 
-def _explained(path: str, failed: OSError) -> tuple[str, Fault]:
+def _explained(path: str, failed: OSError) -> tuple[str, ProcessFault]:
     """Why `path` could not be started: a text with a remedy, and the kind."""
     number = failed.errno or 0
-    fault = _FAULTS.get(number, Fault.OTHER)
+    fault = _FAULTS.get(number, ProcessFault.OTHER)
     text = f"{path}: {os.strerror(number)}"
     if number == errno.ENOENT and os.path.exists(path):
         text = f"{path}: the interpreter named in its first line is not installed here"

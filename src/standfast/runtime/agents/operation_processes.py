@@ -23,7 +23,7 @@ from jeepney.auth import BEGIN, AuthenticationError, Authenticator
 from jeepney.bus_messages import message_bus
 from jeepney.low_level import HeaderFields
 
-from standfast.base.operations import AgentExited, EndAgent, Fault, Rc, RunAgent
+from standfast.base.operations import AgentExited, EndAgent, ProcessFault, Rc, RunAgent
 from standfast.executor.executor_effects import RunUnit, WatchProcess
 from standfast.runtime.agents.agent_processes import AgentProcesses
 from standfast.runtime.agents.agent_runner import AgentRunner, LeftProcesses
@@ -209,10 +209,10 @@ class Units:
         if self._runs.pop(effect.run, None) is None:
             return  # closed
         if task.cancelled():
-            what, fault = silence or f"systemd has not finished the {effect.verb} of {effect.unit}", Fault.OTHER
+            what, fault = silence or f"systemd has not finished the {effect.verb} of {effect.unit}", ProcessFault.OTHER
             if effect.verb == "status":
                 what = f"{effect.unit} is still {state}" if state else silence or f"systemd does not answer for {effect.unit}"
-                fault = Fault.TIMED_OUT if state else Fault.UNANSWERED
+                fault = ProcessFault.TIMED_OUT if state else ProcessFault.UNANSWERED
             self._exited(_failed(effect, what, fault))
             return
         unexpected = task.exception()
@@ -222,7 +222,7 @@ class Units:
 
     async def _perform(self, effect: RunUnit) -> AgentExited:
         if effect.verb not in (*_METHODS, "status") or "/" in effect.unit:
-            return _failed(effect, f"Action {effect.verb} not implemented for systemd resources", Fault.UNSUPPORTED)
+            return _failed(effect, f"Action {effect.verb} not implemented for systemd resources", ProcessFault.UNSUPPORTED)
         if not self._override_dir.is_dir():  # sd_booted(3)
             return _without_unit(effect, "no systemd runs on this node")
         try:
@@ -279,7 +279,7 @@ class Units:
         if result == "lost":
             raise BusError("", f"nobody has said how the {effect.verb} of {effect.unit} ended")
         if result == "timeout":
-            return _failed(effect, f"systemd {effect.verb} job for {effect.unit} timed out", Fault.TIMED_OUT)
+            return _failed(effect, f"systemd {effect.verb} job for {effect.unit} timed out", ProcessFault.TIMED_OUT)
 
         return _failed(effect, f"systemd {effect.verb} job for {effect.unit} failed with result '{result}'")
 
@@ -387,14 +387,14 @@ class Units:
         return self._override_dir / f"{unit}.d" / OVERRIDE_NAME
 
 
-def _failed(effect: RunUnit, text: str, fault: Fault = Fault.OTHER) -> AgentExited:
+def _failed(effect: RunUnit, text: str, fault: ProcessFault = ProcessFault.OTHER) -> AgentExited:
     return AgentExited(effect.run, None, b"", b"", text, fault)
 
 
 def _replied(effect: RunUnit, failed: BusError) -> AgentExited:
     if failed.name in _NO_SUCH_UNIT:
         return _without_unit(effect, f"systemd unit {effect.unit} not found")
-    fault = Fault.DENIED if failed.name in _DENIED else Fault.OTHER
+    fault = ProcessFault.DENIED if failed.name in _DENIED else ProcessFault.OTHER
     return _failed(effect, f"systemd refused the {effect.verb} of {effect.unit}: {failed.text or failed.name}", fault)
 
 
@@ -402,7 +402,7 @@ def _without_unit(effect: RunUnit, why: str) -> AgentExited:
     """A unit that does not exist can be considered stopped. A stop that failed instead would keep all that depends on it down."""
     if effect.verb == "stop":
         return AgentExited(effect.run, Rc.OK, b"", b"")
-    return _failed(effect, why, Fault.MISSING)
+    return _failed(effect, why, ProcessFault.MISSING)
 
 
 AGENTS_DIR = "/run/resource-agents"

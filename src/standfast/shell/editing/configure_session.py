@@ -23,7 +23,7 @@ from standfast.compat.crm.missing_protection import CHECK_LEVEL
 from standfast.compat.crm.statement_parser import Definition, parse_text
 from standfast.shell.agent_lookup import providers
 from standfast.shell.editing.configuration_attributes import PARAM, get, put
-from standfast.shell.running_cluster import Cluster
+from standfast.shell.running_cluster import RunningCluster
 from standfast.shell.shell_output import Output
 
 PREFIX = "unsaved-edits-"
@@ -94,7 +94,7 @@ class EditState:
     def changed_ids(self) -> frozenset[str]:
         return configuration_changes.changed_ids(self.base, self.now)
 
-    def commit(self, cluster: Cluster, *, is_forced: bool = False) -> str:
+    def commit(self, cluster: RunningCluster, *, is_forced: bool = False) -> str:
         """Send the difference as one change. Raises Refused (`crm.conflict`) when others changed the same objects meanwhile."""
         committed = configuration_changes.commit(
             self.base, self.now, partial(cluster.apply, is_forced=is_forced), cluster.configuration

@@ -12,7 +12,7 @@ from typing import Any
 from standfast.base.cib_values import INFINITY
 from standfast.base.report import Refused, error
 from standfast.compat.xml_text import Place
-from standfast.shell.running_cluster import Cluster
+from standfast.shell.running_cluster import RunningCluster
 from standfast.tools.manager_client import Manager
 from standfast.tools.pacemaker import attribute_sets as sets
 
@@ -21,7 +21,7 @@ class _ShellManager(Manager):
     """The tools' view of the cluster, over the shell's own connections. What several calls change is sent as one change: nodes
     that go to standby together don't hand their resources to one another."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: RunningCluster) -> None:
         super().__init__("crm")
         self._cluster = cluster
         self._operations: list[dict[str, Any]] = []
@@ -43,7 +43,7 @@ class _ShellManager(Manager):
 class NodeAttributes:
     """Those of one section: `nodes` for good, `status` until the node leaves the cluster."""
 
-    def __init__(self, cluster: Cluster, section: str, *, is_utilization: bool = False) -> None:
+    def __init__(self, cluster: RunningCluster, section: str, *, is_utilization: bool = False) -> None:
         self._manager = _ShellManager(cluster)
         self._section = section
         self._is_utilization = is_utilization
@@ -82,7 +82,7 @@ class NodeAttributes:
 class FailCounts(NodeAttributes):
     """Failures of resources on nodes, those of all operations and instances of a resource together."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: RunningCluster) -> None:
         super().__init__(cluster, "status")
 
     def total(self, node: str, resource: str) -> int:

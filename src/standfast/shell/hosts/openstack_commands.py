@@ -26,7 +26,7 @@ from standfast.openstack.cloud_reports import CloudMemory, outage
 from standfast.openstack.cloud_survey import Done, Survey, look, until_right
 from standfast.openstack.neutron_api import Verdict, is_single, verdict
 from standfast.openstack.openstack_doctor import Finding, allowed_neighbours, cloud_kind, examine
-from standfast.openstack.openstack_effects import Reply, Request
+from standfast.openstack.openstack_effects import HttpRequest, Reply
 from standfast.openstack.wanted_addresses import DesiredAddress, DesiredNode, DesiredState
 from standfast.shell.hosts.own_networks import own_addresses
 
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from lxml.etree import _Element
 
     from standfast.config.cluster_config import ClusterConfig
-    from standfast.shell.running_cluster import Cluster
+    from standfast.shell.running_cluster import RunningCluster
 
 
 UDP_PORT = 5405
@@ -48,11 +48,11 @@ class Worker(Protocol):
 
     calls: int
 
-    def ask(self, batch: tuple[Request, ...]) -> tuple[Reply, ...]:
+    def ask(self, batch: tuple[HttpRequest, ...]) -> tuple[Reply, ...]:
         """The replies of a batch."""
 
 
-def wanted(cluster: Cluster, cloud: str, nodes: Sequence[str]) -> tuple[DesiredState, _Element | None]:
+def wanted(cluster: RunningCluster, cloud: str, nodes: Sequence[str]) -> tuple[DesiredState, _Element | None]:
     """What the running cluster wants of the cloud, and its CIB; where none runs, for the `nodes` named. Raises Refused."""
     try:
         root = cluster.cib()
@@ -189,7 +189,7 @@ def is_one_of(word: str, addresses: Sequence[str]) -> bool:
         return False
 
 
-def ruled(request: Request, reply: Reply) -> Report:
+def ruled(request: HttpRequest, reply: Reply) -> Report:
     """How the making of a security group rule went."""
     rule = (request.body or {}).get("security_group_rule", {})
     what = f"UDP port {rule.get('port_range_min')} in security group {rule.get('security_group_id')}"
@@ -206,7 +206,7 @@ def open_worker(cloud: str) -> CloudWorker:
     return CloudWorker(cloud)
 
 
-def drive(worker: Worker, steps: Generator[tuple[Request, ...], tuple[Reply, ...], T]) -> T:
+def drive(worker: Worker, steps: Generator[tuple[HttpRequest, ...], tuple[Reply, ...], T]) -> T:
     """Feed a generator of batches until it ends."""
     try:
         batch = next(steps)

@@ -19,7 +19,7 @@ from standfast.base.report import Refused, Report, Severity, error
 from standfast.base.unknown_names import no_such_node
 from standfast.client.daemon_connection import Connection
 from standfast.shell.command_context import CommandContext
-from standfast.shell.running_cluster import Cluster
+from standfast.shell.running_cluster import RunningCluster
 
 CONNECT_S = 10
 COMMAND_S_MAX = 600
@@ -38,7 +38,7 @@ class NodeResult(NamedTuple):
     err: str
 
 
-def chosen_nodes(cluster: Cluster, names: Sequence[str], *, without_local: bool = False) -> tuple[tuple[str, ...], str]:
+def chosen_nodes(cluster: RunningCluster, names: Sequence[str], *, without_local: bool = False) -> tuple[tuple[str, ...], str]:
     """The nodes named, or all, and which one this host is ("" when it is none). Raises Refused for a name that is no node."""
     status = cluster.status()
     local = str(status["local_node"])

@@ -49,7 +49,7 @@ from standfast.shell.editing.configuration_attributes import PARAM, get, put, pu
 from standfast.shell.editing.configure_session import EditState
 from standfast.shell.hosts.other_nodes import NodeResult, chosen_nodes, run_everywhere
 from standfast.shell.levels.corosync import has_third_vote
-from standfast.shell.running_cluster import Cluster
+from standfast.shell.running_cluster import RunningCluster
 
 DEVICE = "stonith-sbd"
 """What crmsh calls the cluster's device."""
@@ -358,7 +358,7 @@ class Hosts(NamedTuple):
     local: str
 
 
-def all_hosts(cluster: Cluster) -> Hosts:
+def all_hosts(cluster: RunningCluster) -> Hosts:
     """Those that the cluster knows, whether they are up or not. Raises Refused where it does not run."""
     return Hosts(*chosen_nodes(cluster, ()))
 

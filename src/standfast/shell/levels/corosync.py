@@ -27,7 +27,7 @@ from standfast.shell.preferences import Preferences
 from standfast.shell.shell_output import unreadable, unwritable
 
 if TYPE_CHECKING:
-    from standfast.shell.running_cluster import Cluster
+    from standfast.shell.running_cluster import RunningCluster
 
 
 CONFIG_FILE_BYTES_MAX = 1 << 20
@@ -101,7 +101,7 @@ def _values_at(text: str, path: str) -> list[str]:
     return [item.value for section in sections for item in section.pairs() if item.key == key]
 
 
-def id_of(cluster: Cluster, name: str) -> str:
+def id_of(cluster: RunningCluster, name: str) -> str:
     """The id of a node, by the name that the cluster knows: corosync.conf need not have names. Anything else stays as it is."""
     with contextlib.suppress(Refused):
         for node in cluster.status()["situation"]["nodes"]:

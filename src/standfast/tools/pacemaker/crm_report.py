@@ -221,11 +221,11 @@ def log_text(span: tuple[int, int], now_s: int) -> str:
 def _others(top: Path, own: str, options: Options, span: tuple[int, int]) -> list[str]:
     """The same from the other nodes; returns those that are missing."""
     from standfast.shell.hosts.other_nodes import chosen_nodes, run_everywhere
-    from standfast.shell.running_cluster import Cluster
+    from standfast.shell.running_cluster import RunningCluster
 
     named = " ".join(options.values("nodes")).replace(",", " ").split()
     try:
-        nodes, local = chosen_nodes(Cluster(), named)
+        nodes, local = chosen_nodes(RunningCluster(), named)
     except Refused as refused:
         if not named:
             complain("crm_report", refused.reports)

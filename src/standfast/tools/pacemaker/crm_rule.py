@@ -16,7 +16,7 @@ from standfast.tools.xml_input import live_bytes, parsed, stdin_bytes
 if TYPE_CHECKING:
     from lxml.etree import _Element as Element
 
-    from standfast.scheduler.rules import Answer
+    from standfast.scheduler.rules import Evaluation
 
 HELP = """\
 usage: crm_rule --check --rule=ID [--rule=ID]... [OPTIONS]
@@ -41,7 +41,7 @@ _OPTIONS = (
 def main(options: Options, argv: Sequence[str]) -> int:
     check_answer("crm_rule", options)
 
-    answers: list[tuple[str, Answer]] = []
+    answers: list[tuple[str, Evaluation]] = []
     problems: list[str] = []
     try:
         code = _check(options, answers)
@@ -65,7 +65,7 @@ def main(options: Options, argv: Sequence[str]) -> int:
     return code
 
 
-def _check(options: Options, answers: list[tuple[str, Answer]]) -> int:
+def _check(options: Options, answers: list[tuple[str, Evaluation]]) -> int:
     if "check" not in options:
         raise _refused("No mode operation given", EXIT_USAGE)
     rules = options.values("rule")
@@ -95,7 +95,7 @@ def _source(options: Options) -> Element:
     return root
 
 
-def _words(rule: str, answer: Answer) -> str:
+def _words(rule: str, answer: Evaluation) -> str:
     """The original's sentence."""
     from standfast.scheduler.rules import Effect
 

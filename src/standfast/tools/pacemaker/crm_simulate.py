@@ -33,7 +33,7 @@ from standfast.tools.tool_runner import say, tool_with_help
 if TYPE_CHECKING:
     from lxml import etree
 
-    from standfast.compat.simulation_text import Asked
+    from standfast.compat.simulation_text import SimulateOptions
     from standfast.scheduler.simulate import Simulation
 
 REPEAT_MAX = 10_000
@@ -145,13 +145,13 @@ def _simulation(options: Options, form: str, request: str) -> tuple[int, str]:
     return code, text(found, asked) if form == "text" else ""
 
 
-def _asked(options: Options, source: str, form: str) -> Asked:
-    from standfast.compat.simulation_text import Asked, Injections, Wanted
+def _asked(options: Options, source: str, form: str) -> SimulateOptions:
+    from standfast.compat.simulation_text import Injections, SimulateOptions, Wanted
 
     events = {field: tuple(options.values(name)) for name, (_, field) in _MANY.items()}
     is_run = bool({"simulate", "in-place", "op-fail"} & {key for key, _ in options.given})
     plans = ("run", "show-scores", "show-utilization", "save-graph", "save-dotfile")
-    return Asked(
+    return SimulateOptions(
         Injections(quorum=options.value("quorum"), watchdog=options.value("watchdog"), **events),
         failing=tuple(options.values("op-fail")),
         plan=is_run or any(name in options for name in plans),
@@ -292,10 +292,10 @@ def _repeat(options: Options) -> int:
 
 
 def _seconds(path: str, options: Options, repeat: int) -> float:
-    from standfast.compat.simulation_text import Asked, Injections, run
+    from standfast.compat.simulation_text import Injections, SimulateOptions, run
 
     cib = _read(path)
-    asked = Asked(Injections(), run=False, date=options.value("set-datetime"))
+    asked = SimulateOptions(Injections(), run=False, date=options.value("set-datetime"))
     start = time.process_time()
     for _ in range(repeat):
         run(cib, asked, int(time.time()), time.localtime().tm_gmtoff)

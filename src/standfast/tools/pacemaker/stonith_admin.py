@@ -228,7 +228,7 @@ def _validate(options: Options, output: Output) -> int:
         answer = fence_agents.check(agent, parameters, _number(options, "timeout", DEFAULT_TIMEOUT_S))
         code = int(answer.code != 0)
     except Refused as refused:
-        answer, code = fence_agents.Answer(EXIT_NO_SUCH, "", refused.reports[0].what), EXIT_NO_SUCH
+        answer, code = fence_agents.AgentOutput(EXIT_NO_SUCH, "", refused.reports[0].what), EXIT_NO_SUCH
 
     if output.tree is None:
         on_device = f" on {device}" if device else ""
