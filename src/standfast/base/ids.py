@@ -1,8 +1,8 @@
-"""Types for ids and times, so that one number cannot be passed for another, and what nodes are called in messages."""
+"""Types for ids and times, so that one number cannot be passed for another."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from typing import NewType
 
 NodeId = NewType("NodeId", int)
@@ -16,8 +16,3 @@ NODES_MAX = 384
 
 US_PER_MS = 1_000
 US_PER_S = 1_000_000
-
-
-def name_of(node: NodeId, names: Mapping[NodeId, str]) -> str:
-    """A node's name; its number, which may be an address in disguise, only where none is known."""
-    return names.get(node) or f"node {node}"

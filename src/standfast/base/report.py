@@ -8,7 +8,12 @@ neither: it is an ordinary event that some state handles.
 from __future__ import annotations
 
 from enum import StrEnum
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from standfast.base.ids import NodeId
 
 
 class Severity(StrEnum):
@@ -80,3 +85,8 @@ def warning(code: str, what: str, why: str = "", remedy: str = "", where: str = 
 def notice(code: str, what: str, why: str = "", remedy: str = "", where: str = "") -> Report:
     """A NOTICE report."""
     return Report(code, Severity.NOTICE, what, why, remedy, where)
+
+
+def name_of(node: NodeId, names: Mapping[NodeId, str]) -> str:
+    """A node's name; its number, which may be an address in disguise, only where none is known."""
+    return names.get(node) or f"node {node}"

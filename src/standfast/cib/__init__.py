@@ -1,6 +1,6 @@
 """The cluster information base: Pacemaker's XML, changed only by ordered operations.
 
-    the document    cib_document.py, element_lookup.py, xpath.py; schema_*.py check it against Pacemaker's schemas 1.0 to 4.0
+    the document    cib_document.py, element_lookup.py; schema_*.py check it against Pacemaker's schemas 1.0 to 4.0
     a change        change_format.py, apply_change.py, cib_diff.py, access_rules.py
     replication     replicated_cib.py with cib_effects.py, document_choice.py and journal.py
     split brain     merge_documents.py, merge_configurations.py, merge_conflicts.py

@@ -24,7 +24,7 @@ from lxml.etree import _Element as Element
 from standfast.base.cib_values import INFINITY
 from standfast.base.dataclass import dataclass
 from standfast.base.report import Refused
-from standfast.cib import xpath
+from standfast.cib import element_lookup
 from standfast.cib.change_format import Change, Operation, OpKind, Origin
 from standfast.cib.cib_diff import apply_patchset
 from standfast.cib.cib_document import (
@@ -83,7 +83,7 @@ def apply(cib: Cib, change: Change, written: list[tuple[Element, str]] | None = 
     answers: list[str] = []
     try:
         for operation in change.operations:
-            xpath.refuse_newer(operation.xpath, change.origin.level)
+            element_lookup.refuse_newer(operation.xpath, change.origin.level)
             match operation.kind:
                 case OpKind.QUERY:
                     answers.append(query(cib, operation.scope, operation.xpath))
@@ -122,7 +122,7 @@ def query(cib: Cib, scope: str = "", expression: str = "") -> str:
         if section is None:
             raise _no_such(f"the CIB has no {scope}")
         return etree.tostring(section, encoding="unicode", pretty_print=True)
-    found = xpath.find(cib.root, expression, with_owners=True)
+    found = element_lookup.find_by_xpath(cib.root, expression, with_owners=True)
     if not found:
         raise _no_such(f"nothing matches {expression}")
     if len(found) == 1:
@@ -251,8 +251,8 @@ def _made_section(cib: Cib, edit: Edit, scope: str) -> Element:
 
 
 def _found(cib: Cib, edit: Edit, operation: Operation) -> list[Element]:
-    steps = xpath.plain_steps(operation.xpath)
-    found = xpath.find(cib.root, operation.xpath) if steps is None else _at(cib.root, edit, steps)
+    steps = element_lookup.plain_steps(operation.xpath)
+    found = element_lookup.find_by_xpath(cib.root, operation.xpath) if steps is None else _at(cib.root, edit, steps)
     return found if operation.multiple else found[:1]
 
 

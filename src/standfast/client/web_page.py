@@ -1,9 +1,9 @@
-"""The web page as the tools know it: its address, its self-signed certificate, and both ends of logging in.
+"""The web page as the tools know it: its address, its self-signed certificate, and logging in.
 
 Users compare the certificate's fingerprint once, and the browser remembers it. A CA's certificate may replace it in that file.
 
 To log in, a user connects to the daemons and hands the connections to standfast-web (SCM_RIGHTS, unix(7)), which answers with a
-ticket. The page has no rights of its own, only those of these connections. One message goes each way, over SOCK_SEQPACKET.
+ticket (web/user_access.py). One message goes each way, over SOCK_SEQPACKET.
 """
 
 from __future__ import annotations
@@ -136,24 +136,3 @@ def _ask(wanted: str) -> Json:
     if "why" in answer:
         raise Refused(error("web.refused", "the page does not answer", str(answer["why"]), "journalctl -u standfast-web"))
     return answer
-
-
-def take_over(page: socket.socket) -> tuple[str, dict[str, socket.socket]]:
-    """The page's end: what is wanted, TICKET or STATUS, and the connections by daemon. Raises ValueError or OSError for anything
-    that `_ask` does not send."""
-    data, handles, _, _ = socket.recv_fds(page, MESSAGE_BYTES_MAX, len(DAEMONS))
-    connections = [socket.socket(fileno=handle) for handle in handles]
-    with contextlib.ExitStack() as opened:
-        for connection in connections:
-            opened.enter_context(connection)
-        wanted, *names = json.loads(data)
-        named = dict(zip(names, connections, strict=True))
-        if DAEMONS[0] not in named or not all(_leads_to(name, connection) for name, connection in named.items()):
-            raise ValueError("these are no connections to the daemons of this node")
-        opened.pop_all()
-        return str(wanted), named
-
-
-def _leads_to(name: str, connection: socket.socket) -> bool:
-    is_known = name in DAEMONS and connection.family == socket.AF_UNIX
-    return is_known and connection.getpeername() == os.path.join(RUN_DIR, f"{name}.sock")

@@ -9,8 +9,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from standfast.base.dataclass import dataclass
-from standfast.base.ids import US_PER_MS, US_PER_S, NodeId, name_of
-from standfast.base.report import Report, warning
+from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
+from standfast.base.report import Report, name_of, warning
 from standfast.engine.corosync_effects import NO_VIEW, Process, QuorumReported, RingId, State, ViewKey
 from standfast.engine.engine_contract import Quorum
 

@@ -11,8 +11,8 @@ from typing import Any
 from standfast.base.bounded_queue import Full
 from standfast.base.byte_reader import Malformed
 from standfast.base.effects import SetTimer, ThirdVoteAnswer, TimerFired
-from standfast.base.ids import Entropy, NodeId, name_of
-from standfast.base.report import error, notice
+from standfast.base.ids import Entropy, NodeId
+from standfast.base.report import error, name_of, notice
 from standfast.engine.cluster_level import LEVEL_FILE, ClusterLevel
 from standfast.engine.cluster_reload import VERSION_FILE, FileVersions
 from standfast.engine.engine_contract import (

@@ -11,15 +11,24 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from standfast.base.dataclass import dataclass
 from standfast.base.effects import SetTimer, ThirdVoteAnswer, TimerFired
 from standfast.base.ids import NodeId
 from standfast.base.releases import LOWEST
 from standfast.base.report import Report, Tell
-from standfast.engine.engine_contract import ClientEvent, ClientRequest, MembershipConfirmed, Quorum, ViewId, ViewInstalled
-from standfast.engine.engine_protocols import ConfirmedMembership, MembershipSummary
+from standfast.engine.engine_contract import (
+    ClientEvent,
+    ClientRequest,
+    MembershipConfirmed,
+    MembershipWithdrawn,
+    Quorum,
+    QuorumChanged,
+    ViewId,
+    ViewInstalled,
+)
+from standfast.engine.engine_protocols import ConfirmedMembership
 from standfast.engine.packet_format import SINCE_LEVEL, FileSent, Record, write_packet, write_record
 from standfast.engine.quorum_settings import QuorumSettings
 
@@ -322,6 +331,51 @@ EngineEffect = (
     | FileCame
     | Halt
 )
+
+
+class MembershipSummary:
+    """Follows what the cluster layer tells its client, whichever provider that is."""
+
+    __slots__ = ("current",)
+
+    def __init__(self) -> None:
+        self.current = ConfirmedMembership()
+
+    def told(self, event: ClientEvent) -> bool:
+        """Apply one event; returns whether the record has changed."""
+        match event:
+            case MembershipConfirmed(until_us):
+                return self._change(structs.replace(self.current, until_us=until_us, is_withdrawn=False, is_left_behind=False))
+            case MembershipWithdrawn():
+                return self._change(structs.replace(self.current, until_us=0, is_withdrawn=True))
+            case ViewInstalled(view, quorum):
+                return self._change(structs.replace(self._counted(quorum), member_count=len(view.members)))
+            case QuorumChanged(quorum):
+                return self._change(self._counted(quorum))
+        return False
+
+    def manager_is(self, *, absent: bool) -> bool:
+        """The other nodes are told that the manager is gone, or it is back; returns whether the record has changed."""
+        return self._change(structs.replace(self.current, is_manager_absent=absent))
+
+    def left_behind(self) -> bool:
+        """The other nodes have gone on without this one; returns whether the record has changed."""
+        return self._change(structs.replace(self.current, until_us=0, is_left_behind=True))
+
+    def peers_are(self, addresses: tuple[str, ...]) -> bool:
+        """Another nodelist was applied; returns whether the record has changed."""
+        return self._change(structs.replace(self.current, peers=addresses))
+
+    def _counted(self, quorum: Quorum) -> ConfirmedMembership:
+        """Without a majority of the votes this node goes on only because the user (no-quorum-policy) or a rule (two_node,
+        auto_tie_breaker) allows it, and the same may hold in another partition."""
+        is_minority = 2 * quorum.votes <= quorum.expected_votes and not quorum.is_sole
+        return structs.replace(self.current, is_quorate=quorum.quorate, is_split_possible=not quorum.quorate or is_minority)
+
+    def _change(self, record: ConfirmedMembership) -> bool:
+        has_changed = record != self.current
+        self.current = record
+        return has_changed
 
 
 class StepOutput:

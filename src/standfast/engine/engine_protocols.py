@@ -7,7 +7,6 @@ manager gets the events of engine_contract.py, and sends its requests, on a conn
 from __future__ import annotations
 
 from msgspec import Struct
-from msgspec.structs import replace
 
 from standfast.base import message_frames
 from standfast.base.message_frames import MessageFrames
@@ -24,8 +23,6 @@ from standfast.engine.engine_contract import (
     Leave,
     LostNodes,
     MembershipConfirmed,
-    MembershipWithdrawn,
-    Quorum,
     QuorumChanged,
     Reported,
     Stable,
@@ -53,51 +50,6 @@ class ConfirmedMembership(Struct, frozen=True):
 
 MEMBERSHIP_FRAMES = MessageFrames((ConfirmedMembership,), 64 * 1024)
 """What the engine's process writes to whoever connects to membership.sock: the current record, then each new one."""
-
-
-class MembershipSummary:
-    """Follows what the cluster layer tells its client, whichever provider that is."""
-
-    __slots__ = ("current",)
-
-    def __init__(self) -> None:
-        self.current = ConfirmedMembership()
-
-    def told(self, event: ClientEvent) -> bool:
-        """Apply one event; returns whether the record has changed."""
-        match event:
-            case MembershipConfirmed(until_us):
-                return self._change(replace(self.current, until_us=until_us, is_withdrawn=False, is_left_behind=False))
-            case MembershipWithdrawn():
-                return self._change(replace(self.current, until_us=0, is_withdrawn=True))
-            case ViewInstalled(view, quorum):
-                return self._change(replace(self._counted(quorum), member_count=len(view.members)))
-            case QuorumChanged(quorum):
-                return self._change(self._counted(quorum))
-        return False
-
-    def manager_is(self, *, absent: bool) -> bool:
-        """The other nodes are told that the manager is gone, or it is back; returns whether the record has changed."""
-        return self._change(replace(self.current, is_manager_absent=absent))
-
-    def left_behind(self) -> bool:
-        """The other nodes have gone on without this one; returns whether the record has changed."""
-        return self._change(replace(self.current, until_us=0, is_left_behind=True))
-
-    def peers_are(self, addresses: tuple[str, ...]) -> bool:
-        """Another nodelist was applied; returns whether the record has changed."""
-        return self._change(replace(self.current, peers=addresses))
-
-    def _counted(self, quorum: Quorum) -> ConfirmedMembership:
-        """Without a majority of the votes this node goes on only because the user (no-quorum-policy) or a rule (two_node,
-        auto_tie_breaker) allows it, and the same may hold in another partition."""
-        is_minority = 2 * quorum.votes <= quorum.expected_votes and not quorum.is_sole
-        return replace(self.current, is_quorate=quorum.quorate, is_split_possible=not quorum.quorate or is_minority)
-
-    def _change(self, record: ConfirmedMembership) -> bool:
-        has_changed = record != self.current
-        self.current = record
-        return has_changed
 
 
 FRAME_BYTES_MAX = PAYLOAD_BYTES_MAX + 64 * 1024

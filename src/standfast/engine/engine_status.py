@@ -11,8 +11,8 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterator, Mapping
 
-from standfast.base.ids import US_PER_MS, US_PER_S, NodeId, name_of
-from standfast.base.report import Report, Severity, error, notice, warning
+from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
+from standfast.base.report import Report, Severity, error, name_of, notice, warning
 from standfast.engine.engine_contract import EngineStatus, NetworkFault, PeerStatus, Quorum, View
 from standfast.engine.engine_effects import (
     Address,

@@ -39,8 +39,8 @@ from enum import IntEnum, auto
 
 from standfast.base.dataclass import dataclass
 from standfast.base.durations import duration
-from standfast.base.ids import US_PER_MS, US_PER_S, NodeId, name_of
-from standfast.base.report import Report, notice, warning
+from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
+from standfast.base.report import Report, name_of, notice, warning
 from standfast.engine.engine_settings import HEARTBEATS_OLD, Times
 from standfast.engine.packet_format import Heartbeat, Incarnation
 

@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 
-from standfast.base.ids import NODES_MAX, US_PER_S, NodeId, name_of
-from standfast.base.report import Report, warning
+from standfast.base.ids import NODES_MAX, US_PER_S, NodeId
+from standfast.base.report import Report, name_of, warning
 from standfast.engine.engine_contract import ViewId
 from standfast.engine.membership import Membership
 from standfast.engine.packet_format import (

@@ -20,8 +20,8 @@ from copy import deepcopy
 from dataclasses import replace
 from enum import Enum, auto
 
-from standfast.base.ids import US_PER_MS, NodeId, name_of
-from standfast.base.report import Refused, Report, error, warning
+from standfast.base.ids import US_PER_MS, NodeId
+from standfast.base.report import Refused, Report, error, name_of, warning
 from standfast.engine.engine_contract import Quorum
 from standfast.engine.engine_protocols import ConfirmedMembership
 from standfast.engine.quorum_settings import VOTES_MAX, PeerVotes, QuorumSettings, Remembered, resolve

@@ -20,7 +20,7 @@ from standfast.base.exit_codes import EXIT_CONFIG, EXIT_DISCONNECTED, EXIT_ERROR
 from standfast.base.ids import US_PER_MS
 from standfast.base.releases import FEATURE_SET
 from standfast.base.report import Refused, error
-from standfast.cib import xpath
+from standfast.cib import element_lookup
 from standfast.cib.apply_change import query
 from standfast.cib.cib_document import Cib, parse_xml
 from standfast.remote.client_requests import AnswerCaller
@@ -125,7 +125,7 @@ def _values(operation: Json, cib: Cib) -> Iterator[Value]:
     """The attributes of nodes that an operation sets or removes in `status`."""
     is_removed = operation.get("kind") == "delete"
     if operation.get("xpath"):
-        found = xpath.find(cib.root, str(operation["xpath"]))
+        found = element_lookup.find_by_xpath(cib.root, str(operation["xpath"]))
     else:
         found = [parse_xml(str(operation["xml"]).encode(), "input")] if operation.get("xml") else []
     for pair in (pair for top in found for pair in top.iter("nvpair")):

@@ -18,7 +18,7 @@ from standfast.scheduler.cluster_options import ROLE_TEXT, Role, parse_int
 from standfast.scheduler.decision import Change
 from standfast.scheduler.flags_and_records import OPTIONAL, RUNNABLE
 from standfast.scheduler.memory import BundleData, Cluster, Location, Node, Op, Resource, Variant, primitives
-from standfast.scheduler.unpack.fail_counts import any_failures, fail_count
+from standfast.scheduler.unpack.failure_expiry import fail_count
 from standfast.scheduler.unpack.history_entries import HistoryEntry
 from standfast.scheduler.unpack.unpack_resources import is_disabled
 
@@ -243,7 +243,7 @@ def _operation(entry: HistoryEntry, rsc_id: str, node: str) -> OperationStatus:
 def _fail_counts(cluster: Cluster, leaves: list[Resource]) -> list[FailCount]:
     found = []
     for node in cluster.nodes:
-        for leaf in leaves if any_failures(node) else ():
+        for leaf in leaves if node.has_failures else ():
             cluster.notes.about = leaf.top()
             fails = fail_count(cluster, node, leaf)
             if fails.count:

@@ -15,7 +15,7 @@ from standfast.base.cib_values import INFINITY, parse_score
 from standfast.base.report import error, warning
 from standfast.scheduler.actions.action_table import fence_node
 from standfast.scheduler.actions.operation_settings import rsc_params
-from standfast.scheduler.cluster_options import BAD_VALUE, Role, is_true, parse_role
+from standfast.scheduler.cluster_options import BAD_VALUE, Role, parse_role
 from standfast.scheduler.flags_and_records import ProbeMode, RscTicket, Ticket
 from standfast.scheduler.memory import Cluster, Location, Node, Resource, primitives, walk
 from standfast.scheduler.placement.colocation_scores import node_attribute
@@ -338,16 +338,6 @@ def _add_constraint(
 
 
 POLICIES = ("stop", "demote", "fence", "freeze")
-
-
-def unpack_ticket_states(cluster: Cluster) -> None:
-    """The tickets' states of the status section."""
-    for state in cluster.root.iterfind("status/tickets/ticket_state"):
-        ticket_id = state.get("id")
-        if ticket_id:
-            ticket = cluster.tickets.setdefault(ticket_id, Ticket(ticket_id))
-            ticket.granted = is_true(state.get("granted"))
-            ticket.standby = is_true(state.get("standby"))
 
 
 def unpack_ticket(cluster: Cluster, constraint: etree._Element) -> None:

@@ -91,6 +91,11 @@ class Node:
         """Whether this node is a bundle's replica."""
         return self.launcher is not None and self.launcher.bundle() is not None
 
+    @property
+    def has_failures(self) -> bool:
+        """Whether it has any fail count at all. If not, no resource's count has to be looked up."""
+        return any(name.startswith("fail-count-") for name in self.attrs)
+
     def available(self) -> bool:
         """Whether resources may be placed here, scores apart."""
         return self.online and not (self.shutdown or self.unclean or self.standby or self.maintenance)

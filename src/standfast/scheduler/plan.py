@@ -17,9 +17,16 @@ from standfast.base.cluster_status import Situation
 from standfast.base.dataclass import dataclass
 from standfast.base.report import Report
 from standfast.scheduler import unchanged
-from standfast.scheduler.actions.changed_definitions import check_deferred, clear_removed_failcounts, handle_config_changes
 from standfast.scheduler.actions.clone_actions import create_bundle_actions, create_clone_actions, probe_bundle, probe_clone
-from standfast.scheduler.actions.primitive_actions import create_group_actions, create_primitive_actions, probe, schedule_probes
+from standfast.scheduler.actions.primitive_actions import (
+    check_deferred,
+    clear_removed_failcounts,
+    create_group_actions,
+    create_primitive_actions,
+    handle_config_changes,
+    probe,
+    schedule_probes,
+)
 from standfast.scheduler.apply_orderings import apply_orderings, group_action_flags, group_update_ordered, update_ordered
 from standfast.scheduler.build_graph import build_graph
 from standfast.scheduler.constraints import apply_node_health, unpack_constraints
@@ -36,7 +43,6 @@ from standfast.scheduler.implied_orderings import (
     order_remote_actions,
     primitive_constraints,
 )
-from standfast.scheduler.location_constraints import unpack_ticket_states
 from standfast.scheduler.memory import Cluster, Colocation, Location, Methods, Node, Op, Resource, ScoreWalk, Variant, walk
 from standfast.scheduler.placement.assign_resources import (
     add_group_scores,
@@ -56,7 +62,7 @@ from standfast.scheduler.unchanged import UnchangedResources, ids_of
 from standfast.scheduler.unpack.history_entries import ParseCache
 from standfast.scheduler.unpack.unpack_nodes import unpack_config, unpack_nodes, unpack_tags
 from standfast.scheduler.unpack.unpack_resources import unpack_resources
-from standfast.scheduler.unpack.unpack_status import unpack_status
+from standfast.scheduler.unpack.unpack_status import unpack_status, unpack_ticket_states
 
 
 def unpack(

@@ -33,7 +33,7 @@ from standfast.scheduler.decision import Plan
 from standfast.scheduler.flags_and_records import GRAPHED, OPTIONAL, Settled
 from standfast.scheduler.memory import Cluster, Node, Resource, Skipped, Variant, any_of, primitives, walk
 from standfast.scheduler.placement.choose_node import counts
-from standfast.scheduler.unpack.fail_counts import base_name
+from standfast.scheduler.unpack.failure_expiry import base_name
 from standfast.scheduler.unpack.history_entries import History, ParseCache
 
 _KINDS = ("primitive", "group", "clone", "master")

@@ -29,7 +29,7 @@ from standfast.runtime.local_host import notify_ready
 from standfast.tools.option_parser import Options, option, parse_options
 from standfast.tools.tool_runner import run_tool, say
 from standfast.web.page_routes import HttpServer, PageRoutes
-from standfast.web.user_access import Logins, UserAccess
+from standfast.web.user_access import Logins, UserAccess, receive_connections
 
 LOG_INS_MAX = 16
 LOG_IN_S_MAX = 5.0
@@ -170,7 +170,7 @@ class _LogInSocket:
             user.settimeout(0)
             try:
                 await asyncio.wait_for(_readable(user), LOG_IN_S_MAX)
-                wanted, connections = web_page.take_over(user)
+                wanted, connections = receive_connections(user)
                 access = await UserAccess.over(await asyncio.to_thread(_name_of, user), connections)
                 answer: dict[str, object] = {**self._answer}
                 if wanted == web_page.TICKET:

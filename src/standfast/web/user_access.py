@@ -1,10 +1,17 @@
-"""Who is logged in to the page, and what each user has: his connections, his view of the cluster, and room for his commands."""
+"""Who is logged in to the page, and with whose rights it asks the daemons.
+
+The page has no rights of its own. Each user hands over connections to the daemons when logging in (client/web_page.py), and all
+that the page reads or changes for that user goes through them.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import base64
+import contextlib
+import json
 import math
+import os
 import socket
 from collections.abc import Callable, Mapping
 from hashlib import sha256
@@ -13,6 +20,8 @@ from typing import Concatenate, Generic, ParamSpec, TypeVar
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import Entropy
 from standfast.base.report import Refused, error
+from standfast.client.local_files import RUN_DIR
+from standfast.client.web_page import DAEMONS, MESSAGE_BYTES_MAX
 from standfast.web.crm_commands import Committed
 from standfast.web.live_view import ClusterReader, LiveView, ThreadConnection, UserConnection
 
@@ -26,6 +35,27 @@ TICKET_BYTES = 10
 """A ticket of 80 random bits is typed in half a minute, and cannot be guessed within its time at any rate."""
 
 Access = TypeVar("Access")
+
+
+def receive_connections(page: socket.socket) -> tuple[str, dict[str, socket.socket]]:
+    """What a user wants, TICKET or STATUS, and their connections by daemon. Raises ValueError or OSError for anything that
+    client/web_page.py does not send."""
+    data, handles, _, _ = socket.recv_fds(page, MESSAGE_BYTES_MAX, len(DAEMONS))
+    connections = [socket.socket(fileno=handle) for handle in handles]
+    with contextlib.ExitStack() as opened:
+        for connection in connections:
+            opened.enter_context(connection)
+        wanted, *names = json.loads(data)
+        named = dict(zip(names, connections, strict=True))
+        if DAEMONS[0] not in named or not all(_leads_to(name, connection) for name, connection in named.items()):
+            raise ValueError("these are no connections to the daemons of this node")
+        opened.pop_all()
+        return str(wanted), named
+
+
+def _leads_to(name: str, connection: socket.socket) -> bool:
+    is_known = name in DAEMONS and connection.family == socket.AF_UNIX
+    return is_known and connection.getpeername() == os.path.join(RUN_DIR, f"{name}.sock")  # noqa: PTH118 -- as clients spell it
 
 
 class UserAccess:
@@ -43,7 +73,7 @@ class UserAccess:
 
     @classmethod
     async def over(cls, user: str, sockets: Mapping[str, socket.socket]) -> UserAccess:
-        """With connections as `client/web_page.py` gives them. Raises Refused when the manager does not answer on its one."""
+        """With connections as `receive_connections` gives them. Raises Refused when the manager does not answer on its one."""
         connections = {name: await UserConnection.over(opened) for name, opened in sockets.items()}
         access = cls(user, connections["manager"], connections.get("engine"))
         try:

@@ -36,7 +36,7 @@ from standfast.engine.engine_contract import (
     ViewId,
     ViewInstalled,
 )
-from standfast.engine.engine_protocols import MembershipSummary
+from standfast.engine.engine_effects import MembershipSummary
 from standfast.node import Node, NodeSettings
 from standfast.scheduler.cib_follower import Follower
 from standfast.sim.cluster.network_segment import FIRST_CLIENT, AddressClient, NetworkSegment

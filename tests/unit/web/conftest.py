@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from standfast.client import daemon_connection, web_page
+from standfast.web import user_access
 
 if TYPE_CHECKING:
     from tests.unit.web.page_rig import PageRig, StoredCluster
@@ -21,6 +22,7 @@ def run_dir(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.Monkey
     folder = tmp_path_factory.mktemp("run")
     monkeypatch.setattr(daemon_connection, "RUN_DIR", str(folder))
     monkeypatch.setattr(web_page, "RUN_DIR", str(folder))
+    monkeypatch.setattr(user_access, "RUN_DIR", str(folder))
     return folder
 
 

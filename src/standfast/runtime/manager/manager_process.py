@@ -36,7 +36,8 @@ from standfast.compat.failover_drill import is_due
 from standfast.controller import node_effects as fx
 from standfast.controller import node_orders
 from standfast.engine.engine_contract import ClientEvent, Reported
-from standfast.engine.engine_protocols import ConfirmedMembership, MembershipSummary
+from standfast.engine.engine_effects import MembershipSummary
+from standfast.engine.engine_protocols import ConfirmedMembership
 from standfast.executor.executor_effects import RunUnit, WatchProcess
 from standfast.node import Node
 from standfast.openstack.openstack_effects import Call

@@ -103,8 +103,10 @@ def _set_start_delay(cluster: Cluster, config: etree._Element | None, interval: 
         meta["start-delay"] = str(0 if value is None else max(0, min(value, INT_MAX)))
         return
     stated = meta.get("interval-origin")
+    if stated is None:
+        return
     origin = parse_date(stated, cluster.utc_offset_s)
-    if stated is not None and origin is None and interval > 0:
+    if origin is None and interval > 0:
         op_id = "(missing ID)" if config is None else config.get("id", "(missing ID)")
         what = f"Ignoring 'interval-origin' for operation '{op_id}' because '{stated}' is not valid"
         cluster.tell(error("scheduler.operation", what, where=op_id))

@@ -2,7 +2,8 @@
 
 A live migration is migrate_to on the source, migrate_from on the target, then a stop on the source. Before a resource may start
 anywhere, it is probed on each node where its state is unknown. A recurring operation starts with the resource, and is cancelled
-when it is no longer configured, or not for this role.
+when it is no longer configured, or not for this role. Changed parameters mean a reload or a restart. A replaced agent or a
+removed resource means a cleanup.
 """
 
 from __future__ import annotations
@@ -24,10 +25,17 @@ from standfast.scheduler.actions.action_table import (
     order_vs_unfencing,
     relate,
     rsc_pseudo_op,
+    trigger_unfencing,
 )
 from standfast.scheduler.actions.clone_actions import probe_each
 from standfast.scheduler.actions.current_locations import active_node
-from standfast.scheduler.actions.operation_settings import find_config
+from standfast.scheduler.actions.operation_settings import (
+    compare_digest,
+    find_config,
+    needs_host_address,
+    only_private_changed,
+    restart_digest,
+)
 from standfast.scheduler.cluster_options import Role, interval_ms, is_true, parse_role
 from standfast.scheduler.flags_and_records import (
     ALWAYS,
@@ -42,7 +50,9 @@ from standfast.scheduler.flags_and_records import (
     ProbeMode,
 )
 from standfast.scheduler.implied_orderings import connection_failed, contained_connection
-from standfast.scheduler.memory import Cluster, Node, Op, Resource, Variant, op_key
+from standfast.scheduler.memory import Cluster, Node, Op, Resource, Variant, op_key, walk
+from standfast.scheduler.unpack.failure_expiry import clear_failcount, fail_count
+from standfast.scheduler.unpack.history_entries import History, HistoryEntry
 
 
 def _expected_there(rsc: Resource, node: Node | None) -> bool:
@@ -460,3 +470,128 @@ def schedule_cancel(cluster: Cluster, rsc: Resource, call_id: str | None, task: 
     if call_id is not None:
         op.meta["call-id"] = call_id
     new_ordering(cluster, (rsc, "stop"), op, Order.ORDERED)
+
+
+def handle_config_changes(cluster: Cluster) -> None:
+    """Compare every history with the configuration, on nodes that can act on the difference."""
+    by_name: dict[str | None, list[tuple[Resource, tuple[str | None, ...]]]] = {}  # with class, provider and type
+    for rsc in walk(cluster.planned()):
+        if rsc.variant == Variant.PRIMITIVE:
+            agent = rsc.xml.get("class"), rsc.xml.get("provider"), rsc.xml.get("type")
+            for name in {rsc.id, rsc.history_id} - {""}:
+                by_name.setdefault(name, []).append((rsc, agent))
+    for found in by_name.values():
+        found.reverse()
+    for node in cluster.nodes:
+        if not (node.maintenance or node.available()):
+            continue
+        for history in cluster.node_history.get(node.name, ()):
+            for rsc, agent in by_name.get(history.id, ()) if history.entries else ():
+                if rsc.removed or history.agent != agent or node in rsc.active_nodes:
+                    cluster.notes.about = rsc.top()
+                    _process(cluster, rsc, node, history, is_exchanged=history.agent != agent)
+    cluster.notes.about = None
+
+
+def _process(cluster: Cluster, rsc: Resource, node: Node, history: History, *, is_exchanged: bool) -> None:
+    if rsc.removed:
+        top = rsc.top()
+        if top.variant != Variant.CLONE or top.unique:
+            _schedule_cleanup(cluster, rsc, node)
+        return
+
+    active = node in rsc.active_nodes
+    if is_exchanged:
+        trigger_unfencing(cluster, rsc, node, "Device definition changed")
+        if active:
+            cluster.tell(notice("scheduler.agent-changed", f"{rsc.id} on {node.name} is restarted", "its agent changed"))
+            get_action(cluster, rsc, "stop", node, optional=False)
+            rsc.start_pending = True
+        _schedule_cleanup(cluster, rsc, node)
+
+    start, stop = history.active_range
+    if not active or start < stop:
+        return
+    for entry in history.ordered[max(start, 0) :]:
+        if entry.interval_ms > 0 and (rsc.maintenance or node.maintenance):
+            schedule_cancel(cluster, rsc, entry.raw_call, entry.task, entry.interval_ms, node)
+        elif entry.interval_ms > 0 or entry.task in ("monitor", "start", "promote", "migrate_from"):
+            if needs_host_address(cluster, rsc):
+                cluster.deferred_checks.append((rsc, node, entry, True))
+            elif _check_entry(cluster, rsc, node, entry) and fail_count(cluster, node, rsc).count != 0:
+                clear_failcount(cluster, rsc, node, "action definition changed")
+
+
+def check_deferred(cluster: Cluster) -> None:
+    """Compare what had to wait until containers had a node: connections whose address is their host's."""
+    for rsc, node, entry, active in cluster.deferred_checks:
+        if active:
+            if _check_entry(cluster, rsc, node, entry) and fail_count(cluster, node, rsc).count != 0:
+                clear_failcount(cluster, rsc, node, "action definition changed")
+        elif compare_digest(cluster, rsc, node, entry).result not in ("unknown", "match"):
+            clear_failcount(cluster, rsc, node, "resource parameters have changed")
+
+
+def _schedule_cleanup(cluster: Cluster, rsc: Resource, node: Node) -> None:
+    """Clear the history of a removed or exchanged resource on `node`."""
+    if not rsc.failed and not node.unclean and node.online:
+        get_action(cluster, rsc, "delete", node, optional=False)
+        order_tasks(cluster, rsc, "stop", rsc, "delete", Order.ORDERED)
+        order_tasks(cluster, rsc, "delete", rsc, "start", Order.ORDERED)
+
+
+def _check_entry(cluster: Cluster, rsc: Resource, node: Node, entry: HistoryEntry) -> bool:
+    """Whether the operation's definition changed; schedules what follows from that."""
+    interval = entry.interval_ms
+    if interval > 0 and find_config(rsc, entry.task, interval, include_disabled=False) is None:
+        if cluster.cancel_removed:
+            schedule_cancel(cluster, rsc, entry.raw_call, entry.task, interval, node)
+        return True
+
+    task = entry.task
+    if interval == 0 and task in ("monitor", "migrate_from", "promote"):
+        task = "start"
+    digest = compare_digest(cluster, rsc, node, entry)
+    if digest.result == "match" or only_private_changed(entry, digest):
+        return False
+
+    if digest.result == "restart":
+        _force_restart(cluster, rsc, task, interval, node)
+    elif interval > 0:
+        trigger_unfencing(cluster, rsc, node, "Device parameters changed (reschedule)")
+        get_action(cluster, rsc, task, node, optional=True, interval_ms=interval).flags |= RESCHEDULE
+    elif restart_digest(cluster, entry) is not None:
+        trigger_unfencing(cluster, rsc, node, "Device parameters changed (reload)")
+        _schedule_reload(cluster, rsc, node)
+    else:
+        _force_restart(cluster, rsc, task, interval, node)
+
+    return True
+
+
+def _force_restart(cluster: Cluster, rsc: Resource, task: str, interval: int, node: Node) -> None:
+    get_action(cluster, rsc, task, None, optional=False, interval_ms=interval).reason = "resource definition change"
+    trigger_unfencing(cluster, rsc, node, "Device parameters changed")
+
+
+def _schedule_reload(cluster: Cluster, rsc: Resource, node: Node) -> None:
+    """Only parameters changed that the agent can reload: no restart, unless something else needs one."""
+    if not rsc.managed or rsc.failed:
+        return
+    if rsc.start_pending:
+        get_action(cluster, rsc, "stop", node, optional=False)
+        return
+    rsc.reload = True
+    reload = get_action(cluster, rsc, "reload-agent", node, optional=False)
+    reload.reason = reload.reason or "resource definition change"
+    new_ordering(cluster, reload, (rsc, "stop"), Order.ORDERED | Order.THEN_CANCELS_FIRST)
+    new_ordering(cluster, reload, (rsc, "demote"), Order.ORDERED | Order.THEN_CANCELS_FIRST)
+
+
+def clear_removed_failcounts(cluster: Cluster) -> None:
+    """Clear the failures of resources that are no longer configured."""
+    for rsc in cluster.resources if cluster.stop_removed else ():
+        for node in cluster.nodes if rsc.removed else ():
+            if node.online and fail_count(cluster, node, rsc).count:
+                op = clear_failcount(cluster, rsc, node, "it is removed")
+                new_ordering(cluster, op, (rsc, "stop"), Order.ORDERED)

@@ -18,7 +18,7 @@ from standfast.scheduler.placement.choose_node import is_put_off
 from standfast.scheduler.placement.clone_placement import promotion_score
 from standfast.scheduler.placement.colocation_scores import all_this_with
 from standfast.scheduler.placement.score_changes import add_scores, score_text
-from standfast.scheduler.unpack.fail_counts import fail_count
+from standfast.scheduler.unpack.failure_expiry import fail_count
 
 REMOTE_IS_BACK = "start its host, with pacemaker_remote or standfast-remote on it: members look for it, and connect"
 _FAILURES = ("__fail_limit__", "__stop_fail__", "__action_migration_auto__", "hard-error", "fatal-error", "masked-probe-failure")

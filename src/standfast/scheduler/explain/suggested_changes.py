@@ -8,7 +8,7 @@ from lxml import etree
 
 from standfast.scheduler.explain.explanation import Edit
 from standfast.scheduler.injected_events import child, node_down, ticket_state
-from standfast.scheduler.unpack.fail_counts import base_name
+from standfast.scheduler.unpack.failure_expiry import base_name
 
 
 def both(*edits: Edit) -> Edit:

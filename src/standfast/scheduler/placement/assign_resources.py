@@ -26,7 +26,7 @@ from standfast.scheduler.placement.colocation_scores import (
     forget_draws,
 )
 from standfast.scheduler.placement.score_changes import add_location, add_scores, any_available, ban, copy_table, note, withdraw
-from standfast.scheduler.unpack.fail_counts import any_failures, fail_count
+from standfast.scheduler.unpack.failure_expiry import fail_count
 
 
 def assign_resources(cluster: Cluster) -> None:
@@ -235,7 +235,7 @@ def apply_node_criteria(cluster: Cluster) -> None:
         for leaf in primitives(rsc):
             _apply_stickiness(cluster, leaf)
     for node in cluster.nodes:
-        failures = any_failures(node)
+        failures = node.has_failures
         for rsc in cluster.each(planned):
             banned: set[str] = set()
             for leaf in primitives(rsc) if failures else ():

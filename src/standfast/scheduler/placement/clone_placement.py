@@ -46,7 +46,7 @@ from standfast.scheduler.placement.instance_placement import (
     state_of,
 )
 from standfast.scheduler.placement.score_changes import add_scores, add_to, ban, copy_table
-from standfast.scheduler.unpack.fail_counts import base_name
+from standfast.scheduler.unpack.failure_expiry import base_name
 from standfast.scheduler.unpack.history_entries import merge_sorted
 
 

@@ -17,7 +17,7 @@ from standfast.scheduler.flags_and_records import MultipleActive, OnFail
 from standfast.scheduler.memory import Cluster, Failure, Node, Resource, Variant, lineage
 from standfast.scheduler.placement.score_changes import add_location, ban_everywhere
 from standfast.scheduler.unpack import history_entries as e
-from standfast.scheduler.unpack.fail_counts import is_expired
+from standfast.scheduler.unpack.failure_expiry import is_expired
 from standfast.scheduler.unpack.history_entries import HistoryEntry, newer
 
 STATE_TASKS = ("monitor", "start", "stop", "promote", "demote", "migrate_to", "migrate_from", "asyncmon")

@@ -1,4 +1,5 @@
-"""The status section: which nodes are online, leaving, pending or lost, and which resources are active on each, in which role."""
+"""The status section: which nodes are online, leaving, pending or lost, which resources are active on each and in which role, and
+which tickets are granted."""
 
 from __future__ import annotations
 
@@ -10,11 +11,11 @@ from standfast.base.report import error, notice, warning
 from standfast.scheduler.actions.action_table import fence_node, find_all, get_action
 from standfast.scheduler.actions.current_locations import current_node, located
 from standfast.scheduler.cluster_options import Role, int_or, is_true, ms_to_s, parse_bool, parse_int
-from standfast.scheduler.flags_and_records import OPTIONAL, OnFail, QuorumPolicy
+from standfast.scheduler.flags_and_records import OPTIONAL, OnFail, QuorumPolicy, Ticket
 from standfast.scheduler.location_constraints import by_name
 from standfast.scheduler.memory import Cluster, Node, Resource, Variant, op_key, primitives
 from standfast.scheduler.placement.score_changes import add_location
-from standfast.scheduler.unpack.fail_counts import base_name
+from standfast.scheduler.unpack.failure_expiry import base_name
 from standfast.scheduler.unpack.history_entries import History
 from standfast.scheduler.unpack.history_results import HistoryWalk, add_running, unpack_entry
 from standfast.scheduler.unpack.unpack_nodes import (
@@ -26,6 +27,16 @@ from standfast.scheduler.unpack.unpack_nodes import (
     read_remote_state,
 )
 from standfast.scheduler.unpack.unpack_resources import create_instance, target_role, unpack_resource
+
+
+def unpack_ticket_states(cluster: Cluster) -> None:
+    """The tickets' states of the status section."""
+    for state in cluster.root.iterfind("status/tickets/ticket_state"):
+        ticket_id = state.get("id")
+        if ticket_id:
+            ticket = cluster.tickets.setdefault(ticket_id, Ticket(ticket_id))
+            ticket.granted = is_true(state.get("granted"))
+            ticket.standby = is_true(state.get("standby"))
 
 
 def unpack_status(cluster: Cluster) -> None:

@@ -1,6 +1,7 @@
-"""Fail counts: the node attributes `fail-count-RSC#OP_MS` and `last-failure-...`, summed per resource and forgotten together.
+"""Which failures still count against a resource, and when they are forgotten.
 
-Failures are forgotten after `failure-timeout`, at a reconnect, or when the resource's parameters have changed.
+The node attributes `fail-count-RSC#OP_MS` and `last-failure-...` are summed per resource and forgotten together: after
+`failure-timeout`, at a reconnect, or when the resource's parameters have changed.
 """
 
 from __future__ import annotations
@@ -45,11 +46,6 @@ class Fails:
 NO_FAILS = Fails(0, 0)
 
 
-def any_failures(node: Node) -> bool:
-    """Whether a node has any fail count at all: without, that of no resource need be looked for."""
-    return any(name.startswith("fail-count-") for name in node.attrs)
-
-
 def base_name(rsc_id: str) -> str:
     """An id without an instance's number."""
     return re.sub(r":\d+$", "", rsc_id)
@@ -58,7 +54,7 @@ def base_name(rsc_id: str) -> str:
 def fail_count(cluster: Cluster, node: Node, rsc: Resource, effective: bool = True, entry: HistoryEntry | None = None) -> Fails:
     """Failures of `rsc` on `node`. `effective` leaves out failures expired by failure-timeout; `entry` is the operation being
     evaluated, for the check that on-fail=block never expires."""
-    if not any_failures(node):
+    if not node.has_failures:
         return NO_FAILS
     count, last = 0, 0
     name = rsc.history_id or rsc.id
