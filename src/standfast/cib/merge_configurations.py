@@ -28,7 +28,8 @@ Owns: the merge of two. Does not own: which documents are merged, and which one 
 from __future__ import annotations
 
 import copy
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
+from enum import Enum, auto
 from typing import NamedTuple
 
 from lxml import etree
@@ -50,6 +51,8 @@ LISTS = ("constraints", "fencing-topology")
 SETS = {"crm_config": "property", "rsc_defaults": "rsc_defaults", "op_defaults": "op_defaults"}
 MEMBER = "member"
 Key = tuple[str, str]
+Comparison = Callable[[Element | None, Element | None], bool]
+"""Whether two elements say the same; None stands for absent."""
 
 
 class Conflict(NamedTuple):
@@ -84,15 +87,41 @@ def merge(base: Element, first: Element, second: Element, turned: frozenset[str]
     return Merged(_nested(result), tuple(merging.conflicts.values()))
 
 
-def merge_object(base: Element | None, first: Element, second: Element) -> Element:
-    """The merge of one node or property set, attribute by attribute. The first side wins every conflict, even by a deletion,
-    and only its comments are kept."""
+def merge_object(
+    base: Element | None, first: Element | None, second: Element | None, is_same: Comparison
+) -> Element | Conflict | None:
+    """The merge of one object as a whole, for a commit: `first` has changed it, and comes after `second`. None if it is gone.
+
+    Any other change by `second` that `is_same` sees is a Conflict. What it overlooks is merged attribute by attribute. There the
+    first side wins, even by a deletion, and only its comments are kept."""
+    changed = _changed_by(base, first, second, is_same)
+    if changed is _ChangedBy.BOTH_ALIKE:
+        return second
+    if changed is not _ChangedBy.FIRST:
+        return Conflict(next(_owner(each) for each in (base, first, second) if each is not None))
+    if first is None:
+        return None
     base, second = copy.deepcopy(base), copy.deepcopy(second)
-    for side in (second,) if base is None else (base, second):
-        etree.strip_tags(side, etree.Comment)
-    result = _Merge(frozenset(), is_first_final=True).both(base, first, second, "")
-    assert result is not None
-    return result
+    for side in (base, second):
+        if side is not None:
+            etree.strip_tags(side, etree.Comment)
+    return _Merge(frozenset(), is_first_final=True).both(base, first, second, "")
+
+
+class _ChangedBy(Enum):
+    FIRST = auto()  # or nobody
+    SECOND = auto()
+    BOTH_ALIKE = auto()
+    BOTH = auto()
+
+
+def _changed_by(base: Element | None, first: Element | None, second: Element | None, is_same: Comparison) -> _ChangedBy:
+    """The rule of every merge, after a cut and at a commit."""
+    if is_same(base, second):
+        return _ChangedBy.FIRST
+    if is_same(first, second):
+        return _ChangedBy.BOTH_ALIKE
+    return _ChangedBy.SECOND if is_same(base, first) else _ChangedBy.BOTH
 
 
 class _Merge:
@@ -157,10 +186,9 @@ class _Merge:
 
     def both(self, base: Element | None, first: Element | None, second: Element | None, owner: str) -> Element | None:
         """The merge of one element; None where there is none any more. `owner` names the thing that it stands in."""
-        if _is_same(first, second) or _is_same(base, second):
-            return copy.deepcopy(first)
-        if _is_same(base, first):
-            return copy.deepcopy(second)
+        changed = _changed_by(base, first, second, _is_same)
+        if changed is not _ChangedBy.BOTH:
+            return copy.deepcopy(second if changed is _ChangedBy.SECOND else first)
         if first is None or second is None:
             there, gone = (second, first) if first is None else (first, second)
             assert there is not None

@@ -6,7 +6,7 @@ alone what the session did not change, or cannot see because of ACLs.
 
 Two people who change the same object differently are in conflict, and the second commit is refused. The cluster also writes
 into the configuration: options such as have-watchdog, and its members. That conflicts with nothing, undoes nothing and survives
-a commit. An object that both a person and the cluster changed is merged by cib/merge_configurations.py.
+a commit. Where both sides changed an object, cib/merge_configurations.py merges it or finds the conflict.
 """
 
 from __future__ import annotations
@@ -158,37 +158,36 @@ def merge(base: Configuration, mine: Configuration, theirs: Configuration) -> Co
 
     Raises Refused (`crm.conflict`) naming the objects that both changed, each differently.
     """
-    my_changes = differences(base, mine)
-    all_changes = {item.key: item for item in differences(base, theirs)}
-    by_people = {key: item.after for key, item in all_changes.items() if not _is_by_cluster(item)}
-    clashes = [
-        item.key for item in my_changes if item.key in by_people and not _is_same_for_people(item.after, by_people[item.key])
-    ]
-    if clashes:
-        what = f"changed by somebody else meanwhile: {', '.join(ident or section for section, _, ident in clashes)}"
-        remedy = "crm configure refresh shows the new state (and drops your changes); crm configure save FILE keeps them"
-        raise Refused(error("crm.conflict", what, "your change starts from an older state of the same objects", remedy))
-
+    their_changes = {item.key for item in differences(base, theirs)}
     merged = theirs.copy()
     present = _top_objects(merged)
-    for item in my_changes:
-        if item.key in by_people:
-            continue
+    conflicts = []
+    for item in differences(base, mine):
+        section, tag, ident = item.key
         found, element = present.get(item.key), copy.deepcopy(item.after)
-        if element is not None:
-            if found is not None and item.key in all_changes:
-                from standfast.cib.merge_configurations import merge_object  # rarely needed, and slow to import
+        if item.key in their_changes:
+            from standfast.cib.merge_configurations import Conflict, merge_object  # rarely needed, and slow to import
 
-                element = merge_object(item.before, element, found)
+            before = item.before if item.before is not None else _made_by_cluster(found)
+            both = merge_object(before, element, found, _is_same_for_people)
+            if isinstance(both, Conflict):
+                conflicts.append(ident or section)
+            if isinstance(both, Conflict) or both is found:
+                continue
+            element = both
+        if element is not None:
             element.tail = None
             if found is not None:
                 found.addprevious(element)
             else:
-                section, tag, _ = item.key
                 (merged.section(section) if tag else merged.configuration).append(element)
         if found is not None:
             detach(found)
 
+    if conflicts:
+        what = f"changed by somebody else meanwhile: {', '.join(conflicts)}"
+        remedy = "crm configure refresh shows the new state (and drops your changes); crm configure save FILE keeps them"
+        raise Refused(error("crm.conflict", what, "your change starts from an older state of the same objects", remedy))
     return merged
 
 
@@ -214,12 +213,12 @@ def _text(element: etree._Element) -> str:
     return etree.tostring(clean, encoding="unicode")
 
 
-def _is_by_cluster(change: Difference) -> bool:
-    """Whether a change holds nothing but what the cluster writes. The cluster never deletes an object."""
-    if change.before is not None or change.after is None:
-        return _is_same_for_people(change.before, change.after)
-    rest = _by_people(change.after)
-    return not len(rest) and (rest.tag == "cluster_property_set" or (rest.tag == "node" and set(rest.keys()) <= _OF_A_MEMBER))
+def _made_by_cluster(new: etree._Element | None) -> etree._Element | None:
+    """If a new object holds nothing but what the cluster writes, it counts as having been there, empty: that is returned."""
+    rest = None if new is None else _by_people(new)
+    if rest is None or len(rest):
+        return None
+    return rest if rest.tag == "cluster_property_set" or (rest.tag == "node" and set(rest.keys()) <= _OF_A_MEMBER) else None
 
 
 def _is_same_for_people(one: etree._Element | None, other: etree._Element | None) -> bool:
