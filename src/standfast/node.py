@@ -2,20 +2,18 @@
 
     Node.step(now, event) -> effects, in the order in which they are to be performed
 
-One part's effect is another part's event, or it leaves for the runtime. The node only finds the part that an event is for. The
-address keeper is a process of its own (address_keeper.py), so what is asked of it is remembered here until it has answered.
+One part's effect is another part's event, or it leaves for the runtime. The node only finds the part that an event is for.
 """
 
 from __future__ import annotations
 
 import hashlib
 from collections import deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from typing import Any, cast
 
 from standfast.agents.check.health_checks import CheckInput, HealthChecks, SetAttribute
-from standfast.agents.ip import ip_effects as ip
-from standfast.agents.ip.keeper_requests import AwaitedStarts, KeeperRequests
+from standfast.agents.ip.ip_effects import KeeperRequest
 from standfast.base.agent_names import CHECK, CONNECTION
 from standfast.base.dataclass import dataclass
 from standfast.base.effects import TimerFired
@@ -24,15 +22,16 @@ from standfast.base.operations import (
     CHECKS_FROM,
     AgentExited,
     EndNative,
+    MayStartAgain,
     NativeChanged,
     NativeDone,
     RunNative,
 )
 from standfast.base.releases import NEWEST
 from standfast.cib.replicated_cib import ReplicatedCib
-from standfast.controller.cib_queries import AddressNames, unmanaged
 from standfast.controller.controller import Controller
-from standfast.controller.node_effects import KeeperConnected, MayStartAgain, NodeEffect, NodeInput, Now, ToKeeper
+from standfast.controller.keeper_requests import KeeperRequests
+from standfast.controller.node_effects import KeeperConnected, NodeEffect, NodeInput, Now
 from standfast.controller.present_managers import Identity
 from standfast.executor import executor_effects as ex
 from standfast.executor.agent_environment import Settings, base_environment
@@ -41,7 +40,6 @@ from standfast.fencing import device_actions as fencing
 from standfast.fencing import fencing_effects as fence
 from standfast.openstack import openstack_effects as cloud
 from standfast.openstack import openstack_node as openstack
-from standfast.openstack.wanted_addresses import configured
 from standfast.remote import remote_effects as remote
 from standfast.remote.remote_nodes import RemoteNodes
 
@@ -74,6 +72,8 @@ _INSIDE = (
     | MayStartAgain
 )
 """An event from one part to another."""
+
+_FOR_KEEPER = RunNative | KeeperRequest | cloud.Moved
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,11 +127,9 @@ class Node:
         self.fencing = fencing.Runner(
             settings.name, base_environment(agents), settings.boot, agents.fence_dir, agents.own_fence_agents, asks=True
         )
-        self._keeper = KeeperRequests()
-        self._names = AddressNames()
-        self._starts = AwaitedStarts()
+        self._keeper = KeeperRequests(self.controller)
         self._checks = HealthChecks(base_environment(agents))
-        self.remote = RemoteNodes(self.controller.was_fenced)
+        self.remote = RemoteNodes(self.controller.was_fenced, self.controller.is_banned)
         self.openstack = openstack.OpenStack(int(hashlib.sha256(settings.boot.encode()).hexdigest()[:16], 16))
 
     def start(self, now: Now) -> tuple[NodeEffect, ...]:
@@ -141,17 +139,8 @@ class Node:
     def step(self, now: Now, event: NodeInput) -> tuple[NodeEffect, ...]:
         """Apply one event and everything that it causes inside the node."""
         match event:
-            case NativeDone():
-                return self._cascade(now, self._keeper_answered(now, event))
-            case NativeChanged(resource, _, reason) if reason.endswith(ip.COPY_FOUND):
-                return self._copy_found(resource, reason.removesuffix(ip.COPY_FOUND))
-            case KeeperConnected():
-                return tuple(ToKeeper(request) for request in self._keeper.connected())
-            case TimerFired("awaited-starts"):
-                return self._cascade(now, self._ask_whether_it_could_start(now))
-            case TimerFired("remote"):
-                unbanned = (name for name in self.remote.awaited if not self.controller.is_banned(name))
-                return self._cascade(now, (), *map(remote.GiveUp, unbanned), event)
+            case NativeDone() | NativeChanged() | KeeperConnected() | TimerFired("awaited-starts"):
+                return self._cascade(now, self._keeper.step(now.us, event))
             case _:
                 return self._cascade(now, (), event)
 
@@ -163,36 +152,6 @@ class Node:
         self._checks.check()
         self.remote.check()
         self.openstack.check()
-
-    def _keeper_answered(self, now: Now, done: NativeDone) -> Iterator[object]:
-        operation = self._keeper.answered(done)
-        if operation is None:
-            return
-        if operation.run < 0:
-            if (obstacle := self._starts.answered(operation, done)) is not None:
-                yield MayStartAgain(operation.resource, obstacle.over)
-            return
-        if operation.action == "start":
-            self._starts.started(now.us, operation, done)
-            yield from self._starts.timer()
-        yield done
-
-    def _copy_found(self, resource: str, address: str) -> tuple[NodeEffect, ...]:
-        """Another program has added a failover IP here. It is removed only if the cluster manages it, and runs it elsewhere."""
-        root = self.controller.cib.root
-        is_configured = any((each.resource, each.address) == (resource, address) for each in configured(root, []))
-        if not (is_configured and self.controller.runs_elsewhere(resource)) or resource in unmanaged(root, self._settings.id):
-            return ()
-        return (ToKeeper(ip.Operate(0, resource, "remove-copy", (("ip", address),), 0)),)
-
-    def _ask_whether_it_could_start(self, now: Now) -> Iterator[object]:
-        for resource in self._starts.resources:
-            if not self.controller.is_banned(resource):
-                self._starts.forget(resource)
-            elif self._starts.is_in_use(resource) and self.controller.runs_elsewhere(resource):
-                yield MayStartAgain(resource, "the cluster has its address by now")
-        yield from self._starts.questions(now.us)
-        yield from self._starts.timer()
 
     def _cascade(self, now: Now, effects: Iterable[object], *events: object) -> tuple[NodeEffect, ...]:
         """Route the effects and apply the events, until all that is left is for the runtime."""
@@ -239,18 +198,12 @@ class Node:
 
     def _route(self, effect: object, events: deque[object], out: list[NodeEffect]) -> None:
         match effect:
-            case RunNative() if self._part_of(effect) == "keeper":
-                operation = self._names.told(ip.Operate.of(effect), self.controller.cib, self._settings.id)
-                out.append(ToKeeper(self._keeper.ask(operation)))
+            case RunNative() if self._part_of(effect) != "keeper":
+                events.append(effect)
             case EndNative(run) if self._checks.owns(run) or self.remote.owns(run):
                 events.append(effect)
-            case remote.HostIsBack(connection, reason):
-                events.append(MayStartAgain(connection, reason))
-            case cloud.Moved(_, node):
-                if node == self._settings.name:  # announcements before the cloud let the address through were lost
-                    out.append(ToKeeper(ip.AnnounceAgain()))
-            case _ if isinstance(effect, ip.KeeperRequest):
-                out.append(ToKeeper(self._keeper.ask(effect)))
+            case _ if isinstance(effect, _FOR_KEEPER):
+                out += self._keeper.ask(effect)
             case _ if isinstance(effect, _INSIDE):
                 events.append(effect)
             case _:

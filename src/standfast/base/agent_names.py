@@ -23,7 +23,7 @@ SUSPENDED: Final = "is suspended on this node"
 """In the exit reason of a failover IP that counts as started and is not up for now (agents/ip/address_events.py)."""
 
 IN_USE: Final = " is in use by "
-"""In the exit reason of a failover IP that was not started because another host has it (agents/ip/keeper_requests.py)."""
+"""In the exit reason of a failover IP that was not started because another host has it (controller/keeper_requests.py)."""
 
 ALSO_CLAIMED: Final = "also claimed by "
 """How the exit reason of a monitor begins that finds a failover IP up, while another host answers for it too."""

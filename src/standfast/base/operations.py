@@ -192,3 +192,11 @@ class NativeChanged:
     resource: str
     rc: int
     reason: str
+
+
+@dataclass(frozen=True, slots=True)
+class MayStartAgain:
+    """A failover IP or a connection that could not start on this node could by now: `reason` is what has changed."""
+
+    resource: str
+    reason: str

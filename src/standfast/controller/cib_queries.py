@@ -4,19 +4,14 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from dataclasses import replace
 
 from lxml.etree import _Element as Element
 
-from standfast.agents.ip.ip_effects import Operate
-from standfast.agents.ip.ipaddr2_parameters import only_ip
 from standfast.base import cib_values
 from standfast.base.agent_names import CONNECTION
 from standfast.base.ids import NodeId
 from standfast.base.primitive_settings import agent_of, meta_of, values_of
 from standfast.cib import element_lookup
-from standfast.cib.cib_document import Cib
-from standfast.cib.document_choice import Configuration, configuration_of
 from standfast.executor.operation_turns import limit_of
 from standfast.fencing.fencing_devices import ATTRIBUTE
 from standfast.openstack import wanted_addresses
@@ -188,33 +183,3 @@ def call_id_max(root: Element, node: NodeId | str) -> int:
     entries = state.iterfind("lrm/lrm_resources/lrm_resource/lrm_rsc_op") if state is not None else ()
     numbers = [entry.get("call-id", "0") for entry in entries]
     return max((int(number) for number in numbers if number.isdecimal()), default=0)
-
-
-class AddressNames:
-    """Which resources are configured with the same failover IP: two by mistake, or one that was renamed.
-    agents/ip/failover_ips.py acts on that (Operate.namesakes, Operate.heir). What is remembered is of one configuration."""
-
-    def __init__(self) -> None:
-        self._configuration: Configuration | None = None
-        self._names: dict[str, tuple[str, ...]] = {}
-
-    def told(self, operation: Operate, cib: Cib, local: NodeId) -> Operate:
-        """The operation with what the keeper has to know of other names."""
-        names = self._of(cib, str(only_ip(operation.parameters) or ""))
-        others = tuple(name for name in names if name != operation.resource)
-        if not others:
-            return operation
-        is_gone = operation.action == "stop" and operation.resource not in names
-        # An heir has no history here yet, so the cluster probes it before it starts it anywhere.
-        state = element_lookup.node_state(cib.root, str(local)) if is_gone else None
-        known = {each.get("id") for each in state.iterfind("lrm/lrm_resources/lrm_resource")} if state is not None else set()
-        heir = next((name for name in others if is_gone and name not in known), "")
-        return replace(operation, namesakes=others, heir=heir)
-
-    def _of(self, cib: Cib, ip: str) -> tuple[str, ...]:
-        configuration = configuration_of(cib.version)
-        if configuration != self._configuration:
-            self._configuration, self._names = configuration, {}
-            for found in wanted_addresses.configured(cib.root, []):
-                self._names[found.address] = (*self._names.get(found.address, ()), found.resource)
-        return self._names.get(ip, ())

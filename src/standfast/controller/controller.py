@@ -16,6 +16,7 @@ from standfast.base.byte_reader import Malformed
 from standfast.base.effects import TimerFired
 from standfast.base.exit_codes import EXIT_TEMPORARY
 from standfast.base.ids import NodeId
+from standfast.base.operations import MayStartAgain
 from standfast.base.report import Refused, Tell, error, notice, warning
 from standfast.cib import cib_effects
 from standfast.cib.apply_change import Outcome
@@ -51,7 +52,7 @@ from standfast.openstack.openstack_effects import ClosedPorts, Owned, Taken
 from standfast.openstack.openstack_node import Announce
 from standfast.remote.remote_effects import CameUp, Ended, IsStopping, WentDown
 
-_FromAgents = Result | StartsWaited | SetAttribute | node_effects.MayStartAgain | Finished | AboutToAct
+_FromAgents = Result | StartsWaited | SetAttribute | MayStartAgain | Finished | AboutToAct
 _FromCloud = Announce | ClosedPorts | Owned | Taken
 _FromRemote = CameUp | WentDown | IsStopping | Ended
 Input = node_effects.NodeInput | _FromAgents | _FromCloud | _FromRemote

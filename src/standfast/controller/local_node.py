@@ -15,7 +15,7 @@ from standfast.agents.ip.ip_effects import GoOnWithoutQuorum, LeaveUp, Revoked
 from standfast.base.exit_codes import EXIT_CONFIG
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.base.node_attributes import CALM_FROM, calm_text
-from standfast.base.operations import STARTS, Request
+from standfast.base.operations import STARTS, MayStartAgain, Request
 from standfast.base.report import Report, error, notice, warning
 from standfast.cib.change_format import Operation
 from standfast.cib.cib_document import Cib
@@ -124,7 +124,7 @@ class LocalNode:
                 self.remote.heard(event)
             case Announce() | SetAttribute() | node_effects.WatcherSeen():
                 self._learned(event)
-            case node_effects.MayStartAgain(resource, reason):
+            case MayStartAgain(resource, reason):
                 self._forget_failed_start(resource, reason)
             case node_effects.Terminate():
                 self.terminate()

@@ -71,13 +71,6 @@ class KeeperConnected(Struct, frozen=True):
     """There is a connection to an address keeper: the first one, or another after the last has closed."""
 
 
-class MayStartAgain(Struct, frozen=True):
-    """A failover IP that could not start on this node could by now: `reason` is what has changed."""
-
-    resource: str
-    reason: str
-
-
 class WatcherSeen(Struct, frozen=True):
     """Whether a watcher (`sbd`) feeds this host's watchdog; told again and again. `resets_in_s`: when this node is lost, its host
     is down after so many seconds; 0 where it may go on for longer."""

@@ -6,6 +6,7 @@ from standfast.base.dataclass import dataclass
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.operations import (
     EndNative,
+    MayStartAgain,
     NativeChanged,
     NativeDone,
     Request,
@@ -51,13 +52,6 @@ class OrderRemotely:
 
 
 @dataclass(frozen=True, slots=True)
-class GiveUp:
-    """There is no reason any more to look for the host of this connection."""
-
-    node: str
-
-
-@dataclass(frozen=True, slots=True)
 class LineOpened:
     """TCP and TLS are there."""
 
@@ -98,9 +92,7 @@ class ToolAnswered:
 
 
 FromLine = LineOpened | LineHeard | LineClosed
-RemoteInput = (
-    RunNative | EndNative | Serve | TellAgain | OrderRemotely | AnswerShutdown | ToolAnswered | GiveUp | FromLine | TimerFired
-)
+RemoteInput = RunNative | EndNative | Serve | TellAgain | OrderRemotely | AnswerShutdown | ToolAnswered | FromLine | TimerFired
 
 # ---- effects --------------------------------------------------------------------------------------------------------
 
@@ -156,14 +148,6 @@ class IsStopping:
 
 
 @dataclass(frozen=True, slots=True)
-class HostIsBack:
-    """A connection that could not start on this node may by now: `reason` says why."""
-
-    node: str
-    reason: str
-
-
-@dataclass(frozen=True, slots=True)
 class Ended:
     """How an operation on a remote node ended."""
 
@@ -172,5 +156,5 @@ class Ended:
 
 
 ForLine = OpenLine | WriteLine | CloseLine
-AboutNode = CameUp | WentDown | IsStopping | HostIsBack | Ended
-RemoteEffect = ForLine | AskManager | AboutNode | SetTimer | Tell | NativeDone | NativeChanged | Request
+AboutNode = CameUp | WentDown | IsStopping | Ended
+RemoteEffect = ForLine | AskManager | AboutNode | MayStartAgain | SetTimer | Tell | NativeDone | NativeChanged | Request

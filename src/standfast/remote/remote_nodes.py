@@ -17,7 +17,7 @@ from standfast.base.agent_names import NO_CONNECTION
 from standfast.base.dataclass import dataclass
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S
-from standfast.base.operations import EndNative, NativeChanged, NativeDone, OpStatus, Rc, Request, RunNative
+from standfast.base.operations import EndNative, MayStartAgain, NativeChanged, NativeDone, OpStatus, Rc, Request, RunNative
 from standfast.base.report import Tell, warning
 from standfast.executor import executor_effects as ex
 from standfast.executor.agent_environment import Settings
@@ -105,9 +105,11 @@ class _AwaitedHost:
 class RemoteNodes:
     """Invariant (`check`): a line belongs to one connection, and a connection without a line takes no orders."""
 
-    def __init__(self, was_fenced: Callable[[str], bool]) -> None:
-        """`was_fenced`: whether the host of a connection was fenced, and nobody has heard of it since."""
+    def __init__(self, was_fenced: Callable[[str], bool], is_banned: Callable[[str], bool]) -> None:
+        """`was_fenced`: whether the host of a connection was fenced, and nobody has heard of it since. `is_banned`: whether
+        a failed start still keeps a connection away from this node."""
         self._was_fenced = was_fenced
+        self._is_banned = is_banned
         self._connections: dict[str, _Connection] = {}
         self._awaited: dict[str, _AwaitedHost] = {}
         self._questions: dict[int, str] = {}
@@ -131,6 +133,8 @@ class RemoteNodes:
             case fx.LineOpened() | fx.LineHeard() | fx.LineClosed():
                 self._line_said(event)
             case TimerFired():
+                for name in [name for name in self._awaited if not self._is_banned(name)]:
+                    self._stop_looking(name)
                 self._elapsed()
             case fx.Serve(node, first_call_id):
                 self._serve(self._connections.get(node), first_call_id)
@@ -147,8 +151,6 @@ class RemoteNodes:
                 connection = self._connections.get(self._questions.pop(number, ""))
                 if connection is not None:
                     self._reply(connection, connection.tools.answered(number, reply))
-            case fx.GiveUp(name):
-                self._stop_looking(name)
 
         for connection in self._connections.values():
             self._write(connection)
@@ -159,11 +161,6 @@ class RemoteNodes:
     def owns(self, run: int) -> bool:
         """Whether the operation with this number waits here."""
         return any(run == each.start or run in each.polls for each in self._connections.values())
-
-    @property
-    def awaited(self) -> tuple[str, ...]:
-        """Connections that could not start here, and whose hosts are looked for."""
-        return tuple(self._awaited)
 
     def check(self) -> None:
         lines = [connection.line for connection in self._connections.values() if connection.line]
@@ -369,7 +366,7 @@ class RemoteNodes:
                 # The host is tried again even if it answers: this node may have no view now that could hear of it.
                 host.line, host.next_us = 0, self._now_us + LOOK_AGAIN_US
                 if isinstance(event, fx.LineOpened):
-                    self._out.append(fx.HostIsBack(name, f"{host.server} answers again"))
+                    self._out.append(MayStartAgain(name, f"{host.server} answers again"))
 
     def _stop_looking(self, name: str) -> None:
         if (host := self._awaited.pop(name, None)) is not None:

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from standfast.agents.ip.ip_effects import Operate
-from standfast.agents.ip.keeper_requests import AwaitedStarts, Obstacle
 from standfast.base.ids import US_PER_S
 from standfast.base.operations import NativeDone, Rc
+from standfast.controller.keeper_requests import AwaitedStarts, Obstacle
 
 START = Operate(7, "vip", "start", (("ip", "172.16.0.100"),), 20_000)
 NO_NETWORK = NativeDone(7, Rc.NOT_INSTALLED, "no interface")

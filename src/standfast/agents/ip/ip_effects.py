@@ -8,7 +8,6 @@ from standfast.base.operations import (
     EndNative,
     NativeChanged,
     NativeDone,
-    RunNative,
 )
 from standfast.base.report import Tell
 
@@ -110,19 +109,6 @@ class Operate:
     probe: bool = False
     namesakes: tuple[str, ...] = ()
     heir: str = ""
-
-    @classmethod
-    def of(cls, native: RunNative) -> Operate:
-        request = native.request
-        return cls(
-            native.run,
-            request.resource,
-            request.action,
-            request.parameters,
-            request.timeout_ms,
-            request.handover,
-            request.is_probe,
-        )
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,0 +1,223 @@
+"""The manager's side of the address keeper: open requests, stray copies of an address, and failed starts that may succeed later.
+
+An operation reaches this file as the executor's RunNative, and takes the form of keeper.sock (Operate) here and nowhere else.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+from enum import Enum
+
+from standfast.agents.ip.ip_effects import COPY_FOUND, AnnounceAgain, GoOnWithoutQuorum, KeeperRequest, ManagerConnected, Operate
+from standfast.agents.ip.ipaddr2_parameters import only_ip
+from standfast.base.agent_names import IN_USE
+from standfast.base.dataclass import dataclass
+from standfast.base.effects import SetTimer, TimerFired
+from standfast.base.ids import US_PER_S
+from standfast.base.operations import EndNative, MayStartAgain, NativeChanged, NativeDone, Rc, Request, RunNative
+from standfast.cib import element_lookup
+from standfast.cib.document_choice import Configuration, configuration_of
+from standfast.controller.cib_queries import unmanaged
+from standfast.controller.controller import Controller
+from standfast.controller.node_effects import KeeperConnected, ToKeeper
+from standfast.openstack import wanted_addresses
+from standfast.openstack.openstack_effects import Moved
+
+Input = NativeDone | NativeChanged | KeeperConnected | TimerFired
+Effect = ToKeeper | NativeDone | NativeChanged | MayStartAgain | SetTimer
+
+
+class KeeperRequests:
+    """The keeper is a process of its own, so what it was asked is remembered, and asked again if it is replaced.
+
+    Invariant: an operation is kept exactly until it is answered or cancelled; the executor bounds their number."""
+
+    def __init__(self, controller: Controller) -> None:
+        """`controller` is only read."""
+        self._controller = controller
+        self._was_connected = False
+        self._policy = GoOnWithoutQuorum(is_allowed=False)
+        self._waiting: dict[int, Operate] = {}
+        self._starts = AwaitedStarts()
+        self._configuration: Configuration | None = None
+        self._resources: dict[str, tuple[str, ...]] = {}
+        """By address, in that configuration."""
+
+    def ask(self, request: RunNative | KeeperRequest | Moved) -> Iterator[ToKeeper]:
+        """What to send now for an effect of another part."""
+        match request:
+            case RunNative(run, operation):
+                request = self._waiting[run] = self._for_the_wire(run, operation)
+            case Operate(run):
+                self._waiting[run] = request
+            case EndNative(run):
+                self._waiting.pop(run, None)
+            case GoOnWithoutQuorum():
+                self._policy = request
+            case Moved(_, node):
+                if node != self._controller.identity.name:
+                    return
+                request = AnnounceAgain()  # announcements before the cloud let the address through were lost
+        yield ToKeeper(request)
+
+    def step(self, now_us: int, event: Input) -> Iterator[Effect]:
+        """Take what the keeper says, or the timer. What is meant for the executor is passed on."""
+        match event:
+            case NativeDone():
+                yield from self._answered(now_us, event)
+            case NativeChanged(resource, _, reason) if reason.endswith(COPY_FOUND):
+                yield from self._copy_found(resource, reason.removesuffix(COPY_FOUND))
+            case NativeChanged():
+                yield event
+            case KeeperConnected():  # first it hears whether it knows this manager's resources already
+                first = ManagerConnected(is_new=not self._was_connected, wants_reports=True)
+                self._was_connected = True
+                yield from (ToKeeper(first), ToKeeper(self._policy), *map(ToKeeper, self._waiting.values()))
+            case TimerFired():
+                yield from self._ask_whether_it_could_start(now_us)
+
+    def _for_the_wire(self, run: int, request: Request) -> Operate:
+        """Add the other resources that are configured with the same address: two by mistake, or one that was renamed.
+        agents/ip/failover_ips.py acts on that."""
+        resource, action = request.resource, request.action
+        names = self._resources_with(str(only_ip(request.parameters) or ""))
+        others = tuple(name for name in names if name != resource)
+        heir = ""
+        if others and action == "stop" and resource not in names:
+            # An heir has no history here yet, so the cluster probes it before it starts it anywhere.
+            state = element_lookup.node_state(self._controller.cib.root, str(self._controller.identity.id))
+            known = {each.get("id") for each in state.iterfind("lrm/lrm_resources/lrm_resource")} if state is not None else set()
+            heir = next((name for name in others if name not in known), "")
+        return Operate(
+            run, resource, action, request.parameters, request.timeout_ms, request.handover, request.is_probe, others, heir
+        )
+
+    def _resources_with(self, address: str) -> tuple[str, ...]:
+        cib = self._controller.cib
+        configuration = configuration_of(cib.version)
+        if configuration != self._configuration:
+            self._configuration, self._resources = configuration, {}
+            for found in wanted_addresses.configured(cib.root, []):
+                self._resources[found.address] = (*self._resources.get(found.address, ()), found.resource)
+        return self._resources.get(address, ())
+
+    def _answered(self, now_us: int, done: NativeDone) -> Iterator[Effect]:
+        operation = self._waiting.pop(done.run, None)
+        if operation is None:
+            return
+        if operation.run < 0:
+            if (obstacle := self._starts.answered(operation, done)) is not None:
+                yield MayStartAgain(operation.resource, obstacle.over)
+            return
+        if operation.action == "start":
+            self._starts.started(now_us, operation, done)
+            yield from self._starts.timer()
+        yield done
+
+    def _copy_found(self, resource: str, address: str) -> Iterator[Effect]:
+        """Another program has added a failover IP here. It is removed only if the cluster manages it, and runs it elsewhere."""
+        controller = self._controller
+        root = controller.cib.root
+        is_configured = any(
+            (each.resource, each.address) == (resource, address) for each in wanted_addresses.configured(root, [])
+        )
+        if is_configured and controller.runs_elsewhere(resource) and resource not in unmanaged(root, controller.identity.id):
+            yield ToKeeper(Operate(0, resource, "remove-copy", (("ip", address),), 0))
+
+    def _ask_whether_it_could_start(self, now_us: int) -> Iterator[Effect]:
+        for resource in self._starts.resources:
+            if not self._controller.is_banned(resource):
+                self._starts.forget(resource)
+            elif self._starts.is_in_use(resource) and self._controller.runs_elsewhere(resource):
+                yield MayStartAgain(resource, "the cluster has its address by now")
+        for question in self._starts.questions(now_us):
+            yield from self.ask(question)
+        yield from self._starts.timer()
+
+
+class Obstacle(Enum):
+    """Why a start failed: what to say when that is over, how often to ask, how many good answers in a row it takes."""
+
+    NETWORK = ("its network is back", 5 * US_PER_S, 2)
+    IN_USE = ("no other host has its address any more", 2 * US_PER_S, 1)
+
+    def __init__(self, over: str, every_us: int, calm: int) -> None:
+        self.over, self.every_us, self.calm = over, every_us, calm
+
+
+@dataclass(frozen=True, slots=True)
+class _AwaitedStart:
+    """One failed start; `good` answers in a row so far, the next question at `due_us`."""
+
+    start: Operate
+    obstacle: Obstacle
+    due_us: int
+    good: int = 0
+
+
+class AwaitedStarts:
+    """Failover IPs that could not start on this node for a reason that passes.
+
+    A failed start bans a resource from its node until somebody cleans up. Restart the network of one node today and that of the
+    other next month, and the address is down for good. The same happens if another host had the address for a while (keepalived,
+    a cloned machine). Neither is a failure of the node, so the keeper is asked whether the address could start by now. A network
+    must be back twice in a row, since a flapping interface is no place for it. For a conflict one round of unanswered probes will
+    do.
+
+    A question's run is that of the failed start, negated, so a repeated question replaces the last one.
+    Invariant: there is one question for each address at most, and none for an address that has started since.
+    """
+
+    def __init__(self) -> None:
+        self._waiting: dict[str, _AwaitedStart] = {}
+
+    @property
+    def next_us(self) -> int | None:
+        return min((one.due_us for one in self._waiting.values()), default=None)
+
+    def timer(self) -> tuple[SetTimer, ...]:
+        return () if self.next_us is None else (SetTimer(self.next_us, "awaited-starts"),)
+
+    @property
+    def resources(self) -> tuple[str, ...]:
+        return tuple(self._waiting)
+
+    def is_in_use(self, resource: str) -> bool:
+        """Whether it waits until another host lets go of the address."""
+        one = self._waiting.get(resource)
+        return one is not None and one.obstacle is Obstacle.IN_USE
+
+    def started(self, now_us: int, start: Operate, done: NativeDone) -> None:
+        self._waiting.pop(start.resource, None)
+        obstacle = _obstacle(done)
+        if obstacle is not None:
+            self._waiting[start.resource] = _AwaitedStart(start, obstacle, now_us + obstacle.every_us)
+
+    def forget(self, resource: str) -> None:
+        """There is no ban any more, or no resource."""
+        self._waiting.pop(resource, None)
+
+    def questions(self, now_us: int) -> tuple[Operate, ...]:
+        due = [one for one in self._waiting.values() if now_us >= one.due_us]
+        for one in due:
+            self._waiting[one.start.resource] = replace(one, due_us=now_us + one.obstacle.every_us)
+        return tuple(replace(one.start, run=-one.start.run, action="validate-all") for one in due)
+
+    def answered(self, question: Operate, done: NativeDone) -> Obstacle | None:
+        """An answer; returns what has passed when the address may start here again. That is told again and again until the ban is
+        over (`forget`): the members may be agreeing just now, and nobody would hear it."""
+        one = self._waiting.get(question.resource)
+        if one is None:
+            return None
+        # Who has the address, mostly another node of this cluster, answers in a network that is whole.
+        is_whole = not done.rc or (one.obstacle is Obstacle.NETWORK and IN_USE in done.reason)
+        good = one.good + 1 if is_whole else 0
+        self._waiting[question.resource] = replace(one, good=good)
+        return one.obstacle if good >= one.obstacle.calm else None
+
+
+def _obstacle(done: NativeDone) -> Obstacle | None:
+    if done.rc == Rc.NOT_INSTALLED:
+        return Obstacle.NETWORK
+    return Obstacle.IN_USE if done.rc and IN_USE in done.reason else None
