@@ -234,7 +234,7 @@ class Life:
         for _ in range(TRIES):
             name, before, since_s = self._settled(), self._starts(), time.monotonic()
             act(next(host for host in self.hosts if host.name == name))
-            time.sleep(3)  # a pulse, and the lifetime of an address
+            time.sleep(3)  # a confirmation, and the lifetime of an address
             self._settled()
             gap_s, served_by, after = self.probe.outage_s(since_s) or 9.0, self.probe.served_by(since_s), self._starts()
             own_gap_s = self.undisturbed[name].outage_s(since_s) or 9.0

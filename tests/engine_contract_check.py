@@ -109,18 +109,20 @@ class History:
                     assert reached.get((id(other), view), 0) >= seq, f"stable {seq} is not held by {other.node}"
 
     def _one_quorate(self) -> None:
-        """A pulse that outlives the beginning of another's quorum does so by the lease at most; a store's lease not at all.
+        """A confirmation that outlives the beginning of another's quorum does so by one lease at most; a store's lease never.
 
         A client that stood still reads of views that are over, and may be told that they have quorum. It can do nothing there: to
         confirm its membership, and to give an order, something has to come back that it sent in that view, and all that it sends
         now comes behind the view's end. So only views in which something came back count."""
         beyond_us = 0 if self.promises.confirmed_by == "leased" else self.lease_us
         reigns = [reign for life in self.lives for reign in _reigns(life) if reign.is_live]
-        if self.promises.confirmed_by == "leased":  # a view may be read late, when it is history: who acts in it has had a pulse
-            reigns = [replace(r, begun_us=r.pulses[0][0]) for r in reigns if r.pulses]
+        if (
+            self.promises.confirmed_by == "leased"
+        ):  # a view may be read late, when it is history: who acts in it has had a confirmation
+            reigns = [replace(r, begun_us=r.confirmations[0][0]) for r in reigns if r.confirmations]
         for life in self.lives:
             for mine in _reigns(life):
-                for at_us, until_us in mine.pulses:
+                for at_us, until_us in mine.confirmations:
                     for other in reigns:
                         if life.node not in other.view.members and mine.begun_us <= other.begun_us and at_us < other.ended_us:
                             what = f"{life.node} holds on in {mine.view.id}, and {other.view.id} is quorate"
@@ -149,13 +151,13 @@ class RecordedCluster(EngineCluster):
 
 @dataclass(slots=True)
 class _Reign:
-    """A time in which a client was told that its view is quorate, and the pulses (shown at, until) that it was shown in it.
-    `is_live`: it had a pulse, or a message of its own, in that view."""
+    """A time in which a client was told that its view is quorate, and its confirmations (shown at, until) in that time.
+    `is_live`: it had a confirmation, or a message of its own, in that view."""
 
     view: View
     begun_us: int
     ended_us: int = PLACES
-    pulses: list[tuple[int, int]] = field(default_factory=list)
+    confirmations: list[tuple[int, int]] = field(default_factory=list)
     is_live: bool = False
 
 
@@ -171,7 +173,7 @@ def _reigns(life: Life) -> list[_Reign]:
                 if quorum.quorate and view is not None:
                     found.append(_Reign(view, at_us))
             case MembershipConfirmed(until_us) if found and found[-1].ended_us == PLACES:
-                found[-1].pulses.append((at_us, until_us))
+                found[-1].confirmations.append((at_us, until_us))
     live = _live_views(life)
     return [replace(reign, is_live=reign.view.id in live) for reign in found]
 

@@ -1,6 +1,6 @@
 """One node's failover IPs on the real kernel, without the rest of Standfast: commands on stdin, events on stdout (JSON lines).
 
-Run inside a network namespace by test_live_ip.py. Commands: {"pulse": bool}, {"revoke": reason}, {"doubt": bool},
+Run inside a network namespace by test_live_ip.py. Commands: {"confirm": bool}, {"revoke": reason}, {"doubt": bool},
 {"adopt": parameters}, {"operate": {...}}.
 Every line out has `at`, seconds of CLOCK_MONOTONIC, which all namespaces of a host share.
 """
@@ -51,7 +51,7 @@ class Driver:
         self.ips = FailoverIps()
         self.network = Network(loop, self.give, lambda report: self.say("report", text=report.sentence()))
         self.timer: asyncio.TimerHandle | None = None
-        self.pulsing = True
+        self.confirming = True
 
     def say(self, kind: str, **more: Any) -> None:
         sys.stdout.write(json.dumps({"kind": kind, "at": time.monotonic(), **more}) + "\n")
@@ -86,10 +86,10 @@ class Driver:
             self.loop.stop()
             return
         said = json.loads(line)
-        if "pulse" in said:
-            self.pulsing = said["pulse"]
+        if "confirm" in said:
+            self.confirming = said["confirm"]
         if "revoke" in said:
-            self.pulsing = False
+            self.confirming = False
             self.give(Revoked(said["revoke"]))
         if "doubt" in said:
             self.give(SplitSuspected(said["doubt"]))
@@ -99,10 +99,10 @@ class Driver:
             parameters = tuple(sorted(said["operate"].pop("parameters").items()))
             self.give(Operate(resource="vip", parameters=parameters, timeout_ms=20_000, **said["operate"]))
 
-    def pulse(self) -> None:
-        if self.pulsing:
+    def confirm(self) -> None:
+        if self.confirming:
             self.give(MayHoldUntil(now_us() + 1_500_000))
-        self.loop.call_later(0.5, self.pulse)
+        self.loop.call_later(0.5, self.confirm)
 
 
 def main() -> None:
@@ -110,7 +110,7 @@ def main() -> None:
     driver = Driver(loop)
     driver.network.open()
     loop.add_reader(0, driver.command)
-    loop.call_soon(driver.pulse)
+    loop.call_soon(driver.confirm)
     driver.say("ready")
     with contextlib.suppress(KeyboardInterrupt):
         loop.run_forever()

@@ -7,7 +7,7 @@ run is reported (tools).
 Invariants, for each fault:
   * the client never has two holders: no host answers it, then another, then the first again within FLAP_S;
   * no two kernels hold the address longer than docs/failover-ip.md says for this kind: never after a freeze, a kill, a pulled
-    cable, a jump of the clock; as long as a pulse may last after the others stopped acknowledging for cuts without loss of
+    cable, a jump of the clock; as long as a confirmation may last after the others stopped acknowledging for cuts without loss of
     carrier;
   * the client is not without an answer for longer than is said for this kind: a busy host keeps its address;
   * BACK_S after its end all nodes are online, one host serves, one kernel holds;
@@ -47,8 +47,8 @@ PEACE_S = 0.7
 DISK = "/var/lib/standfast"
 TABLE = "storm"
 HIDDEN_S = 2.5
-"""Two kernels after a cut without a sign: 1.75 s from the last acknowledgement to the end of the pulse (failover-ip.md), and a
-margin."""
+"""Two kernels after a cut without a sign: 1.75 s from the last acknowledgement to the end of the confirmation (failover-ip.md),
+and a margin."""
 SEEN_S = 0.0
 
 

@@ -21,7 +21,7 @@ GAP_S_MAX = 0.1
 SLOW_START_S = 2.5
 """Longer than an address lives without a keeper, and than an engine may be away."""
 AFTER_S = 3.0
-"""A pulse and the lifetime of an address are over by then."""
+"""A confirmation and the lifetime of an address are over by then."""
 
 
 class Daemons(Standfast):

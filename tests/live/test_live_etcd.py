@@ -224,9 +224,11 @@ def test_the_death_of_etcds_leader_costs_neither_a_view_nor_a_message(careful: C
     sent = {payload for client in careful.clients.values() for payload in client.life.sent}
     wait_until("delivered", lambda: all(sent <= set(careful.clients[n].life.delivered()) for n in NODES), 30)
     assert {name: careful.clients[name].life.view for name in NODES} == views
-    for name in NODES:  # pulses go on
-        before = careful.clients[name].life.pulse_us
-        wait_until("a later pulse", lambda name=name, before=before: careful.clients[name].life.pulse_us > before, 20)
+    for name in NODES:  # confirmations go on
+        before = careful.clients[name].life.confirmed_until_us
+        wait_until(
+            "a later confirmation", lambda name=name, before=before: careful.clients[name].life.confirmed_until_us > before, 20
+        )
 
 
 def test_history_compacted_under_a_sleeper_costs_it_a_session_and_the_order_nothing(careful: CarefulEtcd) -> None:

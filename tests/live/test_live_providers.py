@@ -55,8 +55,8 @@ def _stable(life: Life) -> int:
     return max((e.seq for _, e in life.events if isinstance(e, Stable)), default=0)
 
 
-def _pulse_with_others_us(life: Life) -> int:
-    """The furthest pulse in a view that held others: one that it is given alone, afterwards, promises nothing about them."""
+def _confirmed_with_others_us(life: Life) -> int:
+    """The furthest confirmation in a view that held others: one that it gets later, alone, promises nothing about them."""
     members, furthest_us = 0, 0
     for _, event in life.events:
         if isinstance(event, ViewInstalled):
@@ -66,16 +66,16 @@ def _pulse_with_others_us(life: Life) -> int:
     return furthest_us
 
 
-def test_pulses_come_and_end_when_a_node_is_cut_off_and_the_rest_goes_on(opened: RecordedCluster) -> None:
+def test_confirmations_come_and_end_when_a_node_is_cut_off_and_the_rest_goes_on(opened: RecordedCluster) -> None:
     cut = opened.clients["n3"]
-    opened.wait("a pulse", lambda: cut.life.pulse_us > 0)
+    opened.wait("a confirmation", lambda: cut.life.confirmed_until_us > 0)
     life = cut.life
     opened.lab.cut("n3")
     opened.agree("n1", "n2")
     view = opened.clients["n1"].life.views()[-1]
     # in time: when the others' view began, what the lost one was shown was over, or is within its lease
     lease_us = 0 if opened.engine == "etcd" else opened.history.lease_us
-    assert _pulse_with_others_us(life) <= view[0] + lease_us
+    assert _confirmed_with_others_us(life) <= view[0] + lease_us
     opened.clients["n1"].say("without n3")
     opened.wait("delivered", lambda: delivered_by(opened, ["n1", "n2"], {b"without n3"}))
     opened.lab.heal("n3")

@@ -17,9 +17,9 @@ from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.sim.simulated_engine import NetworkConditions
 
 FOUND_BEFORE = (34, 42, 116, 129, 3039, 3170)
-"""Each of these has once found something: a leaver counted as a voter; a pulse on a stale goodbye; a message delivered beyond the
-cut of its view; a manager told something after it had gone; a view whose number only its coordinator's id made higher; a
-member that had promised more while its coordinator was busy, and was not asked again."""
+"""Each of these has once found something: a leaver counted as a voter; a confirmation on a stale goodbye; a message
+delivered beyond the cut of its view; a manager told something after it had gone; a view whose number only its coordinator's id
+made higher; a member that had promised more while its coordinator was busy, and was not asked again."""
 
 
 @pytest.mark.timeout(600)  # of processor time, a seed takes up to 20 s; a busy machine stretches that

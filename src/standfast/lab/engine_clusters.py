@@ -181,7 +181,7 @@ class Life:
         return False
 
     @property
-    def pulse_us(self) -> int:
+    def confirmed_until_us(self) -> int:
         """The furthest confirmation."""
         return max((e.until_us for _, e in self.events if isinstance(e, MembershipConfirmed)), default=0)
 

@@ -89,7 +89,7 @@ class CheckedEngines(EngineWorld):
         self.at(10 * US_PER_MS, lambda: self.attach(host.id) if host.life == life else None)
 
     def to_client(self, host: EngineHost, event: ClientEvent) -> None:
-        """A message to the manager: here a stub, which answers pulses only."""
+        """A message to the manager: here a stub, which only shows that it is alive."""
         if isinstance(event, MembershipConfirmed) and not host.is_hung:
             life = host.life
             self.at(100, lambda: self._give_now(host, life, Requested(Alive())))

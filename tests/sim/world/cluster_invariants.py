@@ -3,7 +3,7 @@
 Owns: which host answers for the address as clients see it (S1), which one must keep it (S13), acknowledged changes (S5, S15),
 a host's own attributes (S19), services (S6, S8, S17), one coordinator (S7), refusals (S12), what an older release gets (S14), who
 writes a shared disk (S16), timers (S18), who fences (S20).
-Does not own: order, views, quorum and the pulse (engine_invariants.py: S2, S3, S4).
+Does not own: order, views, quorum and the confirmation (engine_invariants.py: S2, S3, S4).
 
 S1 is checked at the segment: two kernels that answer one client at the same time are an overlap, whatever the nodes' state is.
 Only those in docs/failover-ip.md are allowed, for the time given there (`_allowed_us`).
@@ -39,17 +39,17 @@ Json = dict[str, Any]
 Place = tuple[ViewId, int]
 """A view, and how many of its messages a manager has read."""
 
-PULSE_US = 1_850 * US_PER_MS
-"""The longest rest of a pulse once the others have left the view, and the time to act on it."""
+CONFIRMATION_US = 1_850 * US_PER_MS
+"""The longest rest of a confirmation once the others have left the view, and the time to act on it."""
 
 VOTED_US = 50 * US_PER_MS
-"""The same with a third vote: whoever gets it waits until the other's pulse has ended."""
+"""The same with a third vote: whoever gets it waits until the other's confirmation has ended."""
 
 LEASE_US = 3_300 * US_PER_MS
 """How long the kernel keeps an address that is not renewed, at most: two seconds, and its own delay."""
 
 STOOD_US = 4_150 * US_PER_MS
-"""The rest of pulse and lease of a machine whose clock stood still with it."""
+"""The rest of confirmation and lease of a machine whose clock stood still with it."""
 
 HEAL_US = 6_000 * US_PER_MS
 """Two holders that a split had kept apart: by then one has given way. (Usually within a second.)"""
@@ -219,7 +219,7 @@ class ClusterInvariants:
         elif deaf_us >= since_us - US_PER_S:
             keepers = [world.machines[n].keeper for n in (a, b)]
             runs = all(each.keeper is not None and not each.is_paused for each in keepers)
-            rest_us = VOTED_US if world.settings.qnetd else PULSE_US
+            rest_us = VOTED_US if world.settings.qnetd else CONFIRMATION_US
             until_us = max(until_us, since_us + (rest_us if runs and not self._was_stopped(a, b) else LEASE_US))
 
         if self._lossy_us >= since_us - US_PER_S:
@@ -247,7 +247,7 @@ class ClusterInvariants:
         life, host, now_us = self._world.checks.lives.get(machine.id), machine.host, self._world.now_us
         if address != ADDRESS or life is None or life.quorum is None or not life.quorum.quorate:
             return
-        is_member = life.pulse_until_us > now_us and now_us - max(life.confirmed_since_us, life.quorate_since_us) >= LEASE_US
+        is_member = life.confirmed_until_us > now_us and now_us - max(life.confirmed_since_us, life.quorate_since_us) >= LEASE_US
         engine_answers = not host.is_paused and now_us - host.resumed_us >= LEASE_US
         answers = engine_answers and machine.has_run(LEASE_US, machine.keeper) and machine.has_run(LEASE_US)
         was_told = machine.is_stopping or machine.id in self.by_hand

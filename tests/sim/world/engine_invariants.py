@@ -3,8 +3,8 @@
 Owns: a record of what every manager was told, and the checks. Does not own: causing anything.
 
 S2 one order and no gaps in a view; S3 same view, same members, growing ids, virtual synchrony; S4 no two quorate views beside
-each other; the pulse's guarantee (engine/membership_lease.py); Stable's guarantee; a broadcast is delivered once to whoever stays
-with its sender, and exactly once to its sender.
+each other; the confirmation's guarantee (engine/membership_lease.py); Stable's guarantee; a broadcast is delivered once to
+whoever stays with its sender, and exactly once to its sender.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ class EngineLife:
     quorum: Quorum | None = None
     seq: int | None = None
     is_attaching: bool = False
-    pulse_until_us: int = 0
+    confirmed_until_us: int = 0
     confirmed_since_us: int = 0
     quorate_since_us: int = 0
     together_us: int = 0
@@ -153,7 +153,7 @@ class EngineInvariants:
             case Stable(view_id, seq):
                 self._stable(host, life, view_id, seq)
             case MembershipConfirmed(until_us):
-                self._pulsed(host, life, host.world_us(until_us))
+                self._on_confirmation(host, life, host.world_us(until_us))
 
     # ---- S14 ------------------------------------------------------------------------------------------------------
 
@@ -190,7 +190,7 @@ class EngineInvariants:
         life.view = view
         life.seq = None if life.is_attaching else 0
         life.is_attaching = False
-        life.pulse_until_us = 0
+        life.confirmed_until_us = 0
 
     def _together(self, host: EngineHost, life: EngineLife, old: View, new: View) -> None:
         """Two that move together delivered the same (`_ordered` checks the order)."""
@@ -234,7 +234,7 @@ class EngineInvariants:
                 continue  # it has ended or gone on; what it held then was checked by virtual synchrony
             self._must(other.seq >= seq, host, f"stable {seq} in {view}, but node {node} has {other.seq}")
 
-    # ---- S4 and the pulse -----------------------------------------------------------------------------------------
+    # ---- S4 and the confirmation -----------------------------------------------------------------------------------------
 
     def _no_two_quorate(self) -> None:
         quorate = [
@@ -249,26 +249,26 @@ class EngineInvariants:
                     self._must(asked_for, self._world.hosts[node], f"quorate {view} beside node {other}'s {beside}")
 
     def _may_act(self, life: EngineLife, quorum: Quorum) -> bool:
-        """A quorum device's vote ends by itself, also where the manager cannot be told: with one the pulse says who may act."""
-        return "Qdevice" not in quorum.flags or life.pulse_until_us > self._world.now_us
+        """A quorum device's vote ends by itself, even if the manager cannot be told, so the confirmation says who may act."""
+        return "Qdevice" not in quorum.flags or life.confirmed_until_us > self._world.now_us
 
     def _counted(self, life: EngineLife, quorum: Quorum) -> None:
         if quorum.quorate and (life.quorum is None or not life.quorum.quorate):
             life.quorate_since_us = self._world.now_us
         life.quorum = quorum
 
-    def _pulsed(self, host: EngineHost, life: EngineLife, until_us: int) -> None:
+    def _on_confirmation(self, host: EngineHost, life: EngineLife, until_us: int) -> None:
         world = self._world
         now_us = world.now_us
         lease_us = world.times.lease_us
         if host.ppm:
             lease_us += lease_us * DRIFT_PPM_MAX // 1_000_000
-        self._must(now_us < until_us <= now_us + lease_us, host, f"pulse until {until_us} at {now_us}")
-        self._must(until_us > life.pulse_until_us, host, "a pulse that goes back")
-        if now_us > life.pulse_until_us:
+        self._must(now_us < until_us <= now_us + lease_us, host, f"confirmation until {until_us} at {now_us}")
+        self._must(until_us > life.confirmed_until_us, host, "a confirmation that goes back")
+        if now_us > life.confirmed_until_us:
             life.confirmed_since_us = now_us
-        life.pulse_until_us = until_us
-        self._must(life.view is not None, host, "a pulse without a view")
+        life.confirmed_until_us = until_us
+        self._must(life.view is not None, host, "a confirmation without a view")
         assert life.view is not None
         slept = host.resumed_us - host.paused_us
         # A survivor without CPU time goes on confirming itself: see Engine._wake. So does one that met others since, or had an
@@ -280,11 +280,15 @@ class EngineInvariants:
         )
         if len(life.view.members) == 1 and is_unproven:
             awake_us = now_us - host.resumed_us
-            self._must(awake_us >= world.times.bound_us_min - US_PER_MS, host, f"alone, and a pulse {awake_us} us after waking")
+            self._must(
+                awake_us >= world.times.bound_us_min - US_PER_MS, host, f"alone, and a confirmation {awake_us} us after waking"
+            )
 
         parted_us = self._parted(host.id, life.view, life.quorum)
         if parted_us is not None and not self.has_clock_stood_still(host):
-            self._must(until_us <= parted_us + lease_us, host, f"pulse until {until_us}, but a view without it from {parted_us}")
+            self._must(
+                until_us <= parted_us + lease_us, host, f"confirmation until {until_us}, but a view without it from {parted_us}"
+            )
 
     def has_clock_stood_still(self, _host: EngineHost) -> bool:
         """Whether its clock has stood still a moment ago, so that its confirmation is older than it can know."""

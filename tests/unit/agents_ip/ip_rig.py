@@ -50,9 +50,9 @@ ROUTES = (Route("172.16.0.0/24", "eth0", 0), Route("fd00::/64", "eth0", 256))
 
 
 class Rig:
-    """One node: the machine under test, a kernel that keeps leases, a stranger that may answer, confirmations while `pulsing`."""
+    """One node: the machine under test, a kernel that keeps leases, a stranger that may answer, a `confirming` engine."""
 
-    def __init__(self, *, pulsing: bool = True) -> None:
+    def __init__(self, *, confirming: bool = True) -> None:
         self.ips = FailoverIps(PEERS)
         self.cut = False  # no frame passes, though the carrier stays
         self.living: dict[str, bytes] = {}  # who answers on the network
@@ -73,7 +73,7 @@ class Rig:
         self.switch_until = 0  # until then a switch answers as well, with the MAC that it remembers
         self.switch_says, self.switch_answers_all = PEER, False
         self.gateway = b""  # the MAC that answers for every address
-        self.pulsing = pulsing
+        self.confirming = confirming
         self.next_confirmation = 0
         self.until = 0
         self.frozen = False
@@ -117,7 +117,7 @@ class Rig:
         end = self.now + duration
         while True:
             due = [t for t in (self.timer, *(e for e in self.up.values())) if t is not None]
-            due += [self.next_confirmation] if self.pulsing else []
+            due += [self.next_confirmation] if self.confirming else []
             due += [self.queue[0][0]] if self.queue else []
             now = min((t for t in due if not (self.frozen and t <= self.now)), default=end + 1)
             if self.frozen:
@@ -140,7 +140,7 @@ class Rig:
     def one_event(self) -> None:
         if self.queue and self.queue[0][0] <= self.now:
             self.give(heapq.heappop(self.queue)[2])
-        elif self.pulsing and self.next_confirmation <= self.now:
+        elif self.confirming and self.next_confirmation <= self.now:
             self.next_confirmation = self.now + 500 * MS
             self.confirmation(self.now + 1500 * MS)
         elif self.timer is not None and self.timer <= self.now:

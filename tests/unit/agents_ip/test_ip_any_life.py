@@ -24,7 +24,7 @@ else:
 
 INTERRUPTIONS: dict[str, Callable[[Rig], object]] = {
     "revoked": lambda rig: rig.give(Revoked("out of quorum")),
-    "confirmation lost": lambda rig: setattr(rig, "pulsing", False),
+    "confirmation lost": lambda rig: setattr(rig, "confirming", False),
     "interface gone": lambda rig: rig.set_link(index=0),
     "forgotten": lambda rig: rig.give(EndNative(1)),
     "stopped": lambda rig: rig.operate("stop"),
@@ -42,11 +42,11 @@ def test_a_start_cut_at_every_step_leaves_nothing_up(how: str, after_ms: int) ->
     was_done = run in rig.done
     INTERRUPTIONS[how](rig)
     if how == "revoked":
-        rig.pulsing = False
+        rig.confirming = False
     rig.run(5 * S)
     if how == "frozen":
         assert not rig.is_up
-        rig.frozen, rig.pulsing = False, False
+        rig.frozen, rig.confirming = False, False
         rig.run(12 * S)
     if how == "forgotten" and was_done:
         assert rig.is_up, "an answered start is not undone"
@@ -93,7 +93,7 @@ class AnyLife(RuleBasedStateMachine):
 
     @initialize(v6=st.booleans(), prefix=st.sampled_from(["24", "32"]))
     def begin(self, v6: bool, prefix: str) -> None:
-        self.rig = Rig(pulsing=False)
+        self.rig = Rig(confirming=False)
         self.parameters = (("ip", VIP6),) if v6 else (("ip", VIP), ("cidr_netmask", prefix))
         self.ip = VIP6 if v6 else VIP
         self.rig.run(1 * MS)

@@ -202,21 +202,21 @@ def test_the_rest_between_two_rounds_may_end_without_evidence(last_confirmation_
     rig = cut_off()
     rig.cut, rig.stranger_until = False, rig.now + 60 * S
     rig.run(last_confirmation_ms * MS)
-    rig.pulsing = False
+    rig.confirming = False
     rig.run(30 * S)
-    rig.pulsing, rig.next_confirmation, rig.stranger_until = True, rig.now, 0
+    rig.confirming, rig.next_confirmation, rig.stranger_until = True, rig.now, 0
     rig.run(1200 * MS)
     assert rig.is_up
 
 
 def test_without_evidence_nothing_comes_back() -> None:
     rig = cut_off()
-    rig.pulsing = False
+    rig.confirming = False
     rig.run(2 * S)
     rig.cut = False
     rig.run(10 * S)
     assert not any("put" in line for line in rig.log)
-    rig.pulsing, rig.next_confirmation = True, rig.now
+    rig.confirming, rig.next_confirmation = True, rig.now
     rig.run(200 * MS)
     assert rig.is_up
 
@@ -611,7 +611,7 @@ INTERRUPTIONS: dict[str, Callable[[Rig], object]] = {
     "stopped": lambda rig: rig.operate("stop"),
     "started": lambda rig: rig.operate("start"),
     "revoked": lambda rig: rig.give(Revoked("this node leaves the cluster")),
-    "confirmation lost": lambda rig: setattr(rig, "pulsing", False),
+    "confirmation lost": lambda rig: setattr(rig, "confirming", False),
     "link lost": lambda rig: rig.set_link(carrier=False),
     "interface gone": lambda rig: rig.set_link(index=0),
     "frozen": lambda rig: setattr(rig, "frozen", True),
@@ -628,7 +628,7 @@ def test_the_way_into_suspension_cut_at_every_step(how: str, after_ms: int) -> N
     rig.give(SplitSuspected(is_alone=True))
     rig.run(after_ms * MS)
     INTERRUPTIONS[how](rig)
-    rig.pulsing &= how != "revoked"
+    rig.confirming &= how != "revoked"
     if how == "reborn":
         rig.give(SplitSuspected(is_alone=True))
     rig.run(7 * S)
@@ -648,7 +648,7 @@ def test_the_way_back_cut_at_every_step(how: str, after_ms: int) -> None:
     rig.run(after_ms * MS)
     was_up = rig.is_up
     INTERRUPTIONS[how](rig)
-    rig.pulsing &= how != "revoked"
+    rig.confirming &= how != "revoked"
     if how == "reborn":
         rig.give(SplitSuspected(is_alone=True))
     rig.run(10 * S)
@@ -703,18 +703,18 @@ def test_parameters_of_the_seed_are_what_is_resumed() -> None:
 def test_a_lone_node_that_was_starved_takes_its_address_back_by_itself() -> None:
     rig = holding()
     rig.give(SplitSuspected(is_alone=True))
-    rig.pulsing = False
+    rig.confirming = False
     rig.run(3 * S)
     assert not rig.is_up, "nothing is held beyond the evidence"
     assert [e.rc for e in rig.changed] == [190], "degraded, not failed: there is no other node to go to"
-    rig.pulsing = True
+    rig.confirming = True
     rig.run(3 * S)
     assert rig.is_up
 
 
 def test_a_node_in_company_that_was_starved_fails_and_lets_the_cluster_decide() -> None:
     rig = holding()
-    rig.pulsing = False
+    rig.confirming = False
     rig.run(3 * S)
     assert not rig.is_up
     assert [e.rc for e in rig.changed] == [7]

@@ -405,7 +405,7 @@ def test_a_claim_is_defended_once_and_reported_if_it_goes_on() -> None:
 
 def test_without_confirmations_it_is_dropped_when_the_evidence_ends() -> None:
     rig = Rig().started()
-    rig.pulsing = False
+    rig.confirming = False
     rig.run(3 * S)
     assert not rig.is_up
     assert [c.rc for c in rig.changed] == [7]
@@ -450,7 +450,7 @@ def test_without_a_lease_the_evidence_still_counts() -> None:
     assert list(rig.up.values()) == [None]
     rig.run(10 * S)
     assert rig.is_up
-    rig.pulsing = False
+    rig.confirming = False
     rig.run(2 * S)
     assert not rig.is_up
     assert [c.rc for c in rig.changed] == [7]
@@ -458,7 +458,7 @@ def test_without_a_lease_the_evidence_still_counts() -> None:
 
 def test_revoked_drops_at_once() -> None:
     rig = Rig().started()
-    rig.pulsing = False
+    rig.confirming = False
     rig.give(Revoked("quorum was lost"))
     assert not rig.is_up
     assert rig.changed == [NativeChanged("vip", 7, "quorum was lost")]
@@ -466,14 +466,14 @@ def test_revoked_drops_at_once() -> None:
 
 def test_an_unmanaged_address_outlives_the_cluster_on_its_node() -> None:
     rig = Rig().started()
-    rig.pulsing = False
+    rig.confirming = False
     rig.give(LeaveUp(("other", "vip")))
     rig.give(Revoked("this node leaves the cluster"))
     rig.run(60 * S)
     assert list(rig.up.values()) == [None]
     assert not rig.changed
     assert not rig.remembered
-    rig.pulsing = True
+    rig.confirming = True
     rig.run(1 * S)
     rig.operate("monitor")
     rig.run(1 * S)
@@ -566,18 +566,18 @@ def test_start_on_an_interface_without_carrier_fails() -> None:
 
 
 def test_start_without_evidence_waits_for_it_then_asks() -> None:
-    rig = Rig(pulsing=False)
+    rig = Rig(confirming=False)
     rig.run(10 * MS)
     run = rig.operate("start")
     rig.run(1 * S)
     assert rig.log == []
-    rig.pulsing, rig.next_confirmation = True, rig.now
+    rig.confirming, rig.next_confirmation = True, rig.now
     rig.run(100 * MS)
     assert rig.done[run].rc == 0
 
 
 def test_start_without_evidence_fails_in_the_end() -> None:
-    rig = Rig(pulsing=False)
+    rig = Rig(confirming=False)
     rig.run(10 * MS)
     run = rig.operate("start")
     rig.run(9 * S)
@@ -641,10 +641,10 @@ def test_an_heir_that_nobody_asks_for_gives_the_address_back_soon() -> None:
 
 def test_adopted_without_an_outage() -> None:
     rig = Rig().started()
-    rig.pulsing = False
+    rig.confirming = False
     rig = reborn(rig)
     rig.run(800 * MS)
-    rig.pulsing, rig.next_confirmation = True, rig.now
+    rig.confirming, rig.next_confirmation = True, rig.now
     rig.run(10 * S)
     assert rig.is_up
     assert not any("put" in line or "ends" in line for line in rig.log), rig.log
@@ -658,7 +658,7 @@ def test_adopted_without_an_outage() -> None:
 def test_adopted_looks_before_it_renews() -> None:
     """The kernel ended the lease, and the confirmation is heard before netlink's word of it."""
     rig = Rig().started()
-    rig.pulsing = False
+    rig.confirming = False
     rig = reborn(rig)
     rig.now += 900 * MS
     rig.up.clear()
@@ -670,7 +670,7 @@ def test_adopted_looks_before_it_renews() -> None:
 
 def test_adopted_without_evidence_is_dropped_in_time() -> None:
     rig = Rig().started()
-    rig.pulsing = False
+    rig.confirming = False
     rig = reborn(rig)
     rig.run(3 * S)
     assert not rig.is_up
@@ -687,11 +687,11 @@ def test_adopted_but_never_asked_for_goes_in_the_end() -> None:
 
 def test_start_of_an_adopted_address_keeps_it_up() -> None:
     rig = Rig().started()
-    rig.pulsing = False
+    rig.confirming = False
     rig = reborn(rig)
     run = rig.operate("start")
     rig.run(500 * MS)
-    rig.pulsing, rig.next_confirmation = True, rig.now
+    rig.confirming, rig.next_confirmation = True, rig.now
     rig.run(500 * MS)
     assert rig.done[run].rc == 0
     assert not any("drop" in line or "ends" in line for line in rig.log)

@@ -157,7 +157,7 @@ class Rig:
     def __init__(self, count: int = 2, **levels: int) -> None:
         """`levels`: what the release of a node knows (n2=2), the newest where nothing is said."""
         self.levels = levels
-        self.now_us = self.pulsed_us = 100 * SECOND
+        self.now_us = self.confirmed_us = 100 * SECOND
         self.wall_s = 1_800_000_000
         self.heap: list[tuple[int, int, Any]] = []
         self.tie = 0
@@ -270,8 +270,8 @@ class Rig:
     def run(self, seconds: float) -> None:
         end_us = self.now_us + int(seconds * SECOND)
         for _ in range(200_000):
-            pulse_us = self.pulsed_us + SECOND // 2
-            upcoming = min(self.heap[0][0], pulse_us) if self.heap else pulse_us
+            confirmation_us = self.confirmed_us + SECOND // 2
+            upcoming = min(self.heap[0][0], confirmation_us) if self.heap else confirmation_us
             if upcoming > end_us:
                 self.now_us = max(self.now_us, end_us)  # what happened may have taken longer
                 return
@@ -279,7 +279,7 @@ class Rig:
             if self.heap and self.heap[0][0] <= upcoming:
                 self.next()
             else:
-                self.pulse()
+                self.confirm()
         raise AssertionError("the rig does not come to rest")
 
     def next(self) -> None:
@@ -287,8 +287,8 @@ class Rig:
         what = heapq.heappop(self.heap)[2]
         what() if callable(what) else self.happen(what)
 
-    def pulse(self) -> None:
-        self.pulsed_us = self.now_us
+    def confirm(self) -> None:
+        self.confirmed_us = self.now_us
         for member, (view, _) in sorted(self.view.items()):
             host = self.hosts[member]
             if host.is_up and member in view.members:

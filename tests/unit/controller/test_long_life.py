@@ -35,10 +35,10 @@ class LivingCluster(Rig):
         self._set(0)
         self.configure("n1", "resources", DUMMY.replace('interval="10s"', 'interval="50s"'), "create")
 
-    def pulse(self) -> None:
+    def confirm(self) -> None:
         """No address depends on the confirmations here, and two each second would take most of the test's time."""
-        super().pulse()
-        self.pulsed_us += 30 * SECOND
+        super().confirm()
+        self.confirmed_us += 30 * SECOND
 
     def touch(self, host: Host, effect: object) -> None:
         self.files += isinstance(effect, Keep)

@@ -335,11 +335,11 @@ def test_a_message_on_its_way_when_the_group_changes_is_delivered_once_in_the_ne
 def test_confirmations_come_while_others_answer_and_end_when_they_do_not() -> None:
     world = cluster()
     world.run(3000 * MS)
-    assert world.hosts[A].told.pulse_us > world.now_us + 500 * MS
+    assert world.hosts[A].told.confirmed_until_us > world.now_us + 500 * MS
     world.hosts[B].is_frozen = world.hosts[C].is_frozen = True
     frozen_us = world.now_us
     world.run(2500 * MS)
-    assert world.hosts[A].told.pulse_us <= frozen_us + TIMES.lease_ms * MS
+    assert world.hosts[A].told.confirmed_until_us <= frozen_us + TIMES.lease_ms * MS
 
 
 def lapses(world: World, host: Host, span_ms: int) -> bool:
@@ -347,7 +347,7 @@ def lapses(world: World, host: Host, span_ms: int) -> bool:
     is_confirmed = True
     for _ in range(span_ms // 50):
         world.run(50 * MS)
-        is_confirmed = is_confirmed and host.told.pulse_us > world.now_us
+        is_confirmed = is_confirmed and host.told.confirmed_until_us > world.now_us
     return not is_confirmed
 
 
@@ -369,7 +369,7 @@ def test_a_host_whose_daemon_does_not_answer_is_not_confirmed_by_it() -> None:
     world.hosts[A].is_daemon_frozen = world.stands_still = True
     since_us = world.now_us
     world.run(8000 * MS)
-    assert world.hosts[A].told.pulse_us <= since_us + TIMES.lease_ms * MS
+    assert world.hosts[A].told.confirmed_until_us <= since_us + TIMES.lease_ms * MS
 
 
 def test_a_host_that_slept_while_corosync_looked_for_members_waits_for_them() -> None:
@@ -377,10 +377,10 @@ def test_a_host_that_slept_while_corosync_looked_for_members_waits_for_them() ->
     world.run(3000 * MS)
     world.stands_still = world.hosts[A].is_frozen = True
     world.run(2 * TIMES.lease_ms * MS)
-    until_us = world.hosts[A].told.pulse_us
+    until_us = world.hosts[A].told.confirmed_until_us
     world.hosts[A].is_frozen = False
     world.run(2000 * MS)
-    assert world.hosts[A].told.pulse_us == until_us < world.now_us
+    assert world.hosts[A].told.confirmed_until_us == until_us < world.now_us
 
 
 def test_a_ring_without_quorum_ends_what_was_confirmed_before_it() -> None:
@@ -395,13 +395,13 @@ def test_a_ring_without_quorum_ends_what_was_confirmed_before_it() -> None:
     assert not told(world.hosts[B], MembershipWithdrawn)
 
 
-def test_a_lone_manager_is_pulsed_by_its_own_beats() -> None:
+def test_a_lone_manager_is_confirmed_by_its_own_beats() -> None:
     world = cluster()
     world.part((A,), (B, C))
     world.run(1000 * MS)
     assert world.views() == {A: (A,), B: (B, C), C: (B, C)}
     assert not world.hosts[A].told.is_quorate
-    assert world.hosts[A].told.pulse_us > world.now_us
+    assert world.hosts[A].told.confirmed_until_us > world.now_us
     world.history.check()
 
 
@@ -684,7 +684,7 @@ def test_the_contract_holds_whatever_happens_between_any_two_steps(seed: int) ->
         assert host.life is not None
         assert set(final) <= set(host.life.delivered())
         assert host.life.is_quorate
-        assert host.life.pulse_us > world.now_us
+        assert host.life.confirmed_until_us > world.now_us
     world.history.check()
 
 

@@ -287,11 +287,11 @@ def test_etcd_away_ends_the_session_before_the_lease_can_end() -> None:
     world.run(2000 * MS)
     host = world.hosts[A]
     host.is_cut = True
-    before_us, life, until_us = world.now_us, host.told, host.told.pulse_us
+    before_us, life, until_us = world.now_us, host.told, host.told.confirmed_until_us
     assert until_us > before_us
     world.run(TTL_S * 1000 * MS)
     assert life.is_over
-    assert life.pulse_us == until_us <= host.lease_us or not host.lease_us
+    assert life.confirmed_until_us == until_us <= host.lease_us or not host.lease_us
     assert not host.has_session
     host.is_cut = False
     world.run(4000 * MS)
@@ -347,7 +347,7 @@ def test_garbage_in_etcd_is_told_and_a_damaged_view_is_replaced() -> None:
     world.write(f"{PREFIX}/view", b"\xc1")
     world.run(3000 * MS)
     assert world.views() == dict.fromkeys((A, B, C), (A, B, C))
-    assert all(host.told.pulse_us > world.now_us for host in world.hosts.values())
+    assert all(host.told.confirmed_until_us > world.now_us for host in world.hosts.values())
 
 
 def test_numbers_grow_even_when_etcd_was_emptied() -> None:
@@ -412,7 +412,7 @@ def test_etcds_contract_holds_whatever_happens_between_any_two_steps(seed: int) 
     world.run(200 * MS)
     for host in world.hosts.values():
         assert set(final) <= set(host.told.delivered())
-        assert host.told.pulse_us > world.now_us
+        assert host.told.confirmed_until_us > world.now_us
     world.history.check()
 
 

@@ -350,7 +350,7 @@ class Model:
     # ------------------------------------------------------------------
 
     def join(self) -> None:
-        """Both promise the common view (lone pulses stop), and install it each at its own time."""
+        """Both promise the common view (lone confirmations stop), and install it each at its own time."""
         if not self.is_cut or any(side.is_dead or not self.runs(side) for side in self.sides):
             return
         self.is_cut = False
@@ -390,7 +390,7 @@ class Model:
         elif chance < 0.6:
             self.is_api_away[side.name] = not self.is_api_away[side.name]
         elif chance < 0.7 and not side.is_dead:
-            side.is_dead = True  # the engine's process; the address lives on by the last pulse
+            side.is_dead = True  # the engine's process; the address lives on by the last confirmation
             side.pair_until_us = max(side.pair_until_us, min(side.clock(self.now_us) + LEASE_US, side.opinion.until_us))
             side.opinion = ThirdVoteAnswer(0, 0, "")
             self.cut()

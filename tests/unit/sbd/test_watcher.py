@@ -16,7 +16,7 @@ from standfast.sbd.disk_format import Message
 from standfast.sbd.watcher import OwnFencing, Rules, Watcher, WatcherState
 
 S = 1_000_000
-PULSE_US = 1_750_000
+CONFIRMATION_US = 1_750_000
 ONE = Rules(("/dev/a",))
 THREE = Rules(("/dev/a", "/dev/b", "/dev/c"))
 DISKLESS = Rules()
@@ -37,7 +37,7 @@ class Host:
         self.fed_us: int | None = None
         self.timer_us = 0
         self.told: list[str] = []
-        self.pulse_us = PULSE_US
+        self.confirmation_us = CONFIRMATION_US
         self.reset: watcher.Reset | None = None
         self.end: watcher.End | None = None
         self.hear(watcher.ClusterRuns(False))
@@ -76,7 +76,7 @@ class Host:
                 if self.answers:
                     self.hear(watcher.ManagerAnswered(self.now_us, self.is_fenced))
             if tick % 4 == 0 and self.is_confirmed:
-                until_us = self.now_us + self.pulse_us
+                until_us = self.now_us + self.confirmation_us
                 self.hear(ConfirmedMembership(until_us, self.is_quorate, self.is_split_possible, 3, self.is_absent))
             if self.now_us >= self.timer_us:
                 self.hear(TimerFired())
@@ -100,9 +100,9 @@ def test_a_healthy_host_is_never_reset(rules: Rules) -> None:
 def test_an_engine_that_confirms_for_a_shorter_time_resets_nobody() -> None:
     """standfast.lease_ms was lowered, and the engines were started again one after the other."""
     host = Host(DISKLESS)
-    host.pulse_us = 20 * S
+    host.confirmation_us = 20 * S
     assert host.run(20) == 0
-    host.pulse_us = PULSE_US
+    host.confirmation_us = CONFIRMATION_US
     host.hear(ConfirmedMembership())
     assert host.run(100) == 0
 
