@@ -1,4 +1,7 @@
-"""Values as the CIB writes them, read as Pacemaker does: booleans (crm_str_to_boolean), time spans, scores."""
+"""Values as the CIB's XML has them: booleans (Pacemaker's crm_str_to_boolean), scores, and escaped text.
+
+Time spans are in durations.py. The standard library's xml.sax.saxutils escapes too, but loads an HTTP client, archives and mail.
+"""
 
 from __future__ import annotations
 
@@ -16,27 +19,6 @@ def is_true(text: str) -> bool:
 def is_false(text: str) -> bool:
     """Whether a text means no; anything that is not a boolean does not."""
     return text.lower() in FALSE
-
-
-DIGITS_MAX = 20
-_SPAN = re.compile(r"\s*(\d+)[\d.]*\s*(.*)", re.DOTALL | re.ASCII)
-_UNITS = (("ms", 1, 1), ("us", 1, 1000), ("s", 1000, 1), ("m", 60_000, 1), ("h", 3_600_000, 1))
-"""(beginning, factor, divisor) to milliseconds, in the order in which they are tried."""
-
-
-def parse_ms(text: str | None) -> int | None:
-    """`20`, `20s`, `500ms`, `2min` or `1h` in milliseconds; None for anything else.
-
-    As in Pacemaker 2.1.5 (crm_get_msec): a bare number is seconds, decimal places are ignored, and only the beginning of the unit
-    counts, in any letter case. So `10seconds` is 10 s, and `1h30m` is one hour.
-    """
-    match = _SPAN.match(text or "")
-    if match is None:
-        return None
-    digits, unit = match[1][:DIGITS_MAX], match[2].lower()
-    if not unit:
-        return int(digits) * 1000
-    return next((int(digits) * factor // divisor for start, factor, divisor in _UNITS if unit.startswith(start)), None)
 
 
 INFINITY = 1_000_000
@@ -60,3 +42,16 @@ def parse_score(text: str | None, default: int = 0, health: dict[str, int] | Non
     if match is None:
         return None
     return max(-INFINITY, min(INFINITY, int(match.group(1)[:20])))
+
+
+_ENTITIES = str.maketrans({"&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&quot;", "\n": "&#10;", "\t": "&#9;", "\r": "&#13;"})
+
+
+def escape(text: str) -> str:
+    """Text for an attribute's value (in double quotes) or an element's content."""
+    return "".join(char for char in text.translate(_ENTITIES) if char >= " ")  # XML 1.0 has no other control characters
+
+
+def attributes_text(attributes: dict[str, str]) -> str:
+    """` NAME="value"` for each."""
+    return "".join(f' {name}="{escape(value)}"' for name, value in attributes.items())

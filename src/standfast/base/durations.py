@@ -1,11 +1,32 @@
-"""How long something took: as text, and as a histogram."""
+"""Durations: parsed as the CIB writes them (`20s`, `2min`), worded for people, and counted in a histogram."""
 
 from __future__ import annotations
 
+import re
 from bisect import bisect_left
 from collections.abc import Sequence
 from itertools import accumulate
 from typing import Any
+
+DIGITS_MAX = 20
+_SPAN = re.compile(r"\s*(\d+)[\d.]*\s*(.*)", re.DOTALL | re.ASCII)
+_UNITS = (("ms", 1, 1), ("us", 1, 1000), ("s", 1000, 1), ("m", 60_000, 1), ("h", 3_600_000, 1))
+"""(beginning, factor, divisor) to milliseconds, in the order in which they are tried."""
+
+
+def parse_ms(text: str | None) -> int | None:
+    """`20`, `20s`, `500ms`, `2min` or `1h` in milliseconds; None for anything else.
+
+    As in Pacemaker 2.1.5 (crm_get_msec): a bare number is seconds, decimal places are ignored, and only the beginning of the unit
+    counts, in any letter case. So `10seconds` is 10 s, and `1h30m` is one hour.
+    """
+    match = _SPAN.match(text or "")
+    if match is None:
+        return None
+    digits, unit = match[1][:DIGITS_MAX], match[2].lower()
+    if not unit:
+        return int(digits) * 1000
+    return next((int(digits) * factor // divisor for start, factor, divisor in _UNITS if unit.startswith(start)), None)
 
 
 def duration(ms: float) -> str:

@@ -1,12 +1,16 @@
-"""What a primitive of the configuration is, with what it takes from its template: its agent, parameters and meta attributes.
+"""The definition of a primitive: its agent, parameters and meta attributes, with what it takes from its template, and its digest.
 
-For all who read a resource without planning for it. Whether a rule holds is only the scheduler's to judge.
+For all who read a resource without planning for it. Only the scheduler judges whether a rule holds.
+
+The digest tells whether the definition has changed since an operation ran. The executor writes it into the history, and the
+scheduler computes it again from the configuration. If the two differ, the resource is stopped and started. The form is Pacemaker
+2.1.5's (lib/common/digest.c), so that its tools read the history, too.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from standfast.base.cib_values import parse_score
@@ -94,3 +98,26 @@ def _parts(primitive: Element) -> tuple[Element, ...]:
 SECRET = re.compile(r"passw|secret|token|credential", re.IGNORECASE)
 """Names of values that no log, record or list shows: OBSCURED takes their place."""
 OBSCURED = "******"
+
+
+# crm_xml_escape as observed: four spaces for a tab, backslash letters for line ends, octal for other control characters.
+_ESCAPES = str.maketrans(
+    {chr(n): f"\\{n:03o}" for n in (*range(0x20), 0x7F)}
+    | {"&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&quot;", "'": "&apos;", "\t": "    ", "\n": "\\n", "\r": "\\r"}
+)
+
+
+_OWN = frozenset({"id", "crm_feature_set", "op-digest", "on_node", "on_node_uuid", "pcmk_external_ip"})
+
+
+def covered_by_digest(parameters: Mapping[str, str]) -> dict[str, str]:
+    """All but Pacemaker's own. The time limit of a repeated operation (CRM_meta_timeout) counts as well: who knows it adds it."""
+    return {name: value for name, value in parameters.items() if name not in _OWN and not name.startswith("CRM_meta_")}
+
+
+def digest_of(parameters: Mapping[str, str]) -> str:
+    r"""MD5 of ` <parameters a="1" b="2"/>\n` with the names sorted."""
+    import hashlib  # late: it loads OpenSSL, which most commands do not need
+
+    inside = "".join(f' {name}="{parameters[name].translate(_ESCAPES)}"' for name in sorted(parameters))
+    return hashlib.md5(f" <parameters{inside}/>\n".encode(errors="replace"), usedforsecurity=False).hexdigest()

@@ -23,10 +23,10 @@ from typing import TYPE_CHECKING
 
 from standfast.base import agent_names
 from standfast.base.agent_names import NATIVE_AGENTS
+from standfast.base.cib_values import escape
 from standfast.base.dataclass import dataclass
 from standfast.base.operations import Agent, AgentClass, Request
 from standfast.base.report import Refused, error
-from standfast.base.xml_escape import escape
 from standfast.executor import agent_environment
 
 if TYPE_CHECKING:

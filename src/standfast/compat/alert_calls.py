@@ -13,8 +13,9 @@ from collections.abc import Iterator, Mapping
 from datetime import datetime
 from typing import TYPE_CHECKING
 
-from standfast.base.cib_values import is_true, parse_ms
+from standfast.base.cib_values import is_true
 from standfast.base.dataclass import dataclass
+from standfast.base.durations import parse_ms
 from standfast.base.releases import PACEMAKER_VERSION
 from standfast.compat.exit_codes import execution_text, ocf_text
 

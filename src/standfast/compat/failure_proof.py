@@ -18,8 +18,8 @@ from typing import Any, NamedTuple
 from lxml import etree
 
 from standfast.base.agent_names import CONNECTION, FAILOVER_IP
-from standfast.base.cib_values import parse_ms
 from standfast.base.dataclass import dataclass
+from standfast.base.durations import parse_ms
 from standfast.compat.cluster_findings import FOLLOWS, NAMED_MAX
 from standfast.fencing.fencing_devices import alternatives
 from standfast.scheduler import injected_events

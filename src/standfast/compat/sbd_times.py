@@ -14,7 +14,7 @@ from typing import NamedTuple
 from lxml.etree import _Element as Element
 
 from standfast.base.agent_names import DISKS, SBD_AGENT, agent_in_place_of, parameters_for_agent
-from standfast.base.cib_values import parse_ms
+from standfast.base.durations import parse_ms
 from standfast.base.primitive_settings import agent_of, fencing_devices, parameters_of
 from standfast.base.report import Report, error, warning
 from standfast.cib.element_lookup import nvpair_value

@@ -10,9 +10,8 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from standfast.api.status_json import situation_from_json
-from standfast.base.cib_values import INFINITY
+from standfast.base.cib_values import INFINITY, escape
 from standfast.base.cluster_status import Ban, FailCount, NodeStatus, OperationStatus, Situation
-from standfast.base.xml_escape import escape
 from standfast.compat.date_text import Date, ctime_text, iso_text
 from standfast.compat.exit_codes import execution_text, interval_text, is_masked_probe, ocf_text
 from standfast.compat.status_sections import Ticket, ticket_line

@@ -6,7 +6,7 @@ parser checks it. Shell, tools and manager all take places and ids from here, so
 
 from __future__ import annotations
 
-from standfast.base.xml_escape import escape
+from standfast.base.cib_values import escape
 
 TYPE_CHECKING = False
 

@@ -13,8 +13,9 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Any
 
-from standfast.base.cib_values import FALSE, is_true, parse_ms
+from standfast.base.cib_values import FALSE, is_true
 from standfast.base.dataclass import dataclass
+from standfast.base.durations import parse_ms
 from standfast.base.exit_codes import EXIT_CONFIG
 from standfast.base.report import Refused, error
 

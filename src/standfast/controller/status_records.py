@@ -17,11 +17,11 @@ from types import MappingProxyType
 
 from lxml.etree import _Element as Element
 
+from standfast.base.cib_values import attributes_text, escape
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import NodeId
 from standfast.base.node_attributes import CALM_FROM, calm_text
 from standfast.base.operations import OpStatus, Rc
-from standfast.base.xml_escape import attributes_text, escape
 from standfast.cib import element_lookup
 from standfast.cib.change_format import Operation, OpKind
 from standfast.compat.xml_text import Place, pair_id, setting, status_place

@@ -18,7 +18,6 @@ from standfast.base.ids import US_PER_MS
 from standfast.base.operations import AgentClass, AgentExited, OpStatus, ProcessFault, Rc, Request
 from standfast.base.report import Report, error
 from standfast.executor.agent_metadata import visible
-from standfast.executor.executor_effects import Result
 
 REASON_PREFIX = "ocf-exit-reason:"
 """What an OCF agent writes before the reason, on stderr (ocf-shellfuncs, ocf_exit_reason)."""
@@ -54,15 +53,6 @@ def meaning(rc: int) -> str:
 def is_running(rc: int) -> bool:
     """Whether a monitor that returned `rc` found the resource active and well (degraded counts as well)."""
     return rc in _RUNNING
-
-
-def is_failure(status: OpStatus, rc: int, expected_rc: int) -> bool:
-    """Whether the record of an operation is a failure: Pacemaker's did_rsc_op_fail (lib/common/actions.c)."""
-    if status in (OpStatus.CANCELLED, OpStatus.PENDING):
-        return False
-    if status in (OpStatus.NOT_SUPPORTED, OpStatus.TIMEOUT, OpStatus.ERROR):
-        return True
-    return rc != expected_rc
 
 
 def lsb_to_ocf(action: str, rc: int) -> int:
@@ -164,11 +154,6 @@ def writes_to_disk(request: Request) -> bool:
     """Whether this is the monitor that writes a file to a file system."""
     is_file_system = request.agent.parts == ("ocf", "heartbeat", "Filesystem")
     return is_file_system and request.action == "monitor" and _WRITES_A_FILE in request.parameters
-
-
-def is_full(result: Result) -> bool:
-    """Whether this monitor has found no room."""
-    return result.rc == Rc.DEGRADED and writes_to_disk(result.request)
 
 
 def judged(request: Request, outcome: Outcome, stderr: bytes) -> Outcome:

@@ -21,14 +21,14 @@ import re
 
 from standfast.base.agent_names import ALSO_CLAIMED, CHECK
 from standfast.base.byte_reader import Malformed
+from standfast.base.cib_values import escape
 from standfast.base.dataclass import dataclass
 from standfast.base.operations import AgentClass, OpStatus, Rc, Request
-from standfast.base.parameter_digest import covered_by_digest, digest_of
+from standfast.base.primitive_settings import covered_by_digest, digest_of
 from standfast.base.releases import FEATURE_SET
-from standfast.base.xml_escape import escape
 from standfast.executor.agent_metadata import AgentMetadata
 from standfast.executor.executor_effects import Result
-from standfast.executor.exit_status import is_failure, is_full
+from standfast.executor.exit_status import writes_to_disk
 
 ORIGIN = "standfast"
 """crm-debug-origin: who wrote the entry."""
@@ -96,6 +96,20 @@ def expected_rc(transition_key: str) -> int:
         return parse_transition_key(transition_key).target_rc
     except Malformed:
         return Rc.OK
+
+
+def is_failure(status: OpStatus, rc: int, expected_rc: int) -> bool:
+    """Whether the record of an operation is a failure: Pacemaker's did_rsc_op_fail (lib/common/actions.c)."""
+    if status in (OpStatus.CANCELLED, OpStatus.PENDING):
+        return False
+    if status in (OpStatus.NOT_SUPPORTED, OpStatus.TIMEOUT, OpStatus.ERROR):
+        return True
+    return rc != expected_rc
+
+
+def is_full(result: Result) -> bool:
+    """Whether this monitor has found no room."""
+    return result.rc == Rc.DEGRADED and writes_to_disk(result.request)
 
 
 def has_failed(result: Result) -> bool:

@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterable, Mapping
 
 from standfast.base.agent_names import FENCE_WATCHDOG
-from standfast.base.cib_values import parse_ms
+from standfast.base.durations import parse_ms
 from standfast.base.fencing_configuration import FenceDevice, FenceLevel, FencingConfiguration, Pairs
 
 HOSTS_MAX = 4096

@@ -20,10 +20,9 @@ from dataclasses import field
 from typing import TypeVar
 
 from standfast.base.byte_reader import Malformed
-from standfast.base.cib_values import is_true
+from standfast.base.cib_values import escape, is_true
 from standfast.base.dataclass import dataclass
 from standfast.base.report import Refused, error
-from standfast.base.xml_escape import escape
 from standfast.openstack import neutron_api
 from standfast.openstack.neutron_api import Port, Verdict, verdict
 from standfast.openstack.openstack_effects import CALL_TIMEOUT_MS, HttpRequest, Json, Reply, Service

@@ -10,7 +10,8 @@ import re
 from enum import IntEnum
 from functools import lru_cache
 
-from standfast.base.cib_values import FALSE, TRUE, parse_ms, parse_score
+from standfast.base.cib_values import FALSE, TRUE, parse_score
+from standfast.base.durations import parse_ms
 
 TYPE_CHECKING = False  # importing typing would slow down the start of tools
 if TYPE_CHECKING:

@@ -7,8 +7,9 @@ from dataclasses import field
 from enum import IntEnum
 from typing import TYPE_CHECKING, NamedTuple
 
-from standfast.base.cib_values import parse_ms, parse_score
+from standfast.base.cib_values import parse_score
 from standfast.base.dataclass import dataclass
+from standfast.base.durations import parse_ms
 from standfast.base.report import error, warning
 from standfast.scheduler.cluster_options import BAD_VALUE, INT_MAX, int_or, interval_ms, parse_int
 from standfast.scheduler.iso8601_dates import add_calendar, parse_date, spec_fields

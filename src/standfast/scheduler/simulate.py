@@ -18,7 +18,7 @@ from lxml import etree
 from standfast.base.cib_values import INFINITY
 from standfast.base.cluster_status import Situation
 from standfast.base.dataclass import dataclass
-from standfast.base.parameter_digest import digest_of
+from standfast.base.primitive_settings import digest_of
 from standfast.scheduler.actions.operation_settings import filtered
 from standfast.scheduler.cluster_options import int_or, parse_int
 from standfast.scheduler.current_status import situation_of

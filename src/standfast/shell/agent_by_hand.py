@@ -9,7 +9,8 @@ from lxml import etree
 
 from standfast.agents.ip import ipaddr2_parameters
 from standfast.base.agent_names import CHECK, FAILOVER_IP, NATIVE_AGENTS
-from standfast.base.cib_values import is_true, parse_ms
+from standfast.base.cib_values import is_true
+from standfast.base.durations import parse_ms
 from standfast.base.report import Refused, error
 from standfast.base.unknown_names import no_such_resource
 from standfast.compat.crm.configuration import Configuration, top_of

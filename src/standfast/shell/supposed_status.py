@@ -13,7 +13,7 @@ import time
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
-from standfast.base.cib_values import parse_ms
+from standfast.base.durations import parse_ms
 from standfast.base.report import Refused, error
 from standfast.client import shadow_cibs
 from standfast.client.local_files import CIB_FILE, CIB_SHADOW

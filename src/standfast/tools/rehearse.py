@@ -174,8 +174,7 @@ def replay_failover(
     conf: str, root: etree._Element, entries: Sequence[Entry], failover: Failover, change: str
 ) -> tuple[str, dict[str, Any]]:
     """For `crm history replay`: the report as text and for JSON. `change` is the word after --with. Raises Refused."""
-    from standfast.base.cib_values import parse_ms
-    from standfast.base.durations import duration
+    from standfast.base.durations import duration, parse_ms
     from standfast.sim import rehearsal
     from standfast.sim.rehearsed_cluster import is_fencing, with_fencing, with_third_vote
 

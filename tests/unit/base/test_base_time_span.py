@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from standfast.base.cib_values import parse_ms
+from standfast.base.durations import parse_ms
 from standfast.fencing.fencing_devices import duration_ms
 from standfast.scheduler.cluster_options import interval_ms
 

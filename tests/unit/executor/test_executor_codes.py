@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from standfast.base.exit_codes import EXECUTION_TEXT
 from standfast.base.operations import AgentClass, AgentExited, OpStatus, ProcessFault, Rc
-from standfast.executor import exit_status
+from standfast.executor import exit_status, lrm_rsc_op
 from standfast.executor.agent_metadata import REASON_CHARS_MAX
 from standfast.executor.exit_status import Outcome
 
@@ -69,7 +69,7 @@ def test_every_code_and_status_has_words() -> None:
     ],
 )
 def test_failures(status: OpStatus, rc: int, expected: int, failed: bool) -> None:
-    assert exit_status.is_failure(status, rc, expected) is failed
+    assert lrm_rsc_op.is_failure(status, rc, expected) is failed
 
 
 def test_states_of_a_monitor() -> None:

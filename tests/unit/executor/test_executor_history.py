@@ -18,7 +18,7 @@ from lxml import etree
 
 from standfast.base.byte_reader import Malformed
 from standfast.base.operations import Agent, AgentClass, OpStatus, Request
-from standfast.base.parameter_digest import digest_of
+from standfast.base.primitive_settings import digest_of
 from standfast.executor import lrm_rsc_op
 from standfast.executor.agent_metadata import AgentMetadata, parse
 from standfast.executor.executor_effects import Result

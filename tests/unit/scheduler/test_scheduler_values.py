@@ -6,7 +6,7 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from standfast.base.cib_values import parse_ms
+from standfast.base.durations import parse_ms
 from standfast.scheduler.cluster_options import interval_ms, ms_to_s, name_key, parse_bool, parse_int
 from standfast.scheduler.iso8601_dates import add_calendar, parse_date, spec_fields
 from standfast.scheduler.rules import compare, compare_versions

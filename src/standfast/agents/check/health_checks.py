@@ -15,8 +15,8 @@ import re
 from urllib.parse import urlsplit
 
 from standfast.base import node_attributes
-from standfast.base.cib_values import parse_ms
 from standfast.base.dataclass import dataclass
+from standfast.base.durations import parse_ms
 from standfast.base.exit_codes import EXIT_TIMEOUT
 from standfast.base.operations import (
     CHECKS_FROM,

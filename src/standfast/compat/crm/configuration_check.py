@@ -19,7 +19,8 @@ from lxml.etree import _Element as Element
 
 from standfast.agents.ip import ipaddr2_parameters
 from standfast.base.agent_names import ADDRESS_AGENTS, CONNECTION, DISKS, FAILOVER_IP, SBD_AGENT, agent_in_place_of
-from standfast.base.cib_values import is_false, parse_ms
+from standfast.base.cib_values import is_false
+from standfast.base.durations import parse_ms
 from standfast.base.fencing_configuration import FenceDevice
 from standfast.base.primitive_settings import agent_of, fencing_devices
 from standfast.base.primitive_settings import parameters_of as device_parameters_of

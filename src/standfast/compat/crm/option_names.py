@@ -23,7 +23,8 @@ from typing import NamedTuple
 
 from lxml import etree
 
-from standfast.base.cib_values import parse_ms, parse_score
+from standfast.base.cib_values import parse_score
+from standfast.base.durations import parse_ms
 from standfast.base.report import Refused, Report, Severity, error, warning
 from standfast.base.unknown_names import nearest_word
 from standfast.compat.crm import grammar_tables

@@ -11,8 +11,8 @@ from typing import NamedTuple
 
 from lxml import etree
 
-from standfast.base.cib_values import parse_ms
-from standfast.base.parameter_digest import covered_by_digest, digest_of
+from standfast.base.durations import parse_ms
+from standfast.base.primitive_settings import covered_by_digest, digest_of
 from standfast.base.report import error
 from standfast.scheduler.actions.current_locations import current_node
 from standfast.scheduler.cluster_options import (

@@ -474,7 +474,7 @@ def schedule_cancel(cluster: Cluster, rsc: Resource, call_id: str | None, task: 
 
 def handle_config_changes(cluster: Cluster) -> None:
     """Compare every history with the configuration, on nodes that can act on the difference."""
-    by_name: dict[str | None, list[tuple[Resource, tuple[str | None, ...]]]] = {}  # with class, provider and type
+    by_name: dict[str | None, list[tuple[Resource, tuple[str | None, str | None, str | None]]]] = {}  # class, provider, type
     for rsc in walk(cluster.planned()):
         if rsc.variant == Variant.PRIMITIVE:
             agent = rsc.xml.get("class"), rsc.xml.get("provider"), rsc.xml.get("type")

@@ -8,8 +8,9 @@ from itertools import pairwise
 
 from lxml import etree
 
-from standfast.base.cib_values import is_true, parse_ms
+from standfast.base.cib_values import is_true
 from standfast.base.dataclass import dataclass
+from standfast.base.durations import parse_ms
 from standfast.base.report import Refused, error
 from standfast.compat.crm.configuration import Configuration, references_of, top_of
 from standfast.compat.crm.configuration_check import ALWAYS, PROMOTABLE

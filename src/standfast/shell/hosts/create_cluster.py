@@ -10,8 +10,8 @@ import time
 from collections.abc import Mapping, Sequence
 
 from standfast.agents.check import health_checks
-from standfast.base.cib_values import parse_ms
 from standfast.base.dataclass import dataclass
+from standfast.base.durations import parse_ms
 from standfast.base.report import Refused, error
 from standfast.client.local_files import CONFIG_FILE
 from standfast.compat.crm import configuration_edit as editing

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from standfast.base.cib_values import parse_ms
+from standfast.base.durations import parse_ms
 from standfast.base.exit_codes import EXIT_TIMEOUT
 from standfast.base.report import Refused, error
 from standfast.client.daemon_connection import Connection

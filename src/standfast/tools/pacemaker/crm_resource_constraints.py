@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from standfast.base.exit_codes import EXIT_UNIMPLEMENTED
-from standfast.base.parameter_digest import digest_of
+from standfast.base.primitive_settings import digest_of
 from standfast.base.report import Refused, error
 from standfast.compat.result_xml import Tree
 from standfast.compat.status_text_parts import Page
