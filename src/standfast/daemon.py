@@ -336,7 +336,7 @@ def _proof_command(paths: Paths) -> tuple[str, ...]:
 
 
 def _node_settings(start: Start, boot: str, left: tuple[LeftOperation, ...], tell: Callable[[Report], None]) -> NodeSettings:
-    from standfast.executor.operation_turns import OWN_LIMIT, limit_of
+    from standfast.executor.operation_queues import OWN_LIMIT, limit_of
     from standfast.node import NodeSettings
 
     return NodeSettings(

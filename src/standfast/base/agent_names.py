@@ -14,7 +14,8 @@ CONNECTION: Final = ("ocf", "pacemaker", "remote")
 """The agent that is a connection to a remote node. Pacemaker's script of that name only prints its meta-data."""
 
 NATIVE_AGENTS: Final = {FAILOVER_IP: "standfast.agents.ip", CHECK: "standfast.agents.check", CONNECTION: "standfast.remote"}
-"""Each native agent, and the package that holds its metadata.xml."""
+"""Each native agent, and the package that holds its metadata.xml. A resource with the meta-attribute `native=false` asks for the
+shell agent all the same."""
 
 ADDRESS_AGENTS: Final = ("IPaddr2", "IPaddr", "IPv6addr")
 """Types whose parameter `ip` or `ipv6addr` is an address of the host where they run."""
@@ -32,12 +33,6 @@ NO_CONNECTION: Final = ("no connection to ", "no answer from the remote host ")
 """How the exit reason of a connection to a remote node begins that failed."""
 _ANOTHER_KEY: Final = 2
 """Its exit code (OCF_ERR_ARGS) where only a person can help."""
-
-
-def is_native(agent: str) -> bool:
-    """Whether `CLASS:PROVIDER:TYPE` names a native agent. A resource with the meta-attribute `native=false` asks for the shell
-    agent all the same."""
-    return tuple(agent.split(":")) in NATIVE_AGENTS
 
 
 def is_connected_again(reason: str, rc: int) -> bool:

@@ -6,8 +6,7 @@ resource that does.
 
 from __future__ import annotations
 
-import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 from standfast.base.agent_names import CHECK
@@ -89,15 +88,8 @@ DISK_FULL = "#disk-full"
 CALM_FROM = "#calm-from"
 """SECOND/EPOCH: a node that came back gets no service back before that second (since 1970), unless the configuration has another
 epoch by then. A change after the return (`crm resource move`) means the cluster as it is now. Older releases ignore this."""
-_VALUE = re.compile(r"(\d{1,12})/(\d{1,12})\Z")
 
 
 def calm_text(second: int, epoch: int) -> str:
     """The attribute's value."""
     return f"{second}/{epoch}"
-
-
-def calm_from(attributes: Mapping[str, str], epoch: str) -> int:
-    """From which second on services may move to the node, 0 for at once. `epoch` is the configuration's."""
-    found = _VALUE.match(attributes.get(CALM_FROM, ""))
-    return int(found[1]) if found is not None and found[2] == epoch else 0

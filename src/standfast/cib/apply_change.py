@@ -39,8 +39,9 @@ from standfast.cib.cib_document import (
     parse_xml,
     version_of,
 )
+from standfast.cib.element_lookup import name_of
 from standfast.cib.refusal import Exit, refused
-from standfast.cib.schema_validation import SECTIONS, check_shape, name_of
+from standfast.cib.schema_validation import SECTIONS, check_shape
 
 WHOLE = ("", "cib", "all")
 CLUSTER_ATTRIBUTES = ("have-quorum", "dc-uuid")

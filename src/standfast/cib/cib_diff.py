@@ -23,8 +23,8 @@ from lxml.etree import _Element as Element
 
 from standfast.base.report import Refused
 from standfast.cib.cib_document import COUNTERS, Cib, Edit, Version, compact_xml, is_counter, pacemaker_digest, version_of
+from standfast.cib.element_lookup import name_of
 from standfast.cib.refusal import Exit, refused
-from standfast.cib.schema_validation import name_of
 
 _STEP = re.compile(r"/([A-Za-z_][\w.-]*)(?:\[@id='([^'/]*)'\])?")
 PATH_STEPS_MAX = 64

@@ -23,8 +23,9 @@ from standfast.base.byte_reader import Malformed
 from standfast.base.dataclass import dataclass
 from standfast.base.releases import FEATURE_SET
 from standfast.base.report import Refused
+from standfast.cib.element_lookup import name_of
 from standfast.cib.refusal import Exit, refused
-from standfast.cib.schema_validation import check_shape, name_of
+from standfast.cib.schema_validation import check_shape
 
 XML_BYTES_MAX = 32 * 1024 * 1024
 DEPTH_MAX = 64

@@ -22,6 +22,12 @@ FIRST_SET = "cib-bootstrap-options"
 """The set of cluster options that comes before all others, whatever their scores (Pacemaker's unpack_nvpair_blocks)."""
 
 
+def name_of(element: Element) -> str:
+    """An element's name. (lxml's types allow bytes and functions there; parse_xml lets neither in.)"""
+    assert isinstance(element.tag, str)
+    return element.tag
+
+
 def find_by_id(root: Element, own: str) -> Element | None:
     """The configuration's element with this id (nodes have ids of their own kind: see `node`)."""
     found = _BY_ID(root, id=own)

@@ -37,8 +37,8 @@ from lxml.etree import _Element as Element
 
 from standfast.base.cib_values import is_true
 from standfast.base.primitive_settings import SECRET
+from standfast.cib.element_lookup import name_of
 from standfast.cib.merge_conflicts import DELETED
-from standfast.cib.schema_validation import name_of
 
 RESOURCES = frozenset(("primitive", "group", "clone", "master", "bundle"))
 REFERRING = frozenset(("obj_ref", "resource_ref"))

@@ -243,12 +243,6 @@ SECTIONS = (
 """What may stand in `configuration`."""
 
 
-def name_of(element: Element) -> str:
-    """An element's name. (lxml's types allow bytes and functions there; parse_xml lets neither in.)"""
-    assert isinstance(element.tag, str)
-    return element.tag
-
-
 def check_shape(root: Element, where: str = "cib") -> None:
     """Raises Refused (exit code 78) with a report for each fault, at most FAULTS_MAX. `root` is a `cib` element."""
     reports = shape_reports(root, where)

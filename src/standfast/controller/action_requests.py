@@ -1,11 +1,11 @@
 """Turns an action of the transition graph into requests for the executor, orders to nodes and changes of the CIB.
 
-Owns: that translation. Does not own: when an action is due (running_transition.py), what the answer means (coordinator.py).
+Owns: that translation. Does not own: when an action is due (running_transition.py), what the answer means (planning_loop.py).
 """
 
 from __future__ import annotations
 
-from standfast.base.agent_names import is_native
+from standfast.base.agent_names import NATIVE_AGENTS
 from standfast.base.cib_values import is_false
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import NodeId
@@ -95,7 +95,7 @@ def request_of(action: Action, key: TransitionKey, *, handover: bool) -> Request
         transition_key=str(key),
         start_delay_ms=_number(meta.get("start_delay"), 0),
         handover=handover,
-        native=is_native(str(agent)) and not is_false(meta.get("native", "")),
+        native=agent.parts in NATIVE_AGENTS and not is_false(meta.get("native", "")),
     )
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from lxml.etree import _Element as Element
 
@@ -12,7 +12,7 @@ from standfast.base.agent_names import CONNECTION
 from standfast.base.ids import NodeId
 from standfast.base.primitive_settings import agent_of, meta_of, values_of
 from standfast.cib import element_lookup
-from standfast.executor.operation_turns import limit_of
+from standfast.executor.operation_queues import limit_of
 from standfast.fencing.fencing_devices import ATTRIBUTE
 from standfast.openstack import wanted_addresses
 from standfast.scheduler.cluster_options import ACTING_POLICIES, option_value
@@ -93,7 +93,7 @@ def starts_without_quorum(root: Element) -> bool:
 
 def cloud_mode(root: Element) -> str:
     """The OpenStack mode: pairs | exclusive | fenced; "" where there is no cloud."""
-    return wanted_addresses.mode_of(root, []).value if wanted_addresses.option(root, wanted_addresses.CLOUD) else ""
+    return wanted_addresses.mode_of(root, []).value if option(root, wanted_addresses.CLOUD, "").strip() else ""
 
 
 def transient_attribute(root: Element, node: NodeId | str, name: str) -> str | None:
@@ -183,3 +183,25 @@ def call_id_max(root: Element, node: NodeId | str) -> int:
     entries = state.iterfind("lrm/lrm_resources/lrm_resource/lrm_rsc_op") if state is not None else ()
     numbers = [entry.get("call-id", "0") for entry in entries]
     return max((int(number) for number in numbers if number.isdecimal()), default=0)
+
+
+def unordered_resources(root: Element, busy: Iterable[str]) -> frozenset[str]:
+    """The resources that no chain of order constraints ties to one of the `busy` resources or instances. A group, clone or
+    bundle counts as a whole."""
+    tied = {name.partition(":")[0] for name in busy}
+    if not tied:
+        return frozenset()
+    parts = ("primitive", "group", "clone", "master", "bundle")
+    wholes = [{part.get("id", "") for part in top.iter(*parts)} for top in root.iterfind("configuration/resources/*")]
+    ties = [*wholes, *(_named_in(order, root) for order in root.iterfind("configuration/constraints/rsc_order"))]
+    while more := [tie for tie in ties if tie & tied and not tie <= tied]:
+        tied = tied.union(*more)
+    return frozenset[str]().union(*wholes) - tied
+
+
+def _named_in(order: Element, root: Element) -> set[str]:
+    """The resources of an order constraint, also those behind a tag or a template."""
+    names = {order.get("first", ""), order.get("then", ""), *(ref.get("id", "") for ref in order.iter("resource_ref"))} - {""}
+    names |= {ref.get("id", "") for tag in root.iterfind("configuration/tags/tag") if tag.get("id") in names for ref in tag}
+    made = root.iterfind("configuration/resources//primitive[@template]")
+    return names | {primitive.get("id", "") for primitive in made if primitive.get("template") in names}

@@ -1,7 +1,7 @@
 """The controller's way in: every input, every view and every message between managers, in the order in which the parts get them.
 
     local_node.py           what this node runs and reports, and how it leaves
-    transition_driver.py    which node coordinates, and how its plans are carried out
+    coordinator_role.py     which node coordinates, and how its plans are carried out
     tool_requests.py        requests of local tools
     outgoing_messages.py    all that goes out
 
@@ -24,6 +24,7 @@ from standfast.cib.cib_document import Cib
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import cib_queries, manager_messages, node_effects, outgoing_messages
 from standfast.controller.api_verbs import VERBS
+from standfast.controller.coordinator_role import CoordinatorRole
 from standfast.controller.held_starts import OpenstackUpdates
 from standfast.controller.local_node import LocalNode
 from standfast.controller.manager_messages import ManagerEvent, ManagerMessage
@@ -32,7 +33,6 @@ from standfast.controller.own_status import RepeatedChanges
 from standfast.controller.pending_answers import changed_meanwhile
 from standfast.controller.present_managers import Identity, PresentManagers
 from standfast.controller.tool_requests import ToolRequests
-from standfast.controller.transition_driver import TransitionDriver
 from standfast.engine.engine_contract import (
     Alive,
     ClientAbsent,
@@ -70,9 +70,9 @@ class Controller:
         self.managers = managers = PresentManagers(identity.id, names={identity.id: identity.name})
         self._replica = replica
         self._out = out = OutgoingMessages(identity.name, managers, replica)
-        self._driver = TransitionDriver(identity, managers, replica, out)
-        self._node = LocalNode(identity, managers, replica, out, self._driver.fencing)
-        self._tools = ToolRequests(self._node, self._driver, replica, out, VERBS)
+        self._role = CoordinatorRole(identity, managers, replica, out)
+        self._node = LocalNode(identity, managers, replica, out, self._role.fencing)
+        self._tools = ToolRequests(self._node, self._role, replica, out, VERBS)
         self._repeated = RepeatedChanges(identity.name, managers, replica, out)
         self._openstack = OpenstackUpdates(identity, managers)
         self._waiting: dict[tuple[NodeId, int], tuple[ManagerMessage, int]] = {}
@@ -106,7 +106,7 @@ class Controller:
         return self.is_synced and wanted_addresses.holder(self.cib.root, resource) not in ("", self.identity.name)
 
     def check(self) -> None:
-        for part in (self.managers, self._out, self._repeated, self._node, self._driver):
+        for part in (self.managers, self._out, self._repeated, self._node, self._role):
             part.check()
 
     # ---- inputs --------------------------------------------------------------------------------------------------
@@ -123,8 +123,8 @@ class Controller:
         self._out.confirm_changes()
         said = event.event if isinstance(event, node_effects.EngineSaid) else None
         if not isinstance(said, MembershipConfirmed | Stable | Congested):
-            self._out.add(*self._openstack.refresh(now.us, self.cib, self._out.propose, self._driver.cloud_wait.starting))
-            self._driver.release_starts()
+            self._out.add(*self._openstack.refresh(now.us, self.cib, self._out.propose, self._role.cloud_wait.starting))
+            self._role.release_starts()
         return self._out.take()
 
     def _take(self, event: Input) -> None:
@@ -140,17 +140,17 @@ class Controller:
             case node_effects.Proved():
                 self._tools.proved(event)
             case node_effects.PlanMade():
-                self._driver.plan_made(event)
+                self._role.plan_made(event)
             case Finished(ran):
-                self._driver.fencing.finished(ran)
+                self._role.fencing.finished(ran)
             case ClosedPorts() | Owned() | Taken():
-                self._driver.cloud_wait.said(event)
+                self._role.cloud_wait.said(event)
             case TimerFired(outgoing_messages.FLUSH):
                 self._out.flush()
             case TimerFired(outgoing_messages.ANSWERS):
                 self._out.answer_overdue()
             case TimerFired(timer):
-                self._driver.timer_fired(timer)
+                self._role.timer_fired(timer)
             case node_effects.DiskFailed():
                 self._out.add(*self._out.journals.disk_failed(event))
                 what, remedy = (
@@ -182,11 +182,11 @@ class Controller:
             case QuorumChanged(quorum):
                 self.managers.quorum_is(quorum)
                 self._step_cib(cib_effects.QuorumChanged(quorum.quorate, self.managers.enough))
-                self._driver.claim()
+                self._role.claim()
             case ClientAbsent(_, _, node):
                 self._manager_absent(node)
             case LostNodes():
-                self._driver.nodes_lost(said)
+                self._role.nodes_lost(said)
             case Congested(congested, why):
                 self._tools.congestion = said if congested else None
                 if congested and why:
@@ -204,13 +204,13 @@ class Controller:
         reason = managers.reworded(quorum.reason)
 
         self._out.journals.begin_again()
-        self._driver.view_installed(event.stopping_until_us)
+        self._role.view_installed(event.stopping_until_us)
         self._node.void_orders()
         while self._waiting:  # the next agreement is made without them
             message, _ = self._waiting.popitem()[1]
             self._node.remote.has_missed |= message.sender == managers.local
             self._discard(message)
-        self._driver.abandon()
+        self._role.abandon()
 
         self._out.log(notice("controller.view", f"view {view.id.seq}: {', '.join(map(managers.shown, view.members))}", reason))
         members, joined, left = (list(map(managers.name, nodes)) for nodes in (view.members, view.joined, view.left))
@@ -233,7 +233,7 @@ class Controller:
             self._node.void_orders()
             self._node.was_left()
         self._step_cib(cib_effects.MemberAbsent(node))
-        self._driver.presence_changed()
+        self._role.presence_changed()
 
     def _engine_lost(self, reason: str) -> None:
         quorum = self.managers.quorum
@@ -246,7 +246,7 @@ class Controller:
         self._out.flush()
         self.managers.lose()
         self._out.journals.begin_again()
-        self._driver.abandon()
+        self._role.abandon()
         self._out.answer(self._out.answers.view_lost())
         self._step_cib(cib_effects.ViewLost())
         self._node.engine_lost()
@@ -280,7 +280,7 @@ class Controller:
         if isinstance(event, manager_messages.NewCoordinator) and (not self.is_synced or self.managers.knows_more(event.present)):
             # It records a manager as absent that had reported its presence before.
             if is_mine:
-                self._driver.claim()
+                self._role.claim()
             return True
         if message.view != view and message.entries[0].is_of_one_view:
             self._discard(message)
@@ -322,7 +322,7 @@ class Controller:
                 case cib_effects.Unsynced():
                     self._node.agreeing()
                     self.managers.begin_again(self._out.now.us)
-                    self._driver.abandon()
+                    self._role.abandon()
                 case cib_effects.Synced():
                     self._synced(effect)
 
@@ -336,7 +336,7 @@ class Controller:
         self._node.announce()
         self._repeated.send()
         self._node.remote.agreed(replaced=synced.replaced)
-        self._driver.scheduler.agreed(synced.version, replaced=synced.replaced)
+        self._role.scheduler.agreed(synced.version, replaced=synced.replaced)
 
     def _applied(self, taken: cib_effects.Applied) -> None:
         is_mine, view, answers = taken.sender == self.managers.local, self.managers.view, self._out.answers
@@ -361,7 +361,7 @@ class Controller:
     def _made(self, message: ManagerMessage, seq: int, outcome: Outcome, *, is_mine: bool) -> None:
         is_configuration = outcome.changed_configuration
         if outcome.changed:
-            self._driver.scheduler.applied(outcome, message.change)
+            self._role.scheduler.applied(outcome, message.change)
             self._node.cib_changed(message.change, is_mine=is_mine, is_status=outcome.changed_status)
         if is_configuration:
             self._out.add(LimitActions(*cib_queries.action_limits(self.cib.root)))
@@ -373,9 +373,9 @@ class Controller:
         self._take_effect(message)
         if outcome.changed:
             self._out.publish("cib", version=str(outcome.after))
-            if not self._driver.repairs_members(outcome) and not message.expected:
+            if not self._role.repairs_members(outcome) and not message.expected:
                 why = f"the {'configuration' if is_configuration else 'status'} changed ({outcome.before} -> {outcome.after})"
-                self._driver.changed(why, is_status=not is_configuration)
+                self._role.changed(why, is_status=not is_configuration)
 
     def _refused(self, message: ManagerMessage, refusal: Refused) -> None:
         """Its change was not made, for a reason that holds on every node."""
@@ -404,7 +404,7 @@ class Controller:
             if entry.event is not None and not (is_late and isinstance(entry.event, manager_messages.FencingRequested)):
                 self._take_event(message.sender, entry.event)
             if entry.action and is_mine and self.coordinates:
-                self._driver.action_done(entry.action)
+                self._role.action_done(entry.action)
         self._node.orders.ask()
 
     def _take_event(self, sender: NodeId, event: ManagerEvent) -> None:
@@ -412,25 +412,25 @@ class Controller:
             case manager_messages.OperationEnded():
                 operation = (event.resource, event.action, event.interval_ms)
                 self._out.publish_operation(event.node, operation, state="done", rc=event.rc, reason=event.reason)
-                self._driver.operation_ended(event)
+                self._role.operation_ended(event)
             case manager_messages.RemoteOperationEnded(remote, note):
                 self._node.remote.ended(remote, note)
-                self._driver.operation_ended(note, remote)
+                self._role.operation_ended(note, remote)
             case manager_messages.ManagerPresent():
                 if sender == self.managers.local:
                     self._node.announced()
-                self._driver.fencing.manager_present(event)
+                self._role.fencing.manager_present(event)
                 if not self._node.stops_if_fenced():
-                    self._driver.manager_present(sender, event)
+                    self._role.manager_present(sender, event)
             case manager_messages.NewCoordinator():
-                self._driver.coordinator_changed(sender)
+                self._role.coordinator_changed(sender)
             case manager_messages.TransitionProgress(transition, state, count, reason):
                 self._out.publish("transition", number=transition, state=state, actions=count, reason=reason)
             case manager_messages.AwaitSettled(token):
-                self._driver.await_settled(sender, token)
+                self._role.await_settled(sender, token)
             case manager_messages.Settled(asker, token):
                 if asker == self.managers.local:
                     self._out.answer(self._out.answers.settled(token))
             case _:
-                self._driver.fencing_said(sender, event)
+                self._role.fencing_said(sender, event)
                 self._node.stops_if_fenced()

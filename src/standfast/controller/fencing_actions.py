@@ -22,7 +22,6 @@ from standfast.base.unknown_names import no_such_node
 from standfast.cib.change_format import Operation
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import cib_queries, status_records
-from standfast.controller.coordinator import Feedback, FencingFailed, PlanAgain
 from standfast.controller.manager_messages import (
     CancelFencing,
     FencingEnded,
@@ -35,6 +34,7 @@ from standfast.controller.manager_messages import (
 )
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.pending_answers import Asker
+from standfast.controller.planning_loop import Feedback, FencingFailed, PlanAgain
 from standfast.controller.present_managers import FencingPatience, PresentManagers
 from standfast.engine.engine_contract import LostNodes
 from standfast.executor.lrm_rsc_op import TransitionKey

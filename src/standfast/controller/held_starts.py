@@ -17,8 +17,8 @@ from standfast.base.report import error, notice
 from standfast.cib.change_format import Operation
 from standfast.cib.cib_document import Cib
 from standfast.controller import cib_queries, status_records
-from standfast.controller.coordinator import Coordinator, Feedback, PlanAgain, Start, StartReleased, StartWithdrawn
 from standfast.controller.outgoing_messages import OutgoingMessages
+from standfast.controller.planning_loop import Coordinator, Feedback, PlanAgain, Start, StartReleased, StartWithdrawn
 from standfast.controller.present_managers import Identity, PresentManagers
 from standfast.openstack import wanted_addresses
 from standfast.openstack.neutron_api import address

@@ -26,19 +26,18 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from dataclasses import replace
 
-from lxml.etree import _Element as Element
-
 from standfast.scheduler.decision import Action, ActionKind, Graph
 
 FENCE = "stonith"
-_OF_A_CLONE = ("promote", "notify")
+OF_A_CLONE = ("promote", "notify")
 
 
 def independent_part(
     graph: Graph, under_way: Iterable[Action], primaries: Collection[Primary] = (), unordered: Collection[str] = ()
 ) -> Graph:
     """The actions of `graph` that are neither of a resource with an operation under way, nor in an order with one. `primaries`
-    have failed, and are recovered where they were while replicas start. `unordered` is from `unordered_resources`."""
+    have failed, and are recovered where they were while replicas start. No order ties `unordered` to an operation
+    OF_A_CLONE that is under way."""
     present: list[Action] = []
     for action in under_way:
         if beside := beside_start(graph, action, primaries):
@@ -48,33 +47,11 @@ def independent_part(
     return _independent(graph, present, unordered) if present else graph
 
 
-def unordered_resources(root: Element, under_way: Iterable[Action]) -> frozenset[str]:
-    """The resources that no chain of order constraints ties to a promotion or notification under way. A group, clone or bundle
-    counts as a whole."""
-    tied = {_primitive(action) for action in under_way if action.operation in _OF_A_CLONE}
-    if not tied:
-        return frozenset()
-    parts = ("primitive", "group", "clone", "master", "bundle")
-    wholes = [{part.get("id", "") for part in top.iter(*parts)} for top in root.iterfind("configuration/resources/*")]
-    ties = [*wholes, *(_named_in(order, root) for order in root.iterfind("configuration/constraints/rsc_order"))]
-    while more := [tie for tie in ties if tie & tied and not tie <= tied]:
-        tied = tied.union(*more)
-    return frozenset[str]().union(*wholes) - tied
-
-
-def _named_in(order: Element, root: Element) -> set[str]:
-    """The resources of an order constraint, also those behind a tag or a template."""
-    names = {order.get("first", ""), order.get("then", ""), *(ref.get("id", "") for ref in order.iter("resource_ref"))} - {""}
-    names |= {ref.get("id", "") for tag in root.iterfind("configuration/tags/tag") if tag.get("id") in names for ref in tag}
-    made = root.iterfind("configuration/resources//primitive[@template]")
-    return names | {primitive.get("id", "") for primitive in made if primitive.get("template") in names}
-
-
 def _independent(graph: Graph, present: Collection[Action], unordered: Collection[str]) -> Graph:
     names = {_primitive(action) for action in present}
     own = {action.id for action in graph.actions if action.resource and _primitive(action) in names}
     if unmentioned := {action.operation for action in present if not _is_mentioned(action, graph)}:
-        free = unordered if unmentioned.issubset(_OF_A_CLONE) else ()
+        free = unordered if unmentioned.issubset(OF_A_CLONE) else ()
         own |= {action.id for action in graph.actions if _is_operation(action) and _primitive(action) not in free}
     return _less(graph, _with_whole_moves(graph, own | _before(graph, own)))
 

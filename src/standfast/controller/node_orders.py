@@ -157,7 +157,7 @@ def is_ordinary(result: Result) -> bool:
 def as_known(root: Element, place: NodeKey, result: Result) -> Result:
     """What is to be told of a result from the node `place`.
 
-    A probe that stays unanswered (executor/operation_turns.py) is recorded as a failure, as in Pacemaker: the resource may be
+    A probe that stays unanswered (executor/operation_queues.py) is recorded as a failure, as in Pacemaker: the resource may be
     active there, and is stopped before it starts anywhere. If it runs on another node, that would stop it there too, so the probe
     counts as cancelled and the next plan asks again. This does not apply to instances of a clone, which run on several nodes.
     """

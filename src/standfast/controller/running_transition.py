@@ -29,7 +29,7 @@ MIGRATIONS = ("migrate_to", "migrate_from")
 class TransitionLimits:
     """How many actions may be under way. `batch_limit` 0 and `migration_limit` below 1 are no limit.
 
-    A node runs `at_a_time` operations at once (executor/operation_turns.py). It is ordered a few times that many, so it never
+    A node runs `at_a_time` operations at once (executor/operation_queues.py). It is ordered a few times that many, so it never
     waits for the next order, and the rest can still be decided anew. A failover IP waits for no other resource: its agent is part
     of the node, and costs next to nothing.
     Invariant: every action that was `begun` and has not `ended` is counted.

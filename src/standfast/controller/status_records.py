@@ -1,4 +1,4 @@
-"""Everything that the controller itself writes into the CIB: who is there, what ran, what failed.
+"""What the controller itself writes into the CIB: who is there, and what ran. Failures are counted in fail_counts.py.
 
 Pure functions that give Pacemaker's elements as operations, with all values escaped. The record of a single operation is in
 executor/lrm_rsc_op.py.
@@ -21,15 +21,12 @@ from standfast.base.cib_values import attributes_text, escape
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import NodeId
 from standfast.base.node_attributes import CALM_FROM, calm_text
-from standfast.base.operations import OpStatus, Rc
 from standfast.cib import element_lookup
 from standfast.cib.change_format import Operation, OpKind
 from standfast.compat.xml_text import Place, pair_id, setting, status_place
 from standfast.controller import cib_queries
-from standfast.controller.manager_messages import OperationEnded
 from standfast.controller.present_managers import PresentManagers
 from standfast.engine.layer_outage import NO_CLUSTER_LAYER
-from standfast.executor import lrm_rsc_op
 from standfast.executor.lrm_rsc_op import LrmRscOp
 from standfast.fencing.fencing_devices import ATTRIBUTE
 from standfast.scheduler.cluster_options import OUT_OF_CLUSTER, option_value
@@ -243,7 +240,7 @@ def properties(pairs_due: Iterable[tuple[str, str]], ids: Mapping[str, str] = Ma
     return _modify("crm_config", content)
 
 
-# ---- failures --------------------------------------------------------------------------------------------------------
+# ---- times in the future ---------------------------------------------------------------------------------------------
 
 
 CALM_S, CALM_S_MAX = 60, 1800
@@ -251,35 +248,6 @@ CALM_S, CALM_S_MAX = 60, 1800
 AHEAD_S = 60
 """Clocks that differ by less are not reported (docs/operations.md)."""
 LAST_FAILURE = "last-failure-"
-_COUNTED = frozenset({"start", "stop", "promote", "demote"})
-"""Single operations whose failures count, with all repeated ones (Pacemaker's update_failcount): a notification, a reload or a
-live migration that failed is no reason to keep a service off a node."""
-
-
-def is_counted(note: OperationEnded) -> bool:
-    """Whether an operation's end is a failure to be counted: one that was cancelled is not, nor is what is degraded, which counts
-    as active (a suspended failover IP)."""
-    if note.status == OpStatus.CANCELLED:
-        return False
-    if note.status == OpStatus.DONE and note.rc in (Rc.DEGRADED, Rc.DEGRADED_PROMOTED):
-        return False
-    failed = note.status != 0 or note.rc != lrm_rsc_op.expected_rc(note.transition_key)
-    return failed and note.action != "cancel" and (note.interval_ms > 0 or note.action in _COUNTED)
-
-
-def count_failure(
-    root: Element, node: NodeKey, name: str, note: OperationEnded, now_s: int, *, is_ignored: bool = False
-) -> tuple[Operation, ...]:
-    """Count a failure on a node, as Pacemaker's controller does: a failed stop, and by default
-    (start-failure-is-fatal) a failed start, is for ever. One that is ignored leaves its time alone."""
-    fatal = note.action == "stop"
-    if note.action == "start":
-        fatal = option_value(root, "start-failure-is-fatal") == "true"
-    operation = f"{note.resource}#{note.action}_{note.interval_ms}"
-    old = cib_queries.transient_attribute(root, node, f"fail-count-{operation}") or "0"
-    count = "INFINITY" if fatal or not old.isdecimal() else str(int(old) + 1)
-    when = attribute(node, name, f"{LAST_FAILURE}{operation}", str(now_s))
-    return (when,) if is_ignored else (attribute(node, name, f"fail-count-{operation}", count), when)
 
 
 def dated_anew(root: Element, now_s: int) -> tuple[Operation, ...]:

@@ -28,13 +28,13 @@ from standfast.cib.apply_change import apply
 from standfast.cib.change_format import Change, Operation
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import cib_queries, status_records
+from standfast.controller.coordinator_role import CoordinatorRole
 from standfast.controller.local_node import LocalNode
 from standfast.controller.manager_messages import Forget, RemoteOrder
 from standfast.controller.node_effects import Asked, AskPlan, Proved
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.pending_answers import Asker, Json, not_taken
 from standfast.controller.status_records import NodeKey
-from standfast.controller.transition_driver import TransitionDriver
 from standfast.engine.engine_contract import Congested
 
 PATIENCE_US = 10 * US_PER_S
@@ -51,10 +51,10 @@ class ToolRequests:
     """Hands each request to its verb. Invariant: at most REQUESTS_MAX wait for an agreement, in the order of their arrival."""
 
     def __init__(
-        self, node: LocalNode, driver: TransitionDriver, replica: ReplicatedCib, out: OutgoingMessages, verbs: Verbs
+        self, node: LocalNode, role: CoordinatorRole, replica: ReplicatedCib, out: OutgoingMessages, verbs: Verbs
     ) -> None:
         self.node = node
-        self.driver = driver
+        self.role = role
         self.replica = replica
         self.out = out
         self.congestion: Congested | None = None
@@ -104,7 +104,7 @@ class ApiRequest:
         if refusal is not None:
             raise Refused(refusal, exit_code=EXIT_PRIVILEGES)
         self.asker, self.fields = asker, event.request
-        self.node, self.managers, self.fencing, self.out = tools.node, tools.node.managers, tools.driver.fencing, tools.out
+        self.node, self.managers, self.fencing, self.out = tools.node, tools.node.managers, tools.role.fencing, tools.out
         self._tools = tools
         self._caller = Caller(event.user, event.groups)
         if event.uid == 0 and self.fields.get("user") and self.flag("as_user"):
@@ -174,7 +174,7 @@ class ApiRequest:
             xml = self.cib.compact()
         number = self.out.answers.expect_plan(self.asker, render)
         if xml is None:
-            self._tools.driver.scheduler.ask(number, keep=False, only_situation=only_situation)
+            self._tools.role.scheduler.ask(number, keep=False, only_situation=only_situation)
         else:
             self.out.add(
                 AskPlan(number, self.out.now.wall_s, xml, only_situation=only_situation, connects=self.managers.connects)

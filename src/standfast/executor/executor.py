@@ -1,7 +1,7 @@
 """The executor: runs operations, one at a time per resource, and reports how each ended.
 
 * One operation at a time per resource, first come first served; different resources run side by side, up to a limit for
-  single operations (operation_turns.py) and one for repeated ones, so that hanging monitors cannot keep a stop waiting.
+  single operations (operation_queues.py) and one for repeated ones, so that hanging monitors cannot keep a stop waiting.
 * At its time limit an operation is answered TIMEOUT, whatever its processes do. They get TERM, and KILL a second later; the
   next operation of the resource starts only when AgentExited says that the whole process group is gone. An operation that
   waits behind processes that cannot be ended is answered TIMEOUT too, after its own time.
@@ -12,7 +12,7 @@
   would see a service that is half demoted, and count it as a failure. The plan begins them anew (Pacemaker's do_lrm_rsc_op).
 * A stop waits for nothing that it makes pointless: waiting starts, promotes and reloads are cancelled, a native start that still
   waits is abandoned.
-* A question without an answer is asked again (operation_turns.py).
+* A question without an answer is asked again (operation_queues.py).
 * On a cluster node no start begins that has waited for its turn. The host may have frozen meanwhile, and its clock can't tell.
   The start is given back (StartsWaited), and comes again once the cluster has confirmed it (controller/node_orders.py).
 * Every Request is answered exactly once (a repeated one: at least once).
@@ -55,8 +55,22 @@ from standfast.executor.executor_effects import (
     WatchProcess,
 )
 from standfast.executor.exit_status import STALL_MS, Outcome, after_signal_us, stuck
-from standfast.executor.operation_queues import Agenda, Job, OperationQueue, Run, RunInput, RunKind, RunState, waits_until_us
-from standfast.executor.operation_turns import QUESTIONS, ActionLimit, expect_demotion, is_news, next_try_us, time_of_change_s
+from standfast.executor.operation_queues import (
+    QUESTIONS,
+    ActionLimit,
+    Agenda,
+    Job,
+    OperationQueue,
+    Run,
+    RunInput,
+    RunKind,
+    RunState,
+    expect_demotion,
+    is_news,
+    next_try_us,
+    time_of_change_s,
+    waits_until_us,
+)
 from standfast.executor.started_resources import QUESTION, QUESTION_MS, KnownAgents, StartedDevices, StartedParameters
 
 WAITING_MAX = 64

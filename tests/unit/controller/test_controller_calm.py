@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from standfast.base.node_attributes import CALM_FROM, calm_from, calm_text
+from standfast.base.node_attributes import CALM_FROM, calm_text
 from standfast.controller.local_node import calm_s
 from standfast.controller.status_records import CALM_S, CALM_S_MAX
+from standfast.scheduler.unpack.unpack_status import calm_from
 
 
 def test_what_broke_after_a_time_has_to_be_whole_for_twice_as_long() -> None:

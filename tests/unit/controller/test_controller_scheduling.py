@@ -17,9 +17,9 @@ from standfast.cib.change_format import Change, Operation, OpKind, Origin, encod
 from standfast.cib.cib_document import Cib, Version
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import node_effects as fx
+from standfast.controller.coordinator_role import SchedulerRequests, losses
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.present_managers import PresentManagers, Release
-from standfast.controller.transition_driver import SchedulerRequests, losses
 from standfast.engine.engine_contract import Quorum, View, ViewId
 
 BY_HAND = Origin("root", "test", "n1", 1_782_000_000)

@@ -8,8 +8,8 @@ from typing import Any
 from lxml import etree
 
 from standfast.base.agent_names import FAILOVER_IP
-from standfast.controller.coordinator import StartReleased
 from standfast.controller.held_starts import CloudWait
+from standfast.controller.planning_loop import StartReleased
 from standfast.openstack.openstack_effects import Taken
 
 VIP = "172.16.0.100"

@@ -9,8 +9,8 @@ import pytest
 from lxml import etree
 
 from standfast.base.agent_names import FAILOVER_IP
-from standfast.controller.coordinator import StartReleased, StartWithdrawn
 from standfast.controller.held_starts import StopWait
+from standfast.controller.planning_loop import StartReleased, StartWithdrawn
 from standfast.scheduler.decision import ActionKind
 
 CIB = """<cib><configuration><crm_config><cluster_property_set id="o"><nvpair id="o-p" name="no-quorum-policy" value="{policy}"/>

@@ -10,7 +10,7 @@ import pytest
 from standfast.base.ids import US_PER_S
 from standfast.base.operations import RunAgent
 from standfast.executor.executor_effects import ExecutorEffect, LimitActions
-from standfast.executor.operation_turns import FORGET_US, JUDGE_US, ActionLimit
+from standfast.executor.operation_queues import FORGET_US, JUDGE_US, ActionLimit
 
 if TYPE_CHECKING:
     from tests.unit.executor.executor_lab import Lab, request

@@ -3,10 +3,13 @@ which tickets are granted."""
 
 from __future__ import annotations
 
+import re
+from collections.abc import Mapping
+
 from lxml import etree
 
 from standfast.base.cib_values import INFINITY
-from standfast.base.node_attributes import calm_from
+from standfast.base.node_attributes import CALM_FROM
 from standfast.base.report import error, notice, warning
 from standfast.scheduler.actions.action_table import fence_node, find_all, get_action
 from standfast.scheduler.actions.current_locations import current_node, located
@@ -98,6 +101,15 @@ def _find(cluster: Cluster, state: etree._Element) -> Node | None:
     if node_id is None:
         return None
     return cluster.nodes_by_id.get(node_id.lower()) or cluster.find_node(state.get("uname"))
+
+
+_SECOND_AND_EPOCH = re.compile(r"(\d{1,12})/(\d{1,12})\Z")
+
+
+def calm_from(attributes: Mapping[str, str], epoch: str) -> int:
+    """From which second on services may move to the node, 0 for at once. `epoch` is the configuration's."""
+    found = _SECOND_AND_EPOCH.match(attributes.get(CALM_FROM, ""))
+    return int(found[1]) if found is not None and found[2] == epoch else 0
 
 
 def _unpack_state(cluster: Cluster, state: etree._Element) -> None:

@@ -6,8 +6,8 @@ from standfast.base.cib_values import INFINITY
 from standfast.base.cluster_status import Situation
 from standfast.base.effects import SetTimer
 from standfast.base.report import Tell
-from standfast.controller.coordinator import Coordinator, CoordinatorState, Effect, Progress, RequestPlan, Start
 from standfast.controller.manager_messages import OperationEnded
+from standfast.controller.planning_loop import Coordinator, CoordinatorState, Effect, Progress, RequestPlan, Start
 from standfast.scheduler.decision import Action, ActionKind, Graph, Plan
 
 SECOND = 1_000_000

@@ -22,13 +22,13 @@ from standfast.cib.apply_change import Outcome
 from standfast.cib.change_format import Change, Origin, encode_change
 from standfast.cib.cib_document import Version
 from standfast.cib.replicated_cib import ReplicatedCib
-from standfast.controller import action_requests, cib_queries, coordinator, manager_messages, status_records
-from standfast.controller.coordinator import Coordinator, CoordinatorState
+from standfast.controller import action_requests, cib_queries, fail_counts, manager_messages, planning_loop, status_records
 from standfast.controller.fencing_actions import FencingActions
 from standfast.controller.held_starts import CloudWait, StopWait
-from standfast.controller.independent_part import FENCE, unordered_resources
+from standfast.controller.independent_part import FENCE, OF_A_CLONE
 from standfast.controller.node_effects import AskPlan, Document, Follow, PlanMade, PreparePlans
 from standfast.controller.outgoing_messages import OutgoingMessages
+from standfast.controller.planning_loop import Coordinator, CoordinatorState
 from standfast.controller.present_managers import Identity, PresentManagers, Release
 from standfast.engine.engine_contract import LostNodes, Quorum
 from standfast.scheduler.decision import ActionKind, Plan
@@ -41,7 +41,7 @@ GRACE_US = 1_500 * US_PER_MS
 """How long members of a new view are waited for that have not sent ManagerPresent; then the lowest goes on without them."""
 
 
-class TransitionDriver:
+class CoordinatorRole:
     """Invariant (`check`): there is a current plan only while this node coordinates."""
 
     def __init__(self, identity: Identity, managers: PresentManagers, replica: ReplicatedCib, out: OutgoingMessages) -> None:
@@ -177,7 +177,8 @@ class TransitionDriver:
 
         limit = cib_queries.action_limits(self._replica.cib.root)[0]
         at_a_time = dict.fromkeys(self._managers.names.values(), limit) if limit else self._managers.at_a_time
-        unordered = unordered_resources(self._replica.cib.root, self._coordinator.left_under_way)
+        busy = [action.resource for action in self._coordinator.left_under_way if action.operation in OF_A_CLONE]
+        unordered = cib_queries.unordered_resources(self._replica.cib.root, busy)
         self._perform(self._coordinator.planned(now.us, now.wall_s, made.number, made.plan, made.fault, at_a_time, unordered))
 
     def _say_left_out(self, plan: Plan | None) -> None:
@@ -194,10 +195,10 @@ class TransitionDriver:
         """A node reports the end of an operation there, or on the `remote` node to which it has the connection."""
         if not self._managers.is_coordinator:
             return
-        if status_records.is_counted(note):
+        if fail_counts.is_counted(note):
             name, root, now_s = remote or self._managers.name(note.node), self._replica.cib.root, self._out.now.wall_s
             is_ignored = self._coordinator.ignores_failure(note)
-            self._out.propose(status_records.count_failure(root, remote or note.node, name, note, now_s, is_ignored=is_ignored))
+            self._out.propose(fail_counts.count_failure(root, remote or note.node, name, note, now_s, is_ignored=is_ignored))
         if note.action == "stop" and note.resource in cib_queries.remote_nodes(self._replica.cib.root):
             self._coordinator.look_again(f"the connection to {note.resource} was ended, and what ran there may start elsewhere")
         self._perform(self._coordinator.operation_ended(self._out.now.us, note))
@@ -251,16 +252,16 @@ class TransitionDriver:
 
     # ---- what is decided -----------------------------------------------------------------------------------------
 
-    def _take(self, feedback: Iterable[coordinator.Feedback]) -> None:
+    def _take(self, feedback: Iterable[planning_loop.Feedback]) -> None:
         for one in feedback:
             self._perform(self._coordinator.take(self._out.now.us, one))
 
-    def _perform(self, effects: tuple[coordinator.Effect, ...]) -> None:
+    def _perform(self, effects: tuple[planning_loop.Effect, ...]) -> None:
         for effect in effects:
             match effect:
-                case coordinator.RequestPlan(number):
+                case planning_loop.RequestPlan(number):
                     self.scheduler.ask(number, keep=True)
-                case coordinator.Start(action):
+                case planning_loop.Start(action):
                     root = self._replica.cib.root
                     if self.cloud_wait.holds(root, effect) or self._stop_wait.holds(root, effect):
                         self._coordinator.held(action.id)
@@ -268,18 +269,18 @@ class TransitionDriver:
                         self._carry_out(effect)
                 case Tell(report):
                     self._out.log(report)
-                case coordinator.Progress(number, state, count, reason):
+                case planning_loop.Progress(number, state, count, reason):
                     due = status_records.list_repaired(self._replica.cib.root) if state == "complete" else ()
                     event = manager_messages.TransitionProgress(number, state, count, reason)
                     self._out.propose(due, event=event, expected=bool(due))
                 case SetTimer(at_us):
                     self._out.add(SetTimer(at_us, "coordinator"))
 
-        if self._coordinator.state is coordinator.CoordinatorState.SETTLED and self._coordinator.is_settled:
+        if self._coordinator.state is planning_loop.CoordinatorState.SETTLED and self._coordinator.is_settled:
             self._managers.is_meeting = False
         self._tell_settled()
 
-    def _carry_out(self, start: coordinator.Start) -> None:
+    def _carry_out(self, start: planning_loop.Start) -> None:
         action = start.action
         if action.kind is ActionKind.PSEUDO:  # a guest node is fenced by the stop of what it runs in, which comes first
             records = status_records.guests_ended(action.downed)
