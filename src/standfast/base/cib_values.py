@@ -5,8 +5,6 @@ Time spans are in durations.py. The standard library's xml.sax.saxutils escapes 
 
 from __future__ import annotations
 
-import re
-
 TRUE = frozenset(("true", "on", "yes", "y", "1"))
 FALSE = frozenset(("false", "off", "no", "n", "0"))
 
@@ -24,8 +22,6 @@ def is_false(text: str) -> bool:
 INFINITY = 1_000_000
 """What "INFINITY" means in a CIB: where it is added, the sum stays it; -INFINITY wins over everything."""
 
-_NUMBER = re.compile(r"\s*([+-]?\d+)")
-
 
 def parse_score(text: str | None, default: int = 0, health: dict[str, int] | None = None) -> int | None:
     """A score from text: a number (clamped; what follows the digits is ignored), [+-]INFINITY, or red/yellow/green as `health`
@@ -38,7 +34,9 @@ def parse_score(text: str | None, default: int = 0, health: dict[str, int] | Non
         return INFINITY
     if text.lower() in ("red", "yellow", "green"):
         return (health or {}).get(text.lower(), 0)
-    match = _NUMBER.match(text)
+    import re  # late: crm_resource starts without it
+
+    match = re.match(r"\s*([+-]?\d+)", text)
     if match is None:
         return None
     return max(-INFINITY, min(INFINITY, int(match.group(1)[:20])))
