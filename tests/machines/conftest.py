@@ -39,17 +39,17 @@ def wait_until(what: str, is_so: Callable[[], object]) -> None:
         time.sleep(2)
 
 
-def are_online(asked: Machine) -> bool:
-    return "Online: [ test-node-1 test-node-2 ]" in asked.run("crm_mon -1", check=False)
+def are_online(hosts: Machines, asked: Machine) -> bool:
+    return f"Online: [ {' '.join(host.name for host in hosts.all())} ]" in asked.run("crm_mon -1", check=False)
 
 
 def make_cluster(hosts: Machines) -> None:
     """As the README has it."""
     first, *others = hosts.all()
     said = first.run(f"crm cluster init --vip {ADDRESS}/24 -y")
-    token = said.partition("<<<")[2].split()[0]
     for host in others:
-        host.run(f"crm cluster join <<< {token}")
+        host.run(f"crm cluster join <<< {said.partition('<<<')[2].split()[0]}")
+        said = "" if host is others[-1] else first.run("crm cluster invite")
 
 
 def be_patient(hosts: Machines) -> None:
@@ -57,7 +57,7 @@ def be_patient(hosts: Machines) -> None:
         hosts[1].run(f"set -e; {PATIENT}")
         for host in hosts.all():  # for lease_ms
             host.run("systemctl restart standfast-engine")
-            wait_until("both hosts are online", partial(are_online, host))
+            wait_until("all hosts are online", partial(are_online, hosts, host))
 
 
 def add_service(hosts: Machines) -> None:
@@ -69,14 +69,14 @@ def add_service(hosts: Machines) -> None:
 
 
 class Cluster:
-    """Two hosts with the address and the service, and what a client sees of both."""
+    """Hosts with the address and the service, and what a client sees of both."""
 
     def __init__(self, hosts: Machines) -> None:
         self.hosts = hosts
         self.view = ClientView(hosts.folder, ADDRESS)
 
     def other(self, host: Machine) -> Machine:
-        """The other host."""
+        """The other host, or one of the others."""
         return next(each for each in self.hosts.all() if each is not host)
 
     def settle(self) -> Machine:
@@ -109,15 +109,16 @@ class Cluster:
     def _settled(self) -> list[str]:
         holders, lives = self.view.holders.now(), self.view.lives.now()
         is_steady = len(holders) == 1 and [life.split()[0] for life in lives] == holders
-        return holders if is_steady and all(are_online(host) for host in self.hosts.all()) else []
+        return holders if is_steady and all(are_online(self.hosts, host) for host in self.hosts.all()) else []
 
 
 @pytest.fixture(scope="module")
 def cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
-    """One for all tests of a file: after a fault the next one comes, as in life. The file says which SOFTWARE they need."""
+    """One for all tests of a file: after a fault the next one comes, as in life. The file may name HOSTS and SOFTWARE."""
     if why := machines.missing():
         pytest.skip(why)
-    with Machines(2, PACKAGES, getattr(request.module, "SOFTWARE", ()), (make_cluster, be_patient, add_service)) as hosts:
+    number, software = getattr(request.module, "HOSTS", 2), getattr(request.module, "SOFTWARE", ())
+    with Machines(number, PACKAGES, software, (make_cluster, be_patient, add_service)) as hosts:
         made = Cluster(hosts)
         with made.view:
             yield made

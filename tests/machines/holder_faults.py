@@ -84,6 +84,9 @@ def upgrade(holder: Machine, other: Machine) -> None:
 
 _UNITS = "standfast-engine standfast standfast-keeper"
 _FROZEN = f"systemctl kill -s STOP {_UNITS}; sleep 10; systemctl kill -s CONT {_UNITS}"
+_KILLED = f"systemctl kill -s STOP {_UNITS}; systemctl kill -s KILL {_UNITS}; systemctl stop {_UNITS}"
+_BUSY = "for each in 1 2 3 4; do timeout 15 sh -c 'while :; do :; done' & done; wait"
+_READ_ONLY = "echo u > /proc/sysrq-trigger; until grep -q ' / ext4 ro' /proc/mounts; do sleep 0.2; done"
 _WATCHDOG = typed(
     "busctl set-property org.freedesktop.systemd1 /org/freedesktop/systemd1 org.freedesktop.systemd1.Manager"
     " RuntimeWatchdogUSec t 20000000"
@@ -118,6 +121,11 @@ OF_STANDFAST = (
     Fault("engine hangs", typed("pkill -STOP -x sf-engine; sleep 10; pkill -CONT -x sf-engine || true"), moves=True),
     Fault("manager hangs", typed("pkill -STOP -x sf-manager; sleep 40; pkill -CONT -x sf-manager || true"), moves=True),
     Fault("disk full", typed("fallocate -l 9G /filler; sleep 15; rm /filler"), moves=False),
+    Fault("disk read-only", typed(_READ_ONLY, "sleep 15; mount -o remount,rw /dev/vda /"), moves=False),
+    Fault("busy", typed(_BUSY), moves=False),
+    Fault("stalled for 1 s", pause(1), moves=False),
+    Fault("all processes killed", typed(_KILLED, "sleep 10; crm cluster start"), moves=True),
+    Fault("own address lost", typed("ip address del OWN/24 dev eth1; sleep 10; ip address add OWN/24 dev eth1"), moves=True),
     Fault("cable pulled", pull_the_cable, moves=True),
 )  # fmt: skip
 OF_THE_MACHINE = (

@@ -161,7 +161,7 @@ def test_no_acknowledged_row_is_lost(pair: tuple[Server, Machines, ClientView], 
             fault.before(holder, other)
         fault.happens(holder, other)
         time.sleep(AFTERMATH_S)
-        wait_until("both hosts are online", lambda: are_online(other))
+        wait_until("both hosts are online", lambda: are_online(hosts, other))
         wait_until("there is one primary", lambda: server.primaries(hosts) == 1)
         wait_until("rows are stored again", writers.are_served)
     stored = {int(number) for number in server.ask(hosts, ADDRESS, "select number from t").split()}

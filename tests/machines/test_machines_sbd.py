@@ -88,7 +88,7 @@ def test_pacemaker_on_the_same_machines() -> None:
             host.run("echo SBD_DEVICE=/dev/vdb >> /etc/default/sbd")
             host.run("cat > /etc/corosync/corosync.conf", stdin=settings.encode())
             host.run("systemctl enable sbd; systemctl start pacemaker")
-        wait_until("both hosts are online", lambda: are_online(hosts[1]))
+        wait_until("both hosts are online", lambda: are_online(hosts, hosts[1]))
         hosts[1].run("crm -F configure load update -", stdin=LIKE_OURS.encode())
         add_service(hosts)
         crash_each_host(hosts)
