@@ -34,6 +34,7 @@ from standfast.engine.engine_effects import (
     EngineEffect,
     EngineInput,
     KeysReloaded,
+    OperatorCommand,
     OperatorInput,
     OwnLinks,
     Requested,
@@ -139,9 +140,13 @@ class Engine:
 
     def step(self, now_us: int, event: EngineInput) -> tuple[EngineEffect, ...]:
         """Take one event. `now_us` never goes back."""
+        if self._stall.stays_out:
+            return self._stay_out(now_us, event)
         self._wake(now_us)
         if isinstance(event, DatagramReceived):
             self._datagram(now_us, event)
+            if self._stall.stays_out:
+                return self._stay_out(now_us, event)
         elif isinstance(event, TimerFired):
             self._timer_us = None
         elif isinstance(event, Requested):
@@ -171,6 +176,16 @@ class Engine:
 
         return self._effects(now_us, next_us)
 
+    def _stay_out(self, now_us: int, event: EngineInput) -> tuple[EngineEffect, ...]:
+        """Nothing is answered any more. The engine ends when the time is over, or when it is asked to."""
+        assert self._stall.stays_out
+        until_us, why = self._stall.stays_out
+        if now_us >= until_us or event == Requested(Leave()) or (isinstance(event, OperatorCommand) and event.verb == "leave"):
+            self._output.halt(why)
+        elif isinstance(event, TimerFired):
+            self._timer_us = None
+        return self._effects(now_us, until_us)
+
     def _effects(self, now_us: int, next_us: int) -> tuple[EngineEffect, ...]:
         effects: list[EngineEffect] = []
         if not self._output.is_empty:  # after most heartbeats there is nothing to send or do
@@ -188,6 +203,8 @@ class Engine:
         return tuple(effects)
 
     def _next_us(self) -> int:
+        if self._stall.stays_out:
+            return self._stall.stays_out[0]
         next_us = self._detector.next_us
         for wait_us in (
             self._membership.next_us,
@@ -294,6 +311,8 @@ class Engine:
         self._heard(now_us)
         for record in records:
             self._takes[type(record)](now_us, sender, record)
+            if self._stall.stays_out:
+                return
         self._operator.run_commands(now_us)
 
     def _handlers(self) -> dict[type, Callable[[int, Incarnation, Any], None]]:
@@ -328,6 +347,11 @@ class Engine:
             self._membership.proposed(now_us, self._output, sender, propose)
 
     def _beat_came(self, now_us: int, sender: Incarnation, beat: Heartbeat) -> None:
+        # A peer that has not been in a view with this engine may still answer one from before the host's last boot.
+        if beat.echo_us > now_us and sender in self._membership.members and beat.view >= self._membership.view:
+            self._output.tell(self._stall.restored(now_us, beat))
+            self._output.left_behind()
+            return
         if (stood_us := self._stall.paused_us(now_us, beat)) >= self._times.suspect_us:
             self._stood_still(now_us, stood_us)
         if self._stall.is_recent(now_us) and self._membership.is_left_by(sender, beat):

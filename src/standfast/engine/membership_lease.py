@@ -27,7 +27,7 @@ from collections import deque
 from collections.abc import Mapping, Sequence
 
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
-from standfast.base.report import Report, warning
+from standfast.base.report import Report, error, warning
 from standfast.engine.engine_settings import CONFIRMATIONS_PER_LEASE, Times
 from standfast.engine.packet_format import Heartbeat
 
@@ -80,6 +80,9 @@ PAUSES_MAX = 8
 RECENT_US = 3 * US_PER_S
 """For so long after a stall, a node alone sends no confirmation while it hears a peer: a common view comes first."""
 
+STAYS_OUT_US = 30 * US_PER_S
+"""For so long a host that was restored from a snapshot is silent. By then another one has begun to take over its services."""
+
 
 class StallRecovery:
     """This node's own stalls: how it learns of them, and which answers it needs before it acts again.
@@ -97,12 +100,18 @@ class StallRecovery:
 
     This node stood still for the difference. That needs no common time, only clocks that run at about the same rate.
 
+    A machine that is restored from a snapshot with its memory learns of it the same way: a heartbeat names one that it has not
+    sent yet. Its data is old, and its engine would use sequence numbers and nonces a second time. So it `stays_out`, and then
+    starts a new engine.
+
     Invariants: `until_us` is set exactly while something is waited for; pauses are remembered in their order.
     """
 
     def __init__(self, times: Times) -> None:
         self.woke_us = -RECENT_US
         self.until_us: int | None = None
+        self.stays_out: tuple[int, Report] | None = None
+        """Until when, and why."""
         self._waiting: dict[NodeId, bool] = {}
         self._stood_us = 0
         self._pauses: deque[tuple[int, int]] = deque(maxlen=PAUSES_MAX)
@@ -132,6 +141,13 @@ class StallRecovery:
         else:
             self._pauses.append((now_us, paused_us - known_us))
         return paused_us
+
+    def restored(self, now_us: int, beat: Heartbeat) -> Report:
+        """A member's heartbeat answers one of this node's future. Gives what the log says."""
+        what = f"this host was restored from a snapshot that is {(beat.echo_us - now_us) // US_PER_S} s old"
+        why = f"it leaves the cluster for {STAYS_OUT_US // US_PER_S} s, so that a node with newer data takes over"
+        self.stays_out = now_us + STAYS_OUT_US, error("engine.restored", what, why)
+        return self.stays_out[1]
 
     def begin(self, now_us: int, stood_us: int, peers: Sequence[NodeId]) -> None:
         """A stall of `stood_us` ends now: these have to answer, or be silent for a bound; a node alone listens for others."""

@@ -10,7 +10,7 @@ from tests.sim.world.checked_engines import CheckedEngines
 
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
-from standfast.base.report import Refused, Tell
+from standfast.base.report import Refused, Severity, Tell
 from standfast.engine.embedded_engine import Engine
 from standfast.engine.engine_contract import (
     PAYLOAD_BYTES_MAX,
@@ -33,6 +33,7 @@ from standfast.engine.engine_effects import (
     Requested,
     SendDatagram,
     ToClient,
+    ToKeeper,
 )
 from standfast.engine.view_numbers import SEQ_FILE
 from standfast.sim.simulated_engine import NetworkConditions
@@ -121,6 +122,34 @@ def test_a_pause_of_a_second_is_no_death_and_nobody_loses_its_confirmation(nodes
             assert isinstance(confirmed_by, MembershipConfirmed)
             assert not reaches_us or world.hosts[node].local_us(at_us) <= reaches_us, "the confirmation had lapsed"
             reaches_us = confirmed_by.until_us
+
+
+@pytest.mark.parametrize("age_s", [1, 20])
+@pytest.mark.parametrize("restored", [A, B])
+def test_a_host_restored_from_a_snapshot_lets_go_and_stays_out_until_the_other_has_taken_over(
+    restored: NodeId, age_s: int
+) -> None:
+    """The snapshot is the same host in a second world of the same seed, which stops there."""
+    (world, ears), snapshot = settled(2), settled(2)[0].hosts[restored]
+    taken_us, host = world.now_us, world.hosts[restored]
+    world.run(age_s * US_PER_S)
+    host.clock_us -= world.now_us - taken_us
+    host.engine, host.stepped_us, host.timer_us = snapshot.engine, snapshot.stepped_us, snapshot.timer_us
+    world.arm(host)
+    restored_us = world.now_us
+    ears.heard.clear()
+    world.run(31 * US_PER_S)
+
+    its = [(at_us - restored_us, effect) for at_us, node, effect in ears.heard if node == restored]
+    let_go_us = next(at_us for at_us, effect in its if isinstance(effect, ToKeeper) and effect.membership.is_left_behind)
+    assert let_go_us <= world.times.suspect_us
+    assert not [effect for at_us, effect in its if at_us > let_go_us and isinstance(effect, SendDatagram | ToKeeper | ToClient)]
+    ((halted_us, halt),) = [(at_us, effect) for at_us, effect in its if isinstance(effect, Halt)]
+    assert halted_us - let_go_us == 30 * US_PER_S
+    assert halt.report.severity is Severity.ERROR, "only then is the engine started again"
+    assert [(node, told.view.members) for _, node, told in ears.events(ViewInstalled)] == [
+        (A + B - restored, (A + B - restored,))
+    ]
 
 
 def test_a_longer_pause_is_a_death_and_the_sleeper_has_no_confirmation_when_the_others_go_on() -> None:
