@@ -44,6 +44,20 @@ def test_a_holder_that_stood_still_gives_way(away: tuple[str, str], nodes: int, 
         judge.holder_returns(away, away_ms)
 
 
+def test_a_service_that_was_taken_over_while_an_engine_was_away_stays_on_the_new_host() -> None:
+    """No address decides it here, and the old copy has run for longer."""
+    world = CheckedCluster(1, ClusterSettings(nodes=2, two_node=True, resources=DATABASE))
+    for node in world.hosts:
+        world.boot(node)
+    world.at(US_PER_S, world.people.configure)
+    world.run(12 * US_PER_S)
+    for _ in range(2):
+        (away,) = [node for node, machine in world.machines.items() if machine.agents.promoted.get(DATABASE)]
+        FaultCommands(world).do(f"restart-engine {away} 6000")
+        world.run(18 * US_PER_S)
+        assert [node for node, machine in world.machines.items() if machine.agents.promoted.get(DATABASE)] == [3 - away]
+
+
 @pytest.mark.parametrize(("cut", "nodes"), repeats([(cut, nodes) for cut in CUTS for nodes in (2, 3)], quick=3))
 def test_after_a_cut_somebody_serves(cut: str, nodes: int) -> None:
     settled(nodes).cut_heals(cut)

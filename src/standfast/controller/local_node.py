@@ -280,9 +280,11 @@ class LocalNode:
             self._came_back |= is_minority and any(former != last.id for former in view.came_from)
 
         # It stood still if members went on without it, and it never saw them go: what it runs may run elsewhere. Its clock need
-        # not show that, because a hypervisor stops the clock, too.
-        if last is not None and not set(view.joined).isdisjoint(view.left):
-            self._stood_still |= view.came_from is None or any(former > last.id for former in view.came_from)
+        # not show that, because a hypervisor stops the clock, too. Nor need the view: its engine may be a new one.
+        if last is not None:
+            parted = {*view.left, *(set(last.members) - set(view.transitional or last.members) if view.came_from else ())}
+            if not parted.isdisjoint(view.joined):
+                self._stood_still |= view.came_from is None or any(former > last.id for former in view.came_from)
         self._came_with = 0 if self._stood_still else len(view.transitional or view.members)
         self._stood_still = self._stood_still and len(view.members) == 1
 
