@@ -22,6 +22,8 @@ from tests.machines.machines import Machines
 pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(1800)]
 PATIENCE_S = (3.0, 90.0)
 """Of two clients. The patient one keeps its connection through a pause, and writes to the old primary when that resumes."""
+BETWEEN_ROWS_S = 0.2
+"""More rows would leave an emulated host no time for anything else."""
 AFTERMATH_S = 10.0
 
 
@@ -118,7 +120,7 @@ class Writers:
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.DEVNULL}
         while not self._ends.wait(0.2):
             with subprocess.Popen(self._command, bufsize=0, **pipes) as client:  # type: ignore[call-overload]
-                while not self._ends.wait(0.05) and self._stored(client, next(self._numbers), patience_s):
+                while not self._ends.wait(BETWEEN_ROWS_S) and self._stored(client, next(self._numbers), patience_s):
                     pass
                 client.kill()
 
@@ -155,7 +157,7 @@ def test_no_acknowledged_row_is_lost(pair: tuple[Server, Machines, ClientView], 
     server, hosts, view = pair
     hosts.load()
     with Writers(server.command(hosts, ADDRESS)) as writers:
-        wait_until("rows are stored", lambda: len(writers.acknowledged) > 40 and len(view.holders.now()) == 1)
+        wait_until("rows are stored", lambda: len(writers.acknowledged) > 20 and len(view.holders.now()) == 1)
         holder, other = sorted(hosts.all(), key=lambda host: [host.name] != view.holders.now())
         if fault.before:
             fault.before(holder, other)
