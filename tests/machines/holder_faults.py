@@ -79,7 +79,7 @@ def crash(host: Machine) -> None:
 def upgrade(holder: Machine, other: Machine) -> None:
     """dpkg takes the same steps for a package of the same version as for a newer one, and restarts the same units."""
     for host in (other, holder):
-        host.run("DEBIAN_FRONTEND=noninteractive apt-get -qq install --reinstall /root/packages/*.deb")
+        host.run("DEBIAN_FRONTEND=noninteractive apt-get -qq install --reinstall /root/packages/*.deb", patience_s=1500)
 
 
 _UNITS = "standfast-engine standfast standfast-keeper"
