@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import importlib.util
 import os
 import pty
 import select
@@ -14,6 +15,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+import standfast
 from standfast.lab.lab_network import Lab, is_possible
 
 if TYPE_CHECKING:
@@ -42,6 +44,14 @@ def test_hosts_know_each_other_by_name_and_have_files_of_their_own() -> None:
         assert two.type("su nobody -s /bin/sh -c 'touch /tmp/own && ls /tmp/own'") == "/tmp/own\n"
         for name, address in {"test-node-1": "172.16.0.10", "store": "172.16.0.150", "client": "172.16.0.200"}.items():
             assert two.type(f"getent hosts {name}").split() == [address, name]
+
+
+def test_a_host_finds_the_source_compiled() -> None:
+    """Otherwise each host of a clone in /tmp compiles 300 files while the demo times its `init` or `join`."""
+    compiled = Path(importlib.util.cache_from_source(str(Path(standfast.__file__).with_name("remote_host.py"))))
+    compiled.unlink(missing_ok=True)
+    with Lab(["test-node-1"]) as lab:
+        assert lab.hosts["test-node-1"].type(f"ls {compiled}") == f"{compiled}\n"
 
 
 @pytest.mark.thorough

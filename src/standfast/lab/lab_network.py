@@ -6,6 +6,7 @@ client sees: a datagram to the address every 2 ms, and which host answered it.
 
 from __future__ import annotations
 
+import compileall
 import contextlib
 import itertools
 import os
@@ -121,6 +122,8 @@ class Lab:
     def __init__(self, names: list[str], client: str = "client", others: tuple[str, ...] = (), links: int = 1) -> None:
         """`names` are the cluster's nodes; `others` are hosts beside it (an etcd), in `self.others`. With more `links` than one
         the nodes have as many networks between them, each with a switch of its own: `cut_link`."""
+        # Hosts cannot share byte code that they write below /tmp or /var: each would compile a checkout there anew, in every run.
+        compileall.compile_dir(Path(__file__).parents[1], quiet=2)
         self.folder = Path(tempfile.mkdtemp(prefix="standfast-lab-"))
         """All hosts see it, under the same path."""
         self.keeps_folder = False
