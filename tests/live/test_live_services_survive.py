@@ -8,7 +8,8 @@ import time
 import pytest
 from tests.repeats import repeats
 
-from standfast.lab.lab_network import Host, wait_until
+from standfast.lab.cluster_stacks import ON_ENGINES
+from standfast.lab.lab_network import Host, is_possible, wait_until
 from standfast.lab.outage_measurements import Rig
 
 pytestmark = pytest.mark.live
@@ -68,12 +69,18 @@ def test_no_service_restarts_when_a_daemon_does(cluster: Rig, process: str, sign
     assert len(cluster.probe.served_by(since_s)) == 1, "the address stays where it is"
 
 
-def test_an_address_keeper_that_hangs_is_replaced(cluster: Rig) -> None:
+@pytest.mark.parametrize("engine", repeats(list(ON_ENGINES), quick=1))
+def test_an_address_keeper_that_hangs_is_replaced(engine: str) -> None:
     """A debugger, or a system call that does not return, stops it alone. The kernel would end the address's lifetime."""
-    holder = cluster.lab.hosts[cluster.settle()]
-    hung, since_s = holder.named("sf-keeper"), time.monotonic()
-    holder.signal_all(signal.SIGSTOP, "sf-keeper")
-    wait_until("another keeper", lambda: holder.named("sf-keeper") not in ([], hung), 10)
-    time.sleep(4)  # two lifetimes of an address that nobody renews
-    assert cluster.watch.lost_s(holder.name, since_s) is None
-    assert cluster.probe.served_by(since_s) == [holder.name]
+    if reason := ON_ENGINES[engine].missing() or ("" if is_possible() else "hosts are built out of namespaces: that needs root"):
+        pytest.skip(reason)
+    with Rig(ON_ENGINES[engine]) as cluster:
+        assert cluster.cold() is not None
+        holder = cluster.lab.hosts[cluster.settle()]
+        hung, since_s = holder.named("sf-keeper"), time.monotonic()
+        holder.signal_all(signal.SIGSTOP, "sf-keeper")
+        wait_until("another keeper", lambda: holder.named("sf-keeper") not in ([], hung), 10)
+        time.sleep(4)  # two lifetimes of an address that nobody renews
+        print(cluster.stack.log(holder).read_text()[-2000:])
+        assert cluster.watch.lost_s(holder.name, since_s) is None
+        assert cluster.probe.served_by(since_s) == [holder.name]

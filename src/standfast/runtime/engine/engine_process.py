@@ -67,7 +67,7 @@ from standfast.runtime.engine.join_host import JoinHost, KeyFiles
 from standfast.runtime.engine.own_address_conflicts import AddressWatch
 from standfast.runtime.engine.reachable_hosts import COOKIE_BYTES, Echo, allow_lacking_address, cut_off
 from standfast.runtime.journal_file import write_file
-from standfast.runtime.manager.engine_connection import MembershipLine
+from standfast.runtime.manager.engine_connection import KeeperLine
 from standfast.runtime.supervisor import is_restart_announced
 
 
@@ -144,7 +144,7 @@ class EngineHost:
         self._client: asyncio.StreamWriter | None = None
         self._client_wants_reports = False
         self._membership = ConfirmedMembership()
-        self._keepers: set[MembershipLine] = set()
+        self._keepers: set[KeeperLine] = set()
         self._halted: asyncio.Future[Halt] | None = None
 
         self._ring_path = run_dir / "ring.sock"
@@ -417,7 +417,7 @@ class EngineHost:
     # ---- the address keeper --------------------------------------------------------------------------------------
 
     async def _serve_keeper(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self._keepers.add(line := MembershipLine(writer, self._tell))
+        self._keepers.add(line := KeeperLine(writer, self._tell))
         writer.write(MEMBERSHIP_FRAMES.encode(self._membership))
         buffer = FrameBuffer(MEMBERSHIP_FRAMES.frame_bytes_max)
         try:
@@ -433,7 +433,7 @@ class EngineHost:
     def _to_keepers(self, membership: ConfirmedMembership) -> None:
         self._membership = membership
         for line in self._keepers:
-            line.write(membership)
+            line.write(time.monotonic(), MEMBERSHIP_FRAMES.encode(membership))
 
     # ---- tools ---------------------------------------------------------------------------------------------------
 

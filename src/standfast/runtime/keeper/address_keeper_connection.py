@@ -31,6 +31,7 @@ from standfast.base.operations import EndNative, NativeChanged, NativeDone
 from standfast.base.report import Report, notice
 from standfast.engine.engine_contract import Reported
 from standfast.engine.engine_protocols import ConfirmedMembership
+from standfast.runtime.manager.engine_connection import KeeperLine
 
 SOCKET = "keeper.sock"
 FRAME_BYTES_MAX = 1 << 20
@@ -55,14 +56,14 @@ class KeeperConnection:
         self._path = run_dir / SOCKET
         self._tell = tell
         self._start_keeper = start_keeper
-        self._writer: asyncio.StreamWriter | None = None
+        self._line: KeeperLine | None = None
 
     async def serve(self, connected: Callable[[], None], answered: Callable[[Answer], None]) -> None:
         """Until cancelled: `connected` whenever there is a connection, then `answered` for each answer."""
         start_at_s = time.monotonic() + START_AFTER_S
         while True:
             try:
-                reader, self._writer = await asyncio.open_unix_connection(self._path)
+                reader, writer = await asyncio.open_unix_connection(self._path)
             except OSError:
                 if time.monotonic() >= start_at_s:
                     start_at_s = time.monotonic() + START_AGAIN_S
@@ -70,6 +71,7 @@ class KeeperConnection:
                     self._start_keeper()
                 await asyncio.sleep(RETRY_S)
                 continue
+            self._line = KeeperLine(writer, self._tell)
             connected()
             buffer = FrameBuffer(FRAME_BYTES_MAX)
             try:
@@ -79,17 +81,14 @@ class KeeperConnection:
             except (ConnectionError, Malformed) as fault:
                 self._tell(notice("manager.keeper-connection", "the connection to the address keeper broke", str(fault)))
             finally:
-                self._writer.close()
-                self._writer = None
+                writer.close()
+                self._line = None
             start_at_s = time.monotonic() + START_AFTER_S
 
     def ask(self, request: Request) -> None:
         """Send it; nothing happens while there is no connection."""
-        if self._writer is not None:
-            self._writer.write(REQUESTS.encode(request))
-
-
-# ---- address keeper protocol -----------------------------------------------------------------------------------------
+        if self._line is not None:
+            self._line.write(time.monotonic(), REQUESTS.encode(request))
 
 
 # ---- held addresses --------------------------------------------------------------------------------------------------

@@ -11,6 +11,7 @@ import os
 import signal
 import socket
 import struct
+import sys
 import termios
 from collections.abc import Callable
 from pathlib import Path
@@ -83,10 +84,6 @@ class EngineConnection:
         """The engine is a process of its own: what was written reaches it."""
 
 
-UNREAD_MAX = 4
-"""So many records in a row find the one before unread. They are a third of a second apart, and an address lives for 2 s."""
-
-
 async def follow_engine(
     run_dir: Path, connected: Callable[[asyncio.StreamWriter], None], heard: Callable[[ConfirmedMembership], None]
 ) -> None:
@@ -105,28 +102,46 @@ async def follow_engine(
         await asyncio.sleep(ENGINE_RETRY_S)
 
 
-class MembershipLine:
-    """The engine's end, to one listener. An address keeper that hangs (a debugger, a system call that doesn't return) reads
-    nothing. It is killed before the kernel ends its addresses' lifetime, and the next one keeps them up."""
+HUNG_S = 0.7
+"""A keeper that has read nothing for so long is killed: two confirmations, which are up to 0.4 s apart. Its last renewal was one
+confirmation earlier, so the next keeper has 0.8 s of a 2 s lease to start in. On a busy host that takes 0.2 s."""
+
+GAP_S_MAX = 0.4
+"""A longer time between two frames counts as this much: the whole host may have stood still, and that proves nothing."""
+
+
+class KeeperLine:
+    """The end of a connection that confirms the membership: the engine's, or the manager's on Corosync and etcd. An address
+    keeper that hangs (a debugger, a system call that doesn't return) reads nothing. It is killed before the kernel ends its
+    addresses' lifetime, and the next one keeps them up."""
 
     def __init__(self, writer: asyncio.StreamWriter, tell: Callable[[Report], None]) -> None:
-        self._writer, self._tell, self._unread = writer, tell, 0
+        self._writer, self._tell = writer, tell
+        self._left, self._written_s, self._hung_s = 0, 0.0, 0.0
 
-    def write(self, membership: ConfirmedMembership) -> None:
-        """Send it. Only now it is seen whether the record before was read: a host that stood still as a whole proves nothing."""
+    def write(self, now_s: float, frame: bytes) -> None:
+        """Send it, unless the listener hangs. That is checked only now, so an idle host needs no timer for it."""
         if self._writer.is_closing():
             return
-        sock = self._writer.get_extra_info("socket")
-        unread = fcntl.ioctl(sock.fileno(), termios.TIOCOUTQ, bytes(4))  # SIOCOUTQ (unix(7) calls it by its other name)
-        self._unread = self._unread + 1 if any(unread) else 0
-        if self._unread < UNREAD_MAX:
-            self._writer.write(MEMBERSHIP_FRAMES.encode(membership))
+        has_read = not self._left or self._unread() != self._left
+        self._hung_s = 0.0 if has_read else self._hung_s + min(now_s - self._written_s, GAP_S_MAX)
+        if self._hung_s > HUNG_S:
+            self._end_listener()
             return
-        pid = struct.unpack("3i", sock.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))[0]
+        self._writer.write(frame)
+        self._left, self._written_s = self._unread(), now_s
+
+    def _unread(self) -> int:
+        """SIOCOUTQ, which unix(7) calls by its other name."""
+        line = self._writer.get_extra_info("socket").fileno()
+        return int.from_bytes(fcntl.ioctl(line, termios.TIOCOUTQ, bytes(4)), sys.byteorder)
+
+    def _end_listener(self) -> None:
+        credentials = self._writer.get_extra_info("socket").getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12)
+        pid = struct.unpack("3i", credentials)[0]
         with contextlib.suppress(OSError):  # it has ended just now
             if Path(f"/proc/{pid}/comm").read_text() == "sf-keeper\n":
-                self._tell(
-                    warning("engine.keeper-hangs", "the address keeper hangs: it is replaced", f"process {pid} reads nothing")
-                )
                 os.kill(pid, signal.SIGKILL)
+                what = "the address keeper hangs: it is replaced"
+                self._tell(warning("engine.keeper-hangs", what, f"process {pid} reads nothing"))
         self._writer.transport.abort()  # what another listener would find there is old

@@ -1,0 +1,49 @@
+"""When a listener that reads no confirmations counts as hung."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections.abc import Sequence
+
+import pytest
+
+from standfast.runtime.manager.engine_connection import KeeperLine
+
+CONFIRMATIONS_S = [0.375 * n for n in range(1, 9)]
+"""After the last renewal, at the default settings."""
+
+
+def ended_s(times_s: Sequence[float], reads: int = 0) -> float | None:
+    """When the line is given up, if the listener reads so many bytes between two frames."""
+
+    async def play() -> float | None:
+        ours, listener = socket.socketpair()
+        _, writer = await asyncio.open_unix_connection(sock=ours)
+        line = KeeperLine(writer, lambda _report: None)
+        try:
+            for now_s in times_s:
+                line.write(now_s, b"12")
+                if writer.is_closing():
+                    return now_s
+                listener.recv(reads)
+            return None
+        finally:
+            writer.close()
+            await writer.wait_closed()
+            listener.close()
+
+    return asyncio.run(play())
+
+
+def test_the_next_keeper_has_most_of_a_second_of_the_lease_to_start_in() -> None:
+    assert ended_s(CONFIRMATIONS_S) == 1.125
+
+
+@pytest.mark.parametrize("times_s", [[0.01 * n for n in range(50)], [0.375, 60.0, 60.001, 60.002]], ids=["burst", "host-stood"])
+def test_many_frames_at_once_and_a_pause_of_the_whole_host_prove_nothing(times_s: list[float]) -> None:
+    assert ended_s(times_s) is None
+
+
+def test_a_keeper_that_is_behind_but_reads_does_not_hang() -> None:
+    assert ended_s([at_s for at_s in CONFIRMATIONS_S for _ in range(2)], reads=1) is None
