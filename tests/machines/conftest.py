@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
 import re
+import subprocess
 import time
 from collections.abc import Callable, Iterator
 from functools import partial
@@ -122,6 +124,16 @@ def cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
         made = Cluster(hosts)
         with made.view:
             yield made
+
+
+def pytest_exception_interact(node: pytest.Item | pytest.Collector, report: pytest.TestReport) -> None:
+    """The machines end with the tests, so a failure comes with the end of their logs."""
+    given = getattr(node, "funcargs", {})
+    hosts = given["cluster"].hosts.all() if "cluster" in given else given["pair"][1].all() if "pair" in given else []
+    for host in hosts:
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            said = host.run("journalctl -o short-precise -n 400 | grep -v pam_unix | tail -120", check=False, patience_s=60)
+            report.sections.append((f"log of {host.name}", said))
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
