@@ -275,6 +275,7 @@ class Engine:
         held_us = now_us - p.echo_at_us if p.echo_us else 0
         m = self._membership
         self._files.beat(node)
+        self._stall.sent(now_us)
         beat = Heartbeat(wants_answer, now_us, p.echo_us, held_us, m.view, m.promised, self._table.digest)
         self._output.spread(node, beat)
         self._output.pass_on(self._links.probes(now_us, node))
@@ -348,8 +349,9 @@ class Engine:
 
     def _beat_came(self, now_us: int, sender: Incarnation, beat: Heartbeat) -> None:
         # A peer that has not been in a view with this engine may still answer one from before the host's last boot.
-        if beat.echo_us > now_us and sender in self._membership.members and beat.view >= self._membership.view:
-            self._output.tell(self._stall.restored(now_us, beat))
+        is_current = sender in self._membership.members and beat.view >= self._membership.view
+        if is_current and (restored := self._stall.restored(now_us, beat)):
+            self._output.tell(restored)
             self._output.left_behind()
             return
         if (stood_us := self._stall.paused_us(now_us, beat)) >= self._times.suspect_us:

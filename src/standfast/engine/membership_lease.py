@@ -100,9 +100,9 @@ class StallRecovery:
 
     This node stood still for the difference. That needs no common time, only clocks that run at about the same rate.
 
-    A machine that is restored from a snapshot with its memory learns of it the same way: a heartbeat names one that it has not
-    sent yet. Its data is old, and its engine would use sequence numbers and nonces a second time. So it `stays_out`, and then
-    starts a new engine.
+    A machine that is restored from a snapshot with its memory finds that a peer answers a heartbeat which it never sent. That one
+    lies in its future if its clock was set back, too; otherwise in a time for which it seems to have stalled. Its data is old,
+    and its engine would use sequence numbers and nonces a second time. So it `stays_out`, and then starts a new engine.
 
     Invariants: `until_us` is set exactly while something is waited for; pauses are remembered in their order.
     """
@@ -116,11 +116,14 @@ class StallRecovery:
         self._stood_us = 0
         self._pauses: deque[tuple[int, int]] = deque(maxlen=PAUSES_MAX)
         """When this node learned of a pause that its own clock does not show, and how long it was."""
+        self._sent_us = 0
+        self._silences: deque[tuple[int, int]] = deque(maxlen=PAUSES_MAX)
+        """From when until when it sent no heartbeat."""
         self.retime(times)
 
     def retime(self, times: Times) -> None:
         self.noticed_us = min(NOTICED_US, times.suspect_us)
-        self._least_us, self._most_us = times.bound_us_min, times.bound_us_max
+        self._suspect_us, self._least_us, self._most_us = times.suspect_us, times.bound_us_min, times.bound_us_max
 
     @property
     def is_waiting(self) -> bool:
@@ -142,12 +145,21 @@ class StallRecovery:
             self._pauses.append((now_us, paused_us - known_us))
         return paused_us
 
-    def restored(self, now_us: int, beat: Heartbeat) -> Report:
-        """A member's heartbeat answers one of this node's future. Gives what the log says."""
-        what = f"this host was restored from a snapshot that is {(beat.echo_us - now_us) // US_PER_S} s old"
-        why = f"it leaves the cluster for {STAYS_OUT_US // US_PER_S} s, so that a node with newer data takes over"
-        self.stays_out = now_us + STAYS_OUT_US, error("engine.restored", what, why)
-        return self.stays_out[1]
+    def sent(self, now_us: int) -> None:
+        """This node sends a heartbeat."""
+        if now_us - self._sent_us >= self._suspect_us:
+            self._silences.append((self._sent_us, now_us))
+        self._sent_us = now_us
+
+    def restored(self, now_us: int, beat: Heartbeat) -> Report | None:
+        """What the log says if this heartbeat answers one that was never sent. From then on this node stays out."""
+        for since_us, until_us in (*self._silences, (self._sent_us, beat.echo_us + 1)):
+            if since_us < beat.echo_us < until_us:
+                what = f"this host was restored from a snapshot that is {(beat.echo_us - since_us) // US_PER_S} s old"
+                why = f"it leaves the cluster for {STAYS_OUT_US // US_PER_S} s, so that a node with newer data takes over"
+                self.stays_out = now_us + STAYS_OUT_US, error("engine.restored", what, why)
+                return self.stays_out[1]
+        return None
 
     def begin(self, now_us: int, stood_us: int, peers: Sequence[NodeId]) -> None:
         """A stall of `stood_us` ends now: these have to answer, or be silent for a bound; a node alone listens for others."""

@@ -124,16 +124,16 @@ def test_a_pause_of_a_second_is_no_death_and_nobody_loses_its_confirmation(nodes
             reaches_us = confirmed_by.until_us
 
 
-@pytest.mark.parametrize("age_s", [1, 20])
+@pytest.mark.parametrize(("age_s", "clock"), [(1, "set back"), (20, "set back"), (2, "kept"), (20, "kept")])
 @pytest.mark.parametrize("restored", [A, B])
-def test_a_host_restored_from_a_snapshot_lets_go_and_stays_out_until_the_other_has_taken_over(
-    restored: NodeId, age_s: int
+def test_a_host_restored_from_a_snapshot_stays_out_until_the_other_has_taken_over(
+    restored: NodeId, age_s: int, clock: str
 ) -> None:
     """The snapshot is the same host in a second world of the same seed, which stops there."""
     (world, ears), snapshot = settled(2), settled(2)[0].hosts[restored]
     taken_us, host = world.now_us, world.hosts[restored]
     world.run(age_s * US_PER_S)
-    host.clock_us -= world.now_us - taken_us
+    host.clock_us -= world.now_us - taken_us if clock == "set back" else 0
     host.engine, host.stepped_us, host.timer_us = snapshot.engine, snapshot.stepped_us, snapshot.timer_us
     world.arm(host)
     restored_us = world.now_us
