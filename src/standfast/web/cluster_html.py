@@ -20,6 +20,7 @@ from standfast.web.cluster_view import (
     BAD,
     FAILOVERS_MAX,
     GOOD,
+    OFF,
     TONES,
     AddressView,
     ClusterView,
@@ -57,6 +58,8 @@ ADDRESSES_MAX = 3
 WINDOWS = ((600, "10 minutes", "5 minutes"), (7200, "2 hours", "1 hour"), (86_400, "24 hours", "12 hours"))
 """Seconds that the timeline covers, in words, and half of that. A short one keeps the failovers of a new cluster apart."""
 MARKS_MAX, COLOURS = 200, 6
+NAMED_PERCENT_MIN = 5
+"""A narrower stretch of the timeline has no room for its node's name on any screen."""
 
 MANY = 15
 """With more lines than this the list has a search, and what runs as it should is folded."""
@@ -101,7 +104,18 @@ def _state(view: ClusterView) -> Html:
     holders = [_holder(each, view.now_us) for each in view.addresses[:ADDRESSES_MAX]]
     others = aside(f"{more} more {'address is' if more == 1 else 'addresses are'} listed under Services.") if more > 0 else None
     proof = element("p", view.proof, class_="notice" if view.is_at_risk else None) if view.proof else None
-    return element("section", *holders, others, head, apart, proof, purpose, told, id="state", data_title=title(view))
+    summary = element("div", *holders, others, head, apart, proof, purpose)
+    return element("section", summary, element("div", _counts(view), told), id="state", class_=view.tone, data_title=title(view))
+
+
+def _counts(view: ClusterView) -> Html:
+    resources = [service for line in _lines(view.services) for service in line.resources]
+    counts = (
+        (sum(node.tone != BAD for node in view.nodes), len(view.nodes), "nodes online"),
+        (sum(bool(each.nodes) and not each.is_suspended for each in resources), len(resources), "resources running"),
+    )
+    items = (element("li", element("strong", f"{part} of {whole}"), " ", what) for part, whole, what in counts if whole)
+    return element("ul", *items, class_="counts")
 
 
 def _holder(ip: AddressView, now_us: int) -> Html:
@@ -117,7 +131,8 @@ def _age(seconds: int) -> str:
     days, hours, minutes = seconds // 86_400, seconds // 3600, seconds // 60
     if days >= 2:
         return f"{days} days"
-    return f"{hours} h {minutes % 60} min" if hours > 0 else f"{minutes} min" if minutes > 0 else "less than a minute"
+    parts = [f"{count} {unit}" for count, unit in ((hours, "h"), (minutes % 60, "min")) if count]
+    return " ".join(parts) if minutes > 0 else "less than a minute"
 
 
 def _timeline(view: ClusterView) -> Html:
@@ -139,8 +154,10 @@ def _timeline(view: ClusterView) -> Html:
             left, right = percent(span.from_us), percent(span.until_us)
             place = {"x": f"{left:.2f}%", "width": f"{max(0.0, right - left):.2f}%", "y": "30%", "height": "70%"}
             lane.append(element("rect", element("title", span.node), class_=colours.get(span.node), **place))
+            if right - left >= NAMED_PERCENT_MIN:
+                lane.append(element("foreignObject", element("div", element("span", span.node)), **place))
             served.add(span.node)
-    for when, failover in recent[:MARKS_MAX]:
+    for when, failover in sorted(recent[:MARKS_MAX], key=lambda each: each[1].cause != MOVED):  # no planned one hides a loss
         lane = lanes.setdefault(shown.get(failover.resource, "other services"), [])
         lane.append(_mark(when, failover, percent(failover.entry.at_us)))
     if not view.has_record or not lanes:
@@ -150,7 +167,8 @@ def _timeline(view: ClusterView) -> Html:
     axis = element("div", *(element("span", text) for text in (f"{whole} ago", f"{half} ago", "now")), class_="axis")
     keys = [element("span", name, class_=f"key {colour}") for name, colour in colours.items() if name in served]
     count = f"{len(recent) or 'no'} failover{'s' * (len(recent) != 1)}"
-    legend = element("p", *keys, element("span", "▼ unplanned"), element("span", "▽ planned"), class_="legend")
+    marks = element("span", element("span", "▼", class_="unplanned"), " unplanned"), element("span", "▽ planned")
+    legend = element("p", *keys, element("span", "down, or no record", class_="key"), *marks, class_="legend")
     return section("timeline", f"Last {whole}: {count}", element("div", *rows, axis, class_="lanes"), legend)
 
 
@@ -191,7 +209,8 @@ def unknown_state(refused: Refused) -> Html:
     """In the place of the state while the manager does not tell it: the rest of the page is old then."""
     report = refused.reports[0]
     head = element("h1", state("The state is unknown: this page is stale", BAD))
-    return element("section", head, element("p", report.sentence()), id="state", data_title=f"{MARKS[BAD]} The state is unknown")
+    summary = element("div", head, element("p", report.sentence()))
+    return element("section", summary, id="state", class_=BAD, data_title=f"{MARKS[BAD]} The state is unknown")
 
 
 def _troubles(view: ClusterView) -> Html:
@@ -277,6 +296,11 @@ class Line:
     members: tuple[ServiceView, ...]
 
     @property
+    def resources(self) -> tuple[ServiceView, ...]:
+        """A group counts by its members."""
+        return self.members or (self.top,)
+
+    @property
     def tone(self) -> str:
         """The worst in it."""
         return max((service.tone for service in (self.top, *self.members)), key=TONES.index)
@@ -324,7 +348,7 @@ def _service_list(services: Sequence[ServiceView], searched: str = "") -> Html:
 
     bad = sorted((line for line in lines if line.tone != GOOD), key=lambda line: -TONES.index(line.tone))
     good = [line for line in lines if line.tone == GOOD]
-    calm = f"{len(good)} running normally"
+    calm = f"{sum(len(line.resources) for line in good)} running normally"
     more = _folded("more", f"{len(bad) - MANY} more need attention", bad[MANY:])
     return element("div", _list(bad[:MANY]), more, _folded("calm", calm, good), id="services")
 
@@ -352,7 +376,8 @@ def _line(line: Line, *, is_open: bool) -> Html:
     if not line.members:
         return element("li", _row(top))
     members = element("ul", *(element("li", _row(member)) for member in line.members))
-    is_open = is_open or line.tone != GOOD
+    is_all_stopped = top.is_held_back and line.tone == OFF
+    is_open = is_open or not (line.tone == GOOD or is_all_stopped)
     fold = element("details", element("summary", _row(top)), members, id=f"group-{top.id}", open=is_open)
     return element("li", fold)
 
@@ -363,10 +388,10 @@ def _row(service: ServiceView) -> Html:
 
 
 def _facts(service: ServiceView) -> Html:
-    held = element("span", service.held, class_="aside") if service.held else None
+    held = element("span", service.held, class_="aside held") if service.held else None
     parts: list[Content] = [
         element("span", resource_link(service.id), class_="who"),
-        element("span", service.what, class_="aside"),
+        element("span", service.what, class_="aside what"),
         state(service.state, service.tone),
         held,
     ]

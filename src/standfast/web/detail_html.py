@@ -177,7 +177,7 @@ def preview_page(action: Action, visitor: Visitor, plan: Forecast) -> Html:
         element("h1", action.label),
         element("p", "Equivalent command: ", command(action.command)),
         element("h2", "What will happen"),
-        _forecast_part(plan),
+        _forecast_part(plan) if plan.steps or plan.nodes or action.name not in WITHOUT_FAILOVER else None,
         element("p", state(stays, NOTE)) if stays else None,
         ways(confirm(action, visitor), element("a", "Cancel", href="/", class_="button quiet")),
     )

@@ -140,7 +140,7 @@ def aside(*content: Content) -> Html:
 
 def event_list(events: Iterable[tuple[str, str]]) -> Html:
     """Of (when, sentence)."""
-    lines = (element("li", element("span", when, class_="aside"), " ", text) for when, text in events)
+    lines = (element("li", element("span", when, class_="aside"), " ", element("span", text)) for when, text in events)
     return element("ul", *lines, class_="events")
 
 

@@ -115,7 +115,8 @@ def test_a_long_list_begins_with_what_needs_attention(page: PageRig) -> None:
     html = services(page)
     first, folded = html.split('<details id="calm"')
     assert "mail-5" in first
-    assert "9 running normally" in words(folded)
+    assert "17 running normally" in words(folded), "counted as in the figure at the top: a group by its members"
+    assert "2 of 2 nodes online 18 of 19 resources running" in words(page.ask("GET", "/")[2])
     assert folded.startswith(' class="rest"><summary>'), "what is well is folded"
     assert "mail-4" in folded
 
@@ -161,7 +162,7 @@ def test_the_page_begins_with_the_holder_and_draws_the_last_day(page: PageRig) -
         facts = {"resource": "ha-vip", "address": "172.16.0.100", "from": source, "cause": cause, "unserved_ms": 430.0}
         page.cluster.entries.append(entry("taken", now_us - hours * hour_us, node, **facts))
     html = page.ask("GET", "/")[2]
-    assert "172.16.0.100 is on node-1 for 6 h 0 min ● All services are running" in words(section_of(html, "state"))
+    assert "172.16.0.100 is on node-1 for 6 h ● All services are running" in words(section_of(html, "state"))
     timeline = section_of(html, "timeline")
     assert "Last 24 hours: 2 failovers" in timeline
     spans = re.findall(r'<rect class="(\w+)" x="([\d.]+)%" width="([\d.]+)%"', timeline)
@@ -170,7 +171,13 @@ def test_the_page_begins_with_the_holder_and_draws_the_last_day(page: PageRig) -
         ("node1", 25, 50),
         ("node0", 75, 25),
     ]
-    assert re.findall(r'href="/failover/([\w-]+):', timeline) == ["node-1", "node-2"]
+    assert re.findall(r"<foreignObject.*?<span>(.*?)<", timeline) == ["node-1", "node-2", "node-1"], "not by colour alone"
+    assert re.findall(r'href="/failover/([\w-]+):', timeline) == ["node-2", "node-1"], "the loss is drawn last, on top"
+
+
+def test_the_preview_of_maintenance_does_not_say_that_nothing_changes(page: PageRig) -> None:
+    text = words(page.ask("GET", "/preview?action=maintain-all")[2])
+    assert "What will happen ▲ There is no failover" in text
 
 
 def test_without_a_record_the_start_operation_tells_since_when(page: PageRig) -> None:
