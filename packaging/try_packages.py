@@ -335,6 +335,8 @@ def released() -> Path:
         archive = subprocess.run(["git", "archive", RELEASED], check=True, capture_output=True, cwd=HERE.parent).stdout
         subprocess.run(["tar", "-x", "-C", source], check=True, input=archive)
         shutil.copytree(source / "packaging/debian", source / "debian", dirs_exist_ok=True)
+        with (source / "debian/rules").open("a") as rules:
+            rules.write("\noverride_dh_strip_nondeterminism:\n")  # it takes minutes, and finds nothing
         subprocess.run(["dpkg-buildpackage", "-b", "-us", "-uc"], check=True, capture_output=True, cwd=source)
         shutil.rmtree(source)
     return folder
