@@ -25,6 +25,7 @@ printf %s "$2" >$call/host
 printf %s "$3" >$call/command
 touch $call/asked
 while [ ! -e $call/code ]; do sleep 0.05; done
+cat $call/printed
 cat $call/said >&2
 exit $(cat $call/code)
 """
@@ -37,6 +38,7 @@ def answer(lab: Lab, call: Path) -> None:
     environment = {"PATH": host.path, "HOME": "/root", "LANG": "C.UTF-8"}
     command = ["sh", "-c", (call / "command").read_text()]
     done = host.run(command, check=False, stdin=(call / "typed").read_text(), env=environment)
+    (call / "printed").write_text(done.stdout)
     (call / "said").write_text(done.stderr)
     (call / "number").write_text(str(done.returncode))
     (call / "number").rename(call / "code")

@@ -9,8 +9,8 @@ from __future__ import annotations
 
 import contextlib
 import getpass
-import json
 import os
+import re
 import select
 import shutil
 import socket
@@ -269,10 +269,11 @@ def _typed(file: str) -> str:
 
 def _invited_by(member: str) -> str:
     (done,) = run_everywhere((member,), "", "crm -o json cluster invite")
-    if done.code:
+    token = re.search(rb'"token": ?"([^"]*)"', done.out)  # the start-up files of root's shell may print something, too
+    if done.code or token is None:
         remedy = f"type crm cluster invite on {member}, and here what it prints"
         raise Refused(error("join.ssh", f"{member} gave no token by ssh", done.err, remedy))
-    return str(json.loads(done.out)["token"])
+    return token[1].decode(errors="replace")
 
 
 def _host_id() -> bytes:
