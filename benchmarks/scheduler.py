@@ -294,7 +294,7 @@ def _options(words: Sequence[str]) -> argparse.Namespace:
 
 def _count(text: str) -> int:
     if not text.isdigit() or int(text) < 1:
-        raise argparse.ArgumentTypeError(f"{text}: one at least")
+        raise argparse.ArgumentTypeError(f"{text}: must be at least 1")
     return int(text)
 
 

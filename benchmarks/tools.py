@@ -163,7 +163,7 @@ def _options(words: Sequence[str]) -> argparse.Namespace:
     parser.add_argument("--runs", type=int, default=RUNS, metavar="N", help=f"turns of {CALLS} calls each (default {RUNS})")
     options = parser.parse_args(words)
     if options.runs < 1:
-        parser.error("--runs: one at least")
+        parser.error("--runs: must be at least 1")
     return options
 
 

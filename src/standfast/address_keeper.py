@@ -109,7 +109,7 @@ class AddressKeeper:
     def _membership_told(self, now_us: int, membership: ConfirmedMembership, out: list[KeeperEffect]) -> None:
         before, self._membership = self._membership, membership
         if _is_replaced(membership) and not _is_replaced(before):
-            reason = "this node's manager does not answer, and the other nodes take over what it ran"
+            reason = "this node's manager does not answer, so the other nodes take over its resources"
             self._pass_on(now_us, ip.Revoked(reason), out)
         if membership.is_left_behind and not before.is_left_behind:
             self._pass_on(now_us, ip.Revoked("this node stalled, and the other nodes continued without it"), out)

@@ -155,8 +155,8 @@ def run_engine(start: Start) -> int:
     """Membership, order and quorum, until left. Nothing at all where Corosync or etcd is the cluster layer."""
     if start.config.own.engine != "embedded":
         log = Log(start.config.logging, "TOTEM")
-        why = f"engine: {start.config.own.engine} is the cluster layer, and the manager talks to it itself"
-        log.report(notice("engine.not-needed", "there is nothing to do for an engine here", why))
+        why = f"engine: {start.config.own.engine} is the cluster layer, and the manager talks to it directly"
+        log.report(notice("engine.not-needed", "no separate engine is needed", why))
         log.close()
         local_host.notify_ready()
         return 0
@@ -566,7 +566,7 @@ def paths_of(subcommand: str, argv: list[str]) -> Paths:
     parser.add_argument("--run-dir", default=local_files.RUN_DIR, metavar="DIR")
     parser.add_argument("--state-dir", default=local_files.STATE_DIR, metavar="DIR")
     if subcommand in ("engine", "keeper"):
-        parser.add_argument("--supervised", action="store_true", help="start it again at once when it dies")
+        parser.add_argument("--supervised", action="store_true", help="restart it at once if it dies")
     if subcommand == "keeper":
         parser.add_argument(
             "--ends-when-idle", action="store_true", help="exit when no manager is running and no address is held"

@@ -32,7 +32,7 @@ from standfast.runtime.logs import Log
 from standfast.runtime.remote_daemon_process import listen
 
 _HELP = """\
-Run services on this host for a cluster without being a member: its members connect to port 3121 and start, watch and stop them.
+Run services on this host for a cluster without being a member: its members connect to port 3121 and start, monitor and stop them.
 The cluster may be Standfast's or Pacemaker's. Both need the same key in /etc/pacemaker/authkey.
 """
 _VARIABLES = """\
@@ -63,7 +63,7 @@ def _refuse_member(run_dir: str) -> None:
             Connection(daemon, run_dir).close()
         except Refused:
             continue
-        remedy = "a host is a member or remote: crm cluster stop, then start this again"
+        remedy = "a host cannot be both a member and a remote node: crm cluster stop, then start this again"
         raise Refused(error("remote.is-member", "this host is a member of a cluster", "", remedy), exit_code=EXIT_CONFIG)
 
 
@@ -123,7 +123,7 @@ def _port(text: str) -> int:
         return PORT
     if text.isascii() and text.isdecimal() and 0 < int(text) < 1 << 16:
         return int(text)
-    remedy = "give a number from 1 to 65535, or none for the usual one"
+    remedy = "give a number from 1 to 65535, or omit it for the default"
     raise Refused(error("remote.port", f"{text!r} is not a port", "", remedy), exit_code=EXIT_CONFIG)
 
 

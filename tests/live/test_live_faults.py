@@ -371,7 +371,7 @@ def test_a_full_disk(rig: Rig) -> None:
     said(rig, full, "journal cannot be written", "No space left on device", "df")
     full.run(["mount", "-o", "remount,size=16m", "/var/lib/standfast"])
     other.type("crm_attribute -n still -v works")
-    said(rig, full, "the CIB's journal is written again")
+    said(rig, full, "the CIB's journal is writable again")
     undisturbed(rig, start_s)
 
 

@@ -58,10 +58,10 @@ def test_floods_change_no_view_and_the_client_notices_nothing(cluster: Rig) -> N
     for space, script in ((peer, REPEAT), (cluster.lab.client, NOISE)):
         done = space.run([sys.executable, "-c", script, one.address, str(SECONDS), str(PER_S)])
         assert int(done.stdout.split()[-2]) > SECONDS * PER_S // 4, done.stdout
-    for words in (f"datagrams from {peer.address} came twice", "datagrams from 172.16.0."):
+    for words in (f"datagrams from {peer.address} were duplicated", "datagrams from 172.16.0."):
         wait_until(f"{name} says {words}", lambda words=words: words in log.read_text(errors="replace"), 10)
     text = log.read_text(errors="replace")
-    assert text.count("came twice") <= 2, "once a minute"
+    assert text.count("were duplicated") <= 2, "once a minute"
     assert text.count("engine.view") == views
     assert cluster.probe.wait_steady(5) == name
     assert cluster.probe.served_by(start_s) == [name]

@@ -55,7 +55,7 @@ def test_a_node_whose_disk_becomes_read_only_goes_on_and_says_so(rig: Rig) -> No
         rig.settle()
         Path("/sys/fs/ext4", Path(device).name, "trigger_fs_error").write_text("1")
         said = one.type("crm configure property batch-limit=7")
-        assert "it is not confirmed that the journal of" in said, said
+        assert "did not confirm saving it" in said, said
         assert re.search(f"{one.name} cannot write the configuration to its disk", two.type("crm status"))
         assert "Read-only file system" in one.type("crm cluster health", check=False)
         assert len(rig.lab.holders()) == 1
@@ -68,7 +68,7 @@ def test_a_node_whose_disk_becomes_read_only_goes_on_and_says_so(rig: Rig) -> No
         two.signal_all(signal.SIGKILL)
         wait_until("it takes over", lambda: rig.lab.holders() == [one.name], 10)
         said = one.type("crm configure property batch-limit=8", check=False)
-        assert "no node could write it down" in said, said
+        assert "no node could save it" in said, said
     finally:
         one.signal_all(signal.SIGKILL)
         subprocess.run(["losetup", "-d", device], check=False)

@@ -60,5 +60,5 @@ def test_who_changed_corosync_conf_and_that_it_was_taken_back(rig: Rig) -> None:
     rig.settle()
     one, other = rig.lab.hosts.values()
     one.type("crm corosync set totem.token 2000 --confirm 1")
-    told = (f"{one.name}: root has changed corosync.conf on all nodes: totem.token=2000", "nobody has confirmed the last change")
+    told = (f"{one.name}: root has changed corosync.conf on all nodes: totem.token=2000", "the last change was not confirmed")
     wait_until("it is told", lambda: all(text in other.type("crm history --since 1m") for text in told), TOLD_S)

@@ -75,7 +75,7 @@ def test_the_host_of_the_service_is_cut_off(hosts: EngineHosts) -> None:
         hosts.figures("the host of the service is cut off")
         hosts.others_keep(before, runner)
         host = hosts.lab.hosts[runner]
-        assert "made on this side alone" in host.type("crm configure property batch-limit=3", check=False)
+        assert "applied only in this partition" in host.type("crm configure property batch-limit=3", check=False)
         told = "waiting for etcd" if hosts.engine == ETCD else "this node has no quorum: 1 of 3 votes"
         wait_until("it is named, with what to type", lambda: told in host.type("crm status"), 10, 0.5)
     finally:
@@ -239,7 +239,7 @@ def test_an_etcd_that_only_standfast_fills_makes_room_and_has_a_failover(hosts: 
     hosts.power_off(holder)
     taken_over(hosts, holder)
     hosts.nothing_twice()
-    assert any("etcd was full, and takes writes again" in hosts.log(name) for name in hosts.names)
+    assert any("etcd was full, and accepts writes again" in hosts.log(name) for name in hosts.names)
     hosts.power_on(holder)
     hosts.settle()
     hosts.etcdctl("del /standfast/history")

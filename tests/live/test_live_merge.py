@@ -83,7 +83,7 @@ def test_what_both_sides_of_a_cut_type_is_there_or_told(pair: Rig) -> None:
     for host in (one, two):
         wait_until(f"{host.name} has both", lambda host=host: configured(host, "on-one", "on-two"), 10)
     told = [
-        re.findall(r"property batch-limit: (\d) is in force, (\d) .*(crm .* take \w+) brings", host.type("crm status"))
+        re.findall(r"property batch-limit: (\d) is in force, (\d) .*(crm .* take \w+) restores", host.type("crm status"))
         for host in (one, two)
     ]
     assert told[0] == told[1] != []

@@ -130,7 +130,7 @@ def test_a_host_that_was_away_gets_the_newer_file_and_takes_part(lab: Lab) -> No
     wait_until("all are online", lambda: online(one) == online(four) == sorted(NAMES), BACK_S)
     assert four.read(CONF_PATH) == one.read(CONF_PATH)
     assert "2345" in four.type("corosync-cmapctl -g runtime.config.totem.token")
-    assert four.read(LOG_PATH).count("corosync.conf was changed while this host was away: that of node-") == 1
+    assert four.read(LOG_PATH).count("corosync.conf was changed while this host was offline: now using the file from node-") == 1
     assert "2345" not in four.read(f"{CONF_PATH}.replaced")
     assert probe.served_by(start_s) == [one.name]
 

@@ -111,7 +111,7 @@ def test_names_that_come_late_and_one_that_leads_to_loopback(make: Callable[...,
         host.write("/etc/hosts", LOCALHOST)
         start(lab, host, conf({name: (f"{name}.example.test",) for name in lab.hosts}))
     alpha, beta = lab.hosts.values()
-    missing = "the name alpha.example.test", "is not known", "/etc/hosts"
+    missing = "the name alpha.example.test", "cannot be resolved", "/etc/hosts"
     wait_until("it says what is missing", partial(says, alpha, "crm status", *missing), BOUND_S, 0.5)
     alpha.write("/etc/hosts", LOCALHOST + b"127.0.1.1 alpha.example.test alpha\n" + BETA)
     beta.write("/etc/hosts", LOCALHOST + BETA)

@@ -43,7 +43,7 @@ def test_a_new_token_is_followed_by_both_or_by_none(cluster: Rig) -> None:
     assert said.endswith("Done\n")
     for host in (one, two):
         wait_until("it goes by it", lambda: "= 2345" in host.type(TOKEN), 5)  # noqa: B023
-    assert "says the same as what is in force" in one.type("corosync-cfgtool -R")
+    assert "matches the running configuration" in one.type("corosync-cfgtool -R")
     time.sleep(2)
     outage_s = cluster.probe.outage_s(start_s)
     assert outage_s is not None

@@ -33,7 +33,7 @@ def test_a_key_is_changed_and_nobody_notices(cluster: Rig) -> None:
     for host in (two, one):
         wait_until("all have it", lambda: "All nodes have" in host.type("crm cluster rotate-key"), 20)  # noqa: B023
     for host in (two, one):
-        assert "uses the next key alone" in host.type("crm cluster rotate-key finish")
+        assert "uses only the new key" in host.type("crm cluster rotate-key finish")
         assert host.read_bytes(KEY_PATH) == new
     time.sleep(2)
     assert "One key is in use" in two.type("crm cluster rotate-key")

@@ -70,7 +70,7 @@ class Upgrade:
             host, name = self.lab.hosts[NAMES[number % 3]], f"change-{number}"
             line = f"timeout 20 crm_attribute -t crm_config -n {name} -v yes >/dev/null && echo confirmed"
             said = host.type(line, check=False)  # refused where this host is away, or agrees with one that comes
-            if "confirmed" in said and "on this side alone" not in said:  # a host that has just booted may be alone for a moment
+            if "confirmed" in said and "which has no quorum" not in said:  # a host that has just booted may be alone for a moment
                 self.confirmed[name] = f"{host.name} at {time.strftime('%H:%M:%S')}"
 
     def stop(self, host: Host) -> None:

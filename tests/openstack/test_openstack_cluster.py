@@ -45,7 +45,7 @@ def story(cloud: OpenStackLab, rig: Rig, relay: Relay) -> None:
     until("both ports allow the address", lambda: all(p.allows(VIP) for p in cloud.ports().values()))
     assert cloud.vip() is not None
     assert f"eth0/{ports['node-a'].mac}" in one.type("crm configure show"), "each node has said which card it has"
-    assert "allowed already" in two.type("crm openstack allow ha-vip")
+    assert "already allowed" in two.type("crm openstack allow ha-vip")
     shown = json.loads(two.type("crm openstack status -o json"))
     assert shown["addresses"][0]["drift"] == []
 
@@ -56,7 +56,7 @@ def story(cloud: OpenStackLab, rig: Rig, relay: Relay) -> None:
         back_s.append(until("the pair is back", lambda: cloud.ports()["node-b"].allows(VIP)))
     print(f"\nerased pair back after {', '.join(f'{s:.1f}' for s in back_s)} s")
     assert cloud.ports()["node-b"].allows("10.9.0.0/16")
-    until("it is said", lambda: "somebody else took" in one.read(LOG) + two.read(LOG))
+    until("it is said", lambda: "something else removed" in one.read(LOG) + two.read(LOG))
 
     looked = len(relay.requests)
     holder = rig.watch.holders()[0]

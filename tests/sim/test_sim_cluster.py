@@ -327,4 +327,4 @@ def test_a_node_goes_on_while_its_disk_takes_nothing(fault: str) -> None:
     run.world.heard.append(lambda _at, _node, line: said.append(line))
     assert not (failure := run.play().failure), failure
     assert sum("this node continues without it" in line for line in said) == 1
-    assert sum("the CIB's journal is written again" in line for line in said) == 1
+    assert sum("the CIB's journal is writable again" in line for line in said) == 1

@@ -243,7 +243,7 @@ def test_a_third_of_the_votes_away_and_one_more_expected_would_be_no_quorum() ->
     world = Listing(4, 1, 2, 3)
     world.kill(NodeId(2))
     world.run(US_PER_S)
-    with pytest.raises(Refused, match=r"would lose its quorum.*start the nodes that are away first, or remove them"):
+    with pytest.raises(Refused, match=r"would lose its quorum.*start the offline nodes first, or remove them"):
         world.change(1, 1, 2, 3, 4)
     world.change(1, 1, 3)
     world.run(US_PER_S)
@@ -393,7 +393,7 @@ def test_what_has_to_be_confirmed_waits_until_all_are_there() -> None:
     world = Listing(15, 1, 2, 3)
     world.kill(NodeId(3))
     world.run(2 * US_PER_S)
-    with pytest.raises(Refused, match="it could not be confirmed, because that takes all nodes, and node3 is away"):
+    with pytest.raises(Refused, match="it could not be confirmed, because that requires all nodes, and node3 is offline"):
         world.change(1, 1, 2, 3, confirm_s=10)
 
 
@@ -470,7 +470,7 @@ def test_an_address_that_nobody_confirms_is_taken_back(is_wrong: bool) -> None:
     world.change(1, 1, 2, 3, confirm_s=10)
     world.run(8 * US_PER_S)
     assert (world.members(1) == (1, 3)) == is_wrong
-    with pytest.raises(Refused, match=r"waits to be confirmed"):
+    with pytest.raises(Refused, match=r"is waiting for confirmation"):
         world.change(1, 1, 2, 3)
     if is_wrong:
         with pytest.raises(Refused, match="node2 cannot be reached since the change"):
@@ -481,13 +481,13 @@ def test_an_address_that_nobody_confirms_is_taken_back(is_wrong: bool) -> None:
     # Where the others can't reach node 2 any more, it never learns that the last of them has agreed, and keeps its file.
     assert world.kept == [not is_wrong] * (2 if is_wrong else 3)
     assert world.members(1) == world.members(2) == (1, 2, 3)
-    with pytest.raises(Refused, match="no change waits to be confirmed"):
+    with pytest.raises(Refused, match="no change is waiting for confirmation"):
         world.give(NodeId(1), OperatorCommand("confirm", NodeId(0), 0))
 
 
 def test_a_node_that_comes_or_goes_cannot_wait_to_be_confirmed() -> None:
     world = Listing(10, 1, 2)
-    with pytest.raises(Refused, match="cannot wait to be confirmed"):
+    with pytest.raises(Refused, match="cannot add or remove a node"):
         world.change(1, 1, 2, 3, confirm_s=10)
 
 

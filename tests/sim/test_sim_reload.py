@@ -123,7 +123,7 @@ def test_two_at_once_are_one() -> None:
     world = Reloading(5)
     world.reload(1)
     world.reload(3)
-    with pytest.raises(Refused, match="another reload is under way"):
+    with pytest.raises(Refused, match="another reload is in progress"):
         world.reload(3)
     world.run(US_PER_S)
     assert sorted((world.answer(1), world.answer(3)))[0].startswith("another node's reload came first")

@@ -81,7 +81,7 @@ def test_what_ends_a_split_brain(change: str) -> None:
 def test_a_frozen_host_whose_kernel_answered_serves_until_its_address_runs_out() -> None:
     text, (was,) = played(history("node-lost", alone(ONE, 100.38), alone(TWO, 109), served_ms=1600), "")
     assert (was["after"], was["twice"], was["away_us"] < 500_000) == ((ONE,), (), True)
-    assert f"the processes of {TWO} stand still" in text
+    assert f"the processes of {TWO} stall" in text
     assert "served while the kernel has it" in text
 
 
@@ -97,5 +97,5 @@ def test_a_planned_move() -> None:
 
 @pytest.mark.parametrize("change", ["luck", "timeout", "timeout=0", "timeout=soon", "timeout=2h", "third-vote=1s"])
 def test_what_is_no_change(change: str) -> None:
-    with pytest.raises(Refused, match="no change that can be played"):
+    with pytest.raises(Refused, match="not a change that can be replayed"):
         played(DEAD, change)

@@ -215,7 +215,7 @@ def _input(operation: Operation) -> Element:
     try:
         data = operation.xml.encode()
     except UnicodeEncodeError:
-        raise refused("not-utf-8", Exit.DATA, "the input holds text that UTF-8 cannot express") from None
+        raise refused("not-utf-8", Exit.DATA, "the input contains text that cannot be encoded as UTF-8") from None
     return parse_xml(data, "input")
 
 
@@ -377,7 +377,7 @@ def _settle(root: Element, edit: Edit, before: Version, change: Change, *, is_ac
         if not any(operation.force for operation in change.operations):
             raise refused(
                 "old", Exit.OLD, "the update is older than the configuration", f"{given} is lower than {before}",
-                "start from the present document (cibadmin --query), or force it",
+                "start from the current document (cibadmin --query), or force it",
             )  # fmt: skip
         given = before
 

@@ -51,7 +51,7 @@ def unpack(data: bytes, limit_bytes: int) -> bytes:
     if len(plain) > limit_bytes:
         raise Malformed("packed", f"grows over the limit of {limit_bytes} bytes")
     if not opener.eof or opener.unused_data:
-        raise Malformed("packed", "cut short, or with something behind it")
+        raise Malformed("packed", "truncated, or followed by extra data")
     return plain
 
 
@@ -152,7 +152,7 @@ def encode_change(change: Change) -> bytes:
     try:
         data = pack(msgspec.msgpack.encode(change))
     except UnicodeEncodeError:
-        raise refused("not-utf-8", Exit.DATA, "the change holds text that UTF-8 cannot express") from None
+        raise refused("not-utf-8", Exit.DATA, "the change contains text that cannot be encoded as UTF-8") from None
     if len(data) > CHANGE_BYTES_MAX:
         why = f"{len(data)} bytes after compression, {CHANGE_BYTES_MAX} are allowed"
         raise refused("change-too-large", Exit.DATA, "the change does not fit into one message", why, "send it in several parts")

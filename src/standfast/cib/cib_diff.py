@@ -229,7 +229,7 @@ def apply_patchset(root: Element, edit: Edit, patchset: Element) -> None:
     if digest is not None and digest.lower() != pacemaker_digest(root):
         raise refused(
             "digest-mismatch", Exit.DIGEST, "the patched document is not the one that the patchset was made for",
-            f"its digest is {pacemaker_digest(root)}, not {digest[:64]}", "make the patchset again from the present document",
+            f"its digest is {pacemaker_digest(root)}, not {digest[:64]}", "recreate the patchset from the current document",
         )  # fmt: skip
 
 
@@ -256,7 +256,9 @@ def _check_progress(patchset: Element) -> None:
         return
     before, after = _version(source), _version(target)
     if not any(getattr(after, name) > getattr(before, name) for name in COUNTERS):
-        raise refused("old-version", Exit.OLD, "the patchset makes no newer version", "", "raise epoch, or apply it without -c")
+        raise refused(
+            "old-version", Exit.OLD, "the patchset does not raise the version", "", "raise epoch, or apply it without -c"
+        )
 
 
 def _check_format(patchset: Element) -> None:
@@ -299,7 +301,7 @@ def _apply_one(root: Element, edit: Edit, change: Element, late: list[_Late]) ->
             edit.remove(target)
         return
     if target is None:
-        raise _bad(f"nothing at {path[:200]} to {operation}", "make the patchset again from the present document")
+        raise _bad(f"nothing at {path[:200]} to {operation}", "recreate the patchset from the current document")
 
     if operation == "modify":
         result = change.find("change-result")
@@ -344,7 +346,7 @@ def _check_versions(root: Element, patchset: Element) -> None:
     if source is not None and _version(source) != current:
         raise refused(
             "old", Exit.OLD, f"the patchset starts from {_version(source)}, the CIB is at {current}", "",
-            "make the patchset again from the present document",
+            "recreate the patchset from the current document",
         )  # fmt: skip
     target = target_version(patchset)
     if target is not None and target < current:

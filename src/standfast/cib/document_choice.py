@@ -135,7 +135,7 @@ def gave_way(hellos: Mapping[NodeId, Hello], best: Hello, parted: Mapping[NodeId
     for node, hello in hellos.items():
         is_older = hello.past is None and hello.is_live
         if is_older and hello.digest != best.digest and hello.version[:2] > parted.get(node, hello.version[:2]):
-            what = f"what was changed on node {node} while it was apart has given way to the other side's changes"
+            what = f"the changes made on node {node} during the split were overwritten by the other side's"
             yield warning("cib.older-gave-way", what, "its release does not merge", way_back(hello.numbers))
 
 
@@ -143,6 +143,6 @@ def way_back(version: Version) -> str:
     """What to type on the host whose configuration has given way as a whole."""
     file = f"/var/lib/standfast/dropped/cib-{version}-*.xml"
     return (
-        f"to bring it back, type there: CIB_file=$(ls {file}) crm configure save /tmp/apart, look at that file, and "
+        f"to restore them, run there: CIB_file=$(ls {file}) crm configure save /tmp/apart, review that file, then "
         "crm configure load update /tmp/apart"
     )

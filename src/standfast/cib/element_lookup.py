@@ -119,7 +119,7 @@ def find_by_xpath(root: Element, expression: str, *, with_owners: bool = False) 
         found = [item.getparent() if getattr(item, "is_attribute", False) else item for item in found]
     elements = [item for item in found if isinstance(item, etree._Element)]  # noqa: SLF001 -- lxml has no public name for it
     if len(elements) != len(found):
-        raise _refusal(expression, "it selects something else than elements")
+        raise _refusal(expression, "it selects something other than elements")
     return elements
 
 

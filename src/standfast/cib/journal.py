@@ -249,7 +249,7 @@ def recover(data: bytes) -> Recovered | None:
 
     lost = len(data) - good
     if best is None:
-        raise _unreadable("no record of it is whole")
+        raise _unreadable("none of its records is intact")
 
     return _opened(best[0], best[1], len(data), lost, tail)
 
@@ -263,10 +263,10 @@ def _opened(serial: int, payload: bytes, size: int, lost: int, tail: int) -> Rec
     reports: list[Report] = []
     if lost > size - tail:
         what = f"the CIB journal is damaged: {lost} of {size} bytes are no record"
-        reports.append(error("cib.journal-damaged", what, "the newest record is whole", "check this disk"))
+        reports.append(error("cib.journal-damaged", what, "the newest record is intact", "check this disk"))
     elif lost:
-        what = f"the last {lost} bytes of the CIB journal are no whole record"
-        reports.append(warning("cib.journal-cut", what, "a write was cut off; nothing that was acknowledged is in it"))
+        what = f"the last {lost} bytes of the CIB journal are an incomplete record"
+        reports.append(warning("cib.journal-cut", what, "a write was interrupted; no acknowledged change is lost"))
     return Recovered(cib, saved.lineage, serial, size, lost, tuple(reports), saved.agreed, saved.past, saved.shared)
 
 
@@ -288,5 +288,5 @@ def _record_at(data: bytes, at: int) -> tuple[int, bytes, int] | None:
 def _unreadable(why: str) -> Exception:
     return refused(
         "journal-unreadable", Exit.CONFIG, "the CIB journal cannot be read", why,
-        "restore it from a backup, or move it away to take the CIB of the other nodes",
+        "restore it from a backup, or move it aside to get the CIB from the other nodes",
     )  # fmt: skip

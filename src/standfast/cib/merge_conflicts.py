@@ -49,7 +49,7 @@ class GaveWay(NamedTuple):
 
     def remedy(self) -> str:
         """The command that decides it the other way, and what it does."""
-        return f"{TAKE} {self.id} {'deletes it' if self.lost == DELETED else 'brings the other one back'}"
+        return f"{TAKE} {self.id} {'deletes it' if self.lost == DELETED else 'restores the other value'}"
 
 
 def gave_way(thing: str, kept: str, lost: str, node: str, patch: str) -> GaveWay:

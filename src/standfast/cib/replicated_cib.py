@@ -381,7 +381,7 @@ class ReplicatedCib:
             return self._reject(sender, f"its document cannot be read: {bad}")
 
         if document.digest() != part.digest:
-            return self._reject(sender, "its document has another digest than it said")
+            return self._reject(sender, "its document does not match its digest")
         states, names = self._hellos[sender].past, nodes(document.root)
         past = Past(states, snapshot.forks) if states else unknown(compact_xml(document.configuration))
         self._documents[sender] = Source(document, past, names.get(str(int(sender)), f"node {sender}"))
@@ -462,7 +462,7 @@ class ReplicatedCib:
         report = Report(
             "cib.dropped", Severity.NOTICE if is_old else Severity.WARNING,
             f"this node's configuration {self.cib.version} was replaced", reason,
-            "what was changed on this side alone is in the kept file only",
+            "changes made only on this side are in the saved file",
         )  # fmt: skip
         return (KeepDropped(self.cib.xml(), self.cib.version, reason, owner, self._common_with(owner, combined)), Tell(report))
 
@@ -481,7 +481,9 @@ class ReplicatedCib:
     def _agreed_report(self, owner: NodeId, merged: tuple[NodeId, ...], *, replaced: bool) -> Report:
         if merged:
             names = " and ".join(f"node {node}" for node in merged)
-            return notice("cib.merged", f"the configurations of {names} were changed apart and merged, as CIB {self.cib.version}")
+            return notice(
+                "cib.merged", f"the configurations of {names} were changed separately and merged, as CIB {self.cib.version}"
+            )
         nodes = ", ".join(f"node {node}" for node in self._present)
         if replaced:
             return notice("cib.agreed", f"CIB {self.cib.version} taken from node {owner}, agreed with {nodes}")
@@ -569,5 +571,5 @@ def _durable_key(cib: Cib) -> tuple[int, int, int, bytes]:
 
 
 def _given_back(change: ChangeDelivered, why: str) -> Applied:
-    report = error("cib.try-again", "the change was not taken", why, "send it again")
+    report = error("cib.try-again", "the change was not accepted", why, "send it again")
     return Applied(change.sender, change.number, None, (report,), int(Exit.TEMPORARY))

@@ -66,7 +66,7 @@ DATATYPES: Final[dict[str, Datatype]] = {
     "level": _type(r"\+?0*[1-9]", "a number from 1 to 9"),
     "score": _type(rf"[+-]?{_DIGITS}|[+-]?INFINITY", "a score: a whole number, INFINITY or -INFINITY"),
     "ports": _type(r"[0-9\-]+", "a port or a range of ports, such as 3000-3010"),
-    "devices": _type(r"[a-zA-Z0-9_.\-]+(,[a-zA-Z0-9_.\-]+)*", "ids of fencing devices, parted by commas"),
+    "devices": _type(r"[a-zA-Z0-9_.\-]+(,[a-zA-Z0-9_.\-]+)*", "ids of fencing devices, separated by commas"),
     "stack": _but(
         "a cluster layer that still exists", "heartbeat openais cman", "classic openais", "classic openais (with plugin)"
     ),

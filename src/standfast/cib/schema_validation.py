@@ -162,7 +162,10 @@ class _Walk:
             self._say(element, "unknown-attribute", f"{name}={value[:40]!r}: no such attribute", remedy)
         elif possible is None:
             self._say(
-                element, "excess-attribute", f"{name}={value[:40]!r} cannot stand beside the others", f"remove {name}, or them"
+                element,
+                "excess-attribute",
+                f"{name}={value[:40]!r} conflicts with the other attributes",
+                f"remove {name}, or them",
             )
         else:
             meanings = dict.fromkeys(datatype.meaning for datatype in possible if datatype is not None)
@@ -181,12 +184,12 @@ class _Walk:
         tag, allowed = str(child.tag), whole.children()
         if tag not in allowed:
             remedy = f"allowed in <{element.tag!s}>: {' '.join(sorted(allowed)) or 'nothing'}"
-            self._say(child, "unknown-element", f"cannot stand in <{element.tag!s}>", remedy)
+            self._say(child, "unknown-element", f"is not allowed in <{element.tag!s}>", remedy)
         elif any(sibling.tag == tag for sibling in child.itersiblings(preceding=True)) and tag not in state.children():
             self._say(child, "twice", f"a second <{tag}> in <{element.tag!s}>", "merge the two")
         else:
             here = " ".join(sorted(state.children())) or "nothing more"
-            self._say(child, "misplaced-element", f"not in its place in <{element.tag!s}>", f"expected here: {here}")
+            self._say(child, "misplaced-element", f"out of order in <{element.tag!s}>", f"expected here: {here}")
 
     def _complain_end(self, element: Element, state: Pattern) -> None:
         wanted = " or ".join(f"<{tag}>" for tag in sorted(_needed(state)))

@@ -87,7 +87,7 @@ def _run(
         with contextlib.suppress(ProcessLookupError):
             os.killpg(process.pid, signal.SIGKILL)
         process.wait()
-        what = f"{action} of {resource} took longer than {timeout_s:g} s and was ended"
+        what = f"{action} of {resource} took longer than {timeout_s:g} s and was killed"
         raise Refused(error("agents.slow", what), exit_code=EXIT_TIMEOUT) from None
 
     return Ended(process.returncode, *((data or b"").decode(errors="replace") for data in printed))

@@ -65,7 +65,7 @@ def read_json(text: str) -> Any:
 
 
 def _refuse(value: object) -> object:
-    raise TypeError(f"{type(value).__name__} has no form in JSON")
+    raise TypeError(f"{type(value).__name__} has no JSON output")
 
 
 class Connection:
@@ -190,7 +190,7 @@ def _unreachable(daemon: str, path: str, fault: OSError) -> Refused:
     unit = "standfast-engine" if daemon.startswith("engine") else "standfast"
     remedy = f"systemctl start {unit}, or `standfast node` in the foreground; then: journalctl -u {unit}"
     if not os.path.exists(CONFIG_FILE):  # just installed: there is nothing to start yet
-        remedy = f"{CONFIG_FILE} is missing: crm cluster init begins a cluster, crm cluster join takes this host into one"
+        remedy = f"{CONFIG_FILE} is missing: crm cluster init creates a cluster, crm cluster join joins one"
     what = f"the cluster is not running on this node: nothing answers at {path}"
     return refused("client.not-running", what, fault.strerror or str(fault), remedy, exit_code=EXIT_DISCONNECTED)
 
@@ -198,4 +198,4 @@ def _unreachable(daemon: str, path: str, fault: OSError) -> Refused:
 def _unanswered(code: str, what: str, exit_code: int) -> Refused:
     cause = "the daemon is busy or hung" if exit_code == EXIT_TIMEOUT else "it stopped or was restarted"
     why = f"{cause}; whether the request took effect is unknown"
-    return refused(code, what, why, "look with crm status before repeating it", exit_code=exit_code)
+    return refused(code, what, why, "check crm status before you retry", exit_code=exit_code)

@@ -49,7 +49,7 @@ def _read_file(path: str, since_us: int, limit: int) -> tuple[Entry, ...]:
         try:
             version = database.execute("PRAGMA user_version").fetchone()[0]
             if version > FORMAT:
-                raise sqlite3.NotSupportedError(f"its format {version} is of a later release")
+                raise sqlite3.NotSupportedError(f"its format {version} is from a later release")
             rows = database.execute(SELECT, (since_us, 2**62, limit)).fetchall()
         finally:
             database.close()

@@ -30,9 +30,11 @@ def only_one(run_dir: Path, what: str = NODE) -> Iterator[None]:
             if what == NODE:
                 refuse_on_remote_host(run_dir)
             elif (run_dir / _FILE).read_text() == REMOTE:
-                raise Refused(error("remote.twice", "standfast remote runs on this host already", fault.strerror or "")) from None
+                raise Refused(
+                    error("remote.twice", "standfast remote is already running on this host", fault.strerror or "")
+                ) from None
             remedy = "crm cluster status shows it; it may be waiting for an address (standfast config check)"
-            raise Refused(error("node.twice", "a node runs on this host already", fault.strerror or "", remedy)) from None
+            raise Refused(error("node.twice", "a node is already running on this host", fault.strerror or "", remedy)) from None
         file.truncate(0)
         file.write(what)
         file.flush()
@@ -54,6 +56,9 @@ def is_node_running(run_dir: Path) -> bool:
 def refuse_on_remote_host(run_dir: Path) -> None:
     """Raises Refused where `standfast remote` runs."""
     if is_node_running(run_dir) and (run_dir / _FILE).read_text() == REMOTE:
-        what, why = "this host is a remote node of a cluster", "standfast remote runs here, and a host is a member or remote"
+        what, why = (
+            "this host is a remote node of a cluster",
+            "standfast remote runs here, and a host cannot be both a member and a remote node",
+        )
         remedy = "to make it a member: systemctl disable --now standfast-remote, then start this again"
         raise Refused(error("node.is-remote", what, why, remedy), exit_code=EXIT_CONFIG)

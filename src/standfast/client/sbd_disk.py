@@ -76,7 +76,7 @@ class SbdDisk:
         """One sector; it is on the disk when this returns."""
         self._sector[:] = data
         if os.pwritev(self._handle, [self._sector], sector * self.sector_bytes) != self.sector_bytes:
-            raise OSError(errno.EIO, "the disk took half a sector")
+            raise OSError(errno.EIO, "the disk wrote only part of a sector")
 
     def header(self) -> Header:
         """The times that count on this disk."""

@@ -42,7 +42,7 @@ class SecretChanged(SecretMissing):
 def _secret_path(folder: Path, owner: str, name: str) -> Path:
     """The file with the value. Raises SecretMissing for names that lead elsewhere."""
     if any(part in {"", ".", ".."} or "/" in part for part in (owner, name)):
-        raise SecretMissing(f"the secret {name} of {owner!r} cannot be looked for")
+        raise SecretMissing(f"the secret {name} of {owner!r} cannot be looked up")
     return folder / owner / name
 
 
@@ -55,7 +55,7 @@ def read_secret(folder: Path, owner: str, name: str) -> str:
     except OSError as fault:
         raise SecretMissing(f"the secret {name} of {owner} is not on this host ({fault.strerror}: {fault.filename})") from fault
     if not hmac.compare_digest(_digest(data), digest):
-        raise SecretChanged(f"the secret {name} of {owner} was changed by hand: {path} does not fit its .sign file")
+        raise SecretChanged(f"the secret {name} of {owner} was changed by hand: {path} does not match its .sign file")
     return data.decode(errors="surrogateescape")
 
 

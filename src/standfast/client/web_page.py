@@ -127,7 +127,7 @@ def _ask(wanted: str) -> Json:
             answer: Json = json.loads(page.recv(MESSAGE_BYTES_MAX))
     except (OSError, ValueError) as fault:
         why = f"{os.path.join(socket_folder(), SOCKET)}: {fault}"
-        what = "the page of this node is off"
+        what = "the web page is disabled on this node"
         raise Refused(error("web.off", what, why, "crm web enable"), exit_code=EXIT_DISCONNECTED) from None
     finally:
         for handle in handles:

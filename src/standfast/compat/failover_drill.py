@@ -356,7 +356,7 @@ class Drill:
         if grave:
             return next((each for each in grave if each.node), grave[0]).what
         if self._fingerprint(seen.question.root) != self._configuration:
-            return "somebody else changed resources or constraints"
+            return "someone else changed resources or constraints"
         if self._silent() and _has_lasted(self._rests_since_s, now_s, PATIENCE_S) and not self._misplaced():
             return self._silent()
         if self._is_late(now_s):

@@ -289,7 +289,7 @@ class _Rehearsal:
         fault = Loss(SERVICE, name)
         is_watched = any(op.get("name") == "monitor" and interval_ms(op.get("interval")) for op in rsc.ops_xml)
         if not (is_watched or rsc.agent == FAILOVER_IP or rsc.bundle()):
-            why = "it has no monitor operation, so nobody notices"
+            why = "it has no monitor operation, so the failure goes unnoticed"
             return replace(fault, effect=DOWN, resources=(name,), why=why) if len(self.services[name]) == 1 else fault
         return self._judged(fault, [self._ending(suppose_failure(self._question, rsc.id, "monitor").root, ())])
 
@@ -314,7 +314,7 @@ class _Rehearsal:
     def _judged(self, fault: Loss, endings: Sequence[_Ending]) -> Loss:
         """The worst that happens, on all sides together."""
         found: dict[str, list[str]] = {TWICE: [], DOWN: [], LOSES_DATA: []}
-        whys = {TWICE: "both sides keep running, and nobody fences"}
+        whys = {TWICE: "both sides keep running, and neither is fenced"}
         for name, before in self.services.items():
             sides = [places for ending in endings if (places := ending.places.get(name))]
             promoted = [node for places in sides for node, is_promoted in places.items() if is_promoted]

@@ -128,9 +128,9 @@ def unguarded(root: Element, *, has_third_vote: bool) -> Iterator[Report]:
     if not watchdog_timeout_s(root, SbdSettings()) or option_value(root, "fencing-enabled") == "false":
         return
     if bare := [name for node in nodes if (name := node.get("uname") or "") not in self_resetting(root)]:
-        what = f"stonith-watchdog-timeout does not fence {', '.join(bare)}: no watchdog resets a host there that is lost"
-        why = "that takes Standfast's own sbd, without a disk; ClusterLabs' sbd hears nothing from this cluster"
-        yield error("sbd.unguarded", what, why, "crm cluster init sbd -S; where the package sbd is installed, remove it first")
+        what = f"stonith-watchdog-timeout does not fence {', '.join(bare)}: no watchdog resets that host if it is lost"
+        why = "diskless SBD requires Standfast's own sbd; ClusterLabs' sbd gets no state from this cluster"
+        yield error("sbd.unguarded", what, why, "crm cluster init sbd -S; if the sbd package is installed, remove it first")
     if len(nodes) == 2 and not has_third_vote:
         what = "with stonith-watchdog-timeout both nodes are reset when they lose each other"
         why = "neither has a majority, and there is no third vote"
@@ -145,7 +145,7 @@ def _read_by_nobody(devices: Sequence[Device], settings: SbdSettings, real_path:
     for device in devices:
         if read and device.disks and {real_path(path) for path in device.disks} != read:
             what = f"{device.id} writes to {' and '.join(device.disks)}, and the hosts read {' and '.join(settings.devices)}"
-            why = "a host that is fenced may run on while its services start elsewhere"
+            why = "a host that is fenced may keep running while its services start elsewhere"
             remedy = f"crm cluster init sbd {' '.join(f'-s {path}' for path in settings.devices)}"
             yield error("sbd.other-disks", what, why, remedy)
 
@@ -160,19 +160,19 @@ def _of_disks(devices: Sequence[Device], root: Element, disks: Sequence[Disk]) -
     for disk in disks:
         if disk.fault:
             lost = "crm cluster init sbd -s ANOTHER" if len(disks) == 1 else f"crm sbd device remove {disk.path}"
-            remedy = f"is it there? Then: crm sbd device add {disk.path}; is it lost for good: {lost}"
+            remedy = f"if it is attached: crm sbd device add {disk.path}; if it is gone for good: {lost}"
             yield error("sbd.disk", f"{disk.path} is not an SBD disk here", disk.fault, remedy)
         elif disk.msgwait_s < 2 * disk.watchdog_s:
             what = f"msgwait of {disk.path} is too short: {disk.msgwait_s} s, with {disk.watchdog_s} s for the watchdog"
-            why = "a host may run on while its services start elsewhere"
+            why = "a host may keep running while its services start elsewhere"
             yield error("sbd.msgwait", what, why, f"crm sbd configure msgwait-timeout={2 * disk.watchdog_s}")
 
     readable = [disk for disk in disks if not disk.fault]
     if len({(disk.watchdog_s, disk.msgwait_s) for disk in readable}) > 1:
         longest = max(readable, key=lambda disk: disk.msgwait_s)
-        what = f"the times of {' and '.join(disk.path for disk in readable)} differ"
+        what = f"the timeouts of {' and '.join(disk.path for disk in readable)} differ"
         remedy = f"crm sbd configure watchdog-timeout={longest.watchdog_s} msgwait-timeout={longest.msgwait_s}"
-        yield warning("sbd.disks-differ", what, "a host goes by the disk that it reads first", remedy)
+        yield warning("sbd.disks-differ", what, "each host uses those of the first disk that it reads", remedy)
 
     needed_s = fencing_s(max((disk.msgwait_s for disk in readable), default=0))
     yield from _too_short_for_message(devices, root, needed_s)
@@ -180,7 +180,7 @@ def _of_disks(devices: Sequence[Device], root: Element, disks: Sequence[Disk]) -
 
 def _too_short_for_message(devices: Sequence[Device], root: Element, needed_s: int) -> Iterator[Report]:
     """No fencing succeeds whose time is over before the message counts."""
-    why = "the message has not had its time (msgwait) by then, so no fencing succeeds, and nothing starts elsewhere"
+    why = "it expires before msgwait, so fencing never succeeds, and nothing starts elsewhere"
     action = option_value(root, "fencing-action")
     is_general_used = False
     for device in devices:
@@ -203,12 +203,12 @@ def _without_disk(root: Element, settings: SbdSettings, disks: Sequence[Disk]) -
         return
     if disks or settings.devices:
         what = "stonith-watchdog-timeout is set, and the hosts have an SBD disk"
-        why = "a host that still reads its disk feeds its watchdog, and runs on when the others call it off"
+        why = "a host that still reads its disk feeds its watchdog, and keeps running while the others assume it is off"
         yield error("sbd.watchdog-and-disk", what, why, "crm configure property stonith-watchdog-timeout=0")
     elif waits_s < fed_s:
         what = f"stonith-watchdog-timeout is too short: {waits_s} s, with SBD_WATCHDOG_TIMEOUT={fed_s}"
-        why = "a lost host may run on while its services start elsewhere"
+        why = "a lost host may keep running while its services start elsewhere"
         yield error("sbd.watchdog-timeout", what, why, f"crm configure property stonith-watchdog-timeout={2 * fed_s}")
     elif waits_s < 2 * fed_s:
-        what = f"stonith-watchdog-timeout leaves no reserve: {waits_s} s, with SBD_WATCHDOG_TIMEOUT={fed_s}"
+        what = f"stonith-watchdog-timeout leaves no margin: {waits_s} s, with SBD_WATCHDOG_TIMEOUT={fed_s}"
         yield warning("sbd.watchdog-timeout", what, "", f"crm configure property stonith-watchdog-timeout={2 * fed_s}")

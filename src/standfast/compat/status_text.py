@@ -65,7 +65,7 @@ def render(status: Mapping[str, Any], view: View = FULL, date: Date = ctime_text
         sections.append(section("Negative Location Constraints", list(_ban_lines(situation, view))))
     if view.failures:  # ours alone, so it comes last: scripts find the other sections where they were
         conflicts = [f"{each['text']}: {each['remedy']}" for each in status.get("conflicts", ())]
-        sections.append(section("Conflicting Changes (made while the nodes were apart)", conflicts))
+        sections.append(section("Conflicting Changes (made during a split)", conflicts))
     lines = "\n\n".join("\n".join(each) for each in sections if each)
     return lines + "\n" if lines else ""
 

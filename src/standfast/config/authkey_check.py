@@ -24,7 +24,7 @@ def check_authkey(data: bytes, mode: int, owner: int, reader: int, file: str) ->
     reports = []
     if not stat.S_ISREG(mode):
         remedy = f"corosync-keygen -k {file}"
-        raise Refused(error("authkey.file", f"the key file {file} is not a plain file", "", remedy), exit_code=EXIT_CONFIG)
+        raise Refused(error("authkey.file", f"the key file {file} is not a regular file", "", remedy), exit_code=EXIT_CONFIG)
 
     if stat.S_IMODE(mode) & 0o077:
         why = f"its mode is {stat.S_IMODE(mode):04o}: anyone who reads it can forge every message of the cluster"

@@ -14,7 +14,7 @@ GUESSES_MAX = 20
 GUESSED_CHARS_MAX = 64
 """How often, and up to which length of a word, `did you mean` is searched for."""
 
-COMMENT_WHY = "a # starts a comment at the beginning of a line only"
+COMMENT_WHY = "# starts a comment only at the beginning of a line"
 COMMENT_REMEDY = "put the comment on a line of its own"
 
 
@@ -107,8 +107,10 @@ class CheckedConf:
             self.wrong("unknown-key", f"{item.key} is not allowed in {path} {{ }}", f"only {' and '.join(table)}", "", item.place)
         else:
             self.unknown.append((inner, item.value))
-            remedy = self._did_you_mean(item.key, list(table)) if path else "a key belongs into a section, for example totem { }"
-            self.warn("unknown-key", f"unknown key {inner}: kept, without effect", item.place, remedy)
+            remedy = (
+                self._did_you_mean(item.key, list(table)) if path else "a key must be inside a section, for example totem { }"
+            )
+            self.warn("unknown-key", f"unknown key {inner}: kept, but ignored", item.place, remedy)
 
     def _check_value(self, item: Item, inner: str, key: Key) -> None:
         try:

@@ -112,7 +112,7 @@ class _Reader:
         place = number, text.index(stripped[0]) + 1
         junk = next((at for at, char in enumerate(text, 1) if (char < " " and char != "\t") or char == "\x7f"), 0)
         if junk:
-            remedy = "is this the right file? `file` tells what it is"
+            remedy = "is this the right file? `file` shows its type"
             self.complain((number, junk), "not-text", "a control character in the text", "corosync.conf is plain text", remedy)
         elif "{" in text:
             self._opened(place, text)
@@ -122,20 +122,18 @@ class _Reader:
             self._end(number)
         elif stripped == "}":
             remedy = "remove it, or look for a section closed too early"
-            self.complain(place, "brace", "a closing brace too many", "no section is open here", remedy)
+            self.complain(place, "brace", "unmatched closing brace", "no section is open here", remedy)
         elif "}" in text:
-            self.complain(
-                place, "brace", "more than a closing brace on the line", repr(stripped), "put the } on a line of its own"
-            )
+            self.complain(place, "brace", "extra text beside a closing brace", repr(stripped), "put the } on a line of its own")
         else:
-            why = f"{_short(stripped)!r} is no `key: value`, no `section {{` and no `}}`"
-            self.complain(place, "line", "a line without meaning", why, "add the colon, or start the line with # for a comment")
+            why = f"{_short(stripped)!r} is not `key: value`, `section {{` or `}}`"
+            self.complain(place, "line", "unrecognized line", why, "add the colon, or start the line with # for a comment")
 
     def _opened(self, place: Place, text: str) -> None:
         before, _, after = text.partition("{")
         name, rest = before.strip(" \t:{"), after.strip(" \t")
         if not name:
-            self.complain(place, "brace", "a brace without a section name", "", "write for example: totem {")
+            self.complain(place, "brace", "a brace without a section name", "", "for example,: totem {")
             name = "?"
         if rest:
             what, remedy = f"text after the brace of `{name} {{`", "put what follows on lines of its own, and the } too"

@@ -45,11 +45,11 @@ def set_value(text: str, path: str, value: str | None) -> str:
 
     *steps, key = path.split(".")
     if not _STEP.fullmatch(key):
-        raise Refused(error("config.path", f"{path} is not a path to a key", "", "write for example totem.token"))
+        raise Refused(error("config.path", f"{path} is not a path to a key", "", "for example, totem.token"))
     if value is not None and (
         any(char < " " or char in "{\x7f" for char in value) or len(f"{key}: {value}".encode()) > LINE_BYTES_MAX - 16
     ):
-        raise Refused(error("config.value", f"{path} cannot be {value[:60]!r}", "a value is one short line without braces"))
+        raise Refused(error("config.value", f"{path} cannot be {value[:60]!r}", "a value must be one short line without braces"))
 
     section, missing = _find(tree, steps, path)
     lines = text.split("\n")
@@ -68,7 +68,7 @@ def _find(tree: Section, steps: list[str], path: str) -> tuple[Section, str | No
     for depth, step in enumerate(steps):
         match = _STEP.fullmatch(step)
         if match is None:
-            remedy = "write for example nodelist.node[0].name"
+            remedy = "for example, nodelist.node[0].name"
             raise Refused(error("config.path", f"{path} is not a path to a key", repr(step), remedy))
         name, number = match["name"], match["number"]
         found = section.sections(name)
@@ -122,16 +122,16 @@ def with_node(text: str, config: ClusterConfig, name: str, address: str, further
     its addresses with prefix lengths, among which those of other links are found. Raises Refused."""
     taken = next((node for node in config.nodelist if name in (node.name, str(node.id))), None)
     if taken is not None:
-        remedy = f"give the new host another name (hostnamectl), or the place of {name}: crm cluster join --replace"
+        remedy = f"give the new host another name (hostnamectl), or let it replace {name}: crm cluster join --replace"
         why = f"it is at {', '.join(place for _, place in taken.addresses)}"
-        raise Refused(error("config.name-taken", f"the cluster has a node {name} already", why, remedy))
+        raise Refused(error("config.name-taken", f"the cluster already has a node {name}", why, remedy))
     if not _NAME.fullmatch(name):
         raise Refused(error("config.node-name", f"{name[:60]!r} cannot be a node's name", "", "letters, digits, . and -"))
 
     holder = next((node for node in config.nodelist if address in dict(node.addresses).values()), None)
     if holder is not None:
-        what, known = f"the cluster has a node with the address {address} already", holder.name or str(holder.id)
-        remedy = f"give this host its own, or if {known} is gone for good: crm cluster remove {known} on another node, then again"
+        what, known = f"the cluster already has a node with the address {address}", holder.name or str(holder.id)
+        remedy = f"give this host its own, or if {known} is gone for good: crm cluster remove {known} on another node, then retry"
         raise Refused(error("config.address-taken", what, known, remedy))
 
     section = f"nodelist.node[{len(config.nodelist)}]"
@@ -168,7 +168,9 @@ def without_node(text: str, config: ClusterConfig, name: str) -> str:
     """The text without a node. Raises Refused."""
     node = find_node(config, name)
     if len(config.nodelist) == 1:
-        raise Refused(error("config.last-node", f"{node.name or name} is the only node", "", "crm cluster stop ends the cluster"))
+        raise Refused(
+            error("config.last-node", f"{node.name or name} is the only node", "", "crm cluster stop shuts the cluster down")
+        )
     section = _node_sections(text)[node.position]
     lines = text.split("\n")
     text = "\n".join(lines[: section.line - 1] + lines[section.end_line :])

@@ -114,24 +114,26 @@ _FACILITIES = (
 )  # fmt: skip
 
 TOTEM: Mapping[str, Key] = {
-    "version": _number("u32", "", 2, 2, "the format of the file; must be given"),
+    "version": _number("u32", "", 2, 2, "the format of the file; required"),
     "cluster_name": _text("", "datagrams of a cluster with another name are refused"),
-    "config_version": _number("u64", 0, note="a number of yours for this state of the file"),
+    "config_version": _number("u64", 0, note="your own version number for this file"),
     "transport": _choice("knet", "udpu", "udp", default="knet", note="all mean the same: encrypted UDP from node to node"),
     "token": _number("u32", "1000 (Corosync: 3000)", TIMEOUT_MS_MIN, 3_600_000, "ms; the longest silence before a node is lost"),
     "token_coefficient": _number("u32", "0 (Corosync: 650)", 0, 600_000, "ms added to token for each node beyond the second"),
     "token_warning": _idle(_number("u32", 75, 0, 100), _NO_TOKEN),
     "ip_version": _choice(
-        "ipv4", "ipv6", "ipv6-4", "ipv4-6", default="ipv6-4 (udp: ipv4)", note="which address of a name is taken"
+        "ipv4", "ipv6", "ipv6-4", "ipv4-6", default="ipv6-4 (udp: ipv4)", note="which address family is used to resolve names"
     ),
     "ip_dscp": _idle(_number("u8", 0, 0, 63), "has no effect: datagrams are not marked"),
     "keyfile": _text("/etc/corosync/authkey", "the key of the cluster, see corosync-keygen(8)"),
     "key": _text("", "the key itself, 128 to 4096 characters; a keyfile is safer"),
-    "link_mode": _idle(_choice("passive", "active", "rr", default="passive"), "has no effect: links are used as with passive"),
-    "netmtu": _number("u32", "1400 and the headers", 0, 65_536, "the largest packet, in bytes; less where a path carries less"),
-    "knet_mtu": _number("u32", 0, 0, 65_536, "the same, and comes first; 0: netmtu counts"),
-    "clear_node_high_bit": _switch("no", "node ids made of addresses stay below 2147483648"),
-    "block_unlisted_ips": _idle(_switch("yes"), "has no effect: only nodes of the nodelist are heard"),
+    "link_mode": _idle(
+        _choice("passive", "active", "rr", default="passive"), "has no effect: links are always used in passive mode"
+    ),
+    "netmtu": _number("u32", "1400 and the headers", 0, 65_536, "the largest packet, in bytes; smaller if a path requires it"),
+    "knet_mtu": _number("u32", 0, 0, 65_536, "the same, but takes precedence; 0: use netmtu"),
+    "clear_node_high_bit": _switch("no", "node ids derived from addresses stay below 2147483648"),
+    "block_unlisted_ips": _idle(_switch("yes"), "has no effect: only nodes in the nodelist are accepted"),
     "secauth": _idle(_text("off"), _SEALED),  # the original takes any word, and reads all but `on` as off
     "crypto_cipher": _idle(_choice("none", "aes256", "aes192", "aes128", "3des"), _SEALED),  # 3des: Corosync 2
     "crypto_hash": _idle(_choice("none", "md5", "sha1", "sha256", "sha384", "sha512"), _SEALED),
@@ -143,7 +145,7 @@ TOTEM: Mapping[str, Key] = {
     "send_join": _idle(_number("u32", 0), _NO_TOKEN),
     "consensus": _idle(_number("u32", "1.2 x token", TIMEOUT_MS_MIN), "has no effect: a silent node is lost after token"),
     "merge": _idle(_number("u32", 200, TIMEOUT_MS_MIN), _NO_TOKEN),
-    "downcheck": _idle(_number("u32", 1000, TIMEOUT_MS_MIN), "has no effect: the kernel tells of a lost interface at once"),
+    "downcheck": _idle(_number("u32", 1000, TIMEOUT_MS_MIN), "has no effect: the kernel reports a lost interface at once"),
     "fail_recv_const": _idle(_number("u32", 2500), _NO_TOKEN),
     "seqno_unchanged_const": _idle(_number("u32", 30), _NO_TOKEN),
     "window_size": _idle(_number("u32", 50), _NO_TOKEN),
@@ -156,7 +158,7 @@ TOTEM: Mapping[str, Key] = {
     "knet_compression_model": _idle(_text("none"), _NO_COMPRESSION),
     "knet_compression_threshold": _idle(_number("u32", 100), _NO_COMPRESSION),
     "knet_compression_level": _idle(_number("i32", 0, -0x8000_0000), _NO_COMPRESSION),
-    "nodeid": _old("has no effect: give nodeid in the nodelist", "u32"),
+    "nodeid": _old("has no effect: set nodeid in the nodelist", "u32"),
     "threads": _old("has no effect since Corosync 3", "u32"),
     "vsftype": _old("has no effect since Corosync 1.3"),
     "rrp_mode": _old(_NO_RRP),
@@ -168,19 +170,19 @@ TOTEM: Mapping[str, Key] = {
 }
 
 INTERFACE: Mapping[str, Key] = {
-    "linknumber": _number("u8", 0, 0, 7, "the link that this section is about"),
+    "linknumber": _number("u8", 0, 0, 7, "the link that this section configures"),
     "mcastport": _number("u16", "5405 + linknumber", 1, note="the UDP port of this link"),
-    "bindnetaddr": _text("", "the network to bind to, where there is no nodelist"),
-    "knet_link_priority": _number("u8", 1, note="the link with the highest that works is used"),
+    "bindnetaddr": _text("", "the network to bind to, if there is no nodelist"),
+    "knet_link_priority": _number("u8", 1, note="the working link with the highest priority is used"),
     "mcastaddr": _idle(_text(), "has no effect: datagrams go to each node of the nodelist"),
     "broadcast": _idle(_switch("no"), "has no effect: datagrams go to each node of the nodelist"),
-    "ttl": _idle(_number("u8", 1), "has no effect: it belonged to multicast"),
+    "ttl": _idle(_number("u8", 1), "has no effect: it applied only to multicast"),
     "knet_ping_interval": _idle(_number("u32"), _NO_KNET),
     "knet_ping_timeout": _idle(_number("u32"), _NO_KNET),
     "knet_ping_precision": _idle(_number("u32", 2048), _NO_KNET),
     "knet_pong_count": _idle(_number("u32", 2), _NO_KNET),
     "knet_transport": _idle(_choice("udp", "sctp", default="udp"), "has no effect: links are UDP"),
-    "ringnumber": _old("is the old name of linknumber, and read with transport: udp and udpu only"),
+    "ringnumber": _old("is the old name of linknumber, and applies only to transport: udp or udpu"),
 }
 
 NODE: Mapping[str, Key] = {
@@ -193,14 +195,14 @@ NODE: Mapping[str, Key] = {
 QUORUM: Mapping[str, Key] = {
     "provider": _choice("corosync_votequorum", note="without it every partition may act"),
     "expected_votes": _number("u32", "the votes of the nodelist", 1, U8, "more than half of these are a quorum"),
-    "votes": _idle(_number("u32", 1, 0, U8), "has no effect: give quorum_votes in the nodelist"),
+    "votes": _idle(_number("u32", 1, 0, U8), "has no effect: set quorum_votes in the nodelist"),
     "two_node": _flag(note="each of two nodes may run alone"),
-    "wait_for_all": _flag("two_node", "no quorum before all nodes were there once"),
+    "wait_for_all": _flag("two_node", "no quorum until all nodes have been seen once"),
     "auto_tie_breaker": _flag(note="exactly half of the votes may be a quorum"),
     "auto_tie_breaker_node": _text("lowest", "the half with this node keeps quorum: lowest, highest, or ids"),
     "last_man_standing": _flag(note="lost nodes are no longer counted after the window"),
     "last_man_standing_window": _number("u32", 10_000, 1, 3_600_000, "ms without a change"),
-    "allow_downscale": _flag(note="a node that leaves in order is no longer counted"),
+    "allow_downscale": _flag(note="a node that shuts down cleanly is no longer counted"),
     "expected_votes_tracking": _flag(note="the most votes ever seen are expected"),
     "leaving_timeout": _old("has no effect since Corosync 2", "u32"),
 }
@@ -208,14 +210,14 @@ QUORUM: Mapping[str, Key] = {
 DEVICE: Mapping[str, Key] = {
     "model": _choice("net", "openstack", note="the source of the third vote: corosync-qnetd, or a lock in Neutron"),
     "votes": _number("u32", 1, 0, U8, "counts as 1"),
-    "timeout": _number("u32", 10_000, 1, note="ms for which the last vote holds without the server"),
+    "timeout": _number("u32", 10_000, 1, note="ms for which the last vote stays valid without the server"),
     "sync_timeout": _idle(_number("u32", 30_000, 1), _UNUSED),
     "master_wins": _idle(_flag(), _UNUSED),
 }
 
 DEVICE_NET: Mapping[str, Key] = {
     "tls": _choice("on", "off", "required", default="on", note="whether the server is asked over TLS"),
-    "host": _text("", "where corosync-qnetd runs; must be given"),
+    "host": _text("", "where corosync-qnetd runs; required"),
     "port": _number("u16", 5403, 1, note="its TCP port"),
     "algorithm": _choice("ffsplit", "lms", "test", "2nodelms", default="ffsplit", note="all mean ffsplit"),
     "tie_breaker": _text("lowest", "the node that wins a tie: lowest, highest, or a node id"),
@@ -225,35 +227,35 @@ DEVICE_NET: Mapping[str, Key] = {
 }
 
 DEVICE_OPENSTACK: Mapping[str, Key] = {
-    "cloud": _text("", "name in clouds.yaml, or envvars; must be given"),
-    "network": _text("", "id of a network of this project; must be given"),
-    "address": _text("", "a free address of it, outside its allocation pools; must be given"),
-    "hold": _number("u32", 15_000, 5_000, 600_000, note="ms for which a vote holds"),
+    "cloud": _text("", "name in clouds.yaml, or envvars; required"),
+    "network": _text("", "id of a network of this project; required"),
+    "address": _text("", "a free address in it, outside its allocation pools; required"),
+    "hold": _number("u32", 15_000, 5_000, 600_000, note="ms for which a vote stays valid"),
 }
 
 HEURISTICS: Mapping[str, Key] = {
-    "mode": _choice("off", "sync", "on", default="off", note="counts as off: the node that holds a failover IP wins"),
-    "timeout": _number("u32", "timeout / 2", 1, note="counts for nothing"),
-    "sync_timeout": _number("u32", "sync_timeout / 2", 1, note="counts for nothing"),
-    "interval": _number("u32", "timeout x 3", 1, note="counts for nothing"),
+    "mode": _choice("off", "sync", "on", default="off", note="treated as off: the node that holds a failover IP wins"),
+    "timeout": _number("u32", "timeout / 2", 1, note="ignored"),
+    "sync_timeout": _number("u32", "sync_timeout / 2", 1, note="ignored"),
+    "interval": _number("u32", "timeout x 3", 1, note="ignored"),
 }
 
 LOG_TARGET: Mapping[str, Key] = {
     "to_stderr": _switch("yes", "log to standard error"),
     "to_logfile": _switch("no", "log to a file"),
     "to_syslog": _switch("yes", "log to syslog"),
-    "logfile": _text("", "that file; without it none is written"),
+    "logfile": _text("", "path of the log file; if unset, none is written"),
     "logfile_priority": _choice(*_PRIORITIES, default="info", note="lines below it are left out of the file"),
     "syslog_facility": _choice(*_FACILITIES, default="daemon", note="syslog's facility"),
     "syslog_priority": _choice(*_PRIORITIES, default="info", note="lines below it are not sent to syslog"),
-    "debug": _choice("on", "off", "trace", default="off", note="more lines, and all of them"),
+    "debug": _choice("on", "off", "trace", default="off", note="debug messages, and trace messages too"),
     "to_file": _old("is the old name of to_logfile"),
     "syslog_level": _old("is the old name of syslog_priority"),
 }
 
 LOGGING: Mapping[str, Key] = {
     **LOG_TARGET,
-    "timestamp": _choice("on", "off", "hires", default="hires", note="a time before each line; hires: with milliseconds"),
+    "timestamp": _choice("on", "off", "hires", default="hires", note="a timestamp on each line; hires: with milliseconds"),
     "fileline": _idle(_switch("off"), _UNUSED),
     "function_name": _idle(_switch("off"), _UNUSED),
     "blackbox": _idle(_switch("on"), "has no effect: there is no flight recorder"),
@@ -262,7 +264,7 @@ LOGGING: Mapping[str, Key] = {
 SYSTEM: Mapping[str, Key] = {
     "sched_rr": _switch("yes", "engine and address keeper get real-time priority"),
     "priority": _idle(_text("max"), _UNUSED),
-    "state_dir": _idle(_text("/var/lib/standfast"), "has no effect: STANDFAST_STATE_DIR names the folder"),
+    "state_dir": _idle(_text("/var/lib/standfast"), "has no effect: STANDFAST_STATE_DIR sets the directory"),
     "qb_ipc_type": _idle(_choice("native", "shm", "socket"), "has no effect: local tools use a Unix socket"),
     "move_to_root_cgroup": _choice(
         "yes", "no", "auto", default="auto", note="no: stay in a cpu cgroup that forbids real-time priority; otherwise leave it"
@@ -282,14 +284,14 @@ STANDFAST: Mapping[str, Key] = {
 }
 
 ETCD: Mapping[str, Key] = {
-    "endpoints": _text("", "https://HOST:2379, several with commas between; must be given"),
+    "endpoints": _text("", "https://HOST:2379, several separated by commas; required"),
     "prefix": _text("/standfast/CLUSTER_NAME", "where in etcd this cluster keeps its keys"),
     "ttl": _number("u32", 5, 2, 600, "seconds after which a silent node is lost"),
     "ca_file": _text("the host's authorities", "the CA of etcd's certificates"),
-    "cert_file": _text("", "this node's certificate, where etcd asks for one"),
+    "cert_file": _text("", "this node's certificate, if etcd requires one"),
     "key_file": _text("", "its private key"),
-    "user": _text("", "etcd's user, where authentication is on"),
-    "password_file": _text("", "a file with that user's password, readable by root alone"),
+    "user": _text("", "etcd's user, if authentication is enabled"),
+    "password_file": _text("", "a file with that user's password, readable only by root"),
 }
 
 _MONITOR = {"recovery": _idle(_text(), _UNUSED), "max": _idle(_text(), _UNUSED), "poll_period": _idle(_number("u64"), _UNUSED)}
@@ -297,7 +299,7 @@ _MONITOR = {"recovery": _idle(_text(), _UNUSED), "max": _idle(_text(), _UNUSED),
 SECTIONS: Mapping[str, Mapping[str, Key]] = {
     "totem": TOTEM,
     "totem.interface": INTERFACE,
-    "totem.interface.member": {"memberaddr": _text("", "an address of a node, where there is no nodelist")},
+    "totem.interface.member": {"memberaddr": _text("", "an address of a node, if there is no nodelist")},
     "nodelist": {},
     "nodelist.node": NODE,
     "quorum": QUORUM,
@@ -306,11 +308,14 @@ SECTIONS: Mapping[str, Mapping[str, Key]] = {
     "quorum.device.openstack": DEVICE_OPENSTACK,
     "quorum.device.heuristics": HEURISTICS,
     "logging": LOGGING,
-    "logging.logger_subsys": {**LOG_TARGET, "subsys": _text("", "the part whose log this is, such as TOTEM; must be given")},
+    "logging.logger_subsys": {
+        **LOG_TARGET,
+        "subsys": _text("", "the subsystem that these settings apply to, such as TOTEM; required"),
+    },
     "logging.logging_daemon": {
         **LOG_TARGET,
         "subsys": _text("", "one part of it"),
-        "name": _text("", "the daemon; must be given"),
+        "name": _text("", "the daemon; required"),
     },
     "system": SYSTEM,
     "resources": RESOURCES,
@@ -327,7 +332,7 @@ OLD_SECTIONS: Mapping[str, str] = {
     "service": "has no effect: it loaded Pacemaker into Corosync 1",
     "amf": "has no effect since Corosync 2",
     "aisexec": "has no effect: the unit file names the user",
-    "pload": "has no effect: it made load for tests",
+    "pload": "has no effect: it generated load for tests",
     "nozzle": "has no effect: there is no network device over the links",
     "event": "has no effect since Corosync 1",
     "openais": "has no effect since Corosync 1",

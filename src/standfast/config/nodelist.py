@@ -97,7 +97,7 @@ class NodelistReader:
         interfaces = [part for totem in tree.sections("totem")[:1] for part in totem.sections("interface")]
         remedy = "add nodelist { } with one node { } for each host, and its ring0_addr"
         if bind := next((key for part in interfaces for key in part.pairs() if key.key == "bindnetaddr"), None):
-            why = "bindnetaddr alone tells a network, not the members; multicast discovery is not offered"
+            why = "bindnetaddr gives only a network, not the members; multicast discovery is not supported"
             self._conf.missing("no-nodelist", "there is no nodelist", why, remedy, bind.place)
         else:
             line = next((nodelist.line for nodelist in tree.sections("nodelist")), 1)
@@ -140,7 +140,7 @@ class NodelistReader:
         """Note that a node uses a value. A second use is an error."""
         first = self._first_lines.setdefault((kind, value), item.line)
         if first != item.line:
-            what, why = f"two nodes have the {kind} {value}", f"line {first} has it already{hint}"
+            what, why = f"two nodes have the {kind} {value}", f"line {first} already has it{hint}"
             self._conf.wrong("duplicate", what, why, "each node needs its own", item.value_place)
 
     def _address(self, item: Item) -> str | None:
@@ -181,14 +181,14 @@ class NodelistReader:
         names = tuple(key.value for key in keys if key.key == "name" or key.key.endswith("_addr"))
         own = self._own_address(item.value, names, others[0]) if self._own_address else None
         if own is None:
-            return self._unknown_name(item, f"on this host it leads to {found}, which is no other host")
+            return self._unknown_name(item, f"on this host it resolves to {found}, which cannot be another host")
         what = f"{own} is taken for {item.value}, from which this host reaches the others"
-        why = f"the name leads to {found} here, where no other node can reach it"
+        why = f"the name resolves to {found} here, where no other node can reach it"
         self._conf.say("loopback-name", what, item.value_place, why, f"in /etc/hosts: {own} in place of {found}")
         return own
 
     def _unknown_name(self, item: Item, why: str) -> str | None:
-        what = f"the name {item.value} of {item.key} is not known"
+        what = f"the name {item.value} of {item.key} cannot be resolved"
         remedy = "write the address itself, or add the name to /etc/hosts on every node"
         if self._awaits_names:
             self._conf.warn(UNKNOWN_NAME, f"{what}: {why}", item.value_place, f"{remedy}; it is looked up again")
@@ -292,7 +292,7 @@ def _unlisted(listed: Sequence[str], interfaces: Sequence[Interface], uname: str
         return _unknown(" or ".join(names), interfaces)
     what = "this host is not in the nodelist of corosync.conf"
     why = f"that has {', '.join(listed)}; this host has {_shown(interfaces)}, and uname -n is {uname}"
-    remedy = f"{_CORRECT}; or give this host its address. The node then starts by itself"
+    remedy = f"{_CORRECT}; or give this host its address. The node then starts automatically"
     return error(NO_ADDRESS, *(_found(listed, interfaces) or (what, why, remedy)))
 
 
@@ -301,14 +301,14 @@ def _without_any(node: NodeConfig, interfaces: Sequence[Interface]) -> Report:
     if names := [address for address in addresses if is_name(address)]:
         return _unknown(names[0], interfaces)
     what = f"this host does not have the address that corosync.conf gives it, {' or '.join(addresses)}"
-    remedy = f"{_CORRECT}; or give this host the address. The node then starts by itself"
+    remedy = f"{_CORRECT}; or give this host the address. The node then starts automatically"
     return error(NO_ADDRESS, *(_found(addresses, interfaces) or (what, f"it has {_shown(interfaces)}", remedy)))
 
 
 def _unknown(name: str, interfaces: Sequence[Interface]) -> Report:
-    what = f"the name {name}, which corosync.conf gives this host for its address, is not known"
+    what = f"the name {name}, which corosync.conf gives as this host's address, cannot be resolved"
     why = f"neither /etc/hosts nor a name server has it; this host has {_shown(interfaces)}"
-    remedy = f"add a line `ADDRESS {name}` to /etc/hosts, or start the name server. The node then starts by itself"
+    remedy = f"add a line `ADDRESS {name}` to /etc/hosts, or start the name server. The node then starts automatically"
     return error(NO_ADDRESS, what, why, remedy)
 
 
@@ -331,7 +331,7 @@ def _fault_of_link(link: int, address: str, own: Collection[str], interfaces: Se
     if holder is not None and not holder.is_up:
         return f"{holder.name} is off", "", f"ip link set {holder.name} up"
     if holder is not None and not holder.has_carrier:
-        return f"{holder.name} has no carrier", "", f"look at the cable of {holder.name}, and at the port of its switch"
+        return f"{holder.name} has no carrier", "", f"check the cable of {holder.name} and its switch port"
     return None
 
 
@@ -343,10 +343,14 @@ def _found(addresses: Sequence[str], interfaces: Sequence[Interface]) -> tuple[s
                 place = f"{held.text}/{held.prefix} dev {each.name}"
                 again = f"ip addr del {place}; ip addr add {place}"
                 what = f"{held.text} cannot be used: another host on the network of {each.name} has it, too"
-                return what, "duplicate address detection has found that", f"take it away there, then here: {again}"
+                return what, "found by duplicate address detection", f"remove it there, then run here: {again}"
             if held.text in addresses and held.is_tentative:
-                remedy = f"it takes a second or two; if it lasts: is {each.name} up, and its cable in?"
-                return f"{held.text} cannot be used yet", f"the kernel asks on {each.name} whether another host has it", remedy
+                remedy = f"it takes a second or two; if it persists, check that {each.name} is up and plugged in"
+                return (
+                    f"{held.text} cannot be used yet",
+                    f"the kernel is checking on {each.name} whether another host has it",
+                    remedy,
+                )
     return None
 
 

@@ -78,7 +78,7 @@ def _totem(conf: CheckedConf) -> cluster_config.TotemConfig:
     transport = conf.text("totem.transport", "knet")
     if transport != "knet":
         item, _ = conf.values["totem.transport"][-1]
-        what = f"transport: {transport} is accepted: nodes talk over sealed UDP unicast (encrypted with the authkey)"
+        what = f"transport: {transport} is accepted: nodes use UDP unicast, encrypted with the authkey"
         conf.say("transport", what, item.place)
 
     default = cluster_config.TotemConfig()
@@ -119,7 +119,7 @@ def _links(
         bind = keys["bindnetaddr"].value if "bindnetaddr" in keys else link.bindnetaddr
         if "bindnetaddr" in keys and nodes:
             item = keys["bindnetaddr"]
-            what = "totem.interface.bindnetaddr has no effect: the address of the nodelist is bound"
+            what = "totem.interface.bindnetaddr has no effect: the address from the nodelist is used"
             conf.say("no-effect", what, item.place)
         port, priority = _plain(keys.get("mcastport"), link.port), _plain(keys.get("knet_link_priority"), link.priority)
         links[number] = cluster_config.LinkConfig(number, port, bind, priority)
@@ -144,7 +144,7 @@ def _quorum(conf: CheckedConf) -> cluster_config.QuorumConfig:
     breaker = conf.text("quorum.auto_tie_breaker_node", "lowest")
     if breaker not in {"lowest", "highest"} and not all(word.isdecimal() for word in breaker.split()):
         item, _ = conf.values["quorum.auto_tie_breaker_node"][-1]
-        why = "it must be lowest, highest, or node ids parted by blanks"
+        why = "it must be lowest, highest, or node ids separated by spaces"
         conf.wrong("value", f"quorum.auto_tie_breaker_node cannot be {breaker!r}", why, "", item.value_place)
 
     return cluster_config.QuorumConfig(
@@ -199,7 +199,7 @@ def _asks_qnetd(conf: CheckedConf, place: Place) -> bool:
     engine = conf.text("standfast.engine", "embedded")
     why = ""
     if engine != "embedded":
-        why = f"engine: {engine} has its own idea of quorum"
+        why = f"engine: {engine} determines quorum itself"
     elif len(listed) != 2:
         why = f"it is for two nodes, and the nodelist has {len(listed)}: the majority decides"
     elif conf.switch("quorum.two_node"):
@@ -209,13 +209,13 @@ def _asks_qnetd(conf: CheckedConf, place: Place) -> bool:
     elif not conf.text("totem.cluster_name"):
         why = "it needs totem.cluster_name"
     if why:
-        conf.say("device-unused", "quorum.device is not asked", place, why)
+        conf.say("device-unused", "quorum.device is not used", place, why)
         return len(listed) != 2  # that may change while the cluster runs
 
     if conf.number("quorum.device.votes", 1) != 1:
         conf.say("device-votes", "quorum.device.votes counts as 1: two nodes need no more", place)
     if conf.text("quorum.device.heuristics.mode", "off") != "off":
-        what = "quorum.device.heuristics has no effect: of equal nodes the one that holds a failover IP wins"
+        what = "quorum.device.heuristics has no effect: in a tie, the node that holds a failover IP wins"
         conf.say("device-heuristics", what, place)
     breaker = conf.text("quorum.device.net.tie_breaker", "lowest")
     if breaker not in ("lowest", "highest") and not (breaker.isdecimal() and breaker.isascii()):
@@ -232,10 +232,10 @@ def _check_openstack_device(conf: CheckedConf, place: Place) -> None:
     if (address := conf.text("quorum.device.openstack.address")) and is_name(address):
         conf.wrong("device", f"quorum.device.openstack.address {address!r} is not an address", "", "", place)
     if (engine := conf.text("standfast.engine", "embedded")) != "embedded":
-        why = f"engine: {engine} has its own idea of quorum"
+        why = f"engine: {engine} determines quorum itself"
         conf.wrong("device", "model: openstack needs engine: embedded", why, "remove one of the two", place)
     if (nodes := len(conf.tree.sections("nodelist", "node"))) != 2:
-        why = f"the nodelist has {nodes}; with three nodes or more the majority needs no third opinion"
+        why = f"the nodelist has {nodes}; with three nodes or more the majority needs no third vote"
         conf.wrong("device", "model: openstack is for two nodes", why, "remove quorum.device", place)
 
 

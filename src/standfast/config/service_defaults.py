@@ -166,7 +166,7 @@ def _devices(text: str, place: str) -> tuple[str, ...]:
     """`/dev/a; /dev/b`"""
     found = tuple(part.strip() for part in text.split(";") if part.strip())
     if wrong := next((path for path in found if not path.startswith("/")), None):
-        remedy = 'write whole paths, with ; between them: SBD_DEVICE="/dev/disk/by-id/A;/dev/disk/by-id/B"'
+        remedy = 'write full paths, separated by ;: SBD_DEVICE="/dev/disk/by-id/A;/dev/disk/by-id/B"'
         raise _refused(f"{wrong} in {place} is not a disk", remedy)
     if len(found) > DEVICES_MAX:
         raise _refused(f"{place} names {len(found)} disks, sbd takes {DEVICES_MAX} at most", "name one or three")
@@ -202,7 +202,7 @@ def _seconds(text: str) -> int:
 
 def _number(option: str, value: str, place: str) -> int:
     if not value.isdecimal():
-        raise _refused(f"{option} {value} in {place} is no number", f"write it in seconds: {option} 10")
+        raise _refused(f"{option} {value} in {place} is not a number", f"write it in seconds: {option} 10")
     return int(value)
 
 

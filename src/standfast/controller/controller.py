@@ -161,7 +161,7 @@ class Controller:
             case node_effects.DiskWorks():
                 self._out.journals.disk_works()
                 self._step_cib(cib_effects.WriteDown(anew=True))
-                self._out.log(notice("controller.disk-works", "the CIB's journal is written again"))
+                self._out.log(notice("controller.disk-works", "the CIB's journal is writable again"))
             case _:
                 self._node.take(event)
 
@@ -226,7 +226,7 @@ class Controller:
             what = f"the manager of {name} does not answer: nothing can be started or stopped there"
             self._out.log(warning("controller.manager-absent", what))
         else:
-            self._out.log(notice("controller.manager-awaited", f"the manager of {name} is not there yet"))
+            self._out.log(notice("controller.manager-awaited", f"the manager of {name} is not up yet"))
         self.managers.went(node)
         self._out.journals.went(node)
         if node == self.managers.local:  # it was frozen, and the others went on without it
@@ -241,7 +241,7 @@ class Controller:
             what = "the cluster layer is back: this node joins the others"
             self._out.log(notice("controller.engine-back", what, reason))
         elif self.managers.view is not None:
-            what = "this node has lost its view of the cluster, until its engine gives it another"
+            what = "this node has lost its view of the cluster and is waiting for a new one"
             self._out.log(warning("controller.engine-lost", what, reason))
         self._out.flush()
         self.managers.lose()
@@ -261,7 +261,7 @@ class Controller:
                 return
             message = manager_messages.decode(body)
         except Malformed as bad:
-            self._out.log(error("controller.malformed", f"{self.managers.name(sender)} sent what cannot be read", str(bad)))
+            self._out.log(error("controller.malformed", f"{self.managers.name(sender)} sent an unreadable message", str(bad)))
             return
         self._out.journals.heard(sender, message)
         if sender == self.managers.local:
@@ -298,7 +298,7 @@ class Controller:
         """It belongs to an earlier view: no node carries it out or makes its change."""
         if message.sender == self.managers.local:
             self._out.taken(message.number)
-            reason = error("controller.view-changed", "the view changed while this was on its way", "", "try again")
+            reason = error("controller.view-changed", "the membership changed while the request was in flight", "", "try again")
             self._out.refuse(message.number, Refused(reason))
 
     # ---- its change is made or refused ---------------------------------------------------------------------------
@@ -385,7 +385,7 @@ class Controller:
             self._out.send_one_by_one(message.number)
         if message.more or message.event is None:
             return
-        self._out.log(error("controller.record-refused", "a record of the controller's own was refused", str(refusal)))
+        self._out.log(error("controller.record-refused", "an internal record of the controller was refused", str(refusal)))
         self._take_effect(message)
 
     # ---- its orders and events take effect -----------------------------------------------------------------------

@@ -62,9 +62,9 @@ class CoordinatorRole:
     def manager_present(self, sender: NodeId, present: manager_messages.ManagerPresent) -> None:
         """A manager takes part from here on. On Corosync or etcd, no engine has refused one that is too old."""
         if present.level < LOWEST:
-            what = f"the manager on {present.name} takes no part: it runs release 0.1.0"
+            what = f"the manager on {present.name} is excluded: it runs release 0.1.0"
             remedy = "stop the cluster there, install the release of the other nodes, and start it again"
-            self._out.log(error("controller.old-release", what, "0.1.0 works beside 0.2.0 and 0.3.0 only", remedy))
+            self._out.log(error("controller.old-release", what, "0.1.0 is compatible only with 0.2.0 and 0.3.0", remedy))
             return
         release = Release(present.level, present.release)
         self._managers.arrived(sender, present.name, release, present.at_a_time, present.start, present.came_with)
@@ -137,7 +137,7 @@ class CoordinatorRole:
             return False
         root = self._replica.cib.root
         if outcome.changed_status and (unseen := status_records.states(root, self._managers)):
-            what, why = "the new status lacks members of the cluster: they are written down again", f"version {outcome.after}"
+            what, why = "the new status lacks members of the cluster: they were added back", f"version {outcome.after}"
             self._out.log(warning("controller.states-repaired", what, why))
             self._out.propose(unseen)
             return True
@@ -146,7 +146,7 @@ class CoordinatorRole:
         lacking = status_records.listed_members(root, self._managers)
         if not lacking:
             return False
-        what = "the new configuration lacks members of the cluster, or has them under other ids: they are written down again"
+        what = "the new configuration lacks members of the cluster, or has them under other ids: they were added back"
         remedy = "to remove a node that is gone for good: crm node delete NODE"
         self._out.log(warning("controller.members-repaired", what, f"the change that led to version {outcome.after}", remedy))
         self._out.propose((*lacking, *status_records.cluster_options(root, self._cluster_name)))
@@ -188,7 +188,7 @@ class CoordinatorRole:
         if self._left_out and self._left_out != before:
             more = f", and {len(self._left_out) - SHOWN_MAX} more" if len(self._left_out) > SHOWN_MAX else ""
             what = "a part of the plan can't be carried out, because its actions wait for each other"
-            remedy = "take out one of the order constraints between them, or stop and start these resources by hand"
+            remedy = "remove one of the order constraints between them, or stop and start these resources by hand"
             self._out.log(warning("controller.circle", what, "; ".join(self._left_out[:SHOWN_MAX]) + more, remedy))
 
     def operation_ended(self, note: manager_messages.OperationEnded, remote: str = "") -> None:
@@ -200,7 +200,7 @@ class CoordinatorRole:
             is_ignored = self._coordinator.ignores_failure(note)
             self._out.propose(fail_counts.count_failure(root, remote or note.node, name, note, now_s, is_ignored=is_ignored))
         if note.action == "stop" and note.resource in cib_queries.remote_nodes(self._replica.cib.root):
-            self._coordinator.look_again(f"the connection to {note.resource} was ended, and what ran there may start elsewhere")
+            self._coordinator.look_again(f"the connection to {note.resource} was closed, and its resources may start elsewhere")
         self._perform(self._coordinator.operation_ended(self._out.now.us, note))
 
     def action_done(self, action_id: int) -> None:
@@ -349,7 +349,7 @@ class SchedulerRequests:
         self._known = None
         if self._is_repeated:
             self._is_repeated = False
-            what, why = "the scheduler cannot follow the configuration", "it was sent the whole document, and could not read it"
+            what, why = "the scheduler cannot load the configuration", "it was sent the whole document, and could not read it"
             return PlanMade(
                 answer.number, None, error("scheduler.no-document", what, why, "report it with the output of cibadmin -Q")
             )

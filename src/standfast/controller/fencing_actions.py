@@ -151,7 +151,7 @@ class FencingActions:
         for record in self.history.records():
             is_open = record.id in self._requests.pending or nodes.get(record.id, "") in present
             if record.phase is Phase.PENDING and not is_open:
-                why = "another node coordinates since"
+                why = "another node has become coordinator"
                 self._note(replace(record, phase=Phase.FAILED, completed_s=self._out.now.wall_s, reason=why))
 
     def _drop_unstarted_jobs(self) -> None:
@@ -159,7 +159,7 @@ class FencingActions:
         wants. Its first plan may know that the target is back, and nobody else would cancel the job."""
         last, self._last_coordinator = self._last_coordinator, self._managers.coordinator
         if last not in (None, self._last_coordinator):
-            self._out.add(fencing_effects.Recall("", "another node coordinates since"))
+            self._out.add(fencing_effects.Recall("", "another node has become coordinator"))
 
     def _share(self) -> None:
         records = self.history.records()[:SHARED_RECORDS]
@@ -206,7 +206,7 @@ class FencingActions:
             self._step(TimerFired())
             if self._deadtime_ends_us is not None and 0 <= self._out.now.us - self._deadtime_ends_us < DEADTIME_US:
                 self._deadtime_ends_us -= DEADTIME_US  # once
-                self._feedback.append(PlanAgain("those who were never seen are fenced from now on"))
+                self._feedback.append(PlanAgain("nodes that were never seen may now be fenced"))
         return self._take_feedback()
 
     def _take_feedback(self) -> tuple[Feedback, ...]:
@@ -351,7 +351,7 @@ class FencingActions:
             self._waits_for_another = True
         elif self._waits_for_another:
             self._waits_for_another = False
-            self._feedback.append(PlanAgain("a fencing that another one waited for is over"))
+            self._feedback.append(PlanAgain("a fencing action that blocked another has finished"))
 
         want = ended.want
         record = self._record(ended.id, want)
@@ -391,7 +391,7 @@ class FencingActions:
         most = int(text) if text.isdecimal() and int(text) else ATTEMPTS_MAX
         again = not ended.is_final and count < most
         if count == most and not ended.is_final:
-            what = f"{target} was not fenced in {count} attempts; it is tried once a minute from now on"
+            what = f"{target} was not fenced in {count} attempts; retrying once a minute"
             remedy = f"repair the device, or if you know that it is down: crm node clearstate {target}"
             self._out.log(warning("fencing.gave-up", what, ended.reason, remedy))
         return FencingFailed(planned.key.action, reason, again=again, later=not again and not ended.is_final)

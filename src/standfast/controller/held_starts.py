@@ -113,7 +113,7 @@ class CloudWait:
         self._forget(root)
         if self._owes_plan and not self._since_us:
             self._owes_plan = False
-            return (PlanAgain("OpenStack is ready for what waited for it"),)
+            return (PlanAgain("OpenStack is ready for the delayed starts"),)
 
         out: list[Feedback] = []
         for key, held in list(self._held.items()):
@@ -143,7 +143,7 @@ class CloudWait:
             return f"shows {wanted} as an address of {node}'s port"
         open_nodes = [name for name in sorted(lost(root)) if (name, wanted) not in self._closed] if mode == "fenced" else []
         if open_nodes:
-            return f"lets {wanted} through no more on {', '.join(open_nodes)}, which is lost"
+            return f"blocks {wanted} on {', '.join(open_nodes)}, which is lost"
         return f"has {wanted} free: {self._taken[wanted]}" if mode and wanted in self._taken else ""
 
     def _forget(self, root: Element) -> None:
@@ -164,7 +164,7 @@ class CloudWait:
         self._told_us[key] = now_us
         what = f"{held.start.action.resource} is not started: it waits until OpenStack {self._missing(root, *key)}"
         nodes = sorted(lost(root))
-        known = f"when you know that {nodes[0]} is off: crm node clearstate {nodes[0]}; or: " if nodes else ""
+        known = f"if you know that {nodes[0]} is off: crm node clearstate {nodes[0]}; or: " if nodes else ""
         remedy = f"{known}crm configure property openstack-mode=pairs"
         if held.address in self._taken:
             remedy = f"crm resource param {held.start.action.resource} set ip ANOTHER, or free the address: crm openstack doctor"

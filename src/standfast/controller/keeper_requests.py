@@ -130,7 +130,7 @@ class KeeperRequests:
             if not self._controller.is_banned(resource):
                 self._starts.forget(resource)
             elif self._starts.is_in_use(resource) and self._controller.runs_elsewhere(resource):
-                yield MayStartAgain(resource, "the cluster has its address by now")
+                yield MayStartAgain(resource, "the cluster now manages its address")
         for question in self._starts.questions(now_us):
             yield from self.ask(question)
         yield from self._starts.timer()

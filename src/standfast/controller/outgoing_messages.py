@@ -161,7 +161,7 @@ class OutgoingMessages:
                 for proposal in proposals:
                     self._send_together((proposal,))
                 return
-            self.log(error("controller.too-large", "a record of the controller's own is too large to be sent", str(refusal)))
+            self.log(error("controller.too-large", "an internal record of the controller is too large to be sent", str(refusal)))
             return
         if more:
             self._together[number] = proposals

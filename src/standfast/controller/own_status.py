@@ -359,7 +359,7 @@ class RepeatedChanges:
             self._dropped = None
             return
         if self._attempts > ATTEMPTS_MAX:
-            self._give_up("others changed the configuration in the same moment, again and again")
+            self._give_up("other changes to the configuration kept interfering")
             return
         operation = Operation(OpKind.REPLACE, "configuration", xml=compact_xml(merged).decode())
         change = Change((operation,), self._out.origin())
@@ -381,13 +381,13 @@ class RepeatedChanges:
     def was_made(self, number: int) -> None:
         """Its change is in the configuration."""
         if number == self._number and self._dropped is not None:
-            what = "what was changed on this node while it was apart is in the cluster's configuration again"
-            self._out.log(notice("controller.repeated", what, "a node with an older release had replaced it"))
+            what = "the changes made on this node during the split have been reapplied"
+            self._out.log(notice("controller.repeated", what, "a node with an older release had overwritten them"))
             self._dropped, self._number = None, 0
 
     def _give_up(self, why: str) -> None:
         assert self._dropped is not None
-        what = f"what was changed on {self._name} while it was apart could not be made again"
+        what = f"the changes made on {self._name} during the split could not be reapplied"
         self._out.log(warning("controller.not-repeated", what, why, way_back(self._dropped.version)))
         self._dropped, self._number = None, 0
 

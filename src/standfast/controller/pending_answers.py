@@ -229,8 +229,8 @@ class PendingAnswers:
         reports = error(
             "controller.gave-way",
             "the configuration that holds this change was replaced by the cluster's",
-            "this node was apart from the others (frozen, starved or cut off) when the change was made",
-            "look with crm configure show, then repeat the change",
+            "this node was out of contact (frozen, starved or cut off) when the change was made",
+            "check crm configure show, then repeat the change",
         )
         numbers = [number for number, change in self._changes.items() if change.stable_at is not None]
         gone = [self._changes.pop(number) for number in numbers]
@@ -269,7 +269,7 @@ class PendingAnswers:
     def _admit(self) -> None:
         """Give the next request its token. Raises Refused when too many wait."""
         if self._count >= WAITING_MAX:
-            raise Refused(error("api.busy", f"{WAITING_MAX} requests are waiting already", "", "try again in a moment"))
+            raise Refused(error("api.busy", f"{WAITING_MAX} requests are already waiting", "", "try again in a moment"))
         self._token += 1
 
 
@@ -283,16 +283,16 @@ def _as_fields(report: Report) -> Json:
 
 def _view_lost(why: str) -> Refused:
     what = "this node left the view before the change was confirmed"
-    remedy = "look with crm status and crm configure show before repeating it"
+    remedy = "check crm status and crm configure show before you retry"
     return Refused(error("controller.view-lost", what, why, remedy), exit_code=EXIT_DISCONNECTED)
 
 
 def not_taken(congestion: Congested) -> Report:
     return error(
         "controller.not-taken",
-        "the change is not made yet, and may still be made later",
+        "the change has not been applied yet, but may still be applied later",
         congestion.why,
-        f"{congestion.remedy}; then look with crm configure show before you repeat it",
+        f"{congestion.remedy}; then check crm configure show before you retry",
     )
 
 
@@ -300,9 +300,9 @@ def changed_meanwhile(base: str, version: Version) -> Refused:
     return Refused(
         error(
             "cib.changed-meanwhile",
-            "somebody else changed the configuration meanwhile",
+            "someone else has changed the configuration",
             f"this change was made for {base}, the configuration is at {version}",
-            "look at it again (crm configure refresh, show), then repeat the change",
+            "review it (crm configure refresh, show), then repeat the change",
         ),
         exit_code=EXIT_OLD,
     )
@@ -444,18 +444,18 @@ def _too_few_journals(nodes: list[str]) -> Report:
     names = ", ".join(nodes) or "the others"
     return warning(
         "cib.unconfirmed",
-        f"the change is made, but it is not confirmed that the journal of {names} holds it",
-        "the disk there is slow, or the manager is away: if the other nodes are lost before it is back, so is the change",
-        f"look after the disk and the manager of {names}; crm configure show tells whether the change is still there",
+        f"the change is applied, but {names} did not confirm saving it",
+        "the disk there is slow, or the manager is down: if the other nodes fail before it is back, the change is lost",
+        f"check the disk and the manager of {names}; crm configure show tells whether the change is still there",
     )
 
 
 def _in_no_journal(nodes: list[str]) -> Report:
     return error(
         "cib.in-no-journal",
-        "the change is in force, but no node could write it down: it is lost when they restart",
-        f"the disk of {', '.join(nodes)} takes no writes",
-        "repair the disk: the node writes everything down as soon as it can. crm cluster health names the fault",
+        "the change is applied, but no node could save it: it will be lost when they restart",
+        f"the disk of {', '.join(nodes)} rejects writes",
+        "repair the disk: the node saves everything as soon as it can. crm cluster health shows the fault",
     )
 
 
@@ -464,7 +464,7 @@ def _of_one_side() -> Report:
     (own_status.py)."""
     return warning(
         "cib.one-side",
-        "the change is made on this side alone, which has no quorum",
-        "where it contradicts what the other nodes change meanwhile, theirs is kept, and crm status names yours",
-        "type it on a node that has quorum (crm status), or look with crm configure show once all are together",
+        "the change is applied only in this partition, which has no quorum",
+        "if it conflicts with a change on the other nodes, theirs wins and crm status lists yours",
+        "run it on a node that has quorum (crm status), or check crm configure show once all nodes are back",
     )

@@ -350,7 +350,7 @@ class Coordinator:
             out += self.changed(now_us, reason)
 
         if self.state is CoordinatorState.SETTLED and self._recheck_at_us is not None and now_us >= self._recheck_at_us:
-            out += self._request_plan(now_us, "time to look again")
+            out += self._request_plan(now_us, "periodic recheck")
         if not out:
             out += self._alarm(now_us)
         return tuple(out)
@@ -417,7 +417,7 @@ class Coordinator:
             self.state, self._replan_reason = CoordinatorState.HOLDING, reason
             pause = f"{PLANS_PER_BURST} plans within {BURST_US // US_PER_S} s, the last because: {reason}"
             return (
-                Tell(warning("controller.many-plans", "decisions come too fast; the next one waits", pause)),
+                Tell(warning("controller.many-plans", "the scheduler runs too often; the next run is delayed", pause)),
                 SetTimer(now_us + BURST_US),
             )
         self._asked_at_us.append(now_us)
@@ -463,10 +463,10 @@ class Coordinator:
         self.state = CoordinatorState.SETTLED
         state = "complete" if run.state is RunState.COMPLETE else "aborted"
         if self._is_fencing_alone and run.state is RunState.COMPLETE:
-            self._replan_reason = self._replan_reason or "what waited for a fencing only may begin"
+            self._replan_reason = self._replan_reason or "actions that waited only for fencing may begin"
         out: tuple[Effect, ...] = (Progress(run.number, state, len(run.graph.actions), run.abort_reason),)
         if run.abort_reason:
-            text = f"transition {run.number} was aborted" + (f"; under way still: {goes_on}" if goes_on else "")
+            text = f"transition {run.number} was aborted" + (f"; still in progress: {goes_on}" if goes_on else "")
             out = (*out, Tell(notice("controller.transition-aborted", text, run.abort_reason)))
 
         return (*out, *(self._request_plan(now_us, self._replan_reason) if self._replan_reason else self._alarm(now_us)))

@@ -291,7 +291,7 @@ class FencingPatience:
         self._awaited[key] = None
         if said.cut_off:
             return f"{name} is not fenced from here: this host itself is cut off ({said.cut_off})"
-        return f"{name} is lost, and may be back any moment: it is fenced if it is not"
+        return f"{name} is lost: it will be fenced unless it returns shortly"
 
     def told(self, said: LostNodes) -> bool:
         """The cluster layer's news; whether a node that was not fenced before may be now."""

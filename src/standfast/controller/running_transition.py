@@ -304,7 +304,7 @@ class RunningTransition:
         elif len(self._started) == len(self.graph.actions):
             self.state = RunState.COMPLETE
         elif not (self._ready or self._no_room):
-            self.state, self.abort_reason = RunState.ABORTED, "what is left of the plan waits for an action that failed"
+            self.state, self.abort_reason = RunState.ABORTED, "the rest of the plan is waiting for an action that failed"
 
 
 SLOW_US = US_PER_S

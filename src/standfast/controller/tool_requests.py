@@ -115,7 +115,7 @@ class ApiRequest:
     def text(self, name: str) -> str:
         value = self.fields.get(name) or ""
         if not isinstance(value, str):
-            raise usage(name, "a text is needed")
+            raise usage(name, "a string is required")
         return value
 
     def flag(self, name: str) -> bool:
@@ -129,8 +129,8 @@ class ApiRequest:
     def need_view(self) -> None:
         if self.managers.view is None or not self._tools.replica.is_synced:
             what = "this node is not in the cluster at the moment"
-            why = "its engine does not run, or it is still agreeing with the others"
-            remedy = "crm status shows when it is; corosync-cfgtool -s shows who is reachable"
+            why = "its engine is not running, or it is still joining"
+            remedy = "crm status shows when it has joined; corosync-cfgtool -s shows who is reachable"
             kind = Refused if self.managers.view is None else _StillAgreeing
             raise kind(error("controller.no-view", what, why, remedy), exit_code=EXIT_DISCONNECTED)
 
@@ -159,7 +159,7 @@ class ApiRequest:
         if (congestion := self._tools.congestion) is not None:
             if congestion.why:
                 raise Refused(not_taken(congestion), exit_code=EXIT_DISCONNECTED)
-            raise Refused(error("api.congested", "too much is on its way already", "", "try again in a moment"))
+            raise Refused(error("api.congested", "too many requests are in flight", "", "try again in a moment"))
 
         own = tuple((node, resource) for node, resource in forgotten if not isinstance(node, str))
         number = self.out.send(Change(operations, self.out.origin(user, client)), order=Forget(own) if own else None, base=base)
@@ -194,7 +194,7 @@ class ApiRequest:
                 "dc_id": str(managers.coordinator or ""),
                 "dc_version": cib_queries.option(root, "dc-version", status_records.DC_VERSION),
                 "quorate": quorum is not None and quorum.quorate,
-                "quorum_reason": quorum.reason if quorum is not None else "this node is in no view",
+                "quorum_reason": quorum.reason if quorum is not None else "this node is not a member",
                 "clocks_ahead_s": {managers.name(node): managers.clocks.ahead_s(self.out.now, node) for node in managers.present},
                 "local_node": managers.name(managers.local),
                 "local_state": state,

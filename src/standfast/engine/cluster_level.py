@@ -33,7 +33,9 @@ class ClusterLevel:
         self.spoken = max(LOWEST, int(text)) if text.isdigit() and len(text) <= 3 else LOWEST
         if self.spoken > newest:
             what = f"this release knows levels up to {newest}, and this node's cluster speaks {self.spoken}"
-            raise Refused(error("engine.old-release", what, "a level never goes back", "install the release of the other nodes"))
+            raise Refused(
+                error("engine.old-release", what, "the level never decreases", "install the release of the other nodes")
+            )
         self._speak()
 
     def of_view(self, spoken: Iterable[int], peers: Collection[NodeId], *, is_complete: bool) -> int:
@@ -47,7 +49,9 @@ class ClusterLevel:
         if level > self.spoken:
             self.spoken = level
             self._output.persist(LEVEL_FILE, b"%d\n" % level)
-            self._output.tell(notice("engine.level-raised", f"the cluster speaks level {level} from now on", "all nodes know it"))
+            self._output.tell(
+                notice("engine.level-raised", f"the cluster speaks level {level} from now on", "all nodes support it")
+            )
             self._speak()
 
     def _speak(self) -> None:
@@ -61,8 +65,8 @@ class ClusterLevel:
     def require(self, level: int, what: str) -> None:
         """Raises Refused where the cluster does not speak `level` yet, which `what` needs."""
         if self.spoken < level:
-            why = f"the cluster speaks level {self.spoken} until every node of the nodelist has been there with a newer release"
-            remedy = "crm cluster upgrade shows which node is waited for"
+            why = f"the cluster speaks level {self.spoken} until every node in the nodelist has joined with a newer release"
+            remedy = "crm cluster upgrade shows which nodes still need the upgrade"
             raise Refused(error("engine.level", f"{what} needs level {level}", why, remedy))
 
     def check(self) -> None:

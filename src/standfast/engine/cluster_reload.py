@@ -108,12 +108,12 @@ class Reload:
     ) -> None:
         """Begin with this node's own file, or with a text for all. Raises Refused where one is under way."""
         if self._asked is not None or self._open is not None:
-            raise Refused(error("reload.under-way", "another reload is under way", "", "wait a few seconds, then try again"))
+            raise Refused(error("reload.under-way", "another reload is in progress", "", "wait a few seconds, then try again"))
         number = (self._boot + self._count) & 0xFFFF_FFFF_FFFF_FFFF
         try:
             self._say(now_us, _write_ask(number, draft.digests, text if text or is_relisting else None, confirm_s))
         except Full as full:
-            raise Refused(error("engine.congested", "too much is waiting to be ordered", str(full), "try again")) from None
+            raise Refused(error("engine.congested", "too many messages are queued", str(full), "try again")) from None
         self._count += 1
         self._asked, self.next_us = number, now_us + DEADLINE_US
 
@@ -123,7 +123,7 @@ class Reload:
             return
         mine = self._open
         if mine is None or mine.number != self._asked:
-            why = "the reload could not be put into the cluster's order in time"
+            why = "the reload could not be sent to the cluster in time"
             self._end(output, self._asked or 0, error("reload.no-answer", "not reloaded", why, _REMEDY))
             return
         missing = ", ".join(self._name(node) for node in mine.waiting)
@@ -185,7 +185,7 @@ class Reload:
             return
         self._open = new
         if new.asker == self._local and new.number != self._asked:
-            self._answer(now_us, new, "given up by who asked")
+            self._answer(now_us, new, "cancelled by the requester")
         else:
             output.ask(ReadFile(new.number, new.text))
 
@@ -331,7 +331,7 @@ def obstacle(
 
     renamed = [old[node] for node in changed if node not in replaced and old[node].name != new[node].name]
     if renamed:
-        return f"{_name(renamed[0])} gets another name while it is running"
+        return f"{_name(renamed[0])} would be renamed while it is running"
 
     return ""
 
@@ -489,8 +489,8 @@ class FileVersions:
             self._adopt(newer.version, (sender,))
             return
         (name,) = names_of(self.config, (sender,))
-        what = f"corosync.conf was changed while this host was away: that of {name} is used from now on"
-        self._output.halt(notice("config.caught-up", what, "the one before is kept as corosync.conf.replaced"), newer)
+        what = f"corosync.conf was changed while this host was offline: now using the file from {name}"
+        self._output.halt(notice("config.caught-up", what, "the previous file is kept as corosync.conf.replaced"), newer)
 
     def check(self) -> None:
         assert self.mine >= NEVER_CHANGED

@@ -222,8 +222,8 @@ class CorosyncEngine(OtherEngine[CorosyncInput, CorosyncEffect]):
         if not self._reports.is_complete:
             if not self._is_late_told:
                 self._is_late_told = True
-                what, why = "there is no view yet after a change of the group", "votequorum has not spoken about this ring"
-                remedy = "look at: corosync-quorumtool -s, journalctl -u corosync"
+                what, why = "there is no view yet after a change of the group", "votequorum has not reported on this ring yet"
+                remedy = "check corosync-quorumtool -s, journalctl -u corosync"
                 self._out.append(Tell(warning("corosync.no-view", what, why, remedy)))
         elif silent and self._state_said == self._round.group:
             self._multicast(Exclude(self._round.group, tuple((int(node), pid) for node, pid in silent)))

@@ -281,7 +281,9 @@ LASTING_US = 3 * US_PER_S
 def quorum_of(said: QuorumReported) -> Quorum:
     quorum = Quorum(said.quorate, said.votes, said.votes_needed, said.expected_votes, "", said.flags)
     if not said.has_provider:
-        reason = "corosync.conf names no quorum provider, so nobody counts votes: add provider: corosync_votequorum to quorum { }"
+        reason = (
+            "corosync.conf names no quorum provider, so votes are not counted: add provider: corosync_votequorum to quorum { }"
+        )
         return replace(quorum, quorate=False, reason=reason)
     reason = "Corosync has quorum" if said.quorate else LACKS
     if said.is_counted:

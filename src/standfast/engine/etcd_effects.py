@@ -175,13 +175,13 @@ def encode(value: NodeRecord | ViewRecord | MessageBatch) -> bytes:
 def decode(kind: type[T], data: bytes) -> T:
     """A value of this kind; raises Malformed."""
     if len(data) > VALUE_BYTES_MAX:
-        raise Malformed("etcd.value", f"{len(data)} bytes, {VALUE_BYTES_MAX} are the limit")
+        raise Malformed("etcd.value", f"{len(data)} bytes, at most {VALUE_BYTES_MAX} are allowed")
     try:
         value = msgspec.msgpack.decode(data, type=kind)
     except msgspec.DecodeError as bad:
         raise Malformed("etcd.value", str(bad)) from bad
     if isinstance(value, ViewRecord) and len(value.members) > NODES_MAX:
-        raise Malformed("etcd.view", f"{len(value.members)} members, {NODES_MAX} are the limit")
+        raise Malformed("etcd.view", f"{len(value.members)} members, at most {NODES_MAX} are allowed")
     return value
 
 

@@ -117,7 +117,7 @@ class _BatchOutbox(MessageQueue):
         self._in_flight = 0
 
     def _backlog(self) -> str:
-        return "too much waits"
+        return "too many messages are queued"
 
     def check(self) -> None:
         super().check()
@@ -220,7 +220,7 @@ class EtcdEngine(OtherEngine[EtcdInput, EtcdEffect]):
         for entry in event.entries:
             self._entry(now_us, entry, is_news=False)
         if self._nodes.get(self._local, (0, 0))[0] != self._boot:
-            self._reopen("this node's key has gone already")
+            self._reopen("this node's key is already gone")
             return
         self._consider(now_us)
 
@@ -289,19 +289,21 @@ class EtcdEngine(OtherEngine[EtcdInput, EtcdEffect]):
             return
         if node == self._local and self._nodes.get(node, (0, 0))[0] != self._boot:
             if self.view is not None or entry.value is None:
-                self._reopen("etcd has let this node's lease go" if entry.value is None else "another life of this node came in")
+                self._reopen(
+                    "this node's lease in etcd has expired" if entry.value is None else "another instance of this node has joined"
+                )
             return
         self._consider(now_us)
 
     def _revoked(self, now_us: int) -> None:
         """This node's key has gone, and the view still holds this node."""
         if now_us >= self.kept_until_us:
-            self._reopen("etcd has let this node's lease go")
+            self._reopen("this node's lease in etcd has expired")
             return
         self._keep_at_us, self._spared_until_us = now_us, now_us + self._ttl_us * 10 // 9
-        what = "etcd has revoked this node's lease before its time: the node takes it again"
+        what = "etcd has revoked this node's lease early: the node is acquiring a new one"
         why = "a deposed leader of etcd before 3.4.31 and 3.5.13 does that, and so does etcdctl lease revoke"
-        self._out.append(Tell(warning("etcd.revoked", what, why, "upgrade etcd; find out why its leader stood still")))
+        self._out.append(Tell(warning("etcd.revoked", what, why, "upgrade etcd; find out why its leader stalled")))
 
     def _recorded(self, now_us: int) -> None:
         """There is another view in force, or none."""

@@ -25,7 +25,7 @@ FULL = "database space exceeded"
 _TROUBLES = (
     (
         FULL,
-        "etcd is full and takes no writes: no change is made, and nobody takes over",
+        "etcd is full and rejects writes: changes and failover do not work",
         "free space there: etcdctl compact REVISION; etcdctl defrag; etcdctl alarm disarm; or raise --quota-backend-bytes",
     ),
     (
@@ -34,7 +34,7 @@ _TROUBLES = (
         "start etcd with --max-txn-ops 512",
     ),
     ("no leader", "etcd has lost its own quorum", "start its other members: etcdctl endpoint status --cluster"),
-    ("request timed out", "etcd cannot agree on a write", "look at its members and disks: etcdctl endpoint status --cluster"),
+    ("request timed out", "etcd cannot agree on a write", "check its members and disks: etcdctl endpoint status --cluster"),
     (
         "permission denied",
         "etcd's user may not write this cluster's keys",
@@ -45,12 +45,12 @@ _TROUBLES = (
     (
         "certificate verify failed",
         "etcd's certificate is not trusted",
-        "look at ca_file, and at the addresses in the certificate",
+        "check ca_file and the addresses in the certificate",
     ),
     ("alert", "etcd refuses this node's certificate", "renew cert_file and key_file: they are read without a restart"),
     (
         "has not answered",
-        "etcd is down, out of reach, or without its own quorum",
+        "etcd is down, unreachable, or has lost its own quorum",
         "is etcd up? There: etcdctl endpoint status --cluster",
     ),
     ("connect call failed", "etcd is unreachable", "on its host: systemctl start etcd"),
@@ -64,7 +64,7 @@ def named(fault: Exception | str, *, code: str = "etcd.trouble", what: str = "")
         if words in text.lower():
             return Report(code, Severity.WARNING, what or meaning, f"{meaning}: {text}" if what else text, remedy)
     remedy = "is etcd up, and are endpoints, certificates and user right?"
-    return Report(code, Severity.WARNING, what or "etcd does not do what it is asked", text, remedy)
+    return Report(code, Severity.WARNING, what or "a request to etcd failed", text, remedy)
 
 
 _REVOKES_BEFORE = {(3, 4): 31, (3, 5): 13}
@@ -77,8 +77,8 @@ def outdated(version: str) -> Report | None:
     fixed = _REVOKES_BEFORE.get((int(found[1]), int(found[2])), 0) if found else 0
     if found is None or int(found[3]) >= fixed:
         return None
-    what = f"etcd {version} may revoke the nodes' leases after its leader has stood still"
-    why = "the nodes take them again; if only some lose theirs, their services restart elsewhere"
+    what = f"etcd {version} may revoke the nodes' leases after its leader stalls"
+    why = "the nodes acquire new ones; if only some lose theirs, their services restart elsewhere"
     return warning("etcd.outdated", what, why, f"upgrade etcd to {found[1]}.{found[2]}.{fixed} or later")
 
 
@@ -142,8 +142,8 @@ class EtcdRoom:
     def made(self, before: RoomStatus) -> Report:
         """There is room again."""
         self.faults = ()
-        what = "etcd was full, and takes writes again" if before.is_full else "etcd was nearly full, and has room again"
-        why = "it has no keys but Standfast's: their history was compacted, its files defragmented"
+        what = "etcd was full, and accepts writes again" if before.is_full else "etcd was nearly full, and has room again"
+        why = "it holds only Standfast's keys, so it was compacted and defragmented"
         return notice("etcd.room-made", what, why)
 
     def judge(self, status: RoomStatus) -> Report | None:
@@ -158,7 +158,7 @@ class EtcdRoom:
         if status.is_full:
             report = warning("etcd.full", named(FULL).what, why, remedy)
         else:
-            what = f"etcd is {100 * size // quota} % full: at 100 % no change is made, and nobody takes over"
+            what = f"etcd is {100 * size // quota} % full: at 100 % changes and failover stop working"
             report = warning("etcd.nearly-full", what, why, remedy)
         self.faults = (NetworkFault.of_layer(report),)
         return None if before or status.is_full else report

@@ -74,8 +74,8 @@ class ImpossibleClaims:
             return False
         self.impossible += 1
         name = name_of(sender.node, self.names)
-        what = f"{name} says what no honest member can say; its packets with that are dropped"
-        remedy = f"stop {name} and look into it: a fault of its memory, another program with our key, or an intruder"
+        what = f"{name} sends impossible claims; those packets are dropped"
+        remedy = f"stop {name} and investigate: faulty memory, another program with our key, or an intruder"
         self._say(now_us, sender.node, warning("engine.lie", what, why, remedy))
         return True
 
@@ -137,7 +137,7 @@ def _wrong(sender: Incarnation, record: Record, here: Membership, held: int) -> 
             return _number(promised.seq, here)
         case Gossip(rows=rows):
             twice = (row.life.node for row in rows if len({life.node for life in row.hears}) != len(row.hears))
-            return next((f"that node {node} hears two lives of one node" for node in twice), "")
+            return next((f"that node {node} hears two instances of one node" for node in twice), "")
     return ""
 
 

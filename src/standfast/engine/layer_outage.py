@@ -182,7 +182,7 @@ class LayerOutage:
             self._out.append(ViewLost(self._reason))
             self.phase, self._alone = OutagePhase.ALONE, self._partition()
             self._kept_until_us = self._back_until_us = 0
-            why = f"{self._name} is away, and other nodes may take over: what runs here is stopped"
+            why = f"{self._name} is unavailable, and other nodes may take over: stopping the resources here"
             self._out.extend(self._alone.begin(why))
 
     def _requested(self, request: ClientRequest) -> None:

@@ -117,7 +117,7 @@ class LostNodeWatch:
             fault = "its carrier is back, and its switch may not forward yet"
         if fault and not self.cut_off and self._missing_us:
             what, why = f"this host is cut off: {fault}", "it neither fences nor takes over services"
-            output.tell(warning("engine.cut-off", what, why, "look at its cable, and at the switch"))
+            output.tell(warning("engine.cut-off", what, why, "check its cable and the switch"))
         self.cut_off = fault if self._missing_us else ""
         self._tell(output)
 

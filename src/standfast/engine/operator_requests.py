@@ -141,10 +141,10 @@ class OperatorRequests:
             raise Refused(error("engine.unknown-verb", f"{verb!r} is not an order", remedy="one of " + ", ".join(VERBS)))
         if verb == "confirm":
             if self._unconfirmed is None:
-                raise Refused(error("reload.nothing-open", "no change waits to be confirmed"))
+                raise Refused(error("reload.nothing-open", "no change is waiting for confirmation"))
             if self._away:  # it would not learn of it, and go back alone
                 what = f"not confirmed: {self._away} cannot be reached since the change"
-                raise Refused(error("reload.incomplete", what, "", "wait: the old corosync.conf comes back by itself"))
+                raise Refused(error("reload.incomplete", what, "", "wait: the old corosync.conf is restored automatically"))
             value = self._files.mark
         elif verb == "kill":
             if node not in self._nodes:
@@ -154,17 +154,17 @@ class OperatorRequests:
         try:
             self._say(now_us, Writer().u8(VERBS.index(verb)).u32(node).u32(value).done())
         except Full as full:
-            raise Refused(error("engine.congested", "too much is waiting to be ordered", str(full), "try again")) from None
+            raise Refused(error("engine.congested", "too many messages are queued", str(full), "try again")) from None
 
     def _change(self, now_us: int, event: ReloadAsked) -> None:
         """Another corosync.conf for all, or the one that each has on its disk."""
         refusal = self._refusal(event.draft) or (self._obstacle(event.draft) if event.text else "")
         if self._unconfirmed is not None:
-            refusal = "the last change waits to be confirmed (crm corosync confirm)"
+            refusal = "the last change is waiting for confirmation (crm corosync confirm)"
         elif event.confirm_s and {node.id for node in event.draft.nodes} != set(self._nodes):
-            refusal = "a node that comes or goes cannot wait to be confirmed (one that only moves needs a nodeid first)"
+            refusal = "--confirm cannot add or remove a node (to change its address, give it a nodeid first)"
         elif event.confirm_s and self._away:
-            refusal = f"it could not be confirmed, because that takes all nodes, and {self._away} is away"
+            refusal = f"it could not be confirmed, because that requires all nodes, and {self._away} is offline"
         if refusal:
             raise Refused(error("reload.refused", "nothing is changed", refusal))
         is_relisting = is_relisted(self.config, event.draft)
@@ -177,7 +177,7 @@ class OperatorRequests:
                 try:
                     self._run_command(now_us, sender, written)
                 except Malformed as bad:
-                    self._output.tell(warning("engine.malformed-order", "an order that does not parse was passed over", str(bad)))
+                    self._output.tell(warning("engine.malformed-order", "a malformed order was ignored", str(bad)))
 
     def _run_command(self, now_us: int, sender: NodeId, written: bytes) -> None:
         if written[:1] >= bytes([FIRST_BYTE]):

@@ -270,7 +270,7 @@ class QnetdClient:
                 self._out.append(Tell(notice("quorum.device-back", f"{self._server} answers")))
             if self._session.is_old and not self._is_age_told:
                 self._is_age_told = True
-                slow = "it notices a dead node after 10 to 20 s, and only then the other takes over"
+                slow = "it needs 10 to 20 s to detect a dead node, which delays failover"
                 what, remedy = f"{self._server} is older than 3.0.1: {slow}", "install corosync-qnetd 3.0.1 or newer there"
                 self._out.append(Tell(warning("quorum.device-old", what, "", remedy)))
         self._renew()
@@ -292,7 +292,7 @@ class QnetdClient:
         if self._told != "won":
             self._told = "won"
             wait_ms = max(0, self._from_us - self._now_us) // US_PER_MS
-            why = f"it may begin in {wait_ms} ms, when the peer must have let go"
+            why = f"takeover may begin in {wait_ms} ms, when the peer's lease has expired"
             self._out.append(Tell(notice("quorum.device-won", f"the vote of {self._server} is for this node", why)))
 
     @property
@@ -324,7 +324,9 @@ class QnetdClient:
         if self._told != "lost":
             self._told = "lost"
             what = f"{self._server} does not vote for this node"
-            self._out.append(Tell(warning("quorum.device-lost", what, reason, "look for what parts this node from its peer")))
+            self._out.append(
+                Tell(warning("quorum.device-lost", what, reason, "check the network between this node and its peer"))
+            )
 
     def _lapse(self) -> None:
         if self._until_us and self._now_us >= self._until_us:
@@ -345,7 +347,7 @@ class QnetdClient:
             self._out.append(ThirdVoteAnswer(0, 0, f"{self._server} does not answer: {reason}"))
         if reason not in self._faults and len(self._faults) < FAULTS_MAX:
             self._faults.append(reason)
-            remedy = remedy or "look whether corosync-qnetd runs there, and whether its port (5403/tcp) is open"
+            remedy = remedy or "check that corosync-qnetd is running there, and that its port (5403/tcp) is open"
             self._out.append(
                 Tell(warning("quorum.device-unanswered", f"{self._server} cannot be asked for its vote", reason, remedy))
             )

@@ -339,7 +339,7 @@ def _number(found: dict[int, bytes], option: Option, size: int) -> int | None:
 def _set(found: dict[int, bytes], option: Option) -> frozenset[int]:
     value = found.get(option, b"")
     if len(value) % 2:
-        raise Malformed(option.name, f"{len(value)} bytes are no list of u16")
+        raise Malformed(option.name, f"{len(value)} bytes are not a list of u16")
     return frozenset(int.from_bytes(value[at : at + 2], "big") for at in range(0, len(value), 2))
 
 

@@ -138,7 +138,7 @@ class Session:
         try:
             answers = self._stream.feed(data)
         except Malformed as bad:
-            raise Over(f"it sends what corosync-qnetd never does: {bad}") from None
+            raise Over(f"it violates the corosync-qnetd protocol: {bad}") from None
         self._heard_us = now_us
         return [answer for answer in answers if self._heard(now_us, answer, view, heuristics)]
 
@@ -164,7 +164,7 @@ class Session:
             case Stage.UP, _:
                 return answer.vote is not None
             case _:
-                raise Over(f"it sends {answer.kind.name.lower()} when nobody asked for it")
+                raise Over(f"it sent an unsolicited {answer.kind.name.lower()}")
 
         return False
 
@@ -195,7 +195,7 @@ class Session:
         if is_urgent:
             self._echo_us = min(self._echo_us, now_us + HURRY_US)
         if now_us >= self._silent_us:
-            raise Over("it does not answer" if self.stage is Stage.UP else "it takes too long to begin")
+            raise Over("it does not answer" if self.stage is Stage.UP else "its handshake timed out")
         if self.stage is Stage.UP and now_us >= self._echo_us:
             self._echo_us = now_us + (HURRY_US if is_urgent else HEARTBEAT_MS * US_PER_MS)
             self._send(now_us, messages.echo(self._next()))

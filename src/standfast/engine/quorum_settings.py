@@ -91,7 +91,7 @@ def _without_contradictions(rules: Rules, votes_by_node: Mapping[NodeId, int]) -
         rules = replace(rules, two_node=False, tie_breaker=None, last_man_standing=False)
 
     if rules.two_node and rules.tie_breaker is not None:
-        why = "auto_tie_breaker decides an even split, and the two exclude each other"
+        why = "auto_tie_breaker decides an even split, and the two are mutually exclusive"
         remedy = "remove one of the two from quorum { } in corosync.conf"
         reports.append(warning("quorum.two-node-off", "two_node is switched off", why, remedy))
         rules = replace(rules, two_node=False)  # wait_for_all was derived from it before, and stays, as in corosync
@@ -99,7 +99,7 @@ def _without_contradictions(rules: Rules, votes_by_node: Mapping[NodeId, int]) -
     node_votes = sum(votes_by_node.values())
     if rules.tie_breaker is not None and not rules.wait_for_all and node_votes % 2:
         if rules.last_man_standing:
-            what = "auto_tie_breaker and last_man_standing cannot be had together with an odd number of votes"
+            what = "auto_tie_breaker and last_man_standing cannot be combined with an odd number of votes"
             raise Refused(error("quorum.tie-breaker-last-man", what, remedy="remove last_man_standing and set wait_for_all: 1"))
         why = f"the nodes have {node_votes} votes, an odd number, and wait_for_all is not set"
         remedy = "set wait_for_all: 1 in quorum { } of corosync.conf"
@@ -186,6 +186,6 @@ def read_quorum(data: bytes | None) -> Remembered | None:
     try:
         return read_remembered(data)
     except Malformed as bad:
-        what = f"the file {QUORUM_FILE} of the engine's state folder is damaged"
-        remedy = "remove it if the votes in corosync.conf are those that hold"
+        what = f"the file {QUORUM_FILE} in the engine's state directory is damaged"
+        remedy = "remove it if the votes in corosync.conf are correct"
         raise Refused(error("engine.quorum-unreadable", what, str(bad), remedy)) from None

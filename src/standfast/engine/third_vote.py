@@ -19,8 +19,8 @@ UNDECIDED_US_MAX = 21 * US_PER_S
 that it does so nor when. Later versions take one and a half seconds, unless their dpd_interval_coefficient is changed."""
 
 _NO_ANSWER = ThirdVoteAnswer(0, 0, "")
-_AWAITED = ThirdVoteAnswer(0, 0, "the third opinion is asked for")
-_RUN_OUT = ThirdVoteAnswer(0, 0, "the third vote has run out")
+_AWAITED = ThirdVoteAnswer(0, 0, "waiting for the third vote")
+_RUN_OUT = ThirdVoteAnswer(0, 0, "the third vote has expired")
 
 
 class ThirdVote:

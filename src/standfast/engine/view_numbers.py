@@ -61,7 +61,7 @@ def read_seq(data: bytes | None) -> int:
     is_whole = number.isdigit() and len(number) < 20 and (level.isdigit() or not level)
     if is_whole and write_seq(int(number)) == f"{text}\n".encode():
         return int(number)
-    what = f"the file {SEQ_FILE} of the engine's state folder is damaged"
+    what = f"the file {SEQ_FILE} in the engine's state directory is damaged"
     why = "it keeps view numbers from being used twice, so this node does not start without it"
     remedy = "stop the cluster on all nodes, remove the file on this one, start them again"
     raise Refused(error("engine.view-seq-unreadable", what, why, remedy))

@@ -125,7 +125,7 @@ class VoteQuorum:
             return f"{counted}: exactly half, and the tie-breaker's half is here (auto_tie_breaker)"
         if self._quorate:
             by = " (two_node: either of two nodes may run alone)" if self._rules.two_node and needed == 1 else ""
-            soon = "; last_man_standing is about to lower the need" if self.next_us is not None and needed > 1 else ""
+            soon = "; last_man_standing is about to lower the quorum" if self.next_us is not None and needed > 1 else ""
             return f"{counted}: quorate{by}{soon}"
         if not absent:
             return f"{counted}: not quorate, although every node of the nodelist is here"
@@ -332,7 +332,7 @@ class VoteQuorum:
             return None
         what = f"this partition would lose its quorum: it has {after.votes} votes, and {after.votes_needed} would be needed"
         is_pair = len(votes_by_node) == 2
-        remedy = "set quorum.two_node: 1" if is_pair else "start the nodes that are away first, or remove them from the cluster"
+        remedy = "set quorum.two_node: 1" if is_pair else "start the offline nodes first, or remove them from the cluster"
         return error("quorum.list", what, remedy=remedy)
 
     def relisted(

@@ -227,7 +227,7 @@ def ocf_environment(request: Request, settings: Settings) -> tuple[tuple[str, st
 
 def _check(kind: str, grammar: re.Pattern[str], name: str, where: str) -> None:
     if grammar.fullmatch(name) is None:
-        what, why = f"the {kind} name {name[:80]!r} is not allowed", "letters, digits and a few signs only, and no path"
+        what, why = f"the {kind} name {name[:80]!r} is not allowed", "letters, digits and a few symbols only, and no path"
         raise Refused(error("executor.name", what, why, "correct the name in the configuration", where[:80]))
 
 
@@ -238,7 +238,7 @@ def _check_pair(resource: str, name: str, value: str) -> None:
     except UnicodeEncodeError as bad:
         raise _bad_parameter(resource, f"the value of {name} is not valid Unicode") from bad
     if "\0" in value:
-        raise _bad_parameter(resource, f"the value of {name} holds a NUL character")
+        raise _bad_parameter(resource, f"the value of {name} contains a NUL character")
     if length > VALUE_BYTES_MAX:
         raise _bad_parameter(resource, f"the value of {name} is longer than {VALUE_BYTES_MAX} bytes")
 

@@ -194,7 +194,7 @@ class Executor:
         queue = self._queues.get(request.resource)
         if queue is None:
             if len(self._queues) >= RESOURCES_MAX:
-                self._refuse(job, f"more than {RESOURCES_MAX} resources have operations in hand")
+                self._refuse(job, f"more than {RESOURCES_MAX} resources have operations in progress")
                 return
             queue = self._queues[request.resource] = OperationQueue(request.resource)
         if request.interval_ms:
@@ -202,7 +202,7 @@ class Executor:
         elif request.action not in LEAVES_AS_IT_IS:
             self._make_way(queue, _STOPPED_SHORT if request.action == "stop" else frozenset())
         if len(queue.waiting) >= WAITING_MAX:
-            self._refuse(job, f"{WAITING_MAX} operations of {request.resource} wait already")
+            self._refuse(job, f"{WAITING_MAX} operations of {request.resource} are already queued")
             return
         queue.waiting.append(job)
 
@@ -251,7 +251,7 @@ class Executor:
         reason = visible(event.reason)
         if not monitors:
             state = exit_status.meaning(event.rc)
-            what = f"{event.resource} has changed by itself ({state}), and no monitor operation asks for it"
+            what = f"{event.resource} has changed state ({state}), but has no monitor operation"
             self._tell(warning("executor.unwatched", what, reason, "add an operation: op monitor interval=10s", event.resource))
             return
         job = min(monitors, key=lambda job: (job.request.interval_ms, job.order))
@@ -311,7 +311,7 @@ class Executor:
         outcome = run.outcome  # of the operation, if it is the question after it that has no answer
         if outcome is None:
             outcome = exit_status.of_timeout(job.request)
-            self._tell(warning("executor.timeout", f"{run.key} was not done in time", outcome.reason, where=run.queue.resource))
+            self._tell(warning("executor.timeout", f"{run.key} did not finish in time", outcome.reason, where=run.queue.resource))
         self._end(run, force=False)
         self._answer(run, outcome)
 
@@ -486,7 +486,7 @@ class Executor:
         late = [job for job in queue.waiting if waits_until_us(run, job) <= self._now_us]
         for job in late:
             queue.waiting.remove(job)
-            reason = f"the processes of {run.key} could not be ended"
+            reason = f"the processes of {run.key} could not be killed"
             waited = Run(0, queue, job, run.kind, 0, self._now_us, self._wall_s, job.request.timeout_ms, job.request.key)
             self._answer(waited, Outcome(OpStatus.TIMEOUT, Rc.UNKNOWN_ERROR, reason))
 
@@ -502,7 +502,7 @@ class Executor:
         request, is_first = job.request, job.unanswered_us is None
         again_us = next_try_us(self._now_us, run, job, outcome)
         if again_us is not None and is_first:
-            self._tell(notice("executor.unanswered", f"{run.key} has no answer and is asked again", outcome.reason))
+            self._tell(notice("executor.unanswered", f"{run.key} got no answer and is being retried", outcome.reason))
         self._devices.answered(request, outcome.rc)
         if outcome.status is OpStatus.DONE:
             self._started.answered(request, outcome.rc)
@@ -530,7 +530,7 @@ class Executor:
 
     def _refuse(self, job: Job, why: str) -> None:
         what = f"{job.request.key} is refused"
-        self._tell(error("executor.full", what, why, "wait for what is under way", job.request.resource))
+        self._tell(error("executor.full", what, why, "wait for the operations in progress", job.request.resource))
         self._tell_result(job, Outcome(OpStatus.ERROR, Rc.UNKNOWN_ERROR, why), self._wall_s)
 
     def _tell_result(self, job: Job, outcome: Outcome, began_s: int, exec_ms: int = 0, queue_ms: int = 0) -> None:

@@ -191,8 +191,8 @@ def stuck(operation: str, resource: str) -> Report:
     """What is said of processes that outlive KILL."""
     return error(
         "executor.stuck",
-        f"the processes of {operation} cannot be ended",
-        "they were killed and are still there, usually waiting for a disk or a file system that does not answer",
+        f"the processes of {operation} cannot be killed",
+        "they survived SIGKILL, usually because they are waiting for a disk or a file system that does not answer",
         f"nothing else can be done with {resource} on this node until they are gone",
         resource,
     )

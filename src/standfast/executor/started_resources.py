@@ -64,7 +64,7 @@ class StartedDevices:
         if request.agent.type == FENCE_WATCHDOG and request.action in ("start", "monitor"):  # there is nothing to be reached
             return Outcome(OpStatus.DONE, Rc.OK)
         if request.action not in ("start", "monitor"):
-            return Outcome(OpStatus.ERROR, Rc.UNIMPLEMENT_FEATURE, f"fencing devices know no {request.action}")
+            return Outcome(OpStatus.ERROR, Rc.UNIMPLEMENT_FEATURE, f"fencing devices do not support {request.action}")
         return None
 
 

@@ -217,7 +217,7 @@ class Runner:
             self._out.append(Finished(self._done[job.id]))
             return
         if len(self._works) >= JOBS_MAX:
-            self._out.append(Finished(Ran(job.id, ok=False, reason=f"{JOBS_MAX} fencing actions are under way on this node")))
+            self._out.append(Finished(Ran(job.id, ok=False, reason=f"{JOBS_MAX} fencing actions are in progress on this node")))
             return
         delay = self._delay_ms(job)
         self._works[job.id] = _Work(job, self._now_us + (job.timeout_ms + delay) * 1000, action=job.action)
@@ -241,12 +241,12 @@ class Runner:
     def _wait_for_watchdog(self, work: _Work) -> None:
         """The target is told by the fencing's begin, and resets itself."""
         if work.job.action == "on":
-            self._finish(work, ok=False, reason="a watchdog turns nothing on", unfit=True)
+            self._finish(work, ok=False, reason="a watchdog cannot power a node on", unfit=True)
             return
         wait_ms = fencing_devices.wait_ms(work.job.parameters)
         work.stage, work.wake_us = Stage.RESET, self._now_us + wait_ms * 1000
         what = f"{work.job.target} is reset by its own watchdog"
-        self._out.append(Tell(notice("fencing.watchdog", what, f"in {wait_ms / 1000:g} s at the latest it is down")))
+        self._out.append(Tell(notice("fencing.watchdog", what, f"it will be down within {wait_ms / 1000:g} s")))
 
     def _ask_fit(self, work: _Work) -> None:
         """Whether the device can do it at all, and from here, and whether the target is its, where its host list does not say."""
@@ -346,8 +346,10 @@ class Runner:
             return
         able = abilities(event.stdout) if event.rc == 0 else None
         if able is None:
-            what = f"{work.job.agent} gives no meta-data that can be read"
-            self._out.append(Tell(warning("fencing.metadata", what, _reason_of(event), "it is taken to know on, off and reboot")))
+            what = f"{work.job.agent} returned no readable meta-data"
+            self._out.append(
+                Tell(warning("fencing.metadata", what, _reason_of(event), "assuming that it supports on, off and reboot"))
+            )
             able = Abilities()
         self._abilities[work.job.agent] = able
         self._ask_fit(work)
@@ -380,7 +382,7 @@ class Runner:
         spent = self._now_us - work.stage_began_us
         may_retry = event.rc is not None and spent < work.job.timeout_ms * 700
         if may_retry and work.tries < fencing_devices.tries(work.job.parameters, work.action):
-            what = f"{work.job.device} failed to {work.action} {work.job.target}, once more"
+            what = f"{work.job.device} failed to {work.action} {work.job.target}; retrying"
             self._out.append(Tell(warning("fencing.retry", what, reason)))
             work.stage, work.wake_us = Stage.PAUSE, self._now_us + PROOF_PAUSE_US
             return
@@ -395,7 +397,7 @@ class Runner:
             reason = f"{work.job.agent} said that {work.job.target} is off, but its status says that it is on"
             self._finish(work, ok=False, reason=reason)
         else:
-            what = f"whether {work.job.target} is off cannot be asked; the agent said so"
+            what = f"cannot verify that {work.job.target} is off; trusting the agent"
             self._out.append(Tell(warning("fencing.unproved", what, _reason_of(event), where=work.job.device)))
             self._finish(work, ok=True)
 
@@ -480,7 +482,7 @@ class Runner:
 def _unlisted(job: Job, names: tuple[str, ...]) -> str:
     """Why a list does not have the target. `fence_sbd` and others end well with an empty one where they reach nothing."""
     if names:
-        return f"its list does not name {port(job)}"
+        return f"its list does not include {port(job)}"
     return "its list is empty: it may not reach its disk, switch or server"
 
 
@@ -489,4 +491,4 @@ def _reason_of(event: AgentExited) -> str:
     if event.rc is None:
         return event.failure or "the agent cannot be started"
     words = "".join(c if c.isprintable() else " " for c in last_reason(event.stderr))[:200]
-    return words or (f"the agent was ended by signal {-event.rc}" if event.rc < 0 else f"the agent exited with {event.rc}")
+    return words or (f"the agent was killed by signal {-event.rc}" if event.rc < 0 else f"the agent exited with {event.rc}")

@@ -142,7 +142,11 @@ class Requests:
         self._count += 1
         name = f"{self._entropy}-{self._count}"
         if old is not None or len(self._requests) >= REQUESTS_MAX:
-            busy = f"{want.target} is being fenced already ({old.want.action})" if old else "too many fencings are under way"
+            busy = (
+                f"{want.target} is already being fenced ({old.want.action})"
+                if old
+                else "too many fencing actions are in progress"
+            )
             self._out.append(Ended(name, want, (want.who,), ok=False, delegate="", reason=busy, is_final=True, is_busy=True))
             return
 
@@ -225,7 +229,7 @@ class Requests:
     def _time_passes(self) -> None:
         for request in list(self._requests.values()):
             if self._now_us >= request.deadline_us:
-                self._end(request, ok=False, reason="; ".join((*request.reasons[-3:], "the time for fencing is up")))
+                self._end(request, ok=False, reason="; ".join((*request.reasons[-3:], "fencing timed out")))
             elif self._now_us >= request.answer_by_us:
                 self._step_failed(request, f"{request.node} did not answer in time")
 
@@ -247,7 +251,7 @@ class Requests:
     def _order(self, request: _Request) -> None:
         device, action = request.alternatives[0][request.step]
         if not request.nodes:
-            request.reasons.append(f"no node that is here may run {device.id}")
+            request.reasons.append(f"no online node may run {device.id}")
             self._next_alternative(request)
             return
         self._count += 1
@@ -333,8 +337,8 @@ def no_device(target: str) -> Report:
     return warning(
         "fencing.no-device",
         f"no device is configured that fences {target}",
-        "no pcmk_host_list names it, and no fencing level is for it",
-        "stonith_admin --list " + target + " shows what there is; when you know that it is down: crm node clearstate " + target,
+        "it is in no pcmk_host_list and has no fencing level",
+        "stonith_admin --list " + target + " lists the devices; if you know that it is down: crm node clearstate " + target,
     )
 
 

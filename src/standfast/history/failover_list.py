@@ -302,7 +302,7 @@ def _given_up(entry: Entry, served: Served) -> Iterator[Entry]:
         served.ended, served.cause = entry, MOVED if entry.kind == "released" else FAILED
     elif served.on and served.is_double and served.told == entry.node:
         served.told, served.is_double = next(iter(served.on)), False
-        basis = "both nodes had served it while they did not hear each other"
+        basis = "both nodes had served it while they could not reach each other"
         what = {"resource": entry.facts["resource"], "address": served.address, "from": entry.node}
         yield Entry(served.told, entry.number, entry.at_us, "taken", what | {"cause": HEALED, "unserved_ms": 0.0, "basis": basis})
 

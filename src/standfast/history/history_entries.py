@@ -62,10 +62,10 @@ GIVEN_UP = ("ip.lost", "ip.suspended")
 """Reports with which the address keeper lets go of an address."""
 
 BASIS = {
-    LOST: "from the last sign of life of {node} to the service here",
+    LOST: "from the last heartbeat of {node} to the service here",
     FAILED: "from the failure that was noticed on {node} to the service here; it may have begun before it was noticed",
     MOVED: "from the order to stop on {node} to the service here",
-    CHECKED: "from the order to stop on {node} to the service here; what the check asks for may have been missing before",
+    CHECKED: "from the order to stop on {node} to the service here; the checked service may have failed earlier",
 }
 
 TEXTS_MAX = 12
@@ -202,7 +202,7 @@ class Takeover:
             facts["reason"] = self.outage.reason
         basis = BASIS[self.outage.cause].format(node=self.outage.node)
         if self.outage.cause == LOST and not is_known:
-            basis = f"from the view without {self.outage.node}, whose last sign of life is not known, to the service here"
+            basis = f"from the view without {self.outage.node}, whose last heartbeat is not known, to the service here"
         facts |= {"unserved_ms": _ms(self.served_us - began_us), "basis": basis}
         facts["phases"] = [[name, _ms(us)] for name, us in self._phases(began_us, known.lost_us if is_known else 0)]
         return facts

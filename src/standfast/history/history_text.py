@@ -64,7 +64,7 @@ def _view(node: str, facts: Facts) -> str:
     ]
     parts = [f"{node} lost {', '.join(lost)}"] if lost else []
     if node not in joined and joined and (facts.get("again") or {*joined} <= {*left}):
-        parts.append(f"{node} and {', '.join(joined)} hear each other again")
+        parts.append(f"{node} and {', '.join(joined)} can reach each other again")
     elif node in joined:
         parts.append(f"{node} is in the cluster")
     else:
@@ -83,13 +83,15 @@ def _taken(node: str, facts: Facts) -> str:
     why = f" ({facts['reason']})" if facts.get("reason") else ""
     match facts["cause"], source == node:
         case "parted", _:
-            return f"{node} took up {resource} as well: it did not hear {source}, which kept serving it"
+            return f"{node} also started {resource}: it could not reach {source}, which kept serving it"
         case "healed", True:
-            return f"{resource} is served again on {node}, which had let it go when the cut healed: not served for {gap}"
+            return f"{resource} is served again on {node}, which had released it when the split healed: not served for {gap}"
         case "healed", _ if facts["unserved_ms"]:
-            return f"{node} took over {resource} from {source}, which had let it go when the cut healed: not served for {gap}"
+            return f"{node} took over {resource} from {source}, which had released it when the split healed: not served for {gap}"
         case "healed", _:
-            return f"{resource} is served by {node} alone again: {source} has let it go, because both had it when the cut healed"
+            return (
+                f"{resource} is served by {node} alone again: {source} has released it, because both had it when the split healed"
+            )
         case "node-lost", _:
             return f"{node} took over {resource} from {source}, which was lost: not served for {gap}"
         case "failed", True:
@@ -110,20 +112,20 @@ def _taken(node: str, facts: Facts) -> str:
 def _failed(node: str, facts: Facts) -> str:
     reason = facts.get("reason") or f"exit code {facts['rc']}"
     if SUSPENDED in reason:
-        return f"{node} does not serve {facts['resource']} for now: {reason} (it comes back by itself when the network does)"
+        return f"{node} does not serve {facts['resource']} for now: {reason} (it returns automatically with the network)"
     failed = f"{facts['operation']} of {facts['resource']} failed on {node}: {reason}"
     if IN_USE in reason:  # and says itself that it needs nobody's help
         return failed
     lines = [line for line in facts.get("output", "").splitlines() if line.removeprefix("ocf-exit-reason:") != reason]
     output = f"; its agent said: {' / '.join(lines[-3:])}" if lines else ""
     if is_connected_again(reason, facts["rc"]):
-        return f"{failed} (members look for the host, and connect)"
+        return f"{failed} (members keep trying to reconnect)"
     return f"{failed}{output} (after the repair: crm resource cleanup {facts['resource']})"
 
 
 def _fencing(_node: str, facts: Facts) -> str:
     by = f" by {facts['delegate']}" if facts.get("delegate") else ""
-    asked = f", asked for by {facts['client']}" if facts.get("client") else ""
+    asked = f", requested by {facts['client']}" if facts.get("client") else ""
     state = {"success": "done", "failed": "FAILED"}.get(facts["state"], "under way")
     reason = f": {facts['reason']}" if facts.get("reason") else ""
     return f"fencing of {facts['node']} ({facts['operation']}) {state}{by}{asked}{reason}"
@@ -141,7 +143,7 @@ def _order(node: str, facts: Facts) -> str:
 
 def _begun(node: str, facts: Facts) -> str:
     if facts.get("again"):
-        return f"the manager of {node} was started again: it had died, or its host had"
+        return f"the manager of {node} was restarted after it or its host had died"
     return f"the manager of {node} was started (release {facts['release']})"
 
 
@@ -173,7 +175,7 @@ def drill_sentence(facts: Facts) -> str:
         back = "; everything is back where it was" if facts["moved"] and not away else ""
         return f"drill ENDED EARLY: {facts['reason']}{''.join(away)}{back}"
     longest_ms = facts["longest_ms"]
-    noticed = f"no answer for {duration(longest_ms)} at most" if longest_ms else "every question was answered"
+    noticed = f"no answer for {duration(longest_ms)} at most" if longest_ms else "every probe was answered"
     seen = "no client was measured" if longest_ms is None else f"seen from {facts['seen_from']}, {noticed}"
     return f"drill passed: {facts['moved']} moves, and everything is back where it was; {seen}"
 
@@ -303,12 +305,12 @@ def failover_text(failover: Failover, story: Sequence[Entry], clock: Clock) -> s
 
 
 PHASES = {
-    "noticed": "until the silence was long enough to give the node up",
+    "noticed": "until the node was declared lost",
     "agreed": "until the others had agreed to continue without it",
-    "decided": "until it was decided where the resource runs",
-    "released": "until the old node had let it go",
+    "decided": "until the scheduler had placed the resource",
+    "released": "until the old node had released it",
     "asked": "until the start was ordered: a service waits until a lost node has had time to stop it, or is fenced",
-    "served": "until it was up: for an address, neighbours are asked first whether somebody still has it",
+    "served": "until it was up: for an address, this includes probing whether another host still has it",
 }
 
 
@@ -321,7 +323,9 @@ def unserved_text(found: Sequence[Unserved]) -> str:
         rows.append((name, f"{item.served_percent:.4f} %", gap, planned, causes or "-"))
     down = [item.resource for item in found if item.down_us]
     is_down = f"Not served now, as far as is known here: {', '.join(down)} (crm resource why {down[0]})\n" if down else ""
-    span = f"{is_down}Within {duration(1000 * found[0].span_s)} of record." if found else "Nothing is recorded of any address."
+    span = (
+        f"{is_down}Within {duration(1000 * found[0].span_s)} of record." if found else "No history is recorded for any address."
+    )
     return f"{table(rows)}\n{span}" if found else span
 
 

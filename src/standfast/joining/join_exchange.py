@@ -75,7 +75,7 @@ class JoinClient:
             raise Refused(self._silence(now_us))
         if self._ciphers is None and len(self._strangers) == len(self._targets) and now_us - self._begun_us >= STRANGERS_US:
             places = " and ".join(host for host, _ in self._strangers)
-            why = "it belongs to another cluster, or the cluster has been recreated since"
+            why = "it belongs to another cluster, or the cluster has been recreated"
             raise Refused(error("join.unknown-token", f"{places} answers, but does not know this token", why, INVITE))
         self.next_us = now_us + REPEAT_US
         return tuple((target, self._pending) for target in self._targets)
@@ -126,7 +126,9 @@ class JoinClient:
         try:
             self.package = decode(JoinPackage, b"".join(self._parts))
         except Malformed as bad:
-            raise Refused(error("join.damaged", "the member's answer cannot be read", str(bad), "type the same again")) from None
+            raise Refused(
+                error("join.damaged", "the member's answer cannot be read", str(bad), "run the command again")
+            ) from None
 
     def _ask(self, now_us: int) -> None:
         assert self._ciphers is not None
@@ -142,9 +144,9 @@ class JoinClient:
         if self._ciphers is None:
             why = "the member is down or was not reached, or a firewall drops the datagrams"
             remedy = f"ping {self._token.addresses[0][0]}; crm cluster status there; open the port in both directions"
-            return error("join.no-answer", f"nobody answered within {seconds} s", f"asked: {places}; {why}", remedy)
+            return error("join.no-answer", f"no answer within {seconds} s", f"asked: {places}; {why}", remedy)
         if now_us - self._heard_us >= ANSWER_US:
-            return error("join.silent", f"the member has stopped answering for {seconds} s", places, "type the same again")
+            return error("join.silent", f"the member has stopped answering for {seconds} s", places, "run the command again")
         return error("join.busy", "the cluster has not decided within a minute", "", "crm cluster status on a member")
 
 
@@ -315,13 +317,13 @@ class JoinServer:
             return ()
         (known, request, address), self._admitting = self._admitting, None
         if event.package is None:
-            first = event.reports[0] if event.reports else error("join.failed", "the cluster could not take this host in")
+            first = event.reports[0] if event.reports else error("join.failed", "the cluster could not add this host")
             known.refusal = first
             return (Tell(notice("join.refused", f"{request.name[:64]} ({address}) could not join: {first.what}", first.why)),)
         data = encode(event.package)
         known.parts = tuple(data[at : at + PART_BYTES] for at in range(0, len(data), PART_BYTES))
         self._invitations.use(known.token, Use(request.host_id, event.package.node, address, now_s))
-        joined = notice("join.admitted", f"{event.package.node} ({address}) joins the cluster by a token")
+        joined = notice("join.admitted", f"{event.package.node} ({address}) joins the cluster with a token")
         return (Save(self._invitations.stored()), Tell(joined))
 
     def check(self) -> None:

@@ -146,10 +146,10 @@ class Invitations:
         try:
             read = msgspec.json.decode(stored, type=_Stored)
         except msgspec.DecodeError as bad:
-            what = "the file with the invitations is damaged, and no token holds any more"
+            what = "the invitations file is damaged, so all tokens are invalid"
             raise Refused(error("join.unreadable", what, str(bad), INVITE)) from None
         if read.format > FORMAT:
-            what = "a newer release wrote the file with the invitations, and none of its tokens holds here"
+            what = "a newer release wrote the invitations file, so its tokens are invalid here"
             raise Refused(error("join.newer", what, f"format {read.format}, this release reads {FORMAT}", INVITE))
         self._by_id = {each.id: each for each in read.invitations[:INVITATIONS_MAX]}
 
@@ -169,7 +169,7 @@ class Invitations:
         if len(self._by_id) >= INVITATIONS_MAX:
             ended = [each for each in self._by_id.values() if refusal(now_s, each, b"") is not None]
             if not ended:
-                what = f"{INVITATIONS_MAX} tokens are open"
+                what = f"{INVITATIONS_MAX} tokens are outstanding"
                 raise Refused(error("join.many", what, "", "wait until one is used or has expired"))
             del self._by_id[min(ended, key=lambda each: each.until_s).id]
         self._by_id[token.id] = Invitation(token.id, token.key, now_s + ttl_s, count)

@@ -159,7 +159,7 @@ def lead(desired: DesiredState, seen: Seen, memory: FloatingMemory, *, is_thorou
         if answer is Verdict.DONE:
             del memory.waiting[item.id]
             where = f"port {port.id}" + (f" of {node}" if node else "")
-            done.append(notice("openstack.floating-ip-moved", f"floating IP {item.ip} leads to {ip} on {where} now"))
+            done.append(notice("openstack.floating-ip-moved", f"floating IP {item.ip} now points to {ip} on {where}"))
         elif answer in (Verdict.STALE, Verdict.GONE):
             del memory.waiting[item.id]
             memory.is_due = True  # somebody else has written, or deleted it: read again first
@@ -177,7 +177,7 @@ def target(seen: Seen, address: str) -> Port | None:
 
 def apart(floating: FloatingIp, address: str, port: Port | None, detail: str) -> Report:
     """It should lead to an address, and does not."""
-    what = f"floating IP {floating.ip} does not lead to {address}, where it belongs"
+    what = f"floating IP {floating.ip} does not point to {address} as it should"
     own = port.id if port is not None else "PORT"
     remedy = f"openstack floating ip set --port {own} --fixed-ip-address {address} {floating.ip}"
     return error("openstack.floating-ip-apart", what, detail, remedy)
@@ -210,17 +210,17 @@ def _word(cluster: str) -> str:
 def _carries(port: Port, floating: FloatingIp) -> Report:
     what = f"port {port.id} of {', '.join(port.addresses)} is kept, though no resource has the address any more"
     remedy = f"openstack floating ip unset --port {floating.ip}; the port is deleted then"
-    return warning("openstack.floating-ip-left", what, f"floating IP {floating.ip} leads to it", remedy)
+    return warning("openstack.floating-ip-left", what, f"floating IP {floating.ip} points to it", remedy)
 
 
 def _detached(floating: FloatingIp, address: str) -> Report:
-    what = f"floating IP {floating.ip} leads nowhere now: it led to {address}, which no resource has any more"
-    why = "it is not deleted; in mode exclusive it comes back by itself when a resource has the address again"
+    what = f"floating IP {floating.ip} is now detached: it pointed to {address}, which no resource uses any more"
+    why = "it is not deleted; in mode exclusive it is reattached when a resource has the address again"
     return warning("openstack.floating-ip-detached", what, why, f"openstack floating ip set --port PORT {floating.ip}")
 
 
 def _stuck(floating: FloatingIp, where: str, detail: str) -> Report:
-    what = f"{floating.fixed} cannot leave {where}: floating IP {floating.ip} leads to it, and cannot be taken off"
+    what = f"{floating.fixed} cannot leave {where}: floating IP {floating.ip} points to it, and cannot be detached"
     remedy = f"openstack floating ip unset --port {floating.ip}; or give these credentials the right (PUT /v2.0/floatingips/*)"
     return error("openstack.floating-ip-stuck", what, detail, remedy)
 
@@ -286,11 +286,11 @@ def judge(desired: DesiredState, seen: Seen, addresses: tuple[str, ...], local: 
     done: list[tuple[str, str]] = []
     why: list[str] = []
     if not any(seen.of_node.get(node.name) for node in desired.nodes if not node.is_fenced):
-        return ClosedPorts((), "not even the ports of this side are seen: are these the right credentials?")
+        return ClosedPorts((), "not even this partition's ports are visible: are these the right credentials?")
     for node in lost(desired):
         known = seen.of_node.get(node.name, ())
         if not known and not any(nic.port for nic in node.nics):
-            why.append(f"which ports {node.name} has is not known")
+            why.append(f"the ports of {node.name} are not known")
             continue
         open_ports = [port for port in targets(desired, seen, node) if not is_closed(port, addresses, local)]
         why += [f"port {port.id} of {node.name} still lets them through" for port in open_ports]

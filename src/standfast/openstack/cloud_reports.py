@@ -109,7 +109,7 @@ def _parts(action: SetPort, where: str) -> Iterator[str]:
     for ips, text in (
         (gains, "an address of"),
         ([ip for ip in action.gives if ip not in gains], "allowed on"),
-        ([ip for ip in action.takes if ip not in (*loses, *gains)], "taken away from"),
+        ([ip for ip in action.takes if ip not in (*loses, *gains)], "removed from"),
         (loses, "no longer an address of"),
     ):
         if ips:
@@ -127,7 +127,7 @@ def refused(action: Action, answer: Verdict, reply: Reply) -> Report:
             rule = "update_port:fixed_ips"
         return forbidden(what, rule, detail)
     if answer is Verdict.TAKEN:
-        return error("openstack.used", what, f"somebody else has the address: {detail}", "crm openstack doctor")
+        return error("openstack.used", what, f"the address is in use elsewhere: {detail}", "crm openstack doctor")
     if answer is Verdict.FULL:
         port = action.port.id if isinstance(action, SetPort) else ""
         remedy = f"remove pairs that nobody needs: openstack port show {port}; or have max_allowed_address_pair raised"
@@ -139,9 +139,9 @@ def unreserved(action: MakeVip, answer: Verdict, reply: Reply) -> Report:
     """An address is allowed without a port of ours: what that leaves open."""
     item, detail = action.address, neutron_api.detail(reply)
     if action.is_fixed:
-        what = f"{item.label} is allowed, and nothing reserves it: Neutron may give it to another port"
+        what = f"{item.label} is allowed, but nothing reserves it: Neutron may give it to another port"
     else:
-        what = f"{item.label} is allowed, and nothing notes that: its pairs stay when no resource has it any more"
+        what = f"{item.label} is allowed, but not recorded: its pairs will remain after the resource is deleted"
     if answer is Verdict.QUOTA:
         remedy = (
             "openstack port list shows ports that nobody needs; or have the project's quota raised: openstack quota set --ports"
@@ -162,13 +162,13 @@ def forbidden(what: str, needed: str, detail: str) -> Report:
 
 def nudged(address: str, node: str) -> Report:
     """A distributed router was updated with an address's holder."""
-    why = "a distributed router does not listen to announcements, only to updates of ports"
+    why = "a distributed router ignores announcements and follows only port updates"
     return notice("openstack.nudged", f"the port of {node} was updated, so that routers find {address} there", why)
 
 
 def closed(node: str, port: Port, addresses: tuple[str, ...]) -> Report:
     """A lost node's port was written, and read again (mode fenced)."""
-    how = "" if port.is_up else "; the port is set down, because taking the pair away was not enough or not allowed"
+    how = "" if port.is_up else "; the port is disabled, because removing the pair was not enough or not allowed"
     what = f"port {port.id} of {node} lets {', '.join(addresses)} through no more{how}"
     why = f"{node} is lost, and openstack-mode is fenced"
     return notice("openstack.severed", what, why, "it is given back when the node is back")
@@ -176,19 +176,19 @@ def closed(node: str, port: Port, addresses: tuple[str, ...]) -> Report:
 
 def not_closed(node: str, port: Port, detail: str) -> Report:
     """The cloud refuses it (mode fenced)."""
-    what = f"port {port.id} of {node}, which is lost, can neither lose its pair nor be set down"
-    remedy = f"have an administrator run: openstack port set --disable {port.id}; or, when you know that {node} is off: "
+    what = f"port {port.id} of {node}, which is lost, can neither have its pair removed nor be disabled"
+    remedy = f"have an administrator run: openstack port set --disable {port.id}; or, if you know that {node} is off: "
     return error("openstack.not-severed", what, detail, remedy + f"crm node clearstate {node}")
 
 
 def undone(node: str, port: Port, lost: tuple[str, ...], times: int) -> Report:
     """Somebody has taken away what was in place. Neutron does not tell who, but when, and what stands there now."""
-    what = f"somebody else took {', '.join(lost)} away from port {port.id} of {node}"
+    what = f"something else removed {', '.join(lost)} from port {port.id} of {node}"
     now = ", ".join(pair.ip for pair in port.pairs) or "none"
     why = f"the port was written at {port.updated_at or 'an unknown time'} (revision {port.revision}); its pairs are now: {now}"
     if times > 1:
-        why += f"; this was time {times}"
-    return warning("openstack.undone", what, why, f"it is put back; find the other writer ({TERRAFORM})")
+        why += f"; occurrence {times}"
+    return warning("openstack.undone", what, why, f"it is being restored; find the other writer ({TERRAFORM})")
 
 
 def _could_not(action: Action) -> str:
@@ -204,7 +204,7 @@ def _could_not(action: Action) -> str:
         case SetPort(node, port):
             if action.gives:
                 return f"{', '.join(action.gives)} cannot be allowed on port {port.id} of {node}"
-            return f"{', '.join(action.takes)} cannot be taken away from port {port.id} of {node or 'a node that is gone'}"
+            return f"{', '.join(action.takes)} cannot be removed from port {port.id} of {node or 'a node that is gone'}"
 
 
 _REGIONS = "openstack --os-cloud NAME catalog list shows the regions: name one of them in clouds.yaml (region_name)"
@@ -228,10 +228,10 @@ BY_HAND = {
 def outage(outcome: RoundOutcome, lasts_s: int = 0) -> Report:
     """The cloud does not answer usefully: what that means, and what to look at."""
     what = "OpenStack gives no usable answer" + (f" since {lasts_s} s" if lasts_s else "")
-    what += ": addresses stay as they are, and are looked after when it answers again"
+    what += ": addresses stay as they are, and are reconciled when it answers again"
     remedy = _remedy(Service.NETWORK, outcome.fault, outcome.detail)
     if outcome.fault in (HttpFault.SETTINGS, HttpFault.NO_ENDPOINT):
-        what = "OpenStack cannot be asked with the settings of this node"
+        what = "OpenStack cannot be queried with this node's settings"
         return error("openstack.settings", what, outcome.detail, remedy)
     if outcome.outage is Verdict.REFUSED:
         remedy = (

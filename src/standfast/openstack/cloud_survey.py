@@ -227,7 +227,7 @@ def _address(desired: DesiredState, item: DesiredAddress, found: Survey, refused
         if home is not None and home.has_subnet and neutron_api.is_single(item.address) and port is None:
             drift.append("it has no port of its own")
 
-    drift += [f"floating IP {lost.ip} leads nowhere, and belongs here" for lost in waiting_for(desired, item.address, found)]
+    drift += [f"floating IP {lost.ip} is detached, but should point here" for lost in waiting_for(desired, item.address, found)]
     return {
         "address": item.address,
         "resource": item.resource,
@@ -277,6 +277,6 @@ def until_right(desired: DesiredState, *, is_thorough: bool = False) -> Batches[
         done.troubles = [trouble.report for trouble in outcome.troubles]
         if not outcome.writes or (done.troubles and not outcome.done):  # what is refused is not asked for again and again
             return done
-    what = "the cloud's ports do not stay as they were written"
-    done.troubles.append(error("openstack.restless", what, "somebody else writes them all the time", "crm openstack status"))
+    what = "the cloud's ports keep changing"
+    done.troubles.append(error("openstack.restless", what, "something else keeps rewriting them", "crm openstack status"))
     return done

@@ -131,7 +131,7 @@ def fence(order: ServerAction) -> Steps[FenceResult]:
     except _RefusedError as refused:
         return FenceResult(1, remarks=(str(refused),))
     except Malformed as bad:
-        return FenceResult(1, remarks=(f"an answer that makes no sense: {bad}",))
+        return FenceResult(1, remarks=(f"an invalid answer: {bad}",))
 
 
 # ---- the steps ----------------------------------------------------------------------------------------------------------
@@ -140,7 +140,7 @@ def fence(order: ServerAction) -> Steps[FenceResult]:
 def _down(order: ServerAction) -> Steps[FenceResult]:
     fencing = _Fencing(order, (yield from _find(order.server)))
     if order.action == "off" and fencing.server.is_off:
-        return FenceResult(0, remarks=(f"{fencing.server.name} is off already",))
+        return FenceResult(0, remarks=(f"{fencing.server.name} is already off",))
 
     if order.network != "off":
         yield from _cut_off(fencing)
@@ -158,7 +158,7 @@ def _down(order: ServerAction) -> Steps[FenceResult]:
 
     if not is_down and fencing.is_cut_off and fencing.was_accepted and order.network == "enough":
         fencing.remarks.append(
-            f"{fencing.server.name} is cut off from the network, which is taken as enough (network_fence=enough)"
+            f"{fencing.server.name} is cut off from the network, which counts as success (network_fence=enough)"
         )
         is_down = True
     return FenceResult(0 if is_down else 1, remarks=tuple(fencing.remarks))
@@ -177,7 +177,7 @@ def _cut_off(fencing: _Fencing) -> Steps[None]:
         _, answers = yield Ask(tuple(writes))
         for port, request, reply in zip(todo, writes, answers, strict=True):
             if verdict(request, reply) is not Verdict.DONE:
-                fencing.remarks.append(f"port {port.id} could not be set down: {neutron_api.detail(reply)}")
+                fencing.remarks.append(f"port {port.id} could not be disabled: {neutron_api.detail(reply)}")
         fencing.ports = yield from _ports(fencing.server.id)
     fencing.is_cut_off = bool(fencing.ports) and not any(port.is_up for port in fencing.ports)
     if fencing.is_cut_off:
@@ -263,7 +263,7 @@ def _unproven(fencing: _Fencing, what: str, waited_ms: int, *, is_earlier: bool 
     heard = "accepted" if fencing.is_certain else "did not answer"
     text = f"Nova {heard} the {what}, and {after} it is not done"
     if is_earlier:
-        text = f"Nova takes no {what} while it is at work on an earlier order, which is not done {after}"
+        text = f"Nova accepts no {what} while it is busy with an earlier request, which has not finished {after}"
     text += f" (status {server.status}, task {server.task or 'none'})"
     if server.host_status in DEAD_HOSTS:
         text += f": its hypervisor is {server.host_status}; only an operator (or Masakari) can say that the guest is dead"
@@ -432,7 +432,7 @@ OLD = {
     "tenant_name": "project_name",
 }
 NETWORK_TEXT = (
-    "first: ports are set down first, and Nova has to confirm the rest; enough: ports that are down are enough where Nova "
+    "first: ports are disabled first, and Nova has to confirm the rest; enough: disabled ports are enough where Nova "
     "confirms nothing (never with shared disks); off: ports are left alone"
 )
 
@@ -517,10 +517,10 @@ def settings(raw: dict[str, str]) -> FenceSettings:
     )
     if action != "metadata" and not (made.cloud or made.openrc or made.auth):
         remedy = "cloud=NAME (of clouds.yaml), or auth_url=, username=, password=, project_name="
-        raise Refused(error("fence.credentials", "it is not said how to reach OpenStack", "", remedy))
+        raise Refused(error("fence.credentials", "no OpenStack credentials are given", "", remedy))
     if not server and action in ACTING:
         remedy = "pcmk_host_map='NODE:UUID;NODE:UUID', or plug=UUID"
-        raise Refused(error("fence.target", "it is not said which server is meant", "", remedy))
+        raise Refused(error("fence.target", "no server is specified", "", remedy))
 
     return made
 

@@ -307,7 +307,7 @@ def text(given: Json, name: str) -> str:
     if value is None:
         return ""
     if not isinstance(value, str):
-        raise Malformed(name, f"a text is expected, not {type(value).__name__}")
+        raise Malformed(name, f"a string is expected, not {type(value).__name__}")
     return value
 
 

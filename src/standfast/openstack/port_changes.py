@@ -535,12 +535,12 @@ def _kept(ip: str, seen: Seen) -> tuple[str, ...]:
 def _no_home(item: DesiredAddress, desired: DesiredState, seen: Seen) -> Report:
     if not seen.ports:
         names = ", ".join(node.name for node in desired.nodes)
-        what = f"{item.label} cannot be looked after: no port of {names} is seen"
+        what = f"{item.label} cannot be managed: no port of {names} is visible"
         if any(node.nics or node.server for node in desired.nodes):
-            why = "the nodes have said which they have, and these credentials do not see them"
+            why = "the nodes have reported their ports, but these credentials cannot see them"
             remedy = "openstack port list, with the same credentials: is it the right project?"
             return error("openstack.no-port", what, why, remedy)
-        why = "they have not said which (they do once openstack-cloud is set), and these credentials see no server of such a name"
+        why = "they report their ports only once openstack-cloud is set, and these credentials see no such server"
         return error("openstack.no-port", what, why, "crm configure property openstack-cloud=NAME, or --nodes SERVER,SERVER")
     why = "no subnet of the nodes' ports contains it, and they have several networks or none"
     return error("openstack.no-network", f"{item.label} belongs to no network of the nodes", why, "crm openstack status")
@@ -549,13 +549,13 @@ def _no_home(item: DesiredAddress, desired: DesiredState, seen: Seen) -> Report:
 def _taken_by(label: str, node: str, by: str) -> Report:
     """The other half of the cluster was first (mode fenced)."""
     what = f"{label} is not given back to {node}: {by} has taken it from its port, and is lost to this node"
-    why = "a split cluster: each half took the other for dead; what the other half does now cannot be seen from here"
+    why = "split brain: each half assumed that the other was dead; what the other half does now cannot be seen from here"
     remedy = f"repair the link between them; or, if you know that {by} is off: crm node clearstate {by}"
     return error("openstack.fenced-here", what, why, remedy)
 
 
 def _used(item: DesiredAddress, port: Port) -> Report:
-    what = f"{item.label} is used by somebody else in OpenStack"
+    what = f"{item.label} is in use elsewhere in OpenStack"
     if port.owner == VIP_OWNER:
         owner = f"cluster {port.device}"
     else:
@@ -568,18 +568,18 @@ def _used(item: DesiredAddress, port: Port) -> Report:
 
 def _reserved(item: DesiredAddress, port: Port) -> Report:
     what = f"{item.label} cannot become an address of its holder's port"
-    why = f"port {port.id} reserves it, and Standfast did not make that port"
+    why = f"port {port.id} reserves it, and Standfast did not create that port"
     return error("openstack.reserved", what, why, f"openstack port delete {port.id}, or openstack-mode=pairs")
 
 
 def _nodes_own(item: DesiredAddress, node: str, port: Port) -> Report:
     what = f"{item.label} is a fixed address of {node}'s own port"
-    why = "a failover IP has to be an address of no node; what is there may be in use, so Standfast leaves it alone"
+    why = "a failover IP must not be a node's own address; this one may be in use, so Standfast leaves it alone"
     remedy = f"openstack port unset --fixed-ip ip-address={item.address} {port.id}, or choose another address"
     return error("openstack.own-address", what, why, remedy)
 
 
 def _portless(item: DesiredAddress, node: DesiredNode) -> Report:
     what = f"{node.name} has no port where {item.label} could be allowed"
-    why = "none of its ports is in that network" if node.nics or node.server else "it has not said yet which ports it has"
+    why = "none of its ports is in that network" if node.nics or node.server else "it has not reported its ports yet"
     return warning("openstack.no-port", what, why, "crm openstack status")

@@ -391,7 +391,7 @@ class Reconciler:
         self._seen_once = set(now)
         for key in [key for key in self._told if key not in now and key not in self._refused]:
             address, node = key
-            what = f"{address} is right again in OpenStack" + (f" on {node}" if node else "")
+            what = f"{address} is correct again in OpenStack" + (f" on {node}" if node else "")
             self._out.append(Tell(notice("openstack.mended", what)))
             del self._told[key]
 

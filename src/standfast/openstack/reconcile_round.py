@@ -81,7 +81,7 @@ class Round:
         except _OutageError:
             pass
         except Malformed as bad:
-            self.outcome.outage, self.outcome.detail = Verdict.UNKNOWN, f"an answer that makes no sense: {bad}"
+            self.outcome.outage, self.outcome.detail = Verdict.UNKNOWN, f"an invalid answer: {bad}"
         return self.outcome
 
     # ---- reading -----------------------------------------------------------------------------------------------------
@@ -129,7 +129,7 @@ class Round:
         old = next((port for port in ports if port.revision is not None and port.revision < newest.get(port.id, 0)), None)
         if old is not None and self.memory.lags < LAGS_MAX:
             self.memory.lags += 1
-            why = f"port {old.id} is shown with revision {old.revision} after {newest[old.id]}: what answers lags behind"
+            why = f"port {old.id} is shown with revision {old.revision} after {newest[old.id]}: the API returns stale data"
             raise self._outage(Verdict.UNKNOWN, Reply(detail=why))
         self.memory.lags = 0
         believed = {} if old is not None else newest  # what a write has shown since this reading counts too

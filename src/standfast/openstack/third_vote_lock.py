@@ -259,7 +259,7 @@ class Arbiter:
         self._later(WARM_US if self.state is LockState.TOGETHER else self._longer())
         if self._told != "fault":
             self._told = "fault"
-            what = "the third opinion cannot be had from Neutron"
+            what = "Neutron cannot provide the third vote"
             self._out.append(Tell(warning("openstack.lock-unanswered", what, why, "see crm openstack doctor")))
         if self.state is LockState.ASKING:
             self._out.append(ThirdVoteAnswer(0, 0, f"Neutron does not answer: {why}"))
@@ -290,8 +290,8 @@ class Arbiter:
         self._out.append(ThirdVoteAnswer(until_us, self._from_us, "this node has the lock in Neutron", is_first))
         if is_news:
             wait_ms = max(0, self._from_us - self._now_us) // US_PER_MS
-            why = f"it may begin in {wait_ms} ms, when the peer must have let go"
-            self._out.append(Tell(notice("openstack.lock-won", "Neutron's third opinion is for this node", why)))
+            why = f"takeover may begin in {wait_ms} ms, when the peer's lease has expired"
+            self._out.append(Tell(notice("openstack.lock-won", "Neutron votes for this node", why)))
             self._told = "won"
 
     def _vanished(self) -> None:
@@ -368,8 +368,10 @@ class Arbiter:
         self._out.append(ThirdVoteAnswer(0, 0, reason, is_lost=True))
         if self._told != "lost":
             self._told = "lost"
-            what = "Neutron's third opinion is against this node"
-            self._out.append(Tell(warning("openstack.lock-lost", what, reason, "look for what parts this node from its peer")))
+            what = "Neutron votes against this node"
+            self._out.append(
+                Tell(warning("openstack.lock-lost", what, reason, "check the network between this node and its peer"))
+            )
 
 
 def _text(value: object, name: str) -> str:

@@ -201,7 +201,7 @@ def _choice(root: Element, name: str, allowed: tuple[str, ...], default: str, re
     value = option(root, name).lower() or default
     if value in allowed:
         return value
-    what = f"{name}={value} is not known, {default} is followed"
+    what = f"{name}={value} is not known; using {default}"
     words = "|".join(str(word) for word in allowed)
     remarks.append(warning("openstack.property", what, "", f"crm configure property {name}={words}"))
     return default

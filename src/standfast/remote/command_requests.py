@@ -74,7 +74,7 @@ def talk(request: Json, status_of: Callable[[Element], Json]) -> Talk:
             return {"version": ""}
         case "resource.cleanup":
             return (yield from _clean_up(request))
-    raise _only_on_members(f"a remote node has no answer to {request['verb']}")
+    raise _only_on_members(f"a remote node does not support {request['verb']}")
 
 
 def _change(request: Json) -> Part:
@@ -87,14 +87,14 @@ def _change(request: Json) -> Part:
     if values:
         yield from _set(values)
     elif len(operations) > 1:
-        raise _only_on_members("a remote node cannot make several changes as one")
+        raise _only_on_members("a remote node cannot make several changes atomically")
     else:
         for operation in operations:
             yield from _apply(operation, cib)
 
 
 def _only_on_members(what: str, otherwise: str = "") -> Refused:
-    report = error("remote.members-only", what, "", f"type it on a member of the cluster{otherwise}")
+    report = error("remote.members-only", what, "", f"run it on a member of the cluster{otherwise}")
     return Refused(report, exit_code=EXIT_DISCONNECTED)
 
 
@@ -109,7 +109,7 @@ def _apply(operation: Json, cib: Cib) -> Part:
     content = parse_xml(str(operation["xml"]).encode(), "input") if operation.get("xml") else None
     if content is not None:
         _complete_nodes(content, cib)
-    _must((yield Say(CIB, _cib_command(kind, options, section, content))), "the cluster does not make the change")
+    _must((yield Say(CIB, _cib_command(kind, options, section, content))), "the cluster rejected the change")
 
 
 def _complete_nodes(content: Element, cib: Cib) -> None:
@@ -140,7 +140,7 @@ def _set(values: list[Value]) -> Part:
         about = {"task": "update", "attr_name": name, "attr_host": node, "attr_is_private": "0"}
         if value is not None:
             about["attr_value"] = value
-        yield from _tell_attrd(about, f"the cluster does not set the attribute {name}")
+        yield from _tell_attrd(about, f"the cluster refused to set the attribute {name}")
     for _ in range(LOOKS_MAX):
         cib = yield from _whole_cib()
         if all(_value(cib, node, name) == value for node, name, value in values):
@@ -176,7 +176,7 @@ def _clean_up(request: Json) -> Talk:
         if request.get("operation"):
             about |= {"attr_clear_operation": str(request["operation"])}
             about |= {"attr_clear_interval": f"{request.get('interval_ms') or 0}ms"}
-        yield from _tell_attrd(about, f"the cluster does not forget the failures of {resource}")
+        yield from _tell_attrd(about, f"the cluster refused to clear the failures of {resource}")
         yield Say(NODES, _deletion(node, history, None if node == own else node), is_event=True)
         cleaned.append([resource, node])
 
@@ -214,8 +214,8 @@ def _deletion(node: str, history: Element, manager: str | None) -> Element:
 _ERRORS = {
     6: ("there is no such thing", EXIT_NO_SUCH),  # ENXIO
     13: ("permission denied", EXIT_PRIVILEGES),  # EACCES
-    17: ("it is there already", EXIT_EXISTS),  # EEXIST
-    203: ("the CIB would not fit its schema", EXIT_CONFIG),  # pcmk_err_schema_validation
+    17: ("it already exists", EXIT_EXISTS),  # EEXIST
+    203: ("the CIB would violate its schema", EXIT_CONFIG),  # pcmk_err_schema_validation
 }
 _UNDER_WAY = "112"
 """What `attrd` says of a change that it has taken (CRM_EX_INDETERMINATE)."""
@@ -325,7 +325,7 @@ class ClusterSessions:
             report = error("remote.no-cluster", what, why, "crm status on a member shows the connection, and why it is down")
             return [_refuse(caller, request, Refused(report, exit_code=EXIT_DISCONNECTED))]
         if len(self._talks) >= TALKS_MAX or caller in self._talks:
-            return [_refuse(caller, request, Refused(error("remote.full", "too many commands ask the cluster at a time")))]
+            return [_refuse(caller, request, Refused(error("remote.full", "too many concurrent requests to the cluster")))]
         begun = self._talks[caller] = _Talk(caller, request, user, client, talk)
         return self._go_on(now_us, begun, None)
 
@@ -398,7 +398,7 @@ class ClusterSessions:
 
     def _lost(self, talk: _Talk, why: str) -> _Effects:
         what = "the cluster has not answered; whether the request took effect is unknown"
-        report = error("remote.cut", what, why, "look with crm status before repeating it")
+        report = error("remote.cut", what, why, "check crm status before you retry")
         return [*self._end(talk), _refuse(talk.caller, talk.request, Refused(report, exit_code=EXIT_DISCONNECTED))]
 
     def _end(self, talk: _Talk) -> list[ToCluster]:

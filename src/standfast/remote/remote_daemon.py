@@ -283,7 +283,7 @@ class RemoteDaemon:
         self._send(client, requests.reply(0, self._call_id), asked.number, "reply")
         what = asked.message.get("lrmd_ipc_op")
         if what == "shutdown_nack" and self._is_stopping:
-            self._tell(notice("remote.not-moved", "the cluster does not manage this node: its services run on"))
+            self._tell(notice("remote.not-moved", "the cluster does not manage this node: its services keep running"))
             self._out.append(Stop())
         elif what == "shutdown_ack":
             self._tell(notice("remote.moving", "the cluster moves the services of this node; it then disconnects"))
@@ -449,7 +449,7 @@ class OrderedOperations:
                 case Tell() | ex.RunUnit() | ex.WatchProcess() | EndAgent():
                     out.append(effect)
                 case RunNative() | EndNative():
-                    raise AssertionError("no agent is a part of this daemon")
+                    raise AssertionError("this daemon has no built-in agents")
 
         return out
 

@@ -38,7 +38,7 @@ Json = dict[str, Any]
 Serve = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 
 _NOT_WATCHED = error(
-    "api.not-watched", "this request is not for who only watches the cluster", "", "make it as root, or as a member of haclient"
+    "api.not-watched", "this request is not allowed with read-only access", "", "run it as root, or as a member of haclient"
 )
 
 

@@ -37,7 +37,7 @@ class Apart:
         end_s = loop.time() + deadline_s
         while self.is_busy:
             if loop.time() >= end_s:
-                raise Stuck(f"{self._name}: an earlier call has not come back")
+                raise Stuck(f"{self._name}: an earlier call has not returned")
             await asyncio.sleep(0.01)
         future: asyncio.Future[T] = loop.create_future()
 

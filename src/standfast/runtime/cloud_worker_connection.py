@@ -60,7 +60,7 @@ class CloudWorkerConnection:
         else:
             line = json.dumps({"id": number, "identify": True}).encode() + b"\n"
         if len(self._open) >= OPEN_MAX:
-            self._loop.call_soon(self._answered, _nothing(effect, "too many calls are under way"))
+            self._loop.call_soon(self._answered, _nothing(effect, "too many calls are in progress"))
             return
         self._open[number] = (effect, self._loop.call_later(limit_s, self._hung))
         self._lines.append(line)
@@ -119,7 +119,7 @@ class CloudWorkerConnection:
             self._process.stdin.close()
 
     def _hung(self) -> None:
-        what = "the process that talks to OpenStack hangs and is ended"
+        what = "the process that talks to OpenStack hangs and is being killed"
         self._tell(error("runtime.cloud-hung", what, "", "nothing is to be done"))
         self._kill()
 

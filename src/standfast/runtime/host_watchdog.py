@@ -39,7 +39,7 @@ class WatchdogDevice:
     def arm(self) -> tuple[Report, ...]:
         """Open it and set its time; returns what is to be said about it. Raises Refused where it does not work."""
         if not self.path:
-            what = "there is no watchdog: a host that is frozen stays up"
+            what = "there is no watchdog: a frozen host will not be reset"
             return (warning("sbd.no-watchdog", what, "", "set SBD_WATCHDOG_DEV"),)
 
         try:
@@ -53,14 +53,14 @@ class WatchdogDevice:
             took_s = self.set_timeout(self._timeout_s)
         except OSError as fault:
             self.disarm()
-            what = f"{self.path} does not take a time of {self._timeout_s} s"
+            what = f"{self.path} does not support a timeout of {self._timeout_s} s"
             raise Refused(error("sbd.watchdog-time", what, fault.strerror or "", "sbd query-watchdog lists others")) from None
 
         if took_s <= self._timeout_s:
             return ()
         what = f"{self.path} waits {took_s} s instead of {self._timeout_s} s"
-        remedy = "give the disk that time (sbd -1), and msgwait twice as much, or take another watchdog"
-        return (error("sbd.watchdog-slow", what, "a host that is frozen may be up when others have taken over", remedy),)
+        remedy = "give the disk that time (sbd -1), and msgwait twice as much, or use another watchdog"
+        return (error("sbd.watchdog-slow", what, "a frozen host may still be up after the others have taken over", remedy),)
 
     def set_timeout(self, timeout_s: int) -> int:
         """Returns what the device made of it: some count in minutes."""
@@ -111,9 +111,9 @@ class WatchdogDevice:
 
 def _unusable(path: str, fault: OSError) -> Report:
     if fault.errno == errno.EBUSY:
-        why, remedy = "another process has it", "sbd query-watchdog says which: end that, or set another SBD_WATCHDOG_DEV"
+        why, remedy = "another process has it", "sbd query-watchdog shows which: stop it, or set another SBD_WATCHDOG_DEV"
     else:
-        why, remedy = fault.strerror or str(fault), "modprobe softdog makes one in software; sbd query-watchdog lists them"
+        why, remedy = fault.strerror or str(fault), "modprobe softdog provides a software watchdog; sbd query-watchdog lists them"
     return error("sbd.watchdog", f"the watchdog {path} cannot be used", why, remedy)
 
 

@@ -39,7 +39,9 @@ def make_folder(folder: Path, mode: int = PRIVATE_FOLDER) -> None:
         folder.mkdir(parents=True, exist_ok=True, mode=mode)
     except OSError as fault:
         why = fault.strerror or str(fault)
-        raise Refused(error("runtime.no-folder", f"cannot create {folder}", why, "check its parent and its rights")) from None
+        raise Refused(
+            error("runtime.no-folder", f"cannot create {folder}", why, "check its parent directory and permissions")
+        ) from None
 
 
 def read_file(path: Path, limit_bytes: int) -> bytes | None:

@@ -279,7 +279,7 @@ def _open(path: str) -> int:
         fd = os.open(path, flags, 0o640)
     if not stat.S_ISREG(os.fstat(fd).st_mode):
         os.close(fd)
-        raise OSError(0, "it is not a plain file")
+        raise OSError(0, "it is not a regular file")
     return fd
 
 

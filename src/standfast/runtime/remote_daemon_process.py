@@ -91,7 +91,7 @@ class RemoteDaemonHost:
         with contextlib.suppress(asyncio.CancelledError):
             await self._runner.serve(self._step)
             what = "the process that starts agents died"
-            self._tell(error("remote.no-runner", what, "", "the daemon starts again with a new one"))
+            self._tell(error("remote.no-runner", what, "", "the daemon restarts with a new one"))
             self._end(1)
 
     def _end(self, code: int) -> None:
@@ -273,7 +273,7 @@ class RemoteListener:
             self._forget(event.line, in_order=False)
             if is_stranger:
                 if event.reason:  # who only looks whether the port is open hangs up: cluster nodes do, and health checks
-                    self._tell(warning("remote.refused", f"{where} is not let in", event.reason, _SAME))
+                    self._tell(warning("remote.refused", f"{where} is rejected", event.reason, _SAME))
                 return
         self._said(event, where)
 

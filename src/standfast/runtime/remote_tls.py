@@ -59,9 +59,9 @@ _CLOSED, _BROKE = "it has closed the connection", "the connection broke"
 _HUNG_UP = {-53: _BROKE, -54: _BROKE, -110: _CLOSED, -328: _CLOSED}
 _WORDS = {
     -15: "what listens there does not speak TLS: it is not a pacemaker-remoted",
-    -32: "one side has certificates (PCMK_ca_file, PCMK_cert_file, PCMK_key_file), the other has the key",
-    -55: "it has another key",  # what a server finds where the key is proved
-    -348: "its certificate is not by the authority in PCMK_ca_file, has expired, or was revoked",
+    -32: "one side uses certificates (PCMK_ca_file, PCMK_cert_file, PCMK_key_file), the other has the key",
+    -55: "it has a different key",  # what a server finds where the key is proved
+    -348: "its certificate is not signed by the authority in PCMK_ca_file, has expired, or was revoked",
 }
 """What some errors of a handshake mean here; for the others GnuTLS has words."""
 RECORD_BYTES_MAX = 16384
@@ -222,7 +222,7 @@ def read_proof() -> bytes | Certificates:
             if key := Path(name).read_bytes()[:KEY_BYTES_MAX]:
                 return key
     what = f"there is no key in {named or KEY_FILES[0]}"
-    remedy = "copy that of the cluster's other hosts, or make one: see docs/remote-nodes.md"
+    remedy = "copy it from another host of the cluster, or create one: see docs/remote-nodes.md"
     raise Refused(error("remote.no-key", what, "", remedy), exit_code=EXIT_CONFIG)
 
 
@@ -343,7 +343,7 @@ class TlsLine:
             self._unsent += [record[at : at + RECORD_BYTES_MAX] for at in range(0, len(record), RECORD_BYTES_MAX)]
         try:
             self._send()
-            trouble = "it takes nothing any more" if len(self._unsent) > UNSENT_MAX else ""
+            trouble = "it has stopped accepting data" if len(self._unsent) > UNSENT_MAX else ""
         except TlsFailed as failed:
             trouble = str(failed)
         if trouble:

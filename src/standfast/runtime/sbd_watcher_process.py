@@ -130,7 +130,7 @@ class WatcherHost:
         try:
             self._perform(self._watcher.step(_now_us(), event))
         except Exception as bug:
-            what = "the watcher has an internal error and ends; the watchdog resets this host"
+            what = "the watcher hit an internal error and exits; the watchdog will reset this host"
             self._tell(error("sbd.bug", what, repr(bug), "report it, with the log"))
             raise SystemExit(1) from bug  # a watchdog must not be fed by one that is wrong
 
@@ -181,8 +181,8 @@ class WatcherHost:
         except OSError as fault:
             self._is_unfed = True
             if not was_unfed:
-                why = f"{fault.strerror or fault}: this host may be reset, and stay up when it is frozen"
-                reports = (error("sbd.watchdog-fault", f"{path} cannot be fed", why, "look at its driver: sbd query-watchdog"),)
+                why = f"{fault.strerror or fault}: this host may be reset, or may not be reset when it freezes"
+                reports = (error("sbd.watchdog-fault", f"{path} cannot be fed", why, "check its driver: sbd query-watchdog"),)
         for report in reports:
             self._tell(report)
 

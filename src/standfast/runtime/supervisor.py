@@ -174,7 +174,9 @@ class Supervisor:
         except OSError as fault:  # EAGAIN: this host can start no more processes (fork(2)), and some end at any moment
             if not child.start_at_s:
                 what = f"the {child.name} can't be started: {fault.strerror}"
-                self._tell(error("supervisor.fork", what, "", "find what runs so many processes: ps -eL, systemctl status"))
+                self._tell(
+                    error("supervisor.fork", what, "", "find out what is running so many processes: ps -eL, systemctl status")
+                )
             child.start_at_s = time.monotonic() + FORK_AGAIN_S
             return
         if pid == 0:

@@ -111,10 +111,10 @@ def header_bytes(header: Header) -> bytes:
 def parse_header(sector: bytes) -> Header:
     """Raises Malformed where this is no disk of sbd, or one of another version or sector size than the device's."""
     if len(sector) < _HEADER.size:
-        raise Malformed("header", f"{len(sector)} bytes are no sector")
+        raise Malformed("header", f"{len(sector)} bytes are not a sector")
     magic, version, slots, sector_bytes, watchdog_s, allocate_s, loop_s, msgwait_s, minor, uuid = _HEADER.unpack_from(sector)
     if magic != _MAGIC:
-        raise Malformed("header", "this is not a disk of sbd")
+        raise Malformed("header", "this is not an SBD disk")
     if version != _VERSION:
         raise Malformed("version", f"{version}, and only {_VERSION} is known")
     if sector_bytes != len(sector):

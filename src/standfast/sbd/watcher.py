@@ -190,7 +190,7 @@ class Watcher:
     def _disk_read(self, event: DiskRead, out: list[Effect]) -> None:
         name = self._rules.disks[event.disk]
         if event.message == Message.EXIT:
-            out.append(Tell(notice("sbd.told-to-end", f"{event.sender or 'somebody'} tells this watcher to end", f"on {name}")))
+            out.append(Tell(notice("sbd.told-to-end", f"{event.sender or 'somebody'} tells this watcher to exit", f"on {name}")))
             self._end(out, End(0))
         elif event.message in FENCING:
             self._fencing_read(Message(event.message), event.sender, name, out)
@@ -201,7 +201,9 @@ class Watcher:
 
     def _fencing_read(self, message: Message, sender: str, name: str, out: list[Effect]) -> None:
         if self.state is WatcherState.STARTING and self._rules.starts_clean_only and not self._rules.is_continued:
-            what = f"this host was fenced ({message.word}, by {sender or 'nobody named'}), and is to start only after a clean end"
+            what = (
+                f"this host was fenced ({message.word}, by {sender or 'nobody named'}), and may start only after a clean shutdown"
+            )
             remedy = "find out why; then: sbd -d DEVICE message LOCAL clear"
             out.append(Tell(error("sbd.was-fenced", what, "SBD_STARTMODE=clean", remedy, name)))
             self._end(out, End(1))
@@ -250,7 +252,7 @@ class Watcher:
         is_on_cluster = bool(self._rules.disks) and self._disks_until_us() <= now_us
         if is_on_cluster and not self._lives_on_cluster:
             why = "the cluster vouches for it" if self._is_running else "the cluster is stopped here"
-            remedy = "repair the disks before other nodes are lost as well: then it would be reset"
+            remedy = "repair the disks soon: if other nodes are lost too, this host will be reset"
             out.append(Tell(warning("sbd.without-disks", "the disks are lost, but this host keeps running", why, remedy)))
         self._lives_on_cluster = is_on_cluster
 

@@ -32,7 +32,7 @@ _RESULTS = {
     2: "wrong parameters",
     3: "the agent does not know this action",
     4: "not permitted",
-    5: "something that it needs is not installed",
+    5: "a dependency is not installed",
     6: "wrongly configured",
     7: "not running",
     8: "running, promoted",
@@ -93,7 +93,7 @@ def run(output: Output, name: str, agent: str, action: str, parameters: Mapping[
 
     output.out.flush()
     code = run_action(name, agent, action, parameters, timeout_s)
-    meaning = _RESULTS.get(code, "no code that OCF knows")
+    meaning = _RESULTS.get(code, "not an OCF exit code")
     if code == 0:
         output.info(f"{action} of {name}: ok")
         return True
@@ -126,7 +126,7 @@ def try_resources(session: CommandContext, configuration: Configuration, words: 
             good = done.code == 0
         if not good:
             session.output.say(
-                error("test.failed", f"the test ended on {node}", "", "what is started there has been stopped again")
+                error("test.failed", f"the test ended on {node}", "", "everything started there has been stopped again")
             )
             return False
         session.output.info(f"{' '.join(names)}: good on {node}")
@@ -156,7 +156,7 @@ def _refuse_managed(session: CommandContext, names: Sequence[str]) -> None:
             raise Refused(error("test.running", what, "a test stops it", f"crm resource stop {name}"))
         if str(item["target_role"]).lower() != "stopped" and not item["maintenance"] and item["managed"]:
             why = "the cluster may start it meanwhile"
-            raise Refused(error("test.managed", f"{name} is not stopped for good", why, f"crm resource stop {name}"))
+            raise Refused(error("test.managed", f"{name} is not set to stay stopped", why, f"crm resource stop {name}"))
 
 
 def _test_here(session: CommandContext, configuration: Configuration, names: Sequence[str]) -> bool:

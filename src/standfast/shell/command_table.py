@@ -20,7 +20,9 @@ if TYPE_CHECKING:
     from standfast.shell.shell_output import Output
 
 
-_SITES = "crm site ticket grant|revoke TICKET on each site; Debian's booth decides between sites by itself (docs/two-sites.md)"
+_SITES = (
+    "crm site ticket grant|revoke TICKET on each site; Debian's booth arbitrates between sites automatically (docs/two-sites.md)"
+)
 _SINCE = "crm history events --since TIME; the other commands of crm history take --since, too"
 _OWN_TESTS = "only the tests of crmsh use it"
 
@@ -39,17 +41,17 @@ COMMANDS_ELSEWHERE: Mapping[str, Mapping[str, str]] = {
     },
     "history": {
         "-dump": "crm history events -o json",
-        "detail": "crm history show NR tells all of one failover",
+        "detail": "crm history show NR shows one failover in detail",
         "exclude": "crm history log | grep -v PATTERN",
         "graph": "crm history transition save PE, then crm configure graph",
         "session": _SINCE,
         "setnodes": "crm history node NODE, crm history log NODE",
-        "source": "crm history reads the record of the nodes; crm history transition FILE reads a decision that was kept",
+        "source": "crm history reads the nodes' event history; crm history transition FILE reads a saved scheduler input",
         "wdiff": "crm history diff PE PE",
     },
     "script": {
         "-actions": "crm script json verify",
-        "-convert": "wizards of Hawk are read by Hawk alone: crm script list shows what there is here",
+        "-convert": "only Hawk reads its wizards: crm script list shows the available scripts",
         "-print": "crm script json show",
     },
 }
@@ -198,7 +200,7 @@ class Level:
         if len(found) == 1 and not found[0].is_destructive:
             return found[0], _accepted(word, found[0])
         if found:
-            why = "it could be more than one" if len(found) > 1 else "what stops or removes something must be spelt out"
+            why = "it is ambiguous" if len(found) > 1 else "commands that stop or remove something must be typed in full"
             remedy = f"did you mean {' or '.join(entry.name for entry in found)}?"
             raise Refused(error("shell.ambiguous", "No such command", why, remedy, place))
 
@@ -261,7 +263,7 @@ def _is_within(word: str, name: str) -> bool:
 
 
 def usage_refused(entry_usage: str, what: str = "") -> Refused:
-    return Refused(error("shell.usage", what or "that is not how it is used", "", f"usage: {entry_usage}"))
+    return Refused(error("shell.usage", what or "wrong usage", "", f"usage: {entry_usage}"))
 
 
 _COMMON: dict[str, Command] = {

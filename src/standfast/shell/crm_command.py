@@ -100,9 +100,9 @@ def read_options(arguments: Sequence[str]) -> tuple[dict[str, str], list[str]]:
 
 def _check_values(given: dict[str, str]) -> None:
     if given.get("history", "live") != "live":
-        what = f"{given['history'][:200]} cannot be looked into by -H"
+        what = f"{given['history'][:200]} cannot be examined with -H"
         remedy = "crm history transition FILE; crm history show FILE"
-        raise Refused(error("shell.option", what, "crm history reads the record of the nodes", remedy), exit_code=64)
+        raise Refused(error("shell.option", what, "crm history reads the nodes' event history", remedy), exit_code=64)
     if given.get("display", "plain") not in DISPLAYS:
         raise Refused(error("shell.option", f"unknown display {given['display']!r}", "", ", ".join(DISPLAYS)), exit_code=64)
     output = given.get("output", "")

@@ -17,33 +17,33 @@ usage: crm cluster init [OPTIONS]
        crm cluster init sbd -s DISK [-s DISK -s DISK] [-w WATCHDOG] [-y]
        crm cluster init sbd -S [-w WATCHDOG]
 
-  -y, --yes                  ask nothing
+  -y, --yes                  do not ask for confirmation
   -n, --name NAME            name of the cluster (default hacluster)
   -i, --interface IF         interface or address for the traffic between the nodes; a second -i makes a second link
   -A, --vip ADDRESS/PREFIX   the failover IP
-  -N, --node HOST            have this host join as well, by ssh; may be repeated
-  -s, --sbd-device DISK      fence by a shared disk; up to three
+  -N, --node HOST            also add this host, over ssh; may be repeated
+  -s, --sbd-device DISK      fence with a shared disk; up to three
   -S, --enable-sbd           fence by watchdogs alone, in a cluster of three nodes or more
   -w, --watchdog WATCHDOG    device or kernel module for SBD
 
-The failover IP goes where a check succeeds:
+To make the failover IP follow a health check:
 
-  --check CHECK              a command, a URL or HOST:PORT, asked on every host
+  --check CHECK              a command, a URL or HOST:PORT, checked on every host
   --follow patroni           Patroni's leader
-  --interval, --timeout      how often it is asked, and how long for (2s, 1500ms)
-  --fall, --rise             so many bad or good answers in a row count (1)
-  --strict                   the address goes down while the check succeeds nowhere; otherwise it stays
+  --interval, --timeout      check interval and timeout (2s, 1500ms)
+  --fall, --rise             consecutive failures or successes needed (1)
+  --strict                   take the address down if the check fails on all hosts (default: keep it)
 """
 
 STAGES_OF_INIT = ("ssh", "csync2", "corosync", "cluster")
 STAGES_OF_JOIN = ("ssh", "csync2", "ssh_merge", "cluster")
-_STORAGE = "crm script list has file systems; others are resources like any (crm configure help primitive)"
+_STORAGE = "crm script list has file systems; others are ordinary resources (crm configure help primitive)"
 _THIRD_VOTE = "quorum { device { } } in corosync.conf (crm corosync edit): docs/third-vote.md"
 _INSTEAD: Mapping[str, str] = {
     **dict.fromkeys(("--ocfs2-device", "--cluster-lvm2", "--mount-point", "ocfs2", "vgfs", "gfs2"), _STORAGE),
     **dict.fromkeys(("--qdevice", "qdevice"), _THIRD_VOTE),
     "--multi-heartbeats": "-i IF -i IF makes two links",
-    "--multicast": "nodes talk by unicast alone",
+    "--multicast": "nodes use only unicast",
     "--ipv6": "-i with an address of that kind",
     "admin": "crm configure primitive admin-ip IPaddr2 params ip=ADDRESS",
 }
@@ -91,19 +91,19 @@ _REMOVE = (
 REPORT_HELP = """\
 usage: crm report [-f TIME] [-t TIME] [OPTIONS] [DEST]
 
-  -f, --from TIME      begin of what is to be looked into (default 12 hours ago): "2026-12-21 03:00:00", 3:00, 2pm, yesterday, 2h
-  -t, --to TIME        its end (default now)
-  -n, --nodes NODES    these nodes only (default all that the cluster has)
+  -f, --from TIME      start of the period to collect (default 12 hours ago): "2026-12-21 03:00:00", 3:00, 2pm, yesterday, 2h
+  -t, --to TIME        end of the period (default now)
+  -n, --nodes NODES    these nodes only (default all)
   -S, --single-node    this node only
-  -l, -E FILE          take this file along, too: a log of a service, say
+  -l, -E FILE          also include this file, such as a service's log
   -p PATTERN           mask values of these names, too (a regular expression; passwords, secrets and tokens always are)
-  -L PATTERN           lines of the log that analysis.txt is to have, too (a regular expression; errors always are)
-  -d, --as-directory   leave a folder instead of an archive
-  -Z                   write over a folder of that name (an archive is written over anyway)
+  -L PATTERN           also copy matching log lines to analysis.txt (a regular expression; errors always are)
+  -d, --as-directory   create a directory instead of an archive
+  -Z                   overwrite a directory of that name (an archive is always overwritten)
   -V                   print the version
-  DEST                 name of the archive without its ending, - for standard output (default crm_report-DATE)
+  DEST                 name of the archive without its extension, - for standard output (default crm_report-DATE)
 
--n, -l, -E, -p and -L may be repeated. -u, -X, -e, -M, -D, -Q, -s and -v are accepted and do nothing: ssh goes by ~/.ssh/config,
+-n, -l, -E, -p and -L may be repeated. -u, -X, -e, -M, -D, -Q, -s and -v are accepted and do nothing: ssh uses ~/.ssh/config,
 no editor is opened, and secrets are masked anyway.
 """
 
@@ -156,10 +156,10 @@ def of_init(words: Sequence[str], default_name: str) -> InitWords:
     given = parse_options(words, _INIT)
     _refuse_elsewhere((*(key for key, _ in given.given), *given.rest))
     if step := next((word for word in given.rest if word in STAGES_OF_INIT), ""):
-        raise Refused(error("shell.elsewhere", f"{step} is not a step of its own here", "", "crm cluster init does them all"))
+        raise Refused(error("shell.elsewhere", f"{step} is not a separate stage here", "", "crm cluster init does them all"))
     if given.rest not in ((), ("sbd",)):
         what = f"{' '.join(given.rest)!r} is not understood"
-        raise Refused(error("shell.usage", what, "", "crm cluster init -N HOST takes hosts in; --help lists the options"))
+        raise Refused(error("shell.usage", what, "", "crm cluster init -N HOST adds hosts; --help lists the options"))
     disks = tuple(disk for value in given.values("disk") for disk in value.split(";") if disk)
     sbd = SbdWords(disks, given.value("watchdog"), bool(given.rest), "diskless" in given)
     check = {f"--{name}": given.value(name) or "yes" for name in (*_CHECKS, "strict") if name in given}
@@ -181,10 +181,10 @@ def of_join(words: Sequence[str], usage: str) -> JoinWords:
     """`-i` has no effect: the address on each link is the one in the network of the others. Raises Refused."""
     given = parse_options(words, _JOIN)
     if given.rest and given.rest[0] in STAGES_OF_JOIN and "member" in given:
-        what = f"{given.rest[0]} is not a step of its own here"
+        what = f"{given.rest[0]} is not a separate stage here"
         raise Refused(error("shell.elsewhere", what, "", f"crm cluster join -c {_host(given)} does them all"))
     if len(given.rest) > (0 if "member" in given else 1):
-        raise Refused(error("shell.usage", "that is not how it is used", "", f"usage: {usage}"))
+        raise Refused(error("shell.usage", "wrong usage", "", f"usage: {usage}"))
     return JoinWords("".join(given.rest), _host(given), "replace" in given, given.value("watchdog"))
 
 

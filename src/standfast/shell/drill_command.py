@@ -110,7 +110,7 @@ def _obstacles(session: CommandContext, seen: Seen) -> list[str]:
     found += [report.sentence() for report in reports if report.severity is Severity.ERROR]
     found += [f"{node.name} has only just come back" for node in seen.situation.nodes if node.calm_from_s]
     if any(end_s > seen.question.now_s for end_s in drills.constraints_of(seen.question.root).values()):
-        found.append("another drill is under way")
+        found.append("another drill is in progress")
     if not seen.is_at_rest:
         found.append("the cluster is still starting or stopping something")
     if found:
@@ -328,7 +328,7 @@ def _record(session: CommandContext, kind: str, facts: Json) -> None:
     try:
         session.cluster.call("history.add", kind=kind, facts=facts)
     except Refused as refused:
-        _tell(session, f"WARNING: this is missing in the history: {refused.reports[0].sentence()}")
+        _tell(session, f"WARNING: this is missing from the history: {refused.reports[0].sentence()}")
 
 
 def _last_report(session: CommandContext) -> Json:
@@ -359,7 +359,7 @@ def _show(session: CommandContext, report: Json, *, is_json: bool) -> bool:
         }
         lines.append(f"Measured from {report['seen_from']}, with {' and '.join(way for way, used in ways.items() if used)}.")
         pause_ms = max(probe["pause_ms"] for move in report["moves"] for probe in move["probes"])
-        lines.append(f"The longest pause between two questions was {duration(pause_ms)}: a shorter outage may have been missed.")
+        lines.append(f"The longest pause between two probes was {duration(pause_ms)}: a shorter outage may have been missed.")
     lines += _left_out(report["left_out"]) if isinstance(report["left_out"], dict) else []  # the history cuts long ones
     session.output.write("\n".join([*lines, f"The {drill_sentence(report)}."]))
     return True
@@ -400,7 +400,7 @@ def _clean_up(session: CommandContext, root: etree._Element, run_out: tuple[str,
     changes = (entry for entry in read_history(session.cluster.call) if entry.kind == "configuration")
     if first := next((entry for entry in changes if drills.PREFIX + mark in str(entry.facts.get("changes"))), None):
         report |= {"began_s": first.at_us // US_PER_S, "seen_from": first.node}
-    reason = "its process or its host was lost; its constraints ran out, and are removed"
+    reason = "its process or its host was lost; its constraints expired and were removed"
     _ended(session, report, Done(drills.ENDED, reason, {}))
 
 
@@ -424,7 +424,7 @@ def _run_due(session: CommandContext) -> bool:
     if due_s is None:
         return True
     if now_s - due_s > drills.LATE_S:
-        _ended(session, report, Done(REFUSED, f"its time was {duration(1000 * (now_s - due_s))} ago", {}))
+        _ended(session, report, Done(REFUSED, f"it was due {duration(1000 * (now_s - due_s))} ago", {}))
         return True
     try:
         services = _services(session, list(filter(None, weekly.get(drills.SERVICES, "").split(","))))

@@ -7,8 +7,8 @@ from typing import NamedTuple
 
 from standfast.shell.command_table import Command, Level
 
-ROOT_TEXT = """This is crm, the shell of Standfast. Levels and commands may be shortened to what is unique.
-Nothing that is typed in configure takes effect before `commit`.
+ROOT_TEXT = """This is crm, the shell of Standfast. Levels and commands may be abbreviated to a unique prefix.
+Changes in configure take effect only on `commit`.
 """
 
 
@@ -25,19 +25,19 @@ HELP_TOPICS: Mapping[str, HelpTopic] = {
     "Introduction": HelpTopic(
         "levels, prompt and single commands",
         """\
-Commands stand on levels: resource, node, configure, ... `crm LEVEL COMMAND` carries out one and ends. `crm` alone, or
-`crm LEVEL`, gives a prompt; `up` and `cd` lead elsewhere, `quit` out. `crm -f FILE` reads commands from a file.""",
+Commands are grouped into levels: resource, node, configure, ... `crm LEVEL COMMAND` runs one and exits. `crm` alone, or
+`crm LEVEL`, gives a prompt; `up` and `cd` change the level, `quit` exits. `crm -f FILE` reads commands from a file.""",
         commands=("resource move vip node-b", "configure show vip", "-f commands.txt"),
     ),
     "Completion": HelpTopic(
         "TAB completes commands, names and options",
-        "TAB offers what may stand there: commands, resources, nodes, agents, parameters. A second TAB behind NAME= explains it.",
+        "TAB offers what is valid there: commands, resources, nodes, agents, parameters. A second TAB after NAME= explains it.",
     ),
     "Shorthand": HelpTopic(
         "short forms of levels and commands",
         """\
-A unique beginning is enough: `crm res stat`. Of levels the letters in their order are, too: `crm rsc`, `crm cfg`. What stops or
-removes something has to be spelt out.""",
+A unique prefix is enough: `crm res stat`. For levels, so are some of the letters in order: `crm rsc`, `crm cfg`. Commands
+that stop or remove something must be typed in full.""",
         commands=("rsc status", "cfg show"),
     ),
     "Shadows": HelpTopic(
@@ -46,10 +46,10 @@ removes something has to be spelt out.""",
         commands=("cib new draft", "-c draft configure edit", "-c draft cib diff", "cib commit draft"),
     ),
     "Checks": HelpTopic(
-        "what is looked at before a commit",
+        "what is checked before a commit",
         """\
-`commit` refuses what cannot work: required parameters that are missing, constraints that contradict each other, names that nobody
-has. It warns of timeouts that are shorter than an agent advises. `verify` does it at any time; `crm -F` commits over errors.""",
+`commit` refuses what cannot work: required parameters that are missing, constraints that contradict each other, and undefined
+names. It warns of timeouts that are shorter than an agent advises. `verify` does it at any time; `crm -F` commits anyway.""",
         commands=("configure verify", "verify"),
     ),
     "Templates": HelpTopic(
@@ -58,7 +58,7 @@ has. It warns of timeouts that are shorter than an agent advises. `verify` does 
         commands=("script list", "script show virtual-ip", "script verify virtual-ip id=vip ip=192.0.2.10"),
     ),
     "Testing": HelpTopic(
-        "try resources before the cluster has them",
+        "test resources before the cluster manages them",
         "rsctest starts and stops resources by hand on the nodes, where they must not run yet. what-if touches nothing.",
         commands=("configure rsctest vip web", "what-if node node-b down"),
     ),
@@ -66,7 +66,7 @@ has. It warns of timeouts that are shorter than an agent advises. `verify` does 
         "who may do what",
         """\
 root and the group haclient may do everything. With `property enable-acl=true` other users have the roles that they are given;
-deny goes before read and write for the same element. `help role` has the shortcuts.""",
+deny takes precedence over read and write for the same element. `help role` has the shortcuts.""",
         (
             "role web-operator write meta:web:target-role write location:web read cib",
             "acl_target anna web-operator",
@@ -85,16 +85,16 @@ In order, colocation and location, more than two resources make sets:
     ),
     "AttributeListReferences": HelpTopic(
         "the same parameters for several resources",
-        "$id names a list of parameters, $id-ref takes it over, with all later changes.",
+        "$id names a list of parameters, and $id-ref reuses it, including later changes.",
         ("primitive one Dummy params $id=shared state=/run/one", "primitive two Dummy params $id-ref=shared"),
     ),
     "AttributeReferences": HelpTopic(
         "the same value in several resources",
-        "$NAME:PARAMETER=VALUE names a single value, @NAME:PARAMETER takes it over, under another name if need be.",
+        "$NAME:PARAMETER=VALUE names a single value, @NAME:PARAMETER reuses it, under another name if need be.",
         ("primitive vip IPaddr2 params $address:ip=192.0.2.10", "primitive proxy Dummy params @address:state"),
     ),
     "RuleExpressions": HelpTopic(
-        "what holds only on some nodes, or at some times",
+        "settings that apply only on some nodes, or at some times",
         """\
 rule SCORE: EXPRESSION [and|or EXPRESSION]...
 
@@ -111,8 +111,8 @@ rule SCORE: EXPRESSION [and|or EXPRESSION]...
     "Lifetime": HelpTopic(
         "how long a move, a ban or standby lasts",
         """\
-An ISO 8601 duration or date: PT5M is five minutes, PT1H an hour, P3D three days. (P5M would be five months.) Of standby also
-`reboot` and `forever`.""",
+An ISO 8601 duration or date: PT5M is five minutes, PT1H an hour, P3D three days. (P5M would be five months.) Standby also
+accepts `reboot` and `forever`.""",
         commands=("resource move vip node-b PT1H", "node standby node-b reboot"),
     ),
 }
@@ -143,7 +143,7 @@ def topic_text(name: str, commands: Sequence[tuple[str, str]]) -> str:
         return USAGE.rstrip()
     if name in ("Overview", "Topics"):
         lines = [f"  {topic:<24} {page.summary}" for topic, page in HELP_TOPICS.items()]
-        lines = ["Topics:", "", *lines, "", "help TOPIC tells more."]
+        lines = ["Topics:", "", *lines, "", "help TOPIC shows the details."]
         return "\n".join(lines if name == "Topics" else [*lines, "", "Commands:", "", *(f"  {c:<32} {s}" for c, s in commands)])
     page = HELP_TOPICS[name]
     lines = [f"{name}: {page.summary}", "", page.text]
@@ -166,8 +166,8 @@ def level_help(level: Level) -> str:
         if names:
             lines += ["", f"{title}:", "", *(f"  {name:<{width}}  {summary}" for name, summary in names.items())]
     word = "KEYWORD" if level.keywords else "COMMAND"
-    more = [] if level.name else ["help Topics lists what else there is to read."]
-    return "\n".join([*lines, "", f"help {word} says how it is used.", *more])
+    more = [] if level.name else ["help Topics lists further topics."]
+    return "\n".join([*lines, "", f"help {word} shows its usage.", *more])
 
 
 def topic_help(level: Level, level_named: Callable[[str], Level], words: Sequence[str]) -> str:

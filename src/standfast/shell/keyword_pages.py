@@ -65,7 +65,7 @@ KEYWORD_PAGES: Mapping[str, KeywordPage] = {
             "location vip-never-on-c vip -inf: node-c",
             "location needs-network vip rule -inf: not_defined pingd or pingd lte 0",
         ),
-        "A positive score is a wish, inf and -inf leave no choice.",
+        "A finite score is a preference; inf and -inf are mandatory.",
     ),
     "colocation": KeywordPage(
         "resources that run on the same node, or never together",
@@ -77,7 +77,7 @@ KEYWORD_PAGES: Mapping[str, KeywordPage] = {
         "which resource starts first",
         "order ID [Mandatory:|Optional:|Serialize:|SCORE:] RSC[:ACTION] RSC[:ACTION] [symmetrical=BOOLEAN]",
         ("order fs-before-db Mandatory: fs db", "order db-before-vip Mandatory: db-clone:promote vip:start"),
-        "It says nothing about where they run: that is colocation. Stopping goes the other way round.",
+        "It says nothing about where they run: that is colocation. They stop in reverse order.",
     ),
     "rsc_ticket": KeywordPage(
         "resources that run only at the site that holds a ticket",
@@ -88,7 +88,7 @@ KEYWORD_PAGES: Mapping[str, KeywordPage] = {
         "which fencing devices are tried for a node, in which order",
         "fencing_topology DEVICE[,DEVICE...]...\nfencing_topology NODE: DEVICE[,DEVICE...]... [NODE: ...]...",
         ("fencing_topology ipmi pdu", "fencing_topology node-a: ipmi-a pdu-1,pdu-2 node-b: ipmi-b"),
-        "What a comma joins has to succeed together; what a blank parts is tried one after the other.",
+        "Devices joined by commas must all succeed; those separated by spaces are tried in turn.",
     ),
     "property": KeywordPage(
         "options of the whole cluster; a name alone shows its value",
@@ -96,12 +96,12 @@ KEYWORD_PAGES: Mapping[str, KeywordPage] = {
         ("property maintenance-mode=true", "property no-quorum-policy=stop stonith-enabled=true", "property no-quorum-policy"),
     ),
     "rsc_defaults": KeywordPage(
-        "meta attributes of all resources that do not say otherwise",
+        "meta attributes for all resources, unless they override them",
         "rsc_defaults NAME=VALUE...\nrsc_defaults NAME",
         ("rsc_defaults resource-stickiness=100 migration-threshold=3",),
     ),
     "op_defaults": KeywordPage(
-        "attributes of all operations that do not say otherwise",
+        "attributes for all operations, unless they override them",
         "op_defaults NAME=VALUE...\nop_defaults NAME",
         ("op_defaults timeout=60s",),
     ),
@@ -117,13 +117,13 @@ KEYWORD_PAGES: Mapping[str, KeywordPage] = {
         ("monitor vip 10s:20s", "monitor db:Promoted 9s"),
     ),
     "rsc_template": KeywordPage(
-        "what several resources have in common; a resource takes it with @ID",
+        "what several resources have in common; a resource refers to it with @ID",
         f"rsc_template ID [CLASS:[PROVIDER:]]AGENT {_PARTS}\n    {_OPERATION}",
         ("rsc_template address IPaddr2 params cidr_netmask=24 op monitor interval=10s",),
         "Then: primitive vip-1 @address params ip=192.0.2.11",
     ),
     "tag": KeywordPage(
-        "a name for several objects, which commands and constraints take in their place",
+        "a name for several objects, for use in commands and constraints",
         "tag ID: OBJECT...",
         ("tag shop: vip web db",),
     ),
@@ -138,7 +138,7 @@ KEYWORD_PAGES: Mapping[str, KeywordPage] = {
         "the roles of a user",
         "acl_target USER ROLE...",
         ("acl_target anna operator",),
-        "They count when property enable-acl=true; root and hacluster may always do everything.",
+        "They apply with property enable-acl=true; root and hacluster may always do everything.",
     ),
     "acl_group": KeywordPage("the roles of a group of users", "acl_group GROUP ROLE...", ("acl_group admins operator",)),
     "user": KeywordPage(
@@ -154,7 +154,7 @@ KEYWORD_PAGES: Mapping[str, KeywordPage] = {
         ("alert mail /usr/local/bin/alert-mail to admin@example.org",),
     ),
     "xml": KeywordPage(
-        "an object as XML, for what the other words cannot say",
+        "an object as XML, for anything that the other keywords cannot express",
         "xml ELEMENT",
         ('xml <primitive id="vip" class="ocf" provider="heartbeat" type="IPaddr2"/>',),
     ),

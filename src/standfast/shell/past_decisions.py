@@ -185,7 +185,7 @@ def transitions_text(since_s: int, clock: Callable[[int], str], numbers: Sequenc
 def _span(word: str) -> tuple[int, int]:
     match = _RANGE.match(word)
     if match is None:
-        raise Refused(error("shell.usage", f"{word!r} is no number of a decision", "", "12, or 10:15 for several"), exit_code=64)
+        raise Refused(error("shell.usage", f"{word!r} is not a transition number", "", "12, or 10:15 for several"), exit_code=64)
     return int(match[1]), int(match[2] or match[1])
 
 

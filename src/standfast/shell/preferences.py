@@ -22,15 +22,15 @@ _SECTIONS = ("core", "color", "path", "report", "doc")
 USAGE = """usage: crm [OPTIONS] [LEVEL...] [COMMAND ARGUMENTS]
 
   -f, --file FILE       run the commands of FILE, - is standard input
-      --strict          with -f or standard input: the first failure ends it, and nothing is committed
-  -F, --force           do it over errors, and without questions
+      --strict          with -f or standard input: stop at the first failure, so nothing is committed
+  -F, --force           proceed despite errors, without asking
   -n, --no              answer each question with no
   -w, --wait            wait until the cluster has done what was asked
   -o, --output json     read commands (status, configure show, ...) print JSON
-  -o, --opt NAME=VALUE  prefer something for this run (crm options show)
+  -o, --opt NAME=VALUE  set a preference for this run (crm options show)
   -c, --cib NAME        work on a draft (crm cib list), not on the cluster
   -D, --display MODE    plain, color, color-always
-      --scriptdir DIR   more cluster scripts (crm script list); several folders with ; between them
+      --scriptdir DIR   more cluster scripts (crm script list); separate directories with ;
   -d, --debug           show where an error of crm itself came from
   -R, --regression-tests, -X FILE, -H live   accepted, do nothing
   -h, --help            this text; crm help for the commands
@@ -85,7 +85,7 @@ PREFERENCES: Mapping[str, Preference] = {
     "editor": Preference("core", "editor", "vi", (), "what edit opens, unless VISUAL or EDITOR is set"),
     "pager": Preference("core", "pager", "less", (), "what shows long texts, unless PAGER is set"),
     "wait": Preference("core", "wait", "no", _YES_NO, "wait until the cluster has done what was asked, as crm -w does"),
-    "force": Preference("core", "force", "no", _YES_NO, "do it over errors and without questions, as crm -F does"),
+    "force": Preference("core", "force", "no", _YES_NO, "proceed despite errors and without asking, as crm -F does"),
     "output": Preference("color", "style", "color", ("plain", "color", "color-always", "uppercase"), "colours of messages"),
     "user": Preference("core", "user", ""),
     "skill-level": Preference("core", "skill_level", "expert", ("operator", "administrator", "expert")),

@@ -118,5 +118,5 @@ def wait_for_rest(cluster: RunningCluster, output: Output, timeout_s: float = WA
         output.progress("")
         output.info("no longer waiting; the cluster keeps working on it. crm status shows it")
         return False
-    output.warn(f"the cluster has not come to rest within {timeout_s:g} s", "crm status shows what is under way")
+    output.warn(f"the cluster has not settled within {timeout_s:g} s", "crm status shows what is in progress")
     return False

@@ -91,7 +91,7 @@ def _time_text(us: int | None) -> str:
 
 def _away_text(result: ServiceOutcome) -> str:
     """How long clients were without it."""
-    return "until mended" if result.is_back else _time_text(result.away_us)
+    return "until repaired" if result.is_back else _time_text(result.away_us)
 
 
 def _doubled_text(result: ServiceOutcome) -> str:
@@ -103,7 +103,7 @@ def _doubled_text(result: ServiceOutcome) -> str:
         return f"as long as this lasts: {where}"
     parts = [_time_text(result.doubled_us)] if result.doubled_us else []
     if result.mended_us != 0:
-        parts.append("for good once mended" if result.mended_us is None else f"{_time_text(result.mended_us)} once mended")
+        parts.append("for good once repaired" if result.mended_us is None else f"{_time_text(result.mended_us)} once repaired")
     return f"{', '.join(parts)}: {where}"
 
 
@@ -154,7 +154,7 @@ def _table(cluster: RehearsedCluster, singles: list[tuple[Fault, FaultOutcome]])
     ]
     lines += [f"  why: {why}" for why in whys]
     if quiet:
-        lines += ["  no service notices:", *(f"    {words}" for words in quiet)]
+        lines += ["  no service is affected:", *(f"    {words}" for words in quiet)]
     return lines
 
 
@@ -198,10 +198,12 @@ def _joined(reasons: dict[str, list[str]]) -> list[str]:
 def _doubles(found: RehearsalReport) -> list[str]:
     played, bad = len(found.doubles), _bad(found)
     of = f" of {played + found.left_out}: {found.left_out} left out (--within, --doubles)" if found.left_out else ""
-    lines = [f"DOUBLE FAULTS (the second when the first has been dealt with): {played} played{of}"]
+    lines = [f"DOUBLE FAULTS (the second strikes after recovery from the first): {played} played{of}"]
     if not played:
         return lines
-    lines.append("  shown is what neither of the two does alone" if bad else "  none does worse than the two alone")
+    lines.append(
+        "  only outcomes that neither fault causes alone are shown" if bad else "  no pair is worse than its two faults alone"
+    )
     for sentences, pairs in list(bad.items())[:LISTED_MAX]:
         lines += [f"  {sentence}" for sentence in sentences]
         lines += [f"    {pair}" for pair in pairs[:PAIRS_MAX]]
@@ -227,7 +229,7 @@ def _short(found: RehearsalReport) -> list[str]:
             f"stops for good in {len(lost)} of {len(single)} single and {lost_twice} of {len(found.doubles)} double faults"
         )
         if cut:
-            parts.append(f"out of reach until mended in {_count(cut, 'single fault')}")
+            parts.append(f"out of reach until repaired in {_count(cut, 'single fault')}")
         parts.append(f"two holders in {_count(len(twice), 'single fault')}" if twice else "never two holders in single faults")
         lines.append(f"  {service.id}: {'; '.join(parts)}")
     return lines
@@ -264,7 +266,7 @@ LEGEND = (
     ("none", "nothing happens to any client"),
     ("short", "away for less than 5 s"),
     ("long", "away for longer"),
-    ("lost", "stops for good, or is out of reach until mended"),
+    ("lost", "stops for good, or is out of reach until repaired"),
     ("twice", "two holders for some time"),
 )
 SHORT_US = 5 * US_PER_S
@@ -379,7 +381,7 @@ def _fault_of(entries: Sequence[Entry], failover: Failover) -> tuple[Fault | Non
     addresses = [entry.facts for entry in ServedWhere(story(entries, failover)).entries if entry.facts.get("address")]
     is_cut_off = any(facts.get("cause") == LOST and facts.get("from") == source for facts in addresses)  # from clients, too
     if failover.cause == HEALED or (failover.cause == PARTED and not is_cut_off):
-        return Fault("pair", (source, target), f"{source} and {target} do not hear each other"), "both kept running"
+        return Fault("pair", (source, target), f"{source} and {target} cannot reach each other"), "both kept running"
     if failover.cause == FAILED:
         fault = Fault("monitor", (name,), f"{name} dies")
         if source != target:
@@ -400,10 +402,10 @@ def _fault_of(entries: Sequence[Entry], failover: Failover) -> tuple[Fault | Non
     if sign.at_us < lost_us + US_PER_S:
         return cut
     lasting_us = min(sign.at_us - failover.began_us, 3 * FROZEN_US)
-    fault = Fault("freeze", (source,), f"{source} stands still for {_time_text(lasting_us)}", lasting_us)
+    fault = Fault("freeze", (source,), f"{source} stalls for {_time_text(lasting_us)}", lasting_us)
     waits = [dict(facts.get("phases", ())) for facts in addresses if facts.get("from") == source]
     if any(phases.get("noticed", 0) + phases.get("served", 0) > ANSWERING_MS for phases in waits):
-        fault = Fault("stall", (source,), f"the processes of {source} stand still for {_time_text(lasting_us)}", lasting_us)
+        fault = Fault("stall", (source,), f"the processes of {source} stall for {_time_text(lasting_us)}", lasting_us)
     return fault, f"it noticed nothing for {_time_text(sign.at_us - failover.began_us)}, and was not restarted"
 
 
@@ -480,7 +482,9 @@ def replay_text(record: Recorded, plays: Mapping[str, FaultOutcome]) -> str:
 def _noticed(outcome: FaultOutcome, service: str) -> str:
     result, twice = outcome.of(service), [each.service for each in outcome.results if each.twice]
     if result.away_us is None:
-        away = f"are without {result.service} until {'the network is repaired' if result.is_back else 'somebody steps in'}"
+        away = (
+            f"are without {result.service} until {'the network is repaired' if result.is_back else 'an administrator steps in'}"
+        )
     else:
         away = f"are without {result.service} for {_time_text(result.away_us)}" if result.away_us else f"keep {result.service}"
     return f"clients {away}" + (f", and two nodes hold {listed(twice)} at once (split brain)" if twice else "")

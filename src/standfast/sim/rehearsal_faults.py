@@ -21,7 +21,7 @@ FROZEN_US = 20 * US_PER_S
 
 NODE_WORDS = {
     "power": "{} loses power",
-    "isolate": "{} is cut off from everybody",
+    "isolate": "{} is cut off from the network",
     "freeze": "{} freezes for 20 s, then resumes",
     "paused": "{} is paused for 20 s with its clock, then resumes",
     "manager": "{}: manager killed (-9)",
@@ -63,14 +63,14 @@ def faults_of(cluster: RehearsedCluster) -> tuple[Fault, ...]:
         for name in names
     ]
     if cluster.links == 1:
-        found.append(Fault("switch", ("0",), "the switch fails: nobody hears anybody"))
+        found.append(Fault("switch", ("0",), "the switch fails: no node can reach another"))
     else:
         for link in range(cluster.links):
             found.append(Fault("switch", (str(link),), f"link {link}: its switch fails"))
             found += [Fault("cable", (name, str(link)), f"link {link}: the cable of {name} is pulled") for name in names]
 
     if len(names) > 2 or cluster.has_device:
-        found += [Fault("pair", pair, f"{pair[0]} and {pair[1]} do not hear each other") for pair in combinations(names, 2)]
+        found += [Fault("pair", pair, f"{pair[0]} and {pair[1]} cannot reach each other") for pair in combinations(names, 2)]
     if cluster.has_device:
         found.append(Fault("device", ("0",), "the server of the third vote fails"))
     for service in cluster.services:

@@ -105,7 +105,7 @@ class RehearsalWorld(ClusterWorld[SimulatedHost]):
             if any(answer.get("ok") for answer in taken):
                 return
         why = "the configuration is not accepted: " + " ".join(str(answer.get("reports", answer)) for answer in taken[-1:])
-        raise Refused(error("rehearse.refused", "the cluster would not take this configuration", why))
+        raise Refused(error("rehearse.refused", "the cluster would reject this configuration", why))
 
     def _apply(self, node: NodeId, change: Mapping[str, object], answered: Callable[[Json], None]) -> None:
         self.machines[node].ask(answered, "cib.apply", {"operations": [change], "client": "people"})

@@ -118,7 +118,7 @@ def rehearsed_cluster(
 def with_third_vote(cluster: RehearsedCluster) -> RehearsedCluster:
     """As docs/third-vote.md sets it up. Raises Refused."""
     if cluster.has_device or len(cluster.names) != 2:
-        what = "this cluster has a third vote already" if cluster.has_device else "a third vote is for two nodes only"
+        what = "this cluster already has a third vote" if cluster.has_device else "a third vote is for two nodes only"
         raise Refused(error("rehearse.third-vote", what))
     configuration = etree.fromstring(cluster.configuration)
     _set_option(configuration, "no-quorum-policy", "stop")
@@ -230,7 +230,7 @@ def _score_promotable(configuration: etree._Element, services: tuple[Service, ..
     promotable = [service.id for service in services if service.promoted_max]
     if not promotable:
         return
-    notes.append(f"{', '.join(promotable)}: promotion scores are taken to be higher on earlier nodes")
+    notes.append(f"{', '.join(promotable)}: promotion scores are assumed to be higher on earlier nodes")
     nodes = configuration.findall("nodes/node")
     for position, node in enumerate(nodes):
         held = node.find("instance_attributes")

@@ -48,8 +48,8 @@ def _send(environment: Mapping[str, str]) -> None:
                 server.login(user, environment.get("smtp_password", ""))
             server.send_message(message)
     except (OSError, smtplib.SMTPException) as fault:
-        remedy = "look at smtp_host and smtp_port of the alert, and at the server's log"
-        raise Refused(error("alert.mail", f"{host}:{port} does not take mail for {recipient}", str(fault), remedy)) from fault
+        remedy = "check the alert's smtp_host and smtp_port, and the server's log"
+        raise Refused(error("alert.mail", f"{host}:{port} does not accept mail for {recipient}", str(fault), remedy)) from fault
 
 
 def mail(environment: Mapping[str, str], recipient: str, events: str) -> EmailMessage:
@@ -60,7 +60,7 @@ def mail(environment: Mapping[str, str], recipient: str, events: str) -> EmailMe
     message["To"] = recipient
     message["Subject"] = sentence(environment)
     facts = "\n".join(f"{name}={value}" for name, value in sorted(environment.items()) if name.startswith("CRM_alert_"))
-    message.set_content(f"{sentence(environment)}\n\n{events or 'crm history tells more.'}\n\n{facts}\n")
+    message.set_content(f"{sentence(environment)}\n\n{events or 'See crm history for details.'}\n\n{facts}\n")
     return message
 
 

@@ -70,7 +70,7 @@ def _on_event(environment: Mapping[str, str]) -> None:
         return  # no Patroni on this host
     if is_fenced(environment):
         if leaves_hosts_on(_resources()):
-            why = "a device of the cluster takes the disks of a lost host, and leaves it on (meta provides=unfencing)"
+            why = "a fencing device cuts off a lost host's disks, but leaves it running (meta provides=unfencing)"
             raise Refused(error("patroni.unsure", f"Patroni waits for its ttl before it replaces {node}", why))
         _release(environment, config, node)
     elif is_lost(environment):
@@ -103,7 +103,7 @@ def lease_s(primitive: etree._Element | None) -> int:
     lease = "" if primitive is None else parameters_of(primitive).get("lease", str(LEASE_S_DEFAULT)).strip()
     if primitive is None or agent_of(primitive) != FAILOVER_IP or not lease.isdecimal() or int(lease) == 0:
         why = "it has to be an IPaddr2 with a lease (docs/failover-ip.md)"
-        raise Refused(error("patroni.address", "it is not known when a lost host lets go of the address", why))
+        raise Refused(error("patroni.address", "it is not known when a lost host releases the address", why))
     if is_false(meta_of(primitive).get("native", "")):
         raise Refused(error("patroni.address", "the shell agent's address stays on a lost host", "", "remove native=false"))
     return int(lease)

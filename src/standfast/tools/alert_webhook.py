@@ -29,7 +29,7 @@ def main(argv: Sequence[str] | None = None) -> int:
 def _post(environment: Mapping[str, str]) -> None:
     url = environment["CRM_alert_recipient"]
     if not url.startswith(("https://", "http://")):
-        what = f"{url!r} is not an address of a web server"
+        what = f"{url!r} is not an HTTP or HTTPS URL"
         raise Refused(error("alert.url", what, "", "https://... as the recipient's value"), exit_code=64)
 
     facts = {name.removeprefix(PREFIX): value for name, value in environment.items() if name.startswith(PREFIX)}
@@ -43,7 +43,7 @@ def _post(environment: Mapping[str, str]) -> None:
         urllib.request.urlopen(request, timeout=ANSWER_S).close()  # noqa: S310
     except (urllib.error.URLError, OSError) as fault:
         host = url.split("/")[2]
-        raise Refused(error("alert.webhook", f"{host} does not take the event", str(fault), "try it with curl")) from fault
+        raise Refused(error("alert.webhook", f"{host} did not accept the event", str(fault), "try it with curl")) from fault
 
 
 if __name__ == "__main__":

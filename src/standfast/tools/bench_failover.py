@@ -97,7 +97,7 @@ def _fill(cluster: EngineCluster, sender: Client, words: str) -> dict[str, Any]:
 
 
 def _print_engines(rows: Sequence[Row]) -> None:
-    table = Table(title="Ordered messages, one sender: messages/s (latency: median, 99th of 100)")
+    table = Table(title="Ordered messages, one sender: messages/s (latency: median, 99th percentile)")
     table.add_column("members", justify="right")
     table.add_column("bytes", justify="right")
     present = [engine for engine in engine_clusters.ENGINES if any(row["engine"] == engine for row in rows)]
@@ -383,7 +383,7 @@ def _options(words: Sequence[str]) -> argparse.Namespace:
 
 def _count(text: str) -> int:
     if not text.isdigit() or int(text) < 1:
-        raise argparse.ArgumentTypeError(f"{text}: one at least")
+        raise argparse.ArgumentTypeError(f"{text}: must be at least 1")
     return int(text)
 
 

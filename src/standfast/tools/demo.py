@@ -189,8 +189,8 @@ def fitting_summary(demonstration: Demonstration, console: Console) -> Group:
 class Details(Enum):
     """What the summary says below a step."""
 
-    ALL = "what was typed, and what came of it"
-    RESULT = "what came of it"
+    ALL = "commands and their results"
+    RESULT = "result"
     NONE = "nothing, unless it failed"
 
 

@@ -49,8 +49,8 @@ BUCKETS_S = (0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60)
 HELP = f"""\
 usage: standfast-exporter [OPTIONS]
 
-  --web.listen-address=[HOST]:PORT   where to answer (default :{PORT}, on all addresses)
-  --once                             print the figures and end
+  --web.listen-address=[HOST]:PORT   address to listen on (default :{PORT}, on all addresses)
+  --once                             print the metrics and exit
   --version, --help
 
 Prometheus asks for /metrics. Run it as a member of the group {WATCH_GROUP}: nothing else is needed.
@@ -102,8 +102,8 @@ def _serve(host: str, port: int, registry: CollectorRegistry) -> WSGIServer:
             if refused.errno == errno.EADDRINUSE:
                 break
     assert fault is not None
-    what = f"cannot answer on {host or '*'}:{port}"
-    remedy = "--web.listen-address=:PORT is another place; ss -ltnp shows who has this one"
+    what = f"cannot listen on {host or '*'}:{port}"
+    remedy = "--web.listen-address=:PORT selects another port; ss -ltnp shows what is using this one"
     raise Refused(error("exporter.address", what, fault.strerror or str(fault), remedy), exit_code=EXIT_ERROR) from fault
 
 
@@ -234,7 +234,11 @@ def proof_families(status: dict[str, Any]) -> list[Family]:
         Family("standfast_proof_info", "The verdict, as crm status has it", [Sample({"text": proof["text"]}, 1.0)]),
         Family("standfast_proof_harmed_services", "Services that the loss of a host, a link or a service would harm", harms),
         Family("standfast_proof_host_loss_seconds", "The longest outage that the loss of a host would cause", costs),
-        Family("standfast_proof_current", "Whether the proof is of the cluster as it is now", [Sample({}, float(is_current))]),
+        Family(
+            "standfast_proof_current",
+            "Whether the proof reflects the current state of the cluster",
+            [Sample({}, float(is_current))],
+        ),
     ]
 
 
@@ -250,7 +254,7 @@ def _figures() -> list[Family]:
         Sample({}, float(writes["seconds"]), "_sum"),
     ]
     late = "Renewals of failover IPs that came when half of their lifetime was over"
-    waiting = "Resources with an operation that is due and waits, because as many run as may at a time"
+    waiting = "Resources with an operation that is waiting for a free slot"
     fsync = "Time that a write of the journal took, its fsync included; every change waits for it"
     return [
         Family("standfast_late_renewals_total", late, [Sample({}, float(figures["late_renewals"]))], "counter"),
@@ -265,8 +269,8 @@ def _corosync() -> list[Family]:
     others = [peer for peer in status["peers"] if peer["node"] != status["local"]]
     figures = {
         "peer_round_trip_seconds": ("Round trip of a heartbeat", "rtt_us", 1e6),
-        "peer_silent_seconds": ("Time since the last sign of life", "silent_ms", 1e3),
-        "peer_silence_bound_seconds": ("Silence after which the peer is given up, as it adapts to the network", "bound_ms", 1e3),
+        "peer_silent_seconds": ("Time since the peer was last heard", "silent_ms", 1e3),
+        "peer_silence_bound_seconds": ("Silence after which the peer is declared lost; adapts to the network", "bound_ms", 1e3),
     }
     own = [
         Family(f"standfast_{name}", text, [Sample({"peer": _peer(peer)}, peer[key] / unit) for peer in others])

@@ -127,7 +127,7 @@ def explicit(wanted: FenceSettings) -> dict[str, Any]:
             raise Refused(error("fence.password-script", what, type(fault).__name__)) from fault
         made["auth"]["password"] = done.stdout.rstrip("\n")
     if made["auth"].get("password") == ASKED:
-        why = "it asks for the password when it is run, as Horizon's file for a user does; here nobody can answer"
+        why = "it asks for the password when it is run, as Horizon's file for a user does; a fence agent cannot answer prompts"
         remedy = "cloud=NAME of a clouds.yaml; or the openrc file of an application credential; or password_script=FILE"
         raise Refused(error("fence.openrc", f"{wanted.openrc} holds no password", why, remedy))
     return made

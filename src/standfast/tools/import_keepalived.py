@@ -21,7 +21,7 @@ SCRIPT_BYTES_MAX = 1 << 16
 HELP = """\
 usage: standfast import keepalived.conf [THE-OTHER-HOSTS.conf...]
 
-Prints a text for crm, the commands to type, and what has no counterpart. With the files of all hosts it also says where each
+Prints a text for crm, the commands to type, and what has no equivalent. With the files of all hosts it also says where each
 address is at home. HOST=FILE names the host of a file; otherwise the first file is this host's, and the others' names are their
 router_id.
 """
@@ -31,7 +31,7 @@ COMMANDS = """\
 # 2. On each other host: crm cluster join, with the token that the first has printed
 # 3. On one of them, with this text in FILE: crm configure load update FILE
 # 4. systemctl disable --now keepalived, on the host that has the address (crm status) after all others:
-#    else keepalived takes it there as well. It is put back within milliseconds
+#    otherwise another keepalived takes it too. It is restored within milliseconds
 """
 
 
@@ -47,7 +47,7 @@ def _work(argv: Sequence[str]) -> int:
     if not hosts[0].conf.instances:
         what = f"{argv[0]} has no vrrp_instance, so no address to take over"
         why = "; ".join(words for _, words in hosts[0].conf.others if words.startswith("include"))
-        raise Refused(error("keepalived.empty", what, why, "LVS alone stays keepalived's"))
+        raise Refused(error("keepalived.empty", what, why, "keep keepalived if you use it only for LVS"))
     scripts = {script.command: _text_of(script.command) for script in hosts[0].conf.scripts}
     say(COMMANDS + "\n" + converted(hosts, scripts, _notify_agent()))
     return 0

@@ -103,8 +103,8 @@ def refuse_empty(given: Options, options: Sequence[Option]) -> None:
 def common_options(command: Command, own: Sequence[Option]) -> list[Option]:
     """What every tool understands, without the names that it uses for something else."""
     wanted = [
-        Option("verbose", ("V", "verbose"), "", "say more (may be repeated)"),
-        Option("quiet", ("Q", "quiet"), "", "print only the value, without words around it"),
+        Option("verbose", ("V", "verbose"), "", "more output (may be repeated)"),
+        Option("quiet", ("Q", "quiet"), "", "print only the value"),
         Option("version", ("$", "version"), "", "print the version"),
         Option("help", ("h", "?", "help"), "", "print this text"),
         Option("help", ("help-all",), "", "print this text, with every option"),
@@ -154,7 +154,7 @@ def _long(
     if not found and name.startswith("help-") and "help" in words:
         found = [words["help"]]  # the originals have a help for each group of options
     if len({item.key for item in found}) != 1:
-        why = "it could be more than one" if found else "this tool does not have it"
+        why = "it is ambiguous" if found else "this tool has no such option"
         raise refusal("tool.option", f"unknown option --{name}", why, "--help lists the options", exit_code=exit_code)
     item = found[0]
     if not item.takes and has_value:
@@ -169,7 +169,7 @@ def _short(word: str, letters: Mapping[str, Option], queue: list[str], exit_code
     for at, letter in enumerate(bundle, 1):
         item = letters.get(letter)
         if item is None:
-            why, remedy = "this tool does not have it", "--help lists the options"
+            why, remedy = "this tool has no such option", "--help lists the options"
             raise refusal("tool.option", f"unknown option -{letter}", why, remedy, exit_code=exit_code)
         if item.takes:
             yield item.key, bundle[at:] or _next(f"-{letter}", item, queue, exit_code)

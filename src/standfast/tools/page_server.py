@@ -39,11 +39,11 @@ _CREDENTIALS = struct.Struct("3i")
 HELP = f"""\
 usage: standfast-web [OPTIONS]
 
-  --listen [ADDRESS][:PORT]   where to answer (default localhost:{PORT})
-  --tls FILE                  certificate and key in one file, where there is one; needed for any address but loopback
+  --listen [ADDRESS][:PORT]   address to listen on (default localhost:{PORT})
+  --tls FILE                  certificate and key in one file, if it exists; required except on loopback
   --version, --help
 
-`crm web open` logs in. The page has no rights of its own: a user can do there what he can do with crm.
+`crm web open` logs in. The page has no rights of its own: users have the same permissions as with crm.
 """
 _OPTIONS = (
     option("listen", "listen", takes="value"),
@@ -91,7 +91,9 @@ async def serve(host: str, port: int, certificate: str, ended: asyncio.Event, st
         port = await server.start(host, port, tls)
     except OSError as fault:
         what = f"the page cannot be served on {host}:{port}"
-        raise Refused(error("web.address", what, fault.strerror or str(fault), "ss -ltnp shows who has it")) from fault
+        raise Refused(
+            error("web.address", what, fault.strerror or str(fault), "ss -ltnp shows what is using the port")
+        ) from fault
 
     shown = socket.gethostname() if host in ("0.0.0.0", "::") else f"[{host}]" if ":" in host else host  # noqa: S104
     answer = {"address": f"http{'s' if tls else ''}://{shown}:{port}/", "fingerprint": fingerprint}

@@ -120,7 +120,7 @@ def _take_folder() -> None:
         place.mkdir(mode=0o700, parents=True, exist_ok=True)
         (place / "maker.pid").write_text(str(os.getpid()))  # the same process, whatever it becomes
     except OSError as fault:
-        what, remedy = f"{place} cannot be written", f"name another folder in {FOLDER_VARIABLE}"
+        what, remedy = f"{place} cannot be written", f"name another directory in {FOLDER_VARIABLE}"
         raise Refused(error("play.folder", what, fault.strerror or str(fault), remedy), exit_code=EXIT_USAGE) from None
     os.environ[FOLDER_VARIABLE] = str(place)
 

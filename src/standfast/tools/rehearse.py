@@ -41,7 +41,7 @@ usage: standfast rehearse [OPTIONS] COROSYNC_CONF CIB
        standfast rehearse --proof COROSYNC_CONF
 
 Plays every single fault, and then every double fault, against the cluster that the two files describe: each node lost, frozen,
-paused, cut off, in standby, shut down, its processes killed; each link and cable cut, each pair deaf to each other; the monitor,
+paused, cut off, in standby, shut down, its processes killed; each link and cable cut, each pair disconnected; the monitor,
 start and stop of each resource failing. CIB is XML (cibadmin -Q) or text for crm (crm configure show). Says where each service
 goes, how long clients are without it, where it stops for good and why, and where two could have it. No cluster is touched.
 
@@ -49,9 +49,9 @@ goes, how long clients are without it, where it stops for good and why, and wher
       --picture=FILE          also as a page of HTML
       --faults=KIND,KIND,...  only these: power, isolate, freeze, paused, manager, engine, kill, standby, leave, switch, cable,
                               pair, device, monitor, start, stop (all)
-      --doubles=all|none|N    how many double faults, the gravest first (all)
+      --doubles=all|none|N    how many double faults, the most serious first (all)
       --within=SECONDS        start no double fault after that time (300)
-      --agent-ms=N            how long starts and stops take; failover IPs take what they take (1000)
+      --agent-ms=N            how long starts and stops take; failover IPs take their real time (1000)
       --names=ONE,TWO,...     names of the nodes, in the order of COROSYNC_CONF, where it has none
       --proof                 what the manager runs for the line in crm status: rehearses the running cluster at idle
                               priority, reads the last result on stdin and prints the new one; by hand, use crm what-if all
@@ -88,7 +88,7 @@ def _work(argv: Sequence[str]) -> int:
         return 0
     form = options.value("output-as", "text")
     if form not in ("text", "json") or len(options.rest) != 2:
-        what = f"{form!r} is not a form of output" if form not in ("text", "json") else "two files are needed"
+        what = f"{form!r} is not an output format" if form not in ("text", "json") else "two files are needed"
         raise Refused(error("rehearse.usage", what, "", "standfast rehearse --help"), exit_code=EXIT_USAGE)
     doubles = options.value("doubles", "all")
     doubles_max = {"all": ALL, "none": 0}.get(doubles, -1)
@@ -136,7 +136,7 @@ def _proof(path: str) -> dict[str, Any]:
     try:
         last = {} if sys.stdin.isatty() else dict(json.loads(sys.stdin.read() or "{}"))
     except (ValueError, TypeError):
-        raise Refused(error("rehearse.usage", "stdin holds no earlier proof"), exit_code=EXIT_DATA) from None
+        raise Refused(error("rehearse.usage", "stdin does not contain an earlier proof"), exit_code=EXIT_DATA) from None
     with Connection("manager") as manager:  # neither verb asks the scheduler's process, so no plan waits
         xml, fencings = manager.call("cib.query")["xml"], manager.call("fence.history")["records"]
     now_s = int(time.time())
@@ -182,7 +182,7 @@ def replay_failover(
     time_ms = (parse_ms(time_text) or 0) if has_time else FENCING_MS if name == "fencing" else 0
     if change not in ("", "third-vote") and not (name in TIMED_CHANGES and 0 < time_ms <= CHANGED_MS_MAX):
         remedy = f"third-vote, fencing, or a time of at most 60s for one of {', '.join(TIMED_CHANGES)}: --with timeout=2s"
-        raise Refused(error("replay.usage", f"{change!r} is no change that can be played", "", remedy), exit_code=EXIT_USAGE)
+        raise Refused(error("replay.usage", f"{change!r} is not a change that can be replayed", "", remedy), exit_code=EXIT_USAGE)
 
     record = rehearsal.recorded(entries, failover)
     clusters = {"as it was": _cluster_of(conf, root)}

@@ -28,15 +28,15 @@ usage: sbd [OPTIONS] COMMAND [ARGUMENTS]
 
 The shared disk that fences (SBD): each node has a mailbox on it, and resets itself when it is told to.
 
-  create                  make the disks empty SBD disks; WHAT IS ON THEM IS LOST
-  dump                    the header of each disk, with its times
-  list                    the nodes, and what lies in their mailboxes
+  create                  make the disks empty SBD disks; ALL DATA ON THEM IS LOST
+  dump                    the header of each disk, with its timeouts
+  list                    the nodes, and the messages in their mailboxes
   allocate NODE           take a slot for a node; its own watcher does that, too
   message NODE MESSAGE    test, reset, off, crashdump, clear or exit; LOCAL is this node. Returns when the node must be down
-  ping NODE               ask the node's watcher for a sign of life
+  ping NODE               check that the node's watcher responds
   watch                   watch this node's mailbox and feed the watchdog, in the background
   query-watchdog          the watchdogs of this host
-  test-watchdog           see whether the watchdog resets this host: IT DOES SO
+  test-watchdog           test the watchdog: THIS RESETS THE HOST
 
   -d DISK   up to three times; default: SBD_DEVICE, or the one in /etc/default/sbd
   -n NODE   this node's name; default: the one in corosync.conf, or the host name
@@ -45,20 +45,20 @@ with create:
   -1 N      seconds until a watchdog that is not fed resets its host (5)
   -4 N      seconds after which a node that got a message is down (10): at least twice -1
   -2 N      seconds that a new slot has to be undisputed (2)
-  -3 N      seconds between two looks into the mailbox (1)
+  -3 N      seconds between mailbox checks (1)
 
 with watch:
   -w DEVICE the watchdog (/dev/watchdog); /dev/null for none
-  -T        leave its time as it is
-  -p FILE   where the process writes its number (/run/sbd.pid)
+  -T        do not change its timeout
+  -p FILE   the PID file (/run/sbd.pid)
   -S 0|1    1: do not start after a fencing, until somebody has cleared the mailbox
-  -P, -c    the cluster may vouch for this host, too (so it is by default; -P -P: the disks alone)
+  -P, -c    the cluster may vouch for this host, too (the default; -P -P: the disks alone)
   -z        the cluster has to vouch for this host, and the disks as well
   -r HOW    flush or noflush, and reboot, off or crashdump: flush,reboot
   -s N      seconds to wait for a disk (120)
   -C N      seconds that a crash dump may take
   -R        no real-time priority
-  -Z -Z     only say when the host would be reset, and end. For tests
+  -Z -Z     only log when the host would be reset, and exit. For tests
   -h        print this text
 """
 FAILED = "sbd failed; please check the logs.\n"
@@ -149,8 +149,8 @@ def _create(call: Call) -> bool:
     }
     header = Header(512, **times)
     if header.msgwait_s < 2 * header.watchdog_s:
-        remedy = f"give msgwait at least twice the watchdog's time: -1 {header.watchdog_s} -4 {2 * header.watchdog_s}"
-        sys.stderr.write(f"sbd: warning: a node may still be up when it is taken for dead: {remedy}\n")
+        remedy = f"set msgwait to at least twice the watchdog timeout: -1 {header.watchdog_s} -4 {2 * header.watchdog_s}"
+        sys.stderr.write(f"sbd: warning: a node may still be up when it is assumed to be dead: {remedy}\n")
 
     for path in call.settings.devices:
         say(f"Initializing device {path}\n")

@@ -58,8 +58,8 @@ def _first_header(settings: SbdSettings) -> Header:
             remedy = "sbd -d DEVICE dump; sbd -d DEVICE create makes a new one"
             raise Refused(error("sbd.no-disk", what, "; ".join(outcomes), remedy))
         if not is_told and wait_s == math.inf:
-            what = "the cluster starts on this host when a disk of SBD can be read"
-            remedy = "look at the storage and its cables; nothing else is to be done here"
+            what = "the cluster starts on this host when an SBD disk can be read"
+            remedy = "check the storage and its cables; no other action is needed here"
             sys.stderr.write(f"sbd: {warning('sbd.waits', what, '; '.join(outcomes), remedy).sentence()}\n")
             is_told = True
         time.sleep(1)
@@ -72,7 +72,7 @@ def _locked(path: Path) -> TextIO:
         fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
         remedy = "systemctl restart sbd restarts it"
-        raise Refused(error("sbd.runs", "a watcher runs here already", str(path), remedy)) from None
+        raise Refused(error("sbd.runs", "a watcher is already running here", str(path), remedy)) from None
     except OSError as fault:
         raise Refused(error("sbd.pid-file", f"{path} cannot be written", fault.strerror or "", "name another with -p")) from None
     return file
@@ -153,7 +153,9 @@ def _rules_of(settings: SbdSettings, header: Header, *, is_continued: bool) -> R
 def _doubts(rules: Rules, header: Header) -> tuple[Report, ...]:
     if rules.has_room:
         return ()
-    what = f"this host may still be up when it is taken for dead: msgwait {header.msgwait_s} s, watchdog {header.watchdog_s} s"
+    what = (
+        f"this host may still be up when it is assumed to be dead: msgwait {header.msgwait_s} s, watchdog {header.watchdog_s} s"
+    )
     remedy = f"sbd -d DEVICE -1 {header.watchdog_s} -4 {2 * header.watchdog_s} create, while the cluster is stopped on all nodes"
     return (warning("sbd.msgwait", what, "", remedy),)
 

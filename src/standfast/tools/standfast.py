@@ -28,21 +28,21 @@ HELP = """\
 usage: standfast COMMAND [OPTIONS]
 
   node                 run engine, keeper and manager in the foreground, and restart them when they die
-  engine               run the cluster engine alone (the unit standfast-engine.service does)
-  keeper               hold the failover IPs, and do nothing else (the unit standfast-keeper.service does)
-  manager              run the resource manager alone (the unit standfast.service does)
-  remote               run services on this host for a cluster without being a member (the unit standfast-remote.service does)
+  engine               run the cluster engine alone (standfast-engine.service)
+  keeper               hold the failover IPs, and do nothing else (standfast-keeper.service)
+  manager              run the resource manager alone (standfast.service)
+  remote               run services on this host for a cluster without being a member (standfast-remote.service)
   demo                 two hosts in namespaces of this machine, one failover IP, and what goes wrong; live in this terminal
   play [NODES]         the same hosts to play with: a prompt on each, and faults by name (play --help)
-  bench failover       outages as a client sees them, beside Pacemaker and keepalived where these are installed
+  bench failover       outages as a client sees them, compared with Pacemaker and keepalived if installed
   rehearse CONF CIB    play every single and double fault against a corosync.conf and a CIB; no cluster is touched
-  config check [FILE]  read a corosync.conf and say what is wrong or without effect
-  import FILE [FILE]   what to type to get what a keepalived.conf does; no daemon is touched
-  uninstall            remove what `./run install` has put onto this host; the configuration stays
-  complete LINE        what TAB offers at the end of a command line (the completion files of the shells ask it)
+  config check [FILE]  check a corosync.conf for errors and settings without effect
+  import FILE [FILE]   convert a keepalived.conf to crm syntax; no daemon is touched
+  uninstall            remove what `./run install` installed on this host; the configuration stays
+  complete LINE        print the completions for a command line (used by shell completion)
   version              print the version
 
-The cluster itself is driven with crm, crm_mon, crm_resource, cibadmin, corosync-quorumtool and their siblings.
+The cluster itself is managed with crm, crm_mon, crm_resource, cibadmin, corosync-quorumtool and related tools.
 """
 
 

@@ -43,7 +43,7 @@ def _work(argv: Sequence[str]) -> int:
     root = Path("/")
     files = installed_files(root)
     if os.geteuid() != 0:
-        raise Refused(error("uninstall.root", "only root can remove what belongs to the system"))
+        raise Refused(error("uninstall.root", "only root can uninstall Standfast"))
 
     stop_services()
     subprocess.run(["/usr/lib/standfast/offer_sbd", "withdraw"], check=True)
@@ -92,8 +92,8 @@ def _is_ours(path: Path) -> bool:
 def stop_services() -> None:
     """Raises Refused for a node that no unit runs: it would go on without its files."""
     if is_node_running(Path(RUN_DIR)):
-        remedy = "crm cluster stop, or end it where it was started"
-        raise Refused(error("uninstall.running", "a node runs on this host", "", remedy))
+        remedy = "crm cluster stop, or stop it where it was started"
+        raise Refused(error("uninstall.running", "a node is running on this host", "", remedy))
     if has_systemd():
         for verb in ("stop", "disable"):
             for unit in UNITS:

@@ -59,7 +59,7 @@ def configure(connection: ManagerConnection, text: str) -> tuple[Committed | Non
         word = statement.tokens[0].text
         if keyword_named(word) in ("", "xml"):
             remedy = "primitive, group, clone, location, colocation, order, property ..."
-            raise Refused(error("web.definition", f"{word!r} defines nothing", "only definitions are taken here", remedy))
+            raise Refused(error("web.definition", f"{word!r} defines nothing", "only definitions are accepted here", remedy))
 
     if not found:
         raise Refused(error("web.definition", "nothing was typed", "", "primitive NAME AGENT NAME=VALUE..."))
@@ -90,7 +90,7 @@ def undo(connection: ManagerConnection, committed: Committed) -> None:
         if refused.reports[0].code != "crm.conflict":
             raise
         what = refused.reports[0].what
-        raise Refused(error("web.undo", "nothing was taken back", what, "crm configure edit")) from None
+        raise Refused(error("web.undo", "nothing was undone", what, "crm configure edit")) from None
 
 
 def words_after(connection: ManagerConnection, line: str) -> tuple[list[str], str]:

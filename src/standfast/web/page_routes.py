@@ -84,7 +84,7 @@ class PageRoutes:
         visitor = Visitor(session.access.user, session.token, session.access.reader.cluster)
         if request.method == "POST":
             if not compare_digest(request.form.get("token", "").encode(), session.token.encode()):
-                return Response(403, "This form is not of this log-in: load the page again\n", PLAIN)
+                return Response(403, "This form is from another session: reload the page\n", PLAIN)
             if request.path == "/logout":
                 self._logins.end(cookie)
                 return Response(303, headers={"Location": "/"})
@@ -98,7 +98,7 @@ class PageRoutes:
         cookie = self._logins.redeem(self._now_s(), request.form.get("ticket", ""))
         if cookie is None:
             await asyncio.sleep(WRONG_TICKET_S)
-            note = "This ticket is wrong, too old, or was used already."
+            note = "This ticket is wrong, too old, or has already been used."
             return Response(403, page("Log in", Visitor(), detail_html.log_in_page(note)))
         secure = "; Secure" if self._is_secure else ""
         value = f"{self._cookie_name(request)}={cookie}; Path=/; Max-Age={SESSION_S:.0f}; HttpOnly; SameSite=Strict{secure}"
@@ -173,7 +173,7 @@ async def _failover(access: UserAccess, visitor: Visitor, ident: str) -> Respons
     entries = await access.reader.entries()
     chosen = find(failovers(entries), ident)
     if chosen is None:
-        raise Refused(error("web.failover", "this failover is not in the record", "", "crm history failovers"))
+        raise Refused(error("web.failover", "this failover is not in the history", "", "crm history failovers"))
     around = told_once(story(entries, chosen))
     return Response(
         200, page(f"Failover of {chosen.resource}", visitor, detail_html.failover_page(chosen, around, access.reader.clock))
@@ -209,7 +209,7 @@ async def _undo(request: PageRequest, access: UserAccess, visitor: Visitor) -> R
     """Take back what was committed last; a form that stands open from an earlier commit does nothing."""
     committed = access.committed
     if committed is None or committed.after.version != request.form.get("version", ""):
-        raise Refused(error("web.undone", "that is not what was committed last", "", "see Add a resource or constraint"))
+        raise Refused(error("web.undone", "that is not the latest commit", "", "see Add a resource or constraint"))
     await access.command(crm_commands.undo, committed)
     access.committed = None
     return Response(200, page("Undo", visitor, detail_html.undone(committed)))

@@ -48,7 +48,7 @@ def receive_connections(page: socket.socket) -> tuple[str, dict[str, socket.sock
         wanted, *names = json.loads(data)
         named = dict(zip(names, connections, strict=True))
         if DAEMONS[0] not in named or not all(_leads_to(name, connection) for name, connection in named.items()):
-            raise ValueError("these are no connections to the daemons of this node")
+            raise ValueError("these connections do not lead to this node's daemons")
         opened.pop_all()
         return str(wanted), named
 
@@ -91,7 +91,7 @@ class UserAccess:
     async def command(self, work: Callable[Concatenate[ThreadConnection, P], T], *arguments: P.args, **named: P.kwargs) -> T:
         """Run something of the shell in a thread, one at a time. Raises Refused."""
         if self._waiting >= WAITING_MAX:
-            raise Refused(error("web.busy", f"{WAITING_MAX} commands are waiting already", "", "try again in a moment"))
+            raise Refused(error("web.busy", f"{WAITING_MAX} commands are already waiting", "", "try again in a moment"))
         self._waiting += 1
         try:
             async with self._commands:

@@ -78,7 +78,7 @@ def read_counts(text: str) -> Counts:
         raise BadCounts(f"not a tally of pauses: {bad}") from None
     numbers = (counts.next_seed, counts.hours, counts.pauses, counts.losses, *counts.lost)
     if any(type(number) is not int or number < 0 for number in numbers) or not 0 <= counts.seconds < float("inf"):
-        raise BadCounts("not a tally of pauses: a count is no number")
+        raise BadCounts("not a tally of pauses: a count is not a number")
     return counts
 
 

@@ -71,7 +71,7 @@ def test_bytes_without_a_good_record_fail_closed(data: bytes) -> None:
     with pytest.raises(Refused) as caught:
         recover(data)
     assert caught.value.exit_code == 78
-    assert "move it away" in str(caught.value)
+    assert "move it aside" in str(caught.value)
 
 
 def test_a_document_of_the_next_release_is_not_refused() -> None:

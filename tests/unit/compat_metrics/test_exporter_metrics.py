@@ -257,7 +257,7 @@ def test_a_port_that_is_taken_is_named(capsys: pytest.CaptureFixture[str]) -> No
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
         assert exporter.main([f"--web.listen-address=127.0.0.1:{port}"]) == 1
-    assert f"cannot answer on 127.0.0.1:{port}" in capsys.readouterr().err
+    assert f"cannot listen on 127.0.0.1:{port}" in capsys.readouterr().err
     assert exporter.main(["--web.listen-address=nowhere"]) == 64
 
 

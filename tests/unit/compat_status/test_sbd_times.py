@@ -70,7 +70,7 @@ def test_a_time_of_the_device_goes_before_that_of_the_cluster() -> None:
 
 def test_disks_with_different_times_and_one_that_is_none() -> None:
     found = said(cib(), Disk(A, 5, 10), Disk(B, 10, 20), Disk("/dev/c", fault="it cannot be read"))
-    assert [what for what, _ in found] == ["/dev/c is not an SBD disk here", f"the times of {A} and {B} differ"]
+    assert [what for what, _ in found] == ["/dev/c is not an SBD disk here", f"the timeouts of {A} and {B} differ"]
     assert found[1][1] == "crm sbd configure watchdog-timeout=10 msgwait-timeout=20"
 
 
@@ -84,7 +84,7 @@ def test_the_disks_are_those_of_the_device_else_of_the_file() -> None:
     ("options", "what", "severity"),
     [
         ("stonith-watchdog-timeout=4", "stonith-watchdog-timeout is too short: 4 s, with SBD_WATCHDOG_TIMEOUT=5", Severity.ERROR),
-        ("fencing-watchdog-timeout=9s", "stonith-watchdog-timeout leaves no reserve: 9 s", Severity.WARNING),
+        ("fencing-watchdog-timeout=9s", "stonith-watchdog-timeout leaves no margin: 9 s", Severity.WARNING),
     ],
 )
 def test_without_a_disk_the_others_wait_longer_than_the_watchdog(options: str, what: str, severity: Severity) -> None:

@@ -32,7 +32,7 @@ def test_a_good_key_comes_back(mode: int, size: int) -> None:
         (b"", PLAIN | 0o400, 0, "0 bytes, at least 128"),
         (KEY * 17, PLAIN | 0o400, 0, "more than 4096 bytes"),
         (bytes(256), PLAIN | 0o400, 0, "one byte repeated"),
-        (KEY, stat.S_IFDIR | 0o700, 0, "not a plain file"),
+        (KEY, stat.S_IFDIR | 0o700, 0, "not a regular file"),
     ],
 )
 def test_a_bad_key_is_refused_with_the_remedy(data: bytes, mode: int, owner: int, said: str) -> None:

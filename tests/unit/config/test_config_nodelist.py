@@ -77,9 +77,9 @@ def test_an_old_file_keeps_its_ways() -> None:
 
 
 def test_names_and_addresses_are_taken_once() -> None:
-    with pytest.raises(Refused, match=r"the cluster has a node a already: it is at 10\.0\.0\.1 \(give the new host another name"):
+    with pytest.raises(Refused, match=r"the cluster already has a node a: it is at 10\.0\.0\.1 \(give the new host another name"):
         with_node(ONE, read(ONE), "a", "10.0.0.2", ())
-    with pytest.raises(Refused, match=r"a node with the address 10\.0\.0\.1 already: a .*crm cluster remove a on another node"):
+    with pytest.raises(Refused, match=r"a node with the address 10\.0\.0\.1: a .*crm cluster remove a on another node"):
         with_node(ONE, read(ONE), "b", "10.0.0.1", ())
     with pytest.raises(Refused, match="no node z"):
         without_node(ONE, read(ONE), "z")

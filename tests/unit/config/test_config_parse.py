@@ -129,9 +129,9 @@ def test_the_seed_file_is_read_as_it_stands() -> None:
 
 def test_what_the_seed_file_says_in_vain_is_said_once_in_a_line_each() -> None:
     assert [report.sentence() for report in parse_config(SEED).notices] == [
-        "corosync.conf:4:3: transport: udpu is accepted: nodes talk over sealed UDP unicast (encrypted with the authkey)",
-        "corosync.conf:6:5: totem.interface.ringnumber is the old name of linknumber, and read with transport: udp and udpu only",
-        "corosync.conf:7:5: totem.interface.bindnetaddr has no effect: the address of the nodelist is bound",
+        "corosync.conf:4:3: transport: udpu is accepted: nodes use UDP unicast, encrypted with the authkey",
+        "corosync.conf:6:5: totem.interface.ringnumber is the old name of linknumber, and applies only to transport: udp or udpu",
+        "corosync.conf:7:5: totem.interface.bindnetaddr has no effect: the address from the nodelist is used",
         "corosync.conf:8:5: totem.interface.broadcast has no effect: datagrams go to each node of the nodelist",
         "corosync.conf:29:1: service { } has no effect: it loaded Pacemaker into Corosync 1",
     ]
@@ -253,17 +253,17 @@ def test_unknown_keys_are_kept_and_said_with_a_guess() -> None:
     config = parse_config(small("tokn: 500\nfrobnicate: 1\n", rest="quorun {\nprovider: x\n}\nstray: 1\n"))
     assert config.unknown == (("totem.tokn", "500"), ("totem.frobnicate", "1"), ("quorun.provider", "x"), ("stray", "1"))
     assert [report.sentence() for report in config.notices] == [
-        "corosync.conf:3:1: unknown key totem.tokn: kept, without effect (did you mean token?)",
-        "corosync.conf:4:1: unknown key totem.frobnicate: kept, without effect",
+        "corosync.conf:3:1: unknown key totem.tokn: kept, but ignored (did you mean token?)",
+        "corosync.conf:4:1: unknown key totem.frobnicate: kept, but ignored",
         "corosync.conf:14:1: unknown section quorun { } (did you mean quorum?)",
-        "corosync.conf:17:1: unknown key stray: kept, without effect (a key belongs into a section, for example totem { })",
+        "corosync.conf:17:1: unknown key stray: kept, but ignored (a key must be inside a section, for example totem { })",
     ]
 
 
 def test_names_are_resolved_by_the_caller() -> None:
     known = {("db1", "ipv6-4"): "10.0.0.7", ("db2", "ipv6-4"): "fd00:0::2"}
     text = "totem {\nversion: 2\n}\nnodelist {\nnode {\nring0_addr: db1\n}\nnode {\nring0_addr: db3\nnodeid: 2\n}\n}\n"
-    with pytest.raises(Refused, match="the name db3 of ring0_addr is not known"):
+    with pytest.raises(Refused, match="the name db3 of ring0_addr cannot be resolved"):
         parse_config(text, resolve=lambda name, version: known.get((name, version)))
     config = parse_config(text.replace("db3", "10.0.0.9"), resolve=lambda name, version: known.get((name, version)))
     assert [(node.id, node.address(0)) for node in config.nodelist] == [(0x0A000007, "10.0.0.7"), (2, "10.0.0.9")]

@@ -48,7 +48,7 @@ def test_three_nodes_do_not_ask_until_one_has_left() -> None:
     [
         (conf(name=""), "it needs totem.cluster_name"),
         (conf(rules="  two_node: 1\n"), "remove that, and the device decides"),
-        (conf(more="standfast {\n  engine: corosync\n}\n"), "its own idea of quorum"),
+        (conf(more="standfast {\n  engine: corosync\n}\n"), "determines quorum itself"),
     ],
 )
 def test_where_nobody_asks_it_the_file_is_valid_and_the_reason_is_said(config: ClusterConfig, why: str) -> None:

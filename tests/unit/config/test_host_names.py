@@ -48,7 +48,9 @@ def test_a_cluster_on_one_host_may_use_loopback() -> None:
 
 
 def test_the_name_of_another_node_that_leads_to_loopback_is_a_mistake() -> None:
-    with pytest.raises(Refused, match=r"the name alpha of ring0_addr is not known: on this host it leads to 127\.0\.1\.1"):
+    with pytest.raises(
+        Refused, match=r"the name alpha of ring0_addr cannot be resolved: on this host it resolves to 127\.0\.1\.1"
+    ):
         read(conf(), {"alpha": "127.0.1.1", "beta": BETA}, own=None)
 
 
@@ -58,7 +60,7 @@ def test_a_name_that_is_awaited_stays_and_is_told() -> None:
     assert is_name("beta")
     (said,) = (report for report in config.notices if report.code == "config.unknown-name")
     assert said.severity is Severity.WARNING
-    assert "the name beta of ring0_addr is not known" in said.what
+    assert "the name beta of ring0_addr cannot be resolved" in said.what
 
 
 def test_an_id_that_needs_the_address_is_awaited_too() -> None:

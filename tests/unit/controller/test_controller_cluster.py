@@ -370,7 +370,7 @@ def test_a_node_whose_disk_fails_goes_on_and_everybody_can_see_it() -> None:
     answer = rig.configure("n1", "constraints", PREFER_N2)
     rig.run(1)
     assert (answer["ok"], [each["code"] for each in answer["reports"]]) == (True, ["cib.unconfirmed"]), answer
-    assert rig.where() == {"vip": "n2"}, "the change is in force"
+    assert rig.where() == {"vip": "n2"}, "the change is applied"
     assert rig.host("n1").stopped is None
     assert rig.ask("n1", "status")["without_journal"] == {"n1": "No space left on device"}
     assert rig.ask("n2", "status")["without_journal"] == {"n1": ""}

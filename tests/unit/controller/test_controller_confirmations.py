@@ -16,8 +16,8 @@ from standfast.controller import node_effects as fx
 from standfast.controller.pending_answers import CONFIRM_US, Asker, PendingAnswers
 from standfast.sim.cluster.simulated_kernel import DiskFault
 
-IN_NO_JOURNAL = "the change is in force, but no node could write it down: it is lost when they restart"
-ONE_SIDE = "the change is made on this side alone, which has no quorum"
+IN_NO_JOURNAL = "the change is applied, but no node could save it: it will be lost when they restart"
+ONE_SIDE = "the change is applied only in this partition, which has no quorum"
 
 
 def change(rig: Rig, name: str, value: str) -> int:
@@ -101,7 +101,7 @@ def test_after_five_seconds_the_answer_says_whose_disk_does_not_confirm() -> Non
     reply = answer(rig, "n1", asked)
     assert reply["ok"]
     assert reply["version"]
-    assert warned(reply) == ["the change is made, but it is not confirmed that the journal of n2 holds it"]
+    assert warned(reply) == ["the change is applied, but n2 did not confirm saving it"]
     assert "disk and the manager of n2" in reply["reports"][0]["remedy"]
 
 
@@ -123,7 +123,7 @@ def test_a_manager_that_is_known_to_be_away_is_not_waited_for() -> None:
     rig.settle()
     asked = change(rig, "n1", "alone")
     rig.run(0.002)
-    assert warned(answer(rig, "n1", asked)) == ["the change is made, but it is not confirmed that the journal of n2 holds it"]
+    assert warned(answer(rig, "n1", asked)) == ["the change is applied, but n2 did not confirm saving it"]
 
 
 def test_a_manager_that_dies_before_it_has_read_the_change_does_not_confirm_it_by_its_engine() -> None:
@@ -136,7 +136,7 @@ def test_a_manager_that_dies_before_it_has_read_the_change_does_not_confirm_it_b
     assert answer(rig, "n1", asked) == {}
     rig.at(0, ("absent", NodeId(2)))
     rig.settle()
-    assert warned(answer(rig, "n1", asked)) == ["the change is made, but it is not confirmed that the journal of n2 holds it"]
+    assert warned(answer(rig, "n1", asked)) == ["the change is applied, but n2 did not confirm saving it"]
 
 
 def test_of_five_nodes_the_three_that_are_left_all_have_to_confirm() -> None:
@@ -236,7 +236,7 @@ def test_a_disk_that_fails_confirms_nothing(broken: str) -> None:
     for value in ("full", "still full"):
         asked = change(rig, "n1", value)
         rig.run(0.1)
-        said = f"the change is made, but it is not confirmed that the journal of {broken} holds it"
+        said = f"the change is applied, but {broken} did not confirm saving it"
         assert (answer(rig, "n1", asked)["ok"], warned(answer(rig, "n1", asked))) == (True, [said]), value
     rig.mend_disk(broken)
     rig.run(0.1)
@@ -287,4 +287,4 @@ def test_a_change_without_quorum_is_made_again_while_a_host_has_an_older_release
     rig.run(1)
     (report,) = answer(rig, "n1", asked)["reports"]
     assert report["what"] == ONE_SIDE
-    assert "crm status names yours" in report["why"]
+    assert "crm status lists yours" in report["why"]

@@ -23,7 +23,7 @@ def test_where_the_cluster_layer_says_nothing_whoever_is_missing_may_be_fenced()
 def test_a_lost_node_is_fenced_when_it_was_given_its_time() -> None:
     one = patience(1, 3)
     assert not one.told(LostNodes(()))
-    assert one.obstacle("2", "n2") == "n2 is lost, and may be back any moment: it is fenced if it is not"
+    assert one.obstacle("2", "n2") == "n2 is lost: it will be fenced unless it returns shortly"
     assert one.returning == ("n2",)
     assert one.told(LostNodes((NodeId(2),))), "whoever waited has to plan again"
     assert one.obstacle("2", "n2") == ""

@@ -77,7 +77,7 @@ def test_a_manager_of_release_0_1_0_takes_no_part(monkeypatch: pytest.MonkeyPatc
     monkeypatch.setattr(rig, "deliver", as_older)
     rig.install(1, 2)
     assert rig.host("n1").node.controller.managers.present == (1,)
-    assert any("the manager on n2 takes no part: it runs release 0.1.0" in line for line in rig.host("n1").told)
+    assert any("the manager on n2 is excluded: it runs release 0.1.0" in line for line in rig.host("n1").told)
 
 
 def test_of_changes_that_left_together_only_the_refused_one_is_missing() -> None:

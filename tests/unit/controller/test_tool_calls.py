@@ -370,7 +370,7 @@ def test_a_change_that_waits_for_a_disk_has_its_warning(client: Path, managers: 
         manager.rig.host("n2").is_slow = True
     line = "crm_attribute -N n1 -n site -v north"
     assert [*compare(client, managers, (line,), {})] == [["tool.call"]]
-    assert "the journal of n2" in say(client, managers[1].run_dir, line.replace("north", "south"), {})[1]
+    assert "n2 did not confirm saving it" in say(client, managers[1].run_dir, line.replace("north", "south"), {})[1]
 
 
 @pytest.mark.parametrize("more", [{}, AGENT], ids=["by hand", "by an agent"])
@@ -403,5 +403,5 @@ def test_what_a_cut_off_host_would_lose_about_another_node_is_refused(client: Pa
         for folder, manager in zip((Path(sys.executable).parent, client), managers, strict=True):
             said = say(folder, manager.run_dir, line, {})
             assert said[2] == code, said
-            assert ("type the same command on n2" in said[1]) is (code != 0)
+            assert ("run the same command on n2" in said[1]) is (code != 0)
             assert say(folder, manager.run_dir, line.replace("load", "by-agent"), AGENT)[2] == 0

@@ -132,7 +132,7 @@ def test_spans() -> None:
 TWO = "node 1: n1\nnode 2: n2\n"
 BOTH = "primitive f1 stonith:fence_x params pcmk_host_list=n1{0}\nprimitive f2 stonith:fence_x params pcmk_host_list=n2{1}\n"
 RACE = (
-    "warning when the two nodes lose sight of each other, each may fence the other, and then both are down: quorum.two_node lets "
+    "warning if the two nodes lose contact, each may fence the other, and then both are down: quorum.two_node lets "
     "both keep running, and no fencing device gives one of them a head start (pcmk_delay_base=5s on the device that fences n1 "
     "(then n1 wins), pcmk_delay_max=5s on all devices, or property priority-fencing-delay=5s)"
 )

@@ -217,7 +217,7 @@ def test_edit_deletes_what_was_chosen_and_is_gone_from_the_text() -> None:
     assert after.find("o") is None
     assert after.find("co") is None
     assert after.find("l1") is not None
-    with pytest.raises(Refused, match="not picked for editing"):
+    with pytest.raises(Refused, match="not selected for editing"):
         load(before, parse_text("primitive a Dummy"), Method.EDIT, chosen)
     everything = select(before, [])
     after, _ = load(before, parse_text("primitive x Dummy"), Method.EDIT, everything)
@@ -227,7 +227,7 @@ def test_edit_deletes_what_was_chosen_and_is_gone_from_the_text() -> None:
 @pytest.mark.parametrize(
     ("text", "words"),
     [
-        ("group g2 a", "a is in use already at g"),
+        ("group g2 a", "a is already in use at g"),
         ("group g2 nosuch", "nosuch that does not exist"),
         ("group g2 cl", "a group cannot hold cl"),
         ("clone c2 cl", "a clone cannot hold cl"),
@@ -238,7 +238,7 @@ def test_edit_deletes_what_was_chosen_and_is_gone_from_the_text() -> None:
         ("monitor nosuch 10s", "no primitive nosuch"),
         ("monitor b 10s", "already has a monitor"),
         ("primitive v Dummy\nprimitive v Dummy", "defined twice"),
-        ("location d d 5: node1", "in use already by a primitive"),
+        ("location d d 5: node1", "already in use by a primitive"),
     ],
 )
 def test_meaningless_texts_change_nothing(text: str, words: str) -> None:
@@ -289,7 +289,7 @@ def test_single_statements_add_to_sets_and_nodes() -> None:
     assert "node 1: node1 \\\n\tattributes a=b c=d" in text
     assert "op monitor interval=15s timeout=7s" in text
     assert "op_defaults op-options: \\\n\ttimeout=30s" in text
-    with pytest.raises(Refused, match="in use already"):
+    with pytest.raises(Refused, match="already in use"):
         define(configuration, parse(statements("primitive d Dummy")[0]))
 
 
@@ -321,7 +321,7 @@ def test_two_nodes_never_get_one_name() -> None:
         made("node 2: node1 attributes site=a")
     (report,) = refused.value.reports
     assert report.what == "node 2 cannot be called node1"
-    assert report.why == "node 1 is called so"
+    assert report.why == "node 1 already has that name"
 
 
 def test_comments_survive() -> None:
@@ -361,10 +361,10 @@ def test_two_people_at_once() -> None:
         assert part in text
     assert [op["kind"] for op in operations(theirs, both)] == ["replace", "create"]
     others, _ = told(base, "primitive d Dummy params fake=theirs")
-    with pytest.raises(Refused, match="changed by somebody else meanwhile: d"):
+    with pytest.raises(Refused, match="changed by someone else in the meantime: d"):
         merge(base, mine, others)
     gone, _ = delete(base, ["d"])
-    with pytest.raises(Refused, match="somebody else"):
+    with pytest.raises(Refused, match="someone else"):
         merge(base, mine, gone)
     assert show(merge(base, mine, mine)) == show(mine), "the same change twice is no conflict"
 
@@ -386,7 +386,7 @@ def test_what_the_cluster_itself_writes_is_nobodys_change() -> None:
     theirs = made("property o: have-watchdog=true stonith-enabled=true")
     assert show(merge(base, mine, theirs)) == show(made("property o: have-watchdog=true stonith-enabled=false"))
     others = made("property o: have-watchdog=true stonith-enabled=true batch-limit=3")
-    with pytest.raises(Refused, match="changed by somebody else meanwhile: o"):
+    with pytest.raises(Refused, match="changed by someone else in the meantime: o"):
         merge(base, mine, others)
 
 
@@ -434,5 +434,5 @@ def test_a_commit_and_what_the_cluster_writes_meanwhile_both_count(before: str, 
 
 
 def test_a_node_that_somebody_deleted_does_not_come_back_with_a_change_of_it() -> None:
-    with pytest.raises(Refused, match="changed by somebody else meanwhile: 3"):
+    with pytest.raises(Refused, match="changed by someone else in the meantime: 3"):
         merge(made("node 3: a"), made("node 3: a attributes standby=on"), made(""))

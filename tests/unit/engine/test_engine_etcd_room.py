@@ -45,7 +45,7 @@ def test_people_are_told_once_and_see_it_for_as_long_as_it_lasts() -> None:
     assert [fault.code for fault in room.faults] == ["etcd.nearly-full"]
     assert room.judge(FULL) is None, "whoever is refused tells it"
     assert [fault.code for fault in room.faults] == ["etcd.full"]
-    assert room.made(FULL).what == "etcd was full, and takes writes again"
+    assert room.made(FULL).what == "etcd was full, and accepts writes again"
     assert not room.faults
 
 

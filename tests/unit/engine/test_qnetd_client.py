@@ -101,7 +101,7 @@ def test_bytes_of_another_protocol_end_the_connection() -> None:
     node = Node()
     node.step(TOGETHER)
     node.step(qnetd.Received(b"HTTP/1.1 400 Bad Request\r\n\r\n"))
-    assert "what corosync-qnetd never does" in node.reports[-1].why
+    assert "the corosync-qnetd protocol" in node.reports[-1].why
 
 
 def test_a_server_that_misses_the_dead_late_is_named_once() -> None:

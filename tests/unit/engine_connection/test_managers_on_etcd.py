@@ -48,7 +48,7 @@ def test_a_deposed_leader_that_revokes_every_lease_stops_nothing(tmp_path: Path,
         assert [host.views for host in cluster.hosts.values()] == views
         assert cluster.where() == served
         told = cluster.hosts["n1"].told
-        assert sum("before its time" in text for text in told) == 2
+        assert sum("lease early" in text for text in told) == 2
         assert sum("etcd 3.4.23 may revoke" in text for text in told) == 1
 
     play(story)
@@ -196,7 +196,7 @@ def test_an_etcd_that_only_standfast_fills_has_room_again_and_another_host_takes
         cluster.hosts[served].end()
         await cluster.until("another host takes over", lambda: cluster.where() not in ([], [served]), 12)
         assert cluster.twice == []
-        told = [line for host in cluster.hosts.values() for line in host.told if "takes writes again" in line]
+        told = [line for host in cluster.hosts.values() for line in host.told if "accepts writes again" in line]
         assert len(told) == 1
 
     play(story)

@@ -247,7 +247,7 @@ NEVER_GONE = """
     kill 1
     timer 6000
     > 6000 timer
-    = d_stop_0: Timed Out (the processes of d_start_0 could not be ended) call 2 0+5000ms
+    = d_stop_0: Timed Out (the processes of d_start_0 could not be killed) call 2 0+5000ms
     timer 12000
     > 12000 timer
     ! executor.stuck
@@ -442,9 +442,9 @@ FAULTS = """
     > 50 exited 3 rc=-11
     = d_start_0: Error (Resource agent interrupted by Segmentation fault signal) call 3 10+0ms
     > 60 perform ../../etc start
-    = ../../etc_start_0: Error (../../etc: the resource name '../../etc' is not allowed: letters, digits and a few signs only, and no path (correct the name in the configuration)) call 4
+    = ../../etc_start_0: Error (../../etc: the resource name '../../etc' is not allowed: letters, digits and a few symbols only, and no path (correct the name in the configuration)) call 4
     > 70 perform w promote agent=stonith:fence_x
-    = w_promote_0: Error (fencing devices know no promote) call 5
+    = w_promote_0: Error (fencing devices do not support promote) call 5
 """  # noqa: E501 - a sentence that a person reads is one line
 
 REFUSED_BEFORE_OTHERS = """
@@ -559,7 +559,7 @@ def test_line_of_a_resource_is_bounded_and_a_stop_still_finds_room() -> None:
         assert not any(isinstance(e, Result) for e in lab.step(request("d", "start")))
     (refused,) = [e for e in lab.step(request("d", "start")) if isinstance(e, Result)]
     assert (refused.status, refused.rc) == (OpStatus.ERROR, Rc.UNKNOWN_ERROR)
-    assert "wait already" in refused.reason
+    assert "are already queued" in refused.reason
     cancelled = [e for e in lab.step(request("d", "stop")) if isinstance(e, Result)]
     assert {r.status for r in cancelled} == {OpStatus.CANCELLED}
     assert len(cancelled) == WAITING_MAX

@@ -111,7 +111,7 @@ def test_a_silence_that_is_not_known_is_not_made_up() -> None:
         node.ended(1460, "b", "start", active_on=("a",))
         facts = node.said[-1].facts
         assert facts["unserved_ms"] == 100.0
-        assert "last sign of life is not known" in facts["basis"]
+        assert "last heartbeat is not known" in facts["basis"]
         assert "silent_ms" not in node.said[0].facts
 
 
@@ -264,7 +264,7 @@ def test_fencing_is_written_by_the_first_member_alone() -> None:
         observer.published(0, view)
     drafts = {name: observer.published(1, event) for name, observer in told.items()}
     assert (len(drafts["a"]), drafts["b"]) == (1, ())
-    assert sentence(Entry("a", 1, 1, "fencing", drafts["a"][0].facts({}))) == "fencing of c (reboot) done by a, asked for by crmd"
+    assert sentence(Entry("a", 1, 1, "fencing", drafts["a"][0].facts({}))) == "fencing of c (reboot) done by a, requested by crmd"
 
 
 def test_a_line_that_repeats_is_written_once_a_minute_and_notices_not_at_all() -> None:
@@ -307,7 +307,7 @@ def test_what_two_members_saw_is_told_once_and_a_death_is_named() -> None:
     assert [sentence(entry) for entry in told_once(entries)] == [
         "the manager of b was started (release 1)",
         "b lost a; members now: b, c",
-        "the manager of b was started again: it had died, or its host had",
+        "the manager of b was restarted after it or its host had died",
         "from-later: x=1",
         "taken: other=facts",
     ]

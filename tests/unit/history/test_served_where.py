@@ -42,9 +42,9 @@ def test_when_only_the_way_between_two_nodes_is_cut_nobody_waits_and_the_move_ba
     (item,) = unserved(entries, 0, 40 * S)
     assert (item.served_percent, item.down_us) == (100.0, 0)
     told = [sentence(entry) for entry in told_once(entries)]
-    assert "a and b hear each other again; members now: a, b" in told
-    assert "b took up vip (10.0.0.9) as well: it did not hear a, which kept serving it" in told
-    assert "vip (10.0.0.9) is served by a alone again: b has let it go, because both had it when the cut healed" in told
+    assert "a and b can reach each other again; members now: a, b" in told
+    assert "b also started vip (10.0.0.9): it could not reach a, which kept serving it" in told
+    assert "vip (10.0.0.9) is served by a alone again: b has released it, because both had it when the split healed" in told
 
 
 def test_nobody_waits_for_a_resource_while_it_is_not_configured() -> None:
@@ -89,7 +89,7 @@ def test_a_start_after_an_end_that_the_other_node_did_not_see_has_its_figure() -
     )
     last = failovers(entries)[-1]
     assert (last.cause, last.source, last.target, last.unserved_ms) == ("healed", "b", "a", 2500.0)
-    assert sentence(last.entry).endswith("from b, which had let it go when the cut healed: not served for 2.50 s")
+    assert sentence(last.entry).endswith("from b, which had released it when the split healed: not served for 2.50 s")
     assert "by the clocks of both" in last.entry.facts["basis"]
 
 

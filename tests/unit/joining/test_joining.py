@@ -159,7 +159,7 @@ def test_a_token_of_another_cluster_is_not_known_here() -> None:
 def test_nobody_answers_and_the_addresses_that_were_asked_are_named() -> None:
     world = Join()
     token = world.invite(addresses=(("172.16.0.98", 5405), ("172.16.0.99", 5407)))
-    with pytest.raises(Refused, match=r"nobody answered within 10 s: asked: 172.16.0.98 port 5405/udp, 172.16.0.99 port"):
+    with pytest.raises(Refused, match=r"no answer within 10 s: asked: 172.16.0.98 port 5405/udp, 172.16.0.99 port"):
         world.run(token)
     assert world.now_us < 12 * US_PER_S
 
@@ -197,7 +197,7 @@ def test_tokens_are_bounded_and_old_ones_make_room() -> None:
     world = Join()
     for _ in range(INVITATIONS_MAX):
         world.invite(ttl_s=60)
-    with pytest.raises(Refused, match="64 tokens are open"):
+    with pytest.raises(Refused, match="64 tokens are outstanding"):
         world.invite()
     world.now_s += 61
     world.invite()

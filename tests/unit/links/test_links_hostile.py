@@ -258,7 +258,7 @@ def test_another_authkey_is_said_on_both_sides_with_the_remedy() -> None:
     assert lab.codes(B) == ["links.other-key"]
     assert lab.reports[0][1].sentence() == (
         "datagrams from 10.0.0.2 cannot be opened: its authkey differs from ours "
-        "(copy /etc/corosync/authkey from one node to all, and restart the nodes that had another)"
+        "(copy /etc/corosync/authkey from one node to all, and restart the nodes whose key changed)"
     )
 
 
@@ -266,7 +266,7 @@ def test_another_cluster_name_is_said_on_both_sides_and_told_from_another_key() 
     lab = _two_that_differ(RING_1, "production")
     assert lab.codes(A) == ["links.foreign-cluster"]
     assert lab.codes(B) == ["links.foreign-cluster"]
-    assert "cluster_name is not ours, which is test-cluster" in lab.reports[1][1].sentence()
+    assert "cluster_name differs from ours, which is test-cluster" in lab.reports[1][1].sentence()
 
 
 def test_a_foreign_cluster_on_our_port_does_not_disturb_us() -> None:
@@ -300,7 +300,7 @@ def test_one_report_a_minute_for_each_kind_and_source() -> None:
     assert said(59) == []
     assert len(said(1, source="10.0.0.2")) == 1
     assert len(said(1, kind=RejectReason.REPLAYED)) == 1
-    assert said(60) == ["they name our key, but were damaged on the way or forged; 2 more since the last report"]
+    assert said(60) == ["they carry our key id, but were corrupted in transit or forged; 2 more since the last report"]
     assert said(61, kind=RejectReason.STALE) == []
     assert complaints.counters[RejectReason.FORGED] == 5
 

@@ -209,7 +209,7 @@ def test_of_a_deleted_resource_it_is_kept_and_told_and_comes_back_with_the_addre
     assert (floating["port_id"], floating["fixed_ip_address"], floating["description"]) == (None, None, WAITS)
     assert [request.method for _, request in rig.made[before:]].count("PUT") == 2, "once, and not again at each look"
     (said,) = [report for report in rig.reports if report.code == "openstack.floating-ip-detached"]
-    assert said.what == f"floating IP {FLOATING} leads nowhere now: it led to {VIP}, which no resource has any more"
+    assert said.what == f"floating IP {FLOATING} is now detached: it pointed to {VIP}, which no resource uses any more"
     assert not [report for report in rig.reports if report.severity.name == "ERROR"]
     hold(rig, "b")
     rig.run(60)
@@ -292,7 +292,7 @@ def test_status_and_doctor_see_where_it_leads_and_that_it_leads_nowhere() -> Non
     assert (shown["floating_ip"], shown["drift"], shown["owned_by"]) == (FLOATING, [], ["a"])
     floating.update(port_id=None, fixed_ip_address=None, description=f"web [standfast for {VIP} of demo]")
     shown = cloud_status(desired, survey(Worker(rig.cloud), desired, is_deep=False))["addresses"][0]
-    assert (shown["floating_ip"], shown["drift"]) == ("", [f"floating IP {FLOATING} leads nowhere, and belongs here"])
+    assert (shown["floating_ip"], shown["drift"]) == ("", [f"floating IP {FLOATING} is detached, but should point here"])
     found = examine(desired, survey(Worker(rig.cloud), desired, is_deep=True), (5405,))
     (said,) = [finding.report for finding in found if finding.report.code == "openstack.floating-ip-apart"]
     assert said.remedy == f"openstack floating ip set --port {rig.nodes['a']} --fixed-ip-address {VIP} {FLOATING}"

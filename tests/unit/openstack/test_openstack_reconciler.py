@@ -444,7 +444,7 @@ def test_a_reading_that_is_older_than_one_before_is_not_acted_on() -> None:
     before = len([r for _, r in rig.made if r.is_write])
     rig.run(30)
     assert len([r for _, r in rig.made if r.is_write]) == before
-    assert "lags behind" in rig.reports[-1].why
+    assert "returns stale data" in rig.reports[-1].why
     rig.cloud.ports[rig.nodes["a"]] = now
     rig.run(40)
     assert rig.codes[-1] == "openstack.back"
@@ -583,7 +583,7 @@ def test_ports_that_these_credentials_do_not_see_are_named_as_that() -> None:
     rig.say(DesiredStateChanged(desired, "a"))
     rig.run(40)
     (said,) = [report for report in rig.reports if report.code == "openstack.no-port"]
-    assert "no port of a, b is seen" in said.what
+    assert "no port of a, b is visible" in said.what
     assert "is it the right project?" in said.remedy
 
 

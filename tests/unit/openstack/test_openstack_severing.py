@@ -240,7 +240,7 @@ def test_a_node_of_which_nothing_is_known_cannot_be_severed() -> None:
     rig.want(VIP, mode=Mode.FENCED, nodes=(a, replace(b, nics=(), is_fenced=True)), is_sure=True)
     rig.run(5)
     assert not any(said.done for said in rig.closed)
-    assert "which ports b has is not known" in rig.closed[-1].why
+    assert "the ports of b are not known" in rig.closed[-1].why
 
 
 def test_a_port_in_another_network_is_left_alone() -> None:

@@ -235,7 +235,7 @@ def test_the_window_is_open_for_its_time_and_no_shorter() -> None:
     quorum = cluster.nodes[NodeId(1)]
     assert quorum.next_us == 3_000_000
     assert quorum.elapsed(2_999_999) is None
-    assert "last_man_standing is about to lower the need" in quorum.current.reason
+    assert "last_man_standing is about to lower the quorum" in quorum.current.reason
     changed = quorum.elapsed(3_000_000)
     assert changed is not None
     assert changed.expected_votes == 4

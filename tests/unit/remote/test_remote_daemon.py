@@ -276,7 +276,7 @@ def test_commands_are_answered_by_the_cluster() -> None:
     assert found["xml"] == '<nvpair id="status-far-ping" name="ping" value="7"/>\n'
     assert type_command(host, member, verb="status")["local_node"] == "far"
     refused = type_command(host, member, verb="fence")
-    assert (refused["ok"], refused["reports"][0]["remedy"]) == (False, "type it on a member of the cluster")
+    assert (refused["ok"], refused["reports"][0]["remedy"]) == (False, "run it on a member of the cluster")
 
 
 def test_an_attribute_goes_to_the_attribute_manager() -> None:

@@ -35,7 +35,7 @@ def script(folder: Path, text: str) -> str:
 def test_an_agent_that_fails_or_hangs_is_named(tmp_path: Path) -> None:
     assert call(script(tmp_path, "exit 0"), {}, 10) == ""
     assert call(script(tmp_path, "echo no such; echo room >&2; exit 3"), {}, 10) == "exit code 3: no such room"
-    assert call(script(tmp_path, "sleep 60 & sleep 60"), {}, 0.3) == "not done within 0.3 s, and ended"
+    assert call(script(tmp_path, "sleep 60 & sleep 60"), {}, 0.3) == "killed after 0.3 s"
     assert call(str(tmp_path / "missing"), {}, 10)
 
 
@@ -103,7 +103,7 @@ def test_a_webhook_gets_a_sentence_and_the_facts(
     assert json.loads(got[0][1]) == {"text": "node b is lost", "kind": "node", "node": "b", "desc": "lost"}
     monkeypatch.setenv("CRM_alert_recipient", f"http://127.0.0.1:{port}/broken")
     assert alert_webhook.main([]) == 1
-    assert "does not take the event: HTTP Error 500" in capsys.readouterr().err
+    assert "did not accept the event: HTTP Error 500" in capsys.readouterr().err
 
 
 def test_a_mail_says_what_happened_in_its_subject(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
@@ -140,4 +140,4 @@ def test_a_mail_says_what_happened_in_its_subject(monkeypatch: pytest.MonkeyPatc
     assert "03:12:00  a took over vip" in heard
     assert "rcpt to:<ops@example.com>" in [line.lower() for line in heard]  # each Python writes it in its own way
     assert alert_mail.main([]) == 1
-    assert f"127.0.0.1:{port} does not take mail for ops@example.com" in capsys.readouterr().err
+    assert f"127.0.0.1:{port} does not accept mail for ops@example.com" in capsys.readouterr().err

@@ -133,7 +133,7 @@ def test_after_a_crash_in_the_middle_the_file_of_before_counts(host: Host) -> No
     host.source.next_path.write_text(NEW)
     found = settle_interrupted(host.source)
     assert found is not None
-    assert "stopped while all were agreeing" in found.why
+    assert "stopped during the change" in found.why
     assert host.path.read_text() == OLD
     assert names(host) == ["corosync.conf"]
     assert settle_interrupted(host.source) is None
@@ -183,7 +183,7 @@ def test_the_node_where_it_was_typed_tells_who_has_changed_what(host: Host) -> N
     (told,) = [report for report in host.told if report.code == "config.changed"]
     assert told.what == "root has changed corosync.conf on all nodes: totem.token=2000"
     assert (told.why, told.remedy) == (
-        "the file before it comes back after 60 s, unless that is confirmed",
+        "the previous file is restored after 60 s, unless you confirm",
         "crm corosync confirm",
     )
 

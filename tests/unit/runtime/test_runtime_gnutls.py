@@ -63,7 +63,7 @@ def test_a_client_with_the_same_long_key_is_let_in() -> None:
 
 def test_another_key_is_refused() -> None:
     with Pair(KEY, KEY[:-1]) as pair:
-        assert pair.shake_hands()[0] == "it has another key"
+        assert pair.shake_hands()[0] == "it has a different key"
 
 
 @pytest.fixture(scope="module")
@@ -108,9 +108,9 @@ def test_what_does_not_fit_is_named(issued: dict[str, Certificates]) -> None:
     ):
         with Pair(servers, clients) as pair:
             said[name] = pair.shake_hands()[0]
-    mixed = "one side has certificates (PCMK_ca_file, PCMK_cert_file, PCMK_key_file), the other has the key"
+    mixed = "one side uses certificates (PCMK_ca_file, PCMK_cert_file, PCMK_key_file), the other has the key"
     assert said == {
-        "another authority": "its certificate is not by the authority in PCMK_ca_file, has expired, or was revoked",
+        "another authority": "its certificate is not signed by the authority in PCMK_ca_file, has expired, or was revoked",
         "a key for certificates": mixed,
         "certificates for a key": mixed,
     }

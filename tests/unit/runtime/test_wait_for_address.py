@@ -80,7 +80,7 @@ def test_a_second_node_on_a_host_is_refused(tmp_path: Path) -> None:
     assert not is_node_running(tmp_path)
     with only_one(tmp_path):
         assert elsewhere(f"is_node_running({here})") == "True\n"
-        assert "a node runs on this host already" in elsewhere(f"only_one({here}).__enter__()")
+        assert "a node is already running on this host" in elsewhere(f"only_one({here}).__enter__()")
     assert elsewhere(f"is_node_running({here})") == "False\n"
 
 
@@ -99,8 +99,8 @@ def test_who_is_there_already_is_named(tmp_path: Path) -> None:
     with only_one(tmp_path, "remote"):
         assert "this host is a remote node of a cluster" in starts(member)
         assert "this host is a remote node of a cluster" in starts(manager)
-        assert "standfast remote runs on this host already" in starts(remote)
+        assert "standfast remote is already running on this host" in starts(remote)
     assert not starts(manager)
     with only_one(tmp_path):
         assert not starts(manager)
-        assert "a node runs on this host already" in starts(remote)
+        assert "a node is already running on this host" in starts(remote)

@@ -39,7 +39,7 @@ def test_a_disk_without_uuid_is_read_as_well() -> None:
 
 
 @pytest.mark.parametrize(
-    ("at", "byte", "said"), [(0, 0, "not a disk of sbd"), (8, 3, "only 2 is known"), (14, 0x10, "but the device has 512")]
+    ("at", "byte", "said"), [(0, 0, "not an SBD disk"), (8, 3, "only 2 is known"), (14, 0x10, "but the device has 512")]
 )
 def test_a_wrong_header_says_what_is_wrong(at: int, byte: int, said: str) -> None:
     data = bytearray(header_bytes(Header(512, uuid=UUID)))

@@ -102,7 +102,7 @@ def test_a_driver_that_counts_in_minutes_is_named(tmp_path: Path) -> None:
 
 def test_a_driver_that_takes_no_time(tmp_path: Path) -> None:
     driver = Driver(tmp_path, step_s=0)
-    with pytest.raises(Refused, match="does not take a time of 5 s"):
+    with pytest.raises(Refused, match="does not support a timeout of 5 s"):
         driver.device().arm()
     assert driver.heard() == b"V"
     assert driver.device(None).arm() == ()
@@ -112,7 +112,7 @@ def test_no_device(tmp_path: Path) -> None:
     with pytest.raises(Refused, match="No such file"):
         WatchdogDevice(str(tmp_path / "none"), 5).arm()
     device = WatchdogDevice("", 5)
-    assert "a host that is frozen stays up" in device.arm()[0].what
+    assert "a frozen host will not be reset" in device.arm()[0].what
     device.feed()
     device.disarm()
 

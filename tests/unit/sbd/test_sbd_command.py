@@ -122,7 +122,7 @@ def test_ping_says_who_does_not_answer(disk: Path) -> None:
     [
         ("-d /nonexistent dump", 1, "== disk /nonexistent unreadable!\n==Header on disk /nonexistent NOT dumped\n"),
         ("-d /nonexistent list", 1, "== disk /nonexistent unreadable!\n"),
-        (f"-d {__file__} dump", 1, "this is not a disk of sbd\n==Header on disk"),
+        (f"-d {__file__} dump", 1, "this is not an SBD disk\n==Header on disk"),
         ("dump", 0, "no disk is named"),
         ("create", 1, "no disk is named"),
         ("-d disk dump", 1, "disk in the command line is not a disk"),
@@ -153,7 +153,7 @@ def test_a_host_that_boots_waits_for_a_disk_that_comes_later_than_itself(
     monkeypatch.setattr(sbd_watch, "BOOT_S", float("inf"))
     monkeypatch.setattr(time, "sleep", lambda _: disk.rename(late))
     assert sbd_watch._first_header(settings).watchdog_s == 2
-    assert "the cluster starts on this host when a disk of SBD can be read" in capsys.readouterr().err
+    assert "the cluster starts on this host when an SBD disk can be read" in capsys.readouterr().err
 
 
 def test_looking_at_disks_leaves_no_processes_behind(disk: Path) -> None:

@@ -71,5 +71,5 @@ def test_what_is_no_disk(tmp_path: Path) -> None:
     with pytest.raises(OSError, match="ends before this sector"):
         SbdDisk(str(short)).header()
     short.write_bytes(b"x" * 512)
-    with pytest.raises(Malformed, match="not a disk of sbd"):
+    with pytest.raises(Malformed, match="not an SBD disk"):
         SbdDisk(str(short)).header()

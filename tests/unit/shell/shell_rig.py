@@ -110,7 +110,7 @@ class FakeManager:
             apply(self.cib, Change(others, Origin("somebody", "else", "test-node-2", NOW_S)))
         base = request.get("base_version", "")
         if base and base.rpartition(".")[0] != str(self.cib.version).rpartition(".")[0]:
-            raise Refused(error("cib.changed-meanwhile", "somebody else changed the configuration meanwhile"), exit_code=103)
+            raise Refused(error("cib.changed-meanwhile", "someone else has changed the configuration"), exit_code=103)
         operations = tuple(
             Operation(
                 OpKind(item["kind"]),

@@ -42,7 +42,7 @@ def test_a_name_that_is_taken() -> None:
     shell = configured()
     good, _, err = shell.run("configure", "primitive", "ha-vip", "Dummy")
     assert not good
-    assert "ERROR: command line:1:1: ha-vip is in use already by a primitive" in err
+    assert "ERROR: command line:1:1: ha-vip is already in use by a primitive" in err
     assert applied(shell) == []
 
 
@@ -54,7 +54,7 @@ def test_a_file_goes_on_after_a_line_that_failed() -> None:
     assert err.splitlines() == [
         "ERROR: FILE:2:14: location: SCORE: NODE or rule expected (for example: location l RSC 100: NODE)",
         "ERROR: configure.delete: FILE:3:1: object nosuch does not exist (crm configure show lists all objects)",
-        "ERROR: FILE:4:1: d is in use already by a primitive (crm configure edit d, or delete it first)",
+        "ERROR: FILE:4:1: d is already in use by a primitive (crm configure edit d, or delete it first)",
         'ERROR: FILE:5:13: the quote " is never closed (add a closing ")',
     ]
     assert [shell.manager.find(f"resources/primitive[@id='{name}']") is not None for name in "dex"] == [True, True, False]
@@ -176,8 +176,8 @@ def test_in_maintenance_a_deletion_stops_nothing_and_says_what_stops_later() -> 
         True,
         "",
         (
-            "WARNING: d still runs, and is not configured any more: when maintenance ends, the cluster stops it"
-            " (to let it run on, type before: crm resource refresh d)\n"
+            "WARNING: d is still running, but is no longer configured: when maintenance ends, the cluster stops it"
+            " (to keep it running, first run: crm resource refresh d)\n"
         ),
     )
     assert shell.run("configure", "rename", "ha-vip", "vip") == (True, "", ""), "an address goes on under its new name"
@@ -191,7 +191,7 @@ def test_what_the_cluster_leaves_alone_is_deleted_by_force_without_waiting_for_i
     assert not shell.run("configure", "delete", "ha-vip")[0], "it would be stopped"
     good, _, err = shell.run("configure", "delete", "ha-vip", "--force")
     assert good
-    assert err == "WARNING: ha-vip runs unmanaged: the cluster stops it as soon as it is not configured any more\n"
+    assert err == "WARNING: ha-vip runs unmanaged: the cluster stops it as soon as it is no longer configured\n"
     assert shell.manager.find("resources/primitive") is None
 
 
@@ -225,7 +225,7 @@ def test_somebody_else_changes_the_same_meanwhile() -> None:
     shell.manager.before_apply = [Operation(OpKind.REPLACE, xpath=path, xml=primitive)]
     good, _, err = shell.run("configure", "set", "ha-vip.cidr_netmask", "24")
     assert not good
-    assert "changed by somebody else meanwhile: ha-vip" in err
+    assert "changed by someone else in the meantime: ha-vip" in err
     found = shell.manager.find("resources/primitive/meta_attributes")
     assert found is not None
     assert found.get("id") == "m", "theirs stands"
@@ -266,7 +266,7 @@ def test_what_stops_for_an_attribute_that_no_node_has_is_said_before_the_commit(
     good, _, err = shell.run(*PING_RULE)
     assert good, "scripts go on"
     assert "ha-vip stops everywhere until a node has the attribute pingd" in err
-    assert "commit first what sets pingd" in err
+    assert "first commit the resource that sets pingd" in err
     asked = configured(answers=("n",))
     assert not asked.run(*PING_RULE)[0]
     assert applied(asked) == []
@@ -410,7 +410,7 @@ def test_a_group_made_over_errors_has_the_members_that_there_are() -> None:
     assert shell.run("configure", "primitive", "d", "Dummy")[0]
     good, _, err = shell.run("configure", "group", "g", "d", "nosuch")
     assert good, err
-    assert "g is made without nosuch" in err
+    assert "g is created without nosuch" in err
     assert shell.run("configure", "show", "g")[1] == "group g d\n"
 
 
@@ -445,7 +445,7 @@ def test_edit_says_that_a_comment_will_not_stay(tmp_path: Path, monkeypatch: pyt
     editor(tmp_path, monkeypatch, 'printf "# ask Ann first\\nprimitive d Dummy\\n" >> "$1"')
     good, _, err = configured().run("configure", "edit")
     assert good, err
-    assert 'comments are gone with the commit: the cluster keeps none (a resource keeps its description="...")' in err
+    assert 'comments are dropped on commit: the cluster does not store them (a resource keeps its description="...")' in err
     editor(tmp_path, monkeypatch, 'echo "primitive d Dummy" >> "$1"')
     assert "comments" not in configured().run("configure", "edit")[2]
 
@@ -488,7 +488,7 @@ def test_verify() -> None:
 
 def test_a_commit_that_is_not_confirmed_is_made_and_says_so() -> None:
     shell = Shell()
-    what = "the change is made, but it is not confirmed that the journal of n2 holds it"
+    what = "the change is applied, but n2 did not confirm saving it"
     shell.manager.remarks = [{"code": "cib.unconfirmed", "severity": "warning", "what": what, "why": "slow", "remedy": "look"}]
     good, _, err = shell.run("configure", "property", "cluster-name=one")
     assert good

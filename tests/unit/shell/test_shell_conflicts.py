@@ -44,7 +44,7 @@ def test_they_are_shown_with_what_to_type() -> None:
     assert (told["id"], told["thing"], told["lost"]) == (conflict.id, "web fake", "3")
     _, out, err = Shell(living).run("configure", "show")
     assert "conflict" not in out
-    assert f"web fake: 2 is in force, 3 was set on test-node-2 (crm configure conflicts take {conflict.id} brings" in err
+    assert f"web fake: 2 is in force, 3 was set on test-node-2 (crm configure conflicts take {conflict.id} restores" in err
     assert "<diff" not in Shell(living).run("configure", "show", SET_ID)[1], "a long text, perhaps with a password"
 
 
@@ -53,7 +53,7 @@ def test_the_other_value_is_brought_back_and_the_note_goes() -> None:
     own = read(living.cib.root)[0].id
     good, out, err = Shell(living).run("configure", "conflicts", "take", own, "--plan")
     assert not good, "there is no terminal to confirm this"
-    assert "When this is brought back:" in out
+    assert "When this is restored:" in out
     assert "nothing was changed" in err
     assert 'value="2"' in living.cib.xml().decode()
     assert Shell(living).run("configure", "conflicts", "take", own)[0]
@@ -65,7 +65,7 @@ def test_it_is_left_as_it_is() -> None:
     living = manager()
     assert Shell(living).run("configure", "conflicts", "keep", read(living.cib.root)[0].id)[0]
     assert 'value="2"' in living.cib.xml().decode()
-    assert "no change has given way" in Shell(living).run("configure", "conflicts", "show")[2]
+    assert "there are no conflicts" in Shell(living).run("configure", "conflicts", "show")[2]
 
 
 def test_an_id_that_is_none_is_refused_with_those_there_are() -> None:

@@ -217,7 +217,7 @@ def test_an_administrators_move_ends_the_drill_and_stands() -> None:
     world = World()
     world.until_away()
     world.add(*Placement("ip", TWO).constraints())
-    assert world.end() == Done("ended", "somebody else changed resources or constraints", {"ip": TWO})
+    assert world.end() == Done("ended", "someone else changed resources or constraints", {"ip": TWO})
     assert world.root.find("configuration/constraints/*[@id='cli-prefer-ip']") is not None
 
 
@@ -265,7 +265,7 @@ def test_a_weekly_drill_is_taken_once_and_not_hours_late() -> None:
     shell.session.now_s = lambda: due_s + 7200
     assert [shell.run("drill", "--due")[0] for _ in range(2)] == [True, True]
     (entry,) = (request["facts"] for request in shell.manager.requests if request["verb"] == "history.add")
-    assert (entry["result"], entry["reason"]) == ("refused", "its time was 2 h 0 min ago")
+    assert (entry["result"], entry["reason"]) == ("refused", "it was due 2 h 0 min ago")
     assert not drills.is_due(shell.manager.tree(), due_s + 6 * 86_400)
 
     assert shell.run("drill", "--at", "never")[1] == "There is no weekly drill.\n"

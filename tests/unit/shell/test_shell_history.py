@@ -31,7 +31,7 @@ TAKEN = {
     "from": "test-node-1",
     "cause": "node-lost",
     "unserved_ms": 431.0,
-    "basis": "from the last sign of life of test-node-1 to the service here",
+    "basis": "from the last heartbeat of test-node-1 to the service here",
     "phases": [["noticed", 350.0], ["served", 81.0]],
 }
 ENTRIES = (
@@ -74,7 +74,7 @@ def test_a_death_is_named_though_the_life_before_it_began_long_ago() -> None:
             ]
             return {"entries": [entry.as_json() for entry in begun if entry.at_us >= request["since_us"]]}
 
-    assert "the manager of n1 was started again: it had died" in typed("history --since 1m", Restarted())[1]
+    assert "the manager of n1 was restarted after it or its host had died" in typed("history --since 1m", Restarted())[1]
 
 
 def test_a_limit_holds_for_what_is_typed_after_it() -> None:
@@ -95,7 +95,7 @@ def test_failovers_and_one_of_them() -> None:
     assert table.splitlines()[1].endswith("ha-vip 172.16.0.100  node lost  0.43 s      test-node-1  test-node-2")
     _, one, _ = typed("history show 1")
     assert "noticed  0.35 s" in one
-    assert "Measured by test-node-2, from the last sign of life of test-node-1 to the service here." in one
+    assert "Measured by test-node-2, from the last heartbeat of test-node-1 to the service here." in one
     _, data, _ = typed("history show test-node-2:2 -o json")
     value = json.loads(data)
     assert (value["unserved_ms"], value["to"], len(value["timeline"])) == (431.0, "test-node-2", 1)
@@ -138,7 +138,7 @@ def test_seconds_of_an_address() -> None:
 @pytest.mark.parametrize(
     ("field", "said"),
     [
-        ("on_their_way", "not complete yet: what test-node-1 recorded meanwhile is on its way; type it again in a few seconds"),
+        ("on_their_way", "not complete yet: still fetching the events of test-node-1; try again in a few seconds"),
         ("out_of_reach", "without what test-node-1 may have recorded since this node lost contact"),
     ],
 )

@@ -52,7 +52,7 @@ def test_short_names_are_said() -> None:
     assert shell.manager.find("resources/primitive[@id='x']") is not None
     good, _, err = shell.run("configure", "r")
     assert not good
-    assert "it could be more than one" in err
+    assert "it is ambiguous" in err
 
 
 @pytest.mark.parametrize("word", ["--help", "-h", "help", "?"])
@@ -71,7 +71,7 @@ def test_a_level_tells_its_commands(level: str, word: str) -> None:
         (("resource", "nosuch"), "ERROR: resource.nosuch: No such command"),
         (
             ("configure", "delet", "x"),
-            "ERROR: configure.delet: No such command: what stops or removes something must be spelt out",
+            "ERROR: configure.delet: No such command: commands that stop or remove something must be typed in full",
         ),
         (("status", "nosuch"), "ERROR: status: unknown word 'nosuch'"),
         (("corosync", "status", "nosuch"), "usage: status [ring|quorum|qdevice|qnetd|cpg]"),

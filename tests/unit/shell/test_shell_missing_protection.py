@@ -40,7 +40,7 @@ HEALTHY = {
     "one mariadb": [f"primitive db {MYSQL} {MONITORS}"],
     "one postgresql": ["primitive db ocf:heartbeat:pgsql op monitor interval=10s"],
 }
-CODES = ("is not moved to another host", "counts as fit to take over", "do not learn which")
+CODES = ("is not moved to another host", "is considered eligible to take over", "do not learn which")
 
 
 def configured() -> Shell:
@@ -121,7 +121,7 @@ def test_a_start_timeout_that_cuts_off_the_recovery_of_mariadb_is_mentioned(line
     for line in lines:
         assert shell.run("configure", *shlex.split(line))[0]
     err = shell.run("verify")[2]
-    assert re.findall(r"WARNING: db: a start timeout of (\w+) may cut off", err) == ([said] if said else [])
+    assert re.findall(r"WARNING: db: a start timeout of (\w+) may interrupt", err) == ([said] if said else [])
     if command := re.search(r"\(crm (configure set db\.start.*)\)", err):
         assert shell.run(*command[1].split())[0]
-        assert "may cut off" not in shell.run("verify")[2]
+        assert "may interrupt" not in shell.run("verify")[2]

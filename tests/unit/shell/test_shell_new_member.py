@@ -97,7 +97,7 @@ def test_each_interface_that_is_named_makes_a_link(session: CommandContext, monk
     monkeypatch.setattr(create_cluster, "_configure", lambda *_: None)
     assert create_cluster.create(session, FirstAddress(), ("198.51.100.7", "192.0.2.7"), "c", is_agreed=True)
     assert "ring0_addr: 198.51.100.7\n    ring1_addr: 192.0.2.7\n" in made[0]
-    with pytest.raises(Refused, match=r"192\.0\.2\.7 and 192\.0\.2\.8 are not links of their own: they are in one network"):
+    with pytest.raises(Refused, match=r"192\.0\.2\.7 and 192\.0\.2\.8 are not separate links: they are in one network"):
         create_cluster.create(session, FirstAddress(), ("192.0.2.7", "192.0.2.8"), "c", is_agreed=True)
 
 
@@ -277,7 +277,7 @@ def test_a_node_that_ends_at_once_says_why(tmp_path: Path, monkeypatch: pytest.M
     program.chmod(0o755)
     monkeypatch.setattr(node_services, "RUN_DIR", str(tmp_path / "run"))
     monkeypatch.setattr("sys.argv", [str(tmp_path / "crm")])
-    with pytest.raises(Refused, match="the node has ended again: the key is missing"):
+    with pytest.raises(Refused, match="the node has exited again: the key is missing"):
         node_services.start_in_background()
 
 
@@ -298,11 +298,11 @@ def test_a_check_is_asked_as_its_options_say() -> None:
 @pytest.mark.parametrize(
     ("given", "said"),
     [
-        ({"--check": "x", "--follow": "patroni"}, "exclude each other"),
+        ({"--check": "x", "--follow": "patroni"}, "are mutually exclusive"),
         ({"--follow": "galera"}, "nothing is known of 'galera'"),
-        ({"--fall": "2"}, "--fall says how a check is asked, and there is none"),
-        ({"--check": "x", "--rise": "0"}, "rise=0 is no number of answers"),
-        ({"--check": "x", "--interval": "often"}, "'often' is not a time"),
+        ({"--fall": "2"}, "--fall configures a check, but no check was given"),
+        ({"--check": "x", "--rise": "0"}, "rise=0 is not a valid count"),
+        ({"--check": "x", "--interval": "often"}, "'often' is not a valid check interval"),
         ({"--check": "x", "--timeout": "soon"}, "'soon' is not a time"),
     ],
 )

@@ -101,7 +101,7 @@ def test_allow_does_what_the_two_commands_did_and_says_so_once(rig: Rig) -> None
     before = len(rig.cloud.log)
     good, _, err = rig.run("allow ha-vip")
     assert good
-    assert err == "INFO: ha-vip (172.16.0.100): allowed already on test-node-1, test-node-2\n"
+    assert err == "INFO: ha-vip (172.16.0.100): already allowed on test-node-1, test-node-2\n"
     assert not [line for line in rig.cloud.log[before:] if not line.startswith("GET")]
 
 
@@ -137,7 +137,7 @@ def test_what_is_allowed_before_the_property_is_set_belongs_to_this_cluster_late
     good, _, err = rig.run("allow ha-vip --cloud lab")
     assert good
     assert rig.property("openstack-id") == mark
-    assert "nothing keeps it so until the cluster knows the cloud" in err
+    assert "the cluster will not maintain this until it knows the cloud" in err
 
 
 def test_an_address_and_a_network_are_kept_in_the_property_and_revoke_forgets_them(rig: Rig) -> None:
@@ -165,7 +165,7 @@ def test_who_may_not_revoke_is_told_so_once_for_each_node_and_asks_no_more(rig: 
     before = len(rig.cloud.log)
     good, _, err = rig.run("revoke 172.16.0.150")
     assert not good
-    assert err.count("172.16.0.150 cannot be taken away") == 2
+    assert err.count("172.16.0.150 cannot be removed") == 2
     assert len([line for line in rig.cloud.log[before:] if line.startswith("PUT")]) == 2
 
 
@@ -219,7 +219,7 @@ def test_status_shows_nodes_addresses_and_drift(rig: Rig) -> None:
 
 def test_what_is_typed_wrongly_is_named(rig: Rig) -> None:
     for line, said in (
-        ("allow", "nothing is named"),
+        ("allow", "no address is specified"),
         ("allow nonsense", "neither a failover IP of this cluster nor an address"),
         ("allow ha-vpi", "did you mean ha-vip?"),
         ("allow ha-vip --colour", "unknown option --colour"),
@@ -349,7 +349,7 @@ def test_somebody_else_has_the_address(rig: Rig) -> None:
     rig.cloud.add_port(NET, VIP, "other-vm")
     good, _, err = rig.run("doctor")
     assert not good
-    assert "is used by somebody else" in err
+    assert "is in use elsewhere" in err
     assert "other-vm" in err
 
 
@@ -366,8 +366,8 @@ def test_the_wrong_projects_credentials_see_no_port(rig: Rig) -> None:
     rig.cloud.servers.clear()
     good, _, err = rig.run("allow ha-vip")
     assert not good
-    assert "no port of test-node-1, test-node-2 is seen" in err
-    assert "see no server of such a name" in err
+    assert "no port of test-node-1, test-node-2 is visible" in err
+    assert "see no such server" in err
 
 
 def test_what_somebody_else_has_is_said_once_and_not_to_be_allowed(rig: Rig) -> None:
@@ -442,7 +442,7 @@ def test_a_full_quota_is_named_and_allow_is_no_remedy_for_it(rig: Rig) -> None:
     rig.cloud.ports_max = 2
     is_good, _, err = rig.run("allow ha-vip")
     assert not is_good
-    assert "is allowed, and nothing reserves it" in err
+    assert "is allowed, but nothing reserves it" in err
     assert [rig.cloud.pairs(own) for own in rig.nodes] == [(VIP,), (VIP,)]
     _, _, err = rig.run("doctor")
     assert "quota of ports is used up" in err
@@ -475,7 +475,7 @@ def test_every_address_is_allowed_by_force_only(rig: Rig) -> None:
 def test_what_no_host_sends_from_is_not_allowed_and_not_kept(rig: Rig, address: str) -> None:
     is_good, _, err = rig.run(f"allow {address}")
     assert not is_good
-    assert f"{address} is nothing that a host sends from" in err
+    assert f"{address} is not a valid source address" in err
     assert rig.opened == []
     assert rig.property("openstack-allow") is None
 
@@ -484,7 +484,7 @@ def test_what_no_host_sends_from_is_not_allowed_and_not_kept(rig: Rig, address: 
 def test_the_nodes_own_subnet_is_allowed_by_force_only(rig: Rig, network: str) -> None:
     is_good, _, err = rig.run(f"allow {network}")
     assert not is_good
-    assert "takes in the nodes' own subnet 172.16.0.0/24: each node could answer for every neighbour" in err
+    assert "includes the nodes' own subnet 172.16.0.0/24: each node could answer for every neighbour" in err
     assert "crm -F openstack allow" in err
     assert [rig.cloud.pairs(node) for node in rig.nodes] == [(), ()]
     assert rig.property("openstack-allow") is None
@@ -593,5 +593,5 @@ def test_a_refusal_is_asked_for_once_and_nobody_else_is_blamed(rig: Rig) -> None
     said = out + errors
     assert not is_good
     assert "create_port:fixed_ips:ip_address" in said
-    assert "do not stay as they were written" not in said
+    assert "ports keep changing" not in said
     assert len([line for line in rig.cloud.log if line.startswith("POST")]) == 1

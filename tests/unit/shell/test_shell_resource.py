@@ -69,7 +69,7 @@ def test_what_would_defeat_a_command_goes_and_what_somebody_has_stopped_stays() 
     assert shell.run("resource", "start", "b")[0]
     _, _, err = shell.run("resource", "stop", "g")
     assert err.splitlines() == [
-        "INFO: removed target-role=Started of b, which said otherwise",
+        "INFO: removed target-role=Started of b, which conflicted",
         (
             "INFO: rsc_defaults has maintenance=true: the cluster neither starts nor stops g before crm configure rsc_defaults"
             " maintenance=false"
@@ -92,7 +92,7 @@ def test_by_force_a_command_has_its_way_also_inside() -> None:
     shell.session.options.is_forced = True
     assert shell.run("resource", "start", "g")[0]
     assert "target-role" not in shown(shell, "b")
-    assert shell.run("resource", "manage", "g")[2] == "INFO: removed maintenance=true of b, which said otherwise\n"
+    assert shell.run("resource", "manage", "g")[2] == "INFO: removed maintenance=true of b, which conflicted\n"
 
 
 def test_restart_waits_in_between() -> None:
@@ -163,7 +163,7 @@ def test_a_move_to_a_node_that_cannot_run_it_now_says_so(state: str, monkeypatch
     good, _, err = shell.run("resource", "move", "ha-vip", "test-node-2")
     assert good
     assert err.startswith(
-        f"WARNING: test-node-2 is {state}: ha-vip moves there once it is back. crm resource clear ha-vip takes that back\n"
+        f"WARNING: test-node-2 is {state}: ha-vip moves there once it is back. crm resource clear ha-vip undoes that\n"
     )
     assert "WARNING" not in shell.run("resource", "move", "ha-vip", "test-node-1", "force")[2]
 
@@ -249,7 +249,7 @@ def test_lifetimes_are_those_of_crm_resource() -> None:
         (("status", "nosuch"), "Resource 'nosuch' not found"),
         (("sto", "ha-vip"), "did you mean stop?"),
         (("strat", "ha-vip"), "did you mean start"),
-        (("s", "ha-vip"), "it could be more than one"),
+        (("s", "ha-vip"), "it is ambiguous"),
         (("promote", "ha-vip"), "not a promotable resource"),
         (("param", "ha-vip", "set", "ip"), "usage: param"),
         (("param", "nosuch", "show", "ip"), "Resource 'nosuch' not found"),

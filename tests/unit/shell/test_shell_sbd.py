@@ -126,7 +126,7 @@ def test_a_disk_that_others_use_stays_as_it_is_and_the_device_too(guarded: World
     guarded.disks[A] = {"watchdog": 60, "allocate": 2, "loop": 1, "msgwait": 120}
     good, _, err = guarded.shell.run("cluster", "init", "sbd", "-s", A)
     assert good, err
-    assert "/dev/a is an SBD disk already, and stays as it is" in err
+    assert "/dev/a is already an SBD disk and is left unchanged" in err
     assert not [line for line in guarded.done if line.startswith("create")]
     assert len(list(guarded.root.iterfind(".//primitive"))) == 1
     assert guarded.option("stonith-timeout") == "144"
@@ -138,7 +138,7 @@ def test_without_ssh_only_a_host_that_lacks_sbd_is_warned_of(world: World, *, is
     good, _, err = world.shell.run("cluster", "init", "sbd", "-s", A, "-y")
     assert good, err
     assert ("WARNING: test-node-2 cannot be reached by ssh, so sbd is not set up" in err) is not is_set_up
-    assert ("sbd has been set up there already" in err) is is_set_up
+    assert ("sbd is already set up there" in err) is is_set_up
 
 
 def test_a_host_that_joins_is_told_how_to_get_sbd(world: World) -> None:
@@ -242,8 +242,8 @@ def test_times_change_while_no_watcher_runs(guarded: World) -> None:
         ("configure watchdog-timeout=3", "watchdog-timeout cannot be 3: it is in seconds, at least 4"),
         ("configure patience=4", "usage: configure show"),
         ("configure watchdog-device=softdog", "softdog is not a device"),
-        ("device remove /dev/a", "one disk has to stay"),
-        ("device remove /dev/x", "/dev/x is none of SBD's disks"),
+        ("device remove /dev/a", "at least one disk must remain"),
+        ("device remove /dev/x", "/dev/x is not one of SBD's disks"),
     ],
 )
 def test_what_would_leave_hosts_unguarded_is_refused(guarded: World, words: str, said: str) -> None:
@@ -286,7 +286,7 @@ def test_health_mends_what_one_command_does(guarded: World, monkeypatch: pytest.
     good, out, err = guarded.shell.run("cluster", "health", "sbd", "--fix")
     assert good, err
     assert "crm sbd configure msgwait-timeout=120" in out
-    assert "OK: sbd runs on all hosts, and the times fit" in out
+    assert "OK: sbd runs on all hosts, and the timeouts are consistent" in out
     assert (guarded.disks[A]["watchdog"], guarded.disks[A]["msgwait"], guarded.option("stonith-timeout")) == (60, 120, "144")
 
 
@@ -371,7 +371,7 @@ def test_disks_are_added_and_removed(guarded: World) -> None:
     assert guarded.disks[C] == guarded.disks[A]
     good, _, err = guarded.shell.run("sbd", "device", "remove", A)
     assert good
-    assert "with two disks no message counts when one is lost" in err
+    assert "with two disks, fencing fails if either is lost" in err
     assert f'SBD_DEVICE="{B};{C}"' in guarded.file.read_text()
 
 

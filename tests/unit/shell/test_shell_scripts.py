@@ -154,7 +154,7 @@ def test_a_script_does_not_change_what_is_there() -> None:
     shell = configured()
     good, _, err = shell.run("script", "run", "virtual-ip", "id=ha-vip", "ip=192.0.2.9")
     assert not good
-    assert "ha-vip exists already and would be changed" in err
+    assert "ha-vip already exists and would be changed" in err
     assert "172.16.0.100" in shell.run("configure", "show", "ha-vip")[1]
 
 
@@ -317,7 +317,7 @@ class Agent:
     def __call__(self, name: str, agent: str, action: str, parameters: Mapping[str, str], timeout_s: float) -> int:
         self.done.append(f"{action} {name}")
         if action == "start" and name == self.stuck == "slow":
-            raise Refused(error("agents.slow", "start of slow took longer than 60 s and was ended"), exit_code=124)
+            raise Refused(error("agents.slow", "start of slow took longer than 60 s and was killed"), exit_code=124)
         if action == "start" and name != self.stuck:
             self.running.add(name)
         if action == "stop":

@@ -74,7 +74,7 @@ def test_a_rule_for_one_property_switches_no_other_off(run: Run) -> None:
     rule = ("rule", "date", "spec", "years=2014", "maintenance-mode=true")
     good, _, err = run("configure", "property", *rule)
     assert not good
-    assert "stonith-enabled would hold only while it does, too" in err
+    assert "so it would also restrict stonith-enabled" in err
     assert run("configure", "property", "$id=work", *rule)[0]
     assert "property cib-bootstrap-options: \\\n\tstonith-enabled=false" in run("configure", "show")[1]
 

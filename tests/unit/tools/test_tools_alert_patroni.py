@@ -105,7 +105,7 @@ def test_patronis_own_python_is_asked(
     assert "a is still Patroni's leader" in capsys.readouterr().err
     etree.SubElement(device[0][0], "nvpair", name="provides", value="unfencing")
     assert alert_patroni.main([]) == 1, "the host has lost its disks, and may run on"
-    assert "leaves it on" in capsys.readouterr().err
+    assert "leaves it running" in capsys.readouterr().err
     (tmp_path / "config.yml").unlink()
     assert alert_patroni.main([]) == 0, "a host without Patroni"
 

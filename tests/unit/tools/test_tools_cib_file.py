@@ -255,7 +255,7 @@ def test_a_commit_keeps_what_others_changed_since_the_draft_was_made(
     monkeypatch.delenv("CIB_shadow")
     assert run(cib, "cibadmin", "-M", "-o", "resources", "-X", DUMMY.format("mine").replace("/>", ' description="b"/>'))[0] == 0
     code, _, err = run(cib, "crm_shadow", "--commit", "test", "--force")
-    assert (code, "changed by somebody else meanwhile: mine" in err) == (103, True)
+    assert (code, "changed by someone else in the meantime: mine" in err) == (103, True)
     assert found(cib, "//primitive[@id='mine']/@description") == ["b"]
 
 

@@ -143,7 +143,7 @@ def test_cmapctl_reads_single_keys(engine: Any, capsys: pytest.CaptureFixture[st
     assert corosync_cmapctl.main(["-m", "stats"]) == 0
     assert capsys.readouterr().out == "stats.views (u64) = 2\n"
     assert corosync_cmapctl.main(["-d", "totem.token"]) == 1
-    assert "-d: deleting keys is not offered" in capsys.readouterr().err
+    assert "-d: deleting keys is not supported" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(
@@ -186,7 +186,7 @@ def test_keygen_writes_a_private_key_at_once(tmp_path: Path, capsys: pytest.Capt
         (["-s", "4097"], 1, "Unsupported key size"),
         (["-s", "many"], 1, "Unsupported key size"),
         (["-r", "/no/such"], 1, "Failed to open random source"),
-        (["-r", "/dev/null"], 1, "it holds 0 bytes only"),
+        (["-r", "/dev/null"], 1, "it has only 0 bytes"),
         (["-k", "/no/such/folder/key"], 2, "Could not create /no/such/folder/key: No such file or directory"),
         (["-z"], 1, "unknown option -z"),
     ],
@@ -221,7 +221,7 @@ def test_config_check(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> Non
     good.write_text("totem {\nversion: 2\ncluster_name: c\ntokn: 5\n}\nnodelist {\nnode {\nring0_addr: 10.0.0.1\nname: a\n}\n}\n")
     assert standfast.main(["config", "check", str(good)]) == 0
     assert capsys.readouterr().out == (
-        f"warning: {good}:4:1: unknown key totem.tokn: kept, without effect (did you mean token?)\n"
+        f"warning: {good}:4:1: unknown key totem.tokn: kept, but ignored (did you mean token?)\n"
         "cluster c: 1 nodes, 1 votes, quorum not asked for\n"
         "  node 167772161 a: 10.0.0.1 port 5405\n"
         "a silent node is lost after 375 to 1000 ms\n"
@@ -271,7 +271,7 @@ def test_options_are_read_as_gnu_getopt_does() -> None:
     assert options.rest == ("word", "-q")
     assert "quiet" in options
     for words, said in (
-        [["--qu"], "more than one"],
+        [["--qu"], "it is ambiguous"],
         [["-n"], "needs a value"],
         [["--quiet=1"], "takes no value"],
         [["--zoo"], "unknown option"],

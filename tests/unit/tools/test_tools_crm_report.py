@@ -50,7 +50,7 @@ def test_it_works_without_a_cluster_and_overwrites_nothing(
         assert text.read() == b"password=******\n"
         assert {"analysis.txt", "description.txt", "ha-log.txt", "history.txt", "sysinfo.txt", "pengine"} <= set(files)
     assert crm_report.main(["-S", str(target)]) == 64
-    assert "is there already" in capsys.readouterr().err
+    assert "already exists" in capsys.readouterr().err
 
 
 @pytest.fixture
@@ -67,7 +67,7 @@ def test_options_that_are_repeated_all_count(tmp_path: Path, capsys: pytest.Capt
     words = ["-p", "user", "-p", "pin", "-L", "disk full", "-l", str(tmp_path / "web.log"), "-E", str(tmp_path / "two words.log")]
     words += ["-E", f"{tmp_path}/db.log {tmp_path}/nosuch", "-d", "-S", str(tmp_path / "report")]
     assert crm_report.main(words) == 0
-    assert "nosuch is missing in the report: No such file or directory" in capsys.readouterr().err
+    assert "nosuch is missing from the report: No such file or directory" in capsys.readouterr().err
     (node,) = (path for path in (tmp_path / "report").iterdir() if path.is_dir())
     assert (node / "members.txt").read_text() == "user=****** pin=****** ip=2\n"
     assert [(node / name).read_text() for name in ("web.log", "two words.log", "db.log")] == ["pin=******\n"] * 3

@@ -128,7 +128,7 @@ def test_groups_scripts_and_what_stays_with_keepalived() -> None:
         "1-in is called vip-1-in here",
         "1-in tracks missing, which is not defined",
         "the check unused is defined, and no instance tracks it",
-        "virtual_server 10.0.0.1 80: LVS stays keepalived's",
+        "virtual_server 10.0.0.1 80: keep keepalived for LVS",
         "use_vmac: an address has no MAC of its own here",
         "attributes resource=vip-1-in-2 group=both notify",
         "the notify scripts of both run as the user hacluster",
@@ -172,7 +172,7 @@ def test_another_host_is_called_by_its_router_id_where_that_can_be_a_name(
     assert import_keepalived.main([str(tmp_path / "here"), str(tmp_path / "there")]) == 0
     out = capsys.readouterr().out
     assert f"location WEB-at-home WEB 2000: {name}\n" in out
-    assert f"{name} may be called otherwise: a router_id need not be the host's name" in out
+    assert f"{name} may have a different name: a router_id need not be the host's name" in out
 
 
 def test_a_router_id_that_is_not_the_hosts_name_gives_its_notify_script_the_right_priority(
@@ -285,7 +285,7 @@ def test_blocks_of_the_same_name_add_to_one_another() -> None:
     assert 'check="grep -q 1 /sys/class/net/eth1/carrier"' in text
     assert 'notify_master="/bin/up"' in text
     assert "notify_master /bin/ignored: notify_master is given twice, the first counts" in text
-    assert "notification_email: standfast-alert-mail sends mails here" in text
+    assert "notification_email: standfast-alert-mail sends mail here" in text
     assert parse_text(text, "import", lambda *_: ("standfast",))
 
 
@@ -315,7 +315,7 @@ def test_one_file_for_all_hosts(tmp_path: Path, capsys: pytest.CaptureFixture[st
     ("text", "why"),
     [
         ("vrrp_instance A { virtual_ipaddress { ${VIP}/24 } }", "nothing defines the name in it"),
-        ("$A=$A \\\n$A\n$A\n", "the names stand for too many lines"),
+        ("$A=$A \\\n$A\n$A\n", "the variables expand to too many lines"),
     ],
 )
 def test_names_that_cannot_be_replaced(text: str, why: str) -> None:

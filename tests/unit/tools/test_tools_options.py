@@ -95,7 +95,7 @@ def test_a_short_form_means_what_it_meant_in_the_first_release(tool: str, short:
 
 def test_a_short_form_that_never_was_unique_is_refused() -> None:
     command = module_of("cibadmin").COMMAND
-    with pytest.raises(Refused, match="it could be more than one"):
+    with pytest.raises(Refused, match="it is ambiguous"):
         parse_options(["--s=nodes"], command.options(), first=command.first)
 
 

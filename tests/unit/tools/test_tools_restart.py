@@ -29,7 +29,7 @@ def test_it_is_stopped_and_started_again(cluster: CibManager, capsys: pytest.Cap
 
     cluster.answers["wait"] = settle
     assert main(["--restart", "-r", "vip", "-T", "5s"]) == 0, capsys.readouterr().err
-    assert capsys.readouterr().out == "Stopped:\n * vip\nAll of them run again.\n"
+    assert capsys.readouterr().out == "Stopped:\n * vip\nAll of them are running again.\n"
     assert stopped == [True, False]
 
 

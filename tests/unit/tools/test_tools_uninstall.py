@@ -35,6 +35,6 @@ def test_a_node_that_somebody_runs_by_hand_is_no_units_affair(monkeypatch: pytes
     monkeypatch.setattr(uninstall, "has_systemd", lambda: True)
     monkeypatch.setattr(uninstall, "change_unit", lambda _verb, unit: stopped.append(unit))
     monkeypatch.setattr(uninstall, "is_node_running", lambda _run_dir: True)
-    with pytest.raises(Refused, match="a node runs on this host"):
+    with pytest.raises(Refused, match="a node is running on this host"):
         uninstall.stop_services()
     assert stopped == []

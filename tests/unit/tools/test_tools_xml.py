@@ -319,7 +319,7 @@ def test_cibadmin_holds_updates_against_the_schema(cluster: CibManager, capsys: 
     code, _, err = said(cibadmin.main, capsys, "-C", "-o", "resources", "-X", '<bogus id="x"/>')
     assert code == 78
     assert err.startswith("Call failed: Update does not conform to the configured schema\ncibadmin: ")
-    assert "<bogus id=x>: cannot stand in <resources>" in err
+    assert "<bogus id=x>: is not allowed in <resources>" in err
     assert cluster.cib.compact() == before
 
 

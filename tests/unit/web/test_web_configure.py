@@ -59,7 +59,7 @@ def test_what_is_typed_is_previewed_then_committed_then_taken_back(page: PageRig
     assert "vip2" not in page.ask("GET", "/")[2]
     assert "Undo" not in words(page.ask("GET", "/configure")[2])
     status, html = undo(page, html)
-    assert (status, "not what was committed last" in words(html)) == (409, True)
+    assert (status, "not the latest commit" in words(html)) == (409, True)
 
 
 def test_only_the_last_commit_is_taken_back(page: PageRig) -> None:
@@ -79,7 +79,9 @@ def test_undo_after_changes_of_others(page: PageRig) -> None:
     _, html = send(page, "property stonith-timeout=70s", "commit")
     assert page.ask("POST", "/do", token=token[1], action="maintain-all")[0] == 200
     status, answer = undo(page, html)
-    assert (status, "changed by somebody else meanwhile: cib-bootstrap-options" in words(answer)) == (409, True), words(answer)
+    assert (status, "changed by someone else in the meantime: cib-bootstrap-options" in words(answer)) == (409, True), words(
+        answer
+    )
 
 
 class Busy(CibCopy):

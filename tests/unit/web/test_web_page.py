@@ -129,7 +129,7 @@ def test_a_failover_can_be_opened(page: PageRig) -> None:
         "unserved_ms": 430.0,
     }
     facts |= {
-        "basis": "from the last sign of life of node-1 to the service here",
+        "basis": "from the last heartbeat of node-1 to the service here",
         "phases": [["noticed", 400.0], ["served", 30.0]],
     }
     page.cluster.entries.append(entry("taken", int(time.time() * 1e6), **facts))
@@ -138,7 +138,7 @@ def test_a_failover_can_be_opened(page: PageRig) -> None:
     status, _, html = page.ask("GET", link[1])
     assert status == 200
     assert "ha-vip 172.16.0.100: not served for 0.43 s" in words(html)
-    assert "noticed 0.40 s until the silence was long enough" in words(html)
+    assert "noticed 0.40 s until the node was declared lost" in words(html)
     assert page.ask("GET", "/failover/node-1:7")[0] == 409
 
 

@@ -66,7 +66,7 @@ def parse(resource: str, parameters: tuple[tuple[str, str], ...]) -> CheckParame
     text = given.get("check", "").strip()
     if not text:
         remedy = 'check="killall -0 haproxy", check=http://127.0.0.1:8080/ or check=127.0.0.1:5432'
-        raise Refused(error("check.nothing", "it is not said what is to be checked", "", remedy))
+        raise Refused(error("check.nothing", "no check is configured", "", remedy))
 
     timeout_ms = parse_ms(given.get("timeout") or f"{TIMEOUT_MS}ms")
     if not timeout_ms:
@@ -102,7 +102,7 @@ def target_of(text: str) -> str | Service:
 def _count(given: dict[str, str], name: str) -> int:
     text = given.get(name) or "1"
     if not text.isdecimal() or not 1 <= int(text) <= ANSWERS_MAX:
-        raise Refused(error("check.count", f"{name}={text} is no number of answers", "", f"{name}=2"))
+        raise Refused(error("check.count", f"{name}={text} is not a valid count", "", f"{name}=2"))
     return int(text)
 
 

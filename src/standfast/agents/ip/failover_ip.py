@@ -445,7 +445,7 @@ class FailoverIp:
         self._readds, self.wait_us, self.drops, self.dispute = (), 0, 1, None
         self.phase, self.reason = Phase.SUSPENDED, reason
         what = f"{self.place.ip} {SUSPENDED}"
-        remedy = "it comes back by itself when the network does: look at cable, switch port, VLAN and firewall"
+        remedy = "it returns automatically with the network: check cable, switch port, VLAN and firewall"
         self._out.append(Tell(error("ip.suspended", what, reason, remedy, self.resource)))
         if self.run is not None:
             self.answer(Rc.DEGRADED, f"{what}: {reason}")

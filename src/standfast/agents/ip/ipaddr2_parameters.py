@@ -75,7 +75,7 @@ def parse(parameters: tuple[tuple[str, str], ...]) -> Parameters:
             faults.append(_refuse(name, f"{len(value)} characters", f"at most {VALUE_CHARS_MAX}"))
         elif name not in _PARSERS:
             remedy = did_you_mean(name, _PARSERS, "crm ra info IPaddr2 lists them all")
-            faults.append(_refuse(name[:64], "is not one of IPaddr2's", remedy))
+            faults.append(_refuse(name[:64], "is not a parameter of IPaddr2", remedy))
     values = {name: read(name, parser) for name, parser in _PARSERS.items() if len(given.get(name, "")) <= VALUE_CHARS_MAX}
     if "ip" not in given:
         faults.append(_refuse("ip", "is missing", "give the address, such as ip=192.168.1.1"))
@@ -157,7 +157,7 @@ def _address(name: str, text: str) -> Address:
     except ValueError:
         raise _refuse(name, f"is `{text}`, which is not an address", "such as 192.168.1.1 or 2001:db8::1") from None
     if address.is_multicast or address.is_unspecified or text == "255.255.255.255":
-        raise _refuse(name, f"is `{text}`, which no host can have", "a unicast address")
+        raise _refuse(name, f"is `{text}`, which is not a valid host address", "a unicast address")
     return address
 
 
@@ -228,7 +228,7 @@ def _one_of(*words: str, remedy: str) -> Callable[[str, str], str]:
 def _only_false(remedy: str) -> Callable[[str, str], bool]:
     def parser(name: str, text: str) -> bool:
         if _boolean(name, text):
-            raise _refuse(name, "is true, which this agent does not do", remedy)
+            raise _refuse(name, "is true, which this agent does not support", remedy)
         return False
 
     return parser
@@ -236,7 +236,7 @@ def _only_false(remedy: str) -> Callable[[str, str], bool]:
 
 def _unsupported(remedy: str) -> Callable[[str, str], str]:
     def parser(name: str, text: str) -> str:
-        raise _refuse(name, f"is `{text}`, which this agent does not do", remedy)
+        raise _refuse(name, f"is `{text}`, which this agent does not support", remedy)
 
     return parser
 
@@ -249,7 +249,7 @@ _PARSERS: dict[str, Callable[[str, str], object]] = {
     "cidr_netmask": _prefix,
     "netmask": _prefix,
     "broadcast": _broadcast,
-    "proto": _one_of("kernel", remedy="leave it out, or kernel: connected routes are what is searched"),
+    "proto": _one_of("kernel", remedy="omit it or use kernel: only connected routes are searched"),
     "iflabel": _label,
     "lvs_support": _only_false("configure the address on lo in the host itself"),
     "lvs_ipv6_addrlabel": _only_false("preferred_lft=0 keeps the address from being chosen as a source"),
@@ -266,7 +266,9 @@ _PARSERS: dict[str, Callable[[str, str], object]] = {
     "arp_count": _between(1, 100),
     "arp_count_refresh": _between(0, 100),
     "arp_bg": _boolean,
-    "arp_sender": _one_of("send_arp", "iputils_arping", "libnet_arping", remedy="leave it out: the manager sends by itself"),
+    "arp_sender": _one_of(
+        "send_arp", "iputils_arping", "libnet_arping", remedy="omit it: Standfast sends the announcements itself"
+    ),
     "send_arp_opts": _one_of("-A", "-U", "-U -S", remedy="leave it out: both forms of ARP are always sent"),
     "flush_routes": _boolean,
     "run_arping": _boolean,

@@ -272,7 +272,7 @@ def fill(template: str, values: Mapping[str, Value], depth: int = 0) -> str:
     """The text with its values. What has no value leaves nothing behind; `{{#name}}` to `{{/name}}` is there when the name has a
     value, `{{^name}}` when it has none. Raises Refused for a part that is never closed."""
     if depth > NESTED_MAX:
-        raise Refused(error("script.depth", f"parts stand in each other more than {NESTED_MAX} deep"))
+        raise Refused(error("script.depth", f"sections are nested more than {NESTED_MAX} deep"))
     parts: list[str] = []
     offset = 0
     while head := _HEAD.search(template, offset):

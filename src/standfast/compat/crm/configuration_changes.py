@@ -148,7 +148,7 @@ def commit(
             return now
         theirs = read()
         base, now = theirs, merge(base, now, theirs)
-    why = "others change it faster than a change can be made"
+    why = "other changes keep arriving before this one can be applied"
     raise Refused(error("shell.busy", f"the configuration was changed {ATTEMPTS_MAX} times meanwhile", why))
 
 
@@ -185,7 +185,7 @@ def merge(base: Configuration, mine: Configuration, theirs: Configuration) -> Co
             detach(found)
 
     if conflicts:
-        what = f"changed by somebody else meanwhile: {', '.join(conflicts)}"
+        what = f"changed by someone else in the meantime: {', '.join(conflicts)}"
         remedy = "crm configure refresh shows the new state (and drops your changes); crm configure save FILE keeps them"
         raise Refused(error("crm.conflict", what, "your change starts from an older state of the same objects", remedy))
     return merged

@@ -192,7 +192,7 @@ def _check_primitive(facts: Facts, item: Object, agents: Agents) -> Iterator[Rep
 
     if kind == "stonith" and agent_in_place_of(agent_type) == SBD_AGENT and not facts.is_watched():
         what = f"{item.ident} cannot fence this host: no sbd runs here"
-        why = "sbd reads the disk and resets its host; without one it runs on when the others call it off"
+        why = "sbd reads the disk and resets its host; without it, the host keeps running while the others assume it is off"
         yield warning("crm.fence-sbd", what, why, "crm cluster init sbd -s DEVICE; crm sbd status shows it")
 
     given = parameters_of(element)
@@ -223,7 +223,7 @@ def _no_agent(item: Object, kind: str, name: str) -> Report:
         why = "Standfast runs fence agents, so this device cannot fence anything yet"
         return warning("crm.glue-plugin", f"{item.ident}: {plugin} is a plugin of cluster-glue", why, f"see {successor}")
     remedy = f"install it on all nodes, or see crm ra list {kind}"
-    return error("crm.no-agent", f"{item.ident}: no such resource agent {name}", "it gives no meta-data on this host", remedy)
+    return error("crm.no-agent", f"{item.ident}: no such resource agent {name}", "it returns no meta-data on this host", remedy)
 
 
 def _check_address(facts: Facts, item: Object, element: etree._Element) -> Iterator[Report]:
@@ -372,7 +372,7 @@ def _check_fencing(facts: Facts) -> Iterator[Report]:
     if disks and not is_on:
         yield warning(
             "crm.unfenced-disk",
-            f"{', '.join(disks)}: two hosts that lose sight of each other both mount the disk, which destroys the data",
+            f"{', '.join(disks)}: two hosts that lose contact both mount the disk, which destroys the data",
             f"fencing is off (stonith-enabled=false), and both reach {', '.join(disks.values())}",
             "crm cluster init sbd -s DISK, with a second disk of 1 MiB, or another device: docs/fencing.md",
         )
@@ -381,7 +381,7 @@ def _check_fencing(facts: Facts) -> Iterator[Report]:
         yield warning(
             "crm.no-fencing",
             "no resource will start: fencing is on (stonith-enabled) and there is no fencing device",
-            "without one the cluster cannot be sure that a silent node has let go of its resources",
+            "without one the cluster cannot be sure that a silent node has released its resources",
             f"configure a stonith: resource{safe}",
         )
 
@@ -434,7 +434,7 @@ def fence_race(root: Element) -> Report | None:
 
     return warning(
         "crm.fence-race",
-        "when the two nodes lose sight of each other, each may fence the other, and then both are down",
+        "if the two nodes lose contact, each may fence the other, and then both are down",
         "quorum.two_node lets both keep running, and no fencing device gives one of them a head start",
         f"pcmk_delay_base=5s on the device that fences {nodes[0]} (then {nodes[0]} wins), pcmk_delay_max=5s on all devices, "
         "or property priority-fencing-delay=5s",

@@ -76,7 +76,7 @@ def add(draft: WorkingCopy, definition: Definition) -> tuple[Report, ...]:
         item = draft.document.find(part.ident)
         if item is not None:
             remedy = f"crm configure edit {part.ident}, or delete it first"
-            _refuse(part.where, f"{part.ident} is in use already by a {item.keyword}", remedy=remedy)
+            _refuse(part.where, f"{part.ident} is already in use by a {item.keyword}", remedy=remedy)
         _refuse_unknown_names(draft, part)
 
     draft.notices = list(notices)
@@ -207,7 +207,7 @@ def rename(configuration: Configuration, old: str, new: str, running: Collection
     if item.keyword in (*grammar_tables.SET_KEYWORDS, "fencing_topology"):
         raise Refused(error("crm.no-rename", f"{old} cannot be renamed"))
     if not ID.fullmatch(new) or new in draft.used:
-        raise Refused(error("crm.bad-id", f"{new!r} is in use already or cannot be an id"))
+        raise Refused(error("crm.bad-id", f"{new!r} is already in use or cannot be an id"))
     _refuse_running(draft, stopped_with(item), "rename")
     item.element.set("id", new)
     for found in draft.document.configuration.iter(etree.Element):
@@ -227,7 +227,9 @@ def without_missing_members(configuration: Configuration, definition: Definition
         if member.get("id") in {found.get("id") for found in missing}:
             detach(member)
     notices = [
-        Report("crm.no-member", Severity.WARNING, f"{definition.ident} is made without {member.get('id')}, which does not exist")
+        Report(
+            "crm.no-member", Severity.WARNING, f"{definition.ident} is created without {member.get('id')}, which does not exist"
+        )
         for member in missing
     ]
     return replace(definition, element=element), tuple(notices)
@@ -284,7 +286,7 @@ def _wanted(draft: WorkingCopy, definition: Definition, previous: Object | None,
             element.set("id", previous.ident)
 
     if previous is not None and previous.keyword != definition.keyword:
-        _refuse(definition.where, f"{definition.ident} is in use already by a {previous.keyword}")
+        _refuse(definition.where, f"{definition.ident} is already in use by a {previous.keyword}")
     if previous is not None and keeps and definition.keyword in (*grammar_tables.SET_KEYWORDS, "node"):
         _refuse_rule_over_others(definition, previous)
         element = _merged(previous.element, element)
@@ -336,12 +338,12 @@ def _members(draft: WorkingCopy, element: etree._Element, definition: Definition
         name = member.get("id") or ""
         found = draft.document.find_resource(name)
         if found is None:
-            remedy = did_you_mean(name, _resources(draft.document), "define the resource before")
+            remedy = did_you_mean(name, _resources(draft.document), "define the resource first")
             what = f"{definition.ident} names a resource {name} that does not exist"
             raise Refused(error("crm.no-resource", what, "", remedy, definition.where))
         holder = parent_of(found)
         if holder is not None and holder.get("id") != definition.ident:
-            _refuse(definition.where, f"{name} is in use already at {holder.get('id')}")
+            _refuse(definition.where, f"{name} is already in use at {holder.get('id')}")
         if found.tag not in grammar_tables.CHILD_TAGS or (definition.keyword in ("group", "bundle") and found.tag != "primitive"):
             kind = grammar_tables.KEYWORD_OF_TAG[str(found.tag)]
             _refuse(definition.where, f"a {definition.keyword} cannot hold {name}, which is a {kind}")
@@ -425,7 +427,7 @@ def _refuse_unknown_names(draft: WorkingCopy, definition: Definition) -> None:
     missing = [name for name, item in found.items() if item is None or item.keyword not in _NAMEABLE]
     if missing:
         what = f"{definition.keyword} {definition.ident} names {', '.join(missing)}, which does not exist"
-        remedy = did_you_mean(missing[0], _resources(draft.document), "define the resource before")
+        remedy = did_you_mean(missing[0], _resources(draft.document), "define the resource first")
         raise Refused(error("crm.no-resource", what, "", remedy, definition.where))
 
 
@@ -442,7 +444,7 @@ def _refuse_rule_over_others(definition: Definition, previous: Object) -> None:
     named = {pair.get("name") for pair in definition.element.iterchildren("nvpair")}
     others = [pair.get("name") or "" for pair in previous.element.iterchildren("nvpair") if pair.get("name") not in named]
     if definition.element.find("rule") is not None and previous.element.find("rule") is None and others:
-        what = f"a rule holds for the whole set {definition.ident}: {', '.join(others[:4])} would hold only while it does, too"
+        what = f"a rule applies to the whole set {definition.ident}, so it would also restrict {', '.join(others[:4])}"
         remedy = f"give it a set of its own: {definition.keyword} $id=NAME rule ... OPTION=VALUE"
         _refuse(definition.where, what, "", remedy)
 
@@ -452,7 +454,7 @@ def _refuse_namesake(to: Configuration, definition: Definition, previous: Object
     name = definition.element.get("uname")
     other = next((node for node in to.nodes() if node.element.get("uname") == name and node.ident != previous.ident), None)
     if name is not None and other is not None:
-        what, why = f"node {previous.ident} cannot be called {name}", f"node {other.ident} is called so"
+        what, why = f"node {previous.ident} cannot be called {name}", f"node {other.ident} already has that name"
         _refuse(definition.where, what, why, "write the line without the id, or give the node a name of its own")
 
 
@@ -485,7 +487,7 @@ def _refuse_foreign(to: Configuration, definitions: Sequence[Definition], chosen
             continue
         found = _previous(to, definition)
         if found is not None and (found.keyword == "node", found.ident) not in picked:
-            _refuse(definition.where, f"{definition.ident} exists already but was not picked for editing")
+            _refuse(definition.where, f"{definition.ident} already exists but was not selected for editing")
 
 
 def _old_objects(to: Configuration, method: Method, chosen: Sequence[Object]) -> list[Object]:
@@ -521,6 +523,6 @@ def _restore_masked(configuration: Configuration, definitions: Iterable[Definiti
         values = {inner.get("value") or "" for inner in stored if inner.get("name") == name}
         if len(values) != 1:
             what = f"{owner}: the value of {name} is hidden in this text ({OBSCURED})"
-            why = "the configuration has several" if values else "the configuration has none that it could stand for"
+            why = "the configuration has several" if values else "the configuration has no stored value for it"
             raise Refused(error("crm.hidden-value", what, why, f"write the value of {name} into the text", definition.where))
         pair.set("value", values.pop())

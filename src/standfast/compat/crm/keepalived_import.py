@@ -297,7 +297,7 @@ class _Lines:
     def _meant(self, line: str, where: str, depth: int = 0) -> Iterator[tuple[str, str]]:
         self._count += 1
         if self._count > LINES_MAX or depth > DEPTH_MAX:
-            raise Refused(error("keepalived.names", "the names stand for too many lines", "", "", f"line {where}"))
+            raise Refused(error("keepalived.names", "the variables expand to too many lines", "", "", f"line {where}"))
         condition = _CONDITION.match(line)
         if condition is not None:
             self._conditions.setdefault(condition[2], where)
@@ -427,7 +427,7 @@ class _Import:
         self._remarks += [f"line {line}: {_shown(words)}" for line, words in self._conf.others]
         if self._remarks:
             yield ""
-            yield "# To be known, or without a counterpart:"
+            yield "# Notes, and settings without an equivalent:"
             yield from (f"#   {remark}" for remark in self._remarks)
 
     def _instance(self, instance: Instance) -> Iterator[str]:
@@ -479,7 +479,7 @@ class _Import:
             yield from _check(self._checks[name], script)
             if _ENDS_KEEPALIVED.search(self._scripts.get(script.command, "")):
                 what = f"{script.command} ends keepalived, and may not fail itself"
-                self._remarks.append(f"line {script.line}: {what}: let it end with exit code 1 there")
+                self._remarks.append(f"line {script.line}: {what}: make it exit with 1 there")
         check = self._checks[name]
         is_reverse = script.is_reverse if tracked.weight is None else tracked.is_reverse
         wanted = 0 if is_reverse else 1
@@ -515,7 +515,9 @@ class _Import:
             rank = f" {pair('priority', self._ranks(ranks))}" if len(ranks) > 1 else ""
             attributes = f"attributes resource={resource} {pair(*whose)}{rank}{fault} {scripts}"
             yield f"alert {self._free(f'{whose[1]}-notify')} {self._notify_agent} {attributes}"
-            self._remarks.append(f"the notify scripts of {whose[1]} run as the user hacluster: what needs more, by sudo")
+            self._remarks.append(
+                f"the notify scripts of {whose[1]} run as the user hacluster: use sudo for anything that needs root"
+            )
 
     def _ranks(self, ranks: Mapping[str, int]) -> str:
         """`HOST=PRIORITY ...`; where one host's name is not sure, its priority alone, for whatever host is not named."""
@@ -529,7 +531,7 @@ class _Import:
     def _doubt(self, host: str) -> None:
         """Say that a name in the text is not sure."""
         why = "a router_id need not be the host's name"
-        remark = f"{host} may be called otherwise: {why}. HOST=FILE on the command line names it"
+        remark = f"{host} may have a different name: {why}. HOST=FILE on the command line names it"
         if host in self._guessed and remark not in self._remarks:
             self._remarks.append(remark)
 
@@ -567,13 +569,13 @@ def _check(name: str, script: CheckScript) -> Iterator[str]:
 
 def _shown(words: str) -> str:
     if words.startswith("virtual_server"):
-        return f"{words}: LVS stays keepalived's, or becomes a balancer such as HAProxy"
+        return f"{words}: keep keepalived for LVS, or use a load balancer such as HAProxy"
     if words.startswith("use_vmac"):
         return f"{words}: an address has no MAC of its own here"
     if words.startswith(("vrrp_track_process", "track_process")):
         return f'{words}: a check as well, ocf:standfast:check with check="pidof PROCESS"'
     if words.startswith(("notification_email", "smtp_")):
-        return f"{words}: standfast-alert-mail sends mails here (crm configure help alert)"
+        return f"{words}: standfast-alert-mail sends mail here (crm configure help alert)"
     if words.startswith("user "):
         return f"{words}: checks run as root here"
     return words

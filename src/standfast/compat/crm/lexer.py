@@ -115,7 +115,7 @@ def each_statement(text: str, source: str) -> Iterator[Statement | Refused]:
     if bad:
         line = text.count("\n", 0, bad.start()) + 1
         column = bad.start() - (text.rfind("\n", 0, bad.start()) + 1) + 1
-        what = f"the character U+{ord(bad.group()):04X} cannot stand in a configuration"
+        what = f"the character U+{ord(bad.group()):04X} is not allowed in a configuration"
         refuse(source, line, column, what, remedy="remove it")
 
     if "crm(" in text:
@@ -179,7 +179,7 @@ def statement_of_words(words: Sequence[str], source: str = "command line") -> St
     for word in filter(str.strip, words):
         bad = _NOT_XML.search(word)
         if bad:
-            refuse(source, 1, column, f"the character U+{ord(bad.group()):04X} cannot stand in a configuration")
+            refuse(source, 1, column, f"the character U+{ord(bad.group()):04X} is not allowed in a configuration")
         tokens.append(Token(word, 1, column))
         column += len(word) + 1
     if not tokens or len(tokens) > TOKENS_MAX:

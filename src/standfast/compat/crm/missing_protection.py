@@ -46,7 +46,7 @@ def _of_recovery(configuration: Configuration, item: Object, element: etree._Ele
     starts = element.findall("operations/op[@name='start']")
     timeout_ms = (span_ms(starts[-1].get("timeout")) if starts else None) or default_timeout_ms(configuration.objects())
     if timeout_ms < RECOVERY_S * 1000:
-        what = f"{item.ident}: a start timeout of {timeout_ms / 1000:g}s may cut off MariaDB's recovery after a crash"
+        what = f"{item.ident}: a start timeout of {timeout_ms / 1000:g}s may interrupt MariaDB's recovery after a crash"
         why = f"the recovery is part of the start, and can take {RECOVERY_S // 60} minutes"
         remedy = f"crm configure set {item.ident}.start.timeout {RECOVERY_S}s"
         if item.element.find("operations/op[@name='start']") is None:
@@ -63,7 +63,9 @@ def _of_disk(configuration: Configuration, item: Object, element: etree._Element
         commands.append(f"crm resource meta {item.ident} set migration-threshold 2")
     if commands:
         what = f"{item.ident}: a disk that refuses writes after an I/O error is not moved to another host"
-        yield warning("crm.unchecked-disk", what, "it stays mounted, which may be all that is looked at", "; ".join(commands))
+        yield warning(
+            "crm.unchecked-disk", what, "it stays mounted, which may be all that the monitor checks", "; ".join(commands)
+        )
 
 
 def _of_clone(clone: etree._Element) -> Iterator[Report]:
@@ -85,7 +87,7 @@ def _of_mariadb(
     if restarts:
         commands.append(f"crm resource param {item.ident} set {' '.join(missing)}")
     if commands:
-        what = f"{item.ident}: a replica that is behind, or gets no data, counts as fit to take over"
+        what = f"{item.ident}: a replica that is behind, or gets no data, is considered eligible to take over"
         why = f"what it lacks would be lost{'; the last command restarts the servers' if restarts else ''}"
         yield warning("crm.unchecked-replica", what, why, "; ".join(commands))
 

@@ -65,20 +65,20 @@ def _choice(summary: str, default: str, choices: str) -> Option:
 
 PROPERTIES: Mapping[str, Option] = {
     "stonith-enabled": _yes_no("fence nodes that are lost, before their resources start elsewhere", "true"),
-    "no-quorum-policy": _choice(
-        "what a part of the cluster without quorum does", "stop", "stop freeze ignore demote suicide fence"
-    ),
+    "no-quorum-policy": _choice("what a partition without quorum does", "stop", "stop freeze ignore demote suicide fence"),
     "maintenance-mode": _yes_no("leave all resources alone: no start, no stop, no monitor", "false"),
     "symmetric-cluster": _yes_no("resources may run on any node unless a constraint says otherwise", "true"),
     "stop-all-resources": _yes_no("stop everything", "false"),
     "cluster-name": Option("a name for the cluster"),
-    "cluster-recheck-interval": _time("how often rules with dates and failure timeouts are looked at", "15min"),
+    "cluster-recheck-interval": _time("how often rules with dates and failure timeouts are rechecked", "15min"),
     "start-failure-is-fatal": _yes_no("a failed start keeps a resource off the node until it is cleaned up", "true"),
     "placement-strategy": _choice("how utilization counts", "default", "default utilization minimal balanced"),
     "stonith-action": _choice("what fencing does to a node", "reboot", "reboot off poweroff"),
     "stonith-timeout": _time("how long a fencing action may take", "60s"),
-    "stonith-max-attempts": _integer("failed fencings before a node is not tried again at once", "10"),
-    "stonith-watchdog-timeout": Option("after this time a silent node with a watchdog counts as off; -1: by itself", "0", "wait"),
+    "stonith-max-attempts": _integer("failed fencing attempts before immediate retries stop", "10"),
+    "stonith-watchdog-timeout": Option(
+        "after this time a silent node with a watchdog is assumed to be off; -1: automatic", "0", "wait"
+    ),
     "priority-fencing-delay": _time("delay that lets the node with the more important resources win", "0"),
     "concurrent-fencing": _yes_no("fence several nodes at once", "true"),
     "startup-fencing": _yes_no("fence nodes that were never seen", "true"),
@@ -86,7 +86,7 @@ PROPERTIES: Mapping[str, Option] = {
     "fence-remote-without-quorum": _yes_no("fence remote nodes without quorum too", "false"),
     "have-watchdog": _yes_no("a watchdog is in use (set by the cluster)", "false"),
     "enable-startup-probes": _yes_no("look for running resources when a node starts", "true"),
-    "enable-acl": _yes_no("hold users to their access rights", "false"),
+    "enable-acl": _yes_no("enforce access rules (ACLs)", "false"),
     "shutdown-lock": _yes_no("resources of a node that was shut down wait for it", "false"),
     "shutdown-lock-limit": _time("how long they wait", "0"),
     "node-pending-timeout": _time("how long a node may take to join before it is fenced", "0"),
@@ -97,11 +97,11 @@ PROPERTIES: Mapping[str, Option] = {
     "node-health-green": _score("score of the value green", "0"),
     "node-health-yellow": _score("score of the value yellow", "0"),
     "node-health-red": _score("score of the value red", "-INFINITY"),
-    "batch-limit": _integer("actions under way at once, 0 for as many as the load allows", "0"),
+    "batch-limit": _integer("actions in progress at once, 0 for as many as the load allows", "0"),
     "migration-limit": _integer("live migrations at once on a node, -1 for no limit", "-1"),
     "node-action-limit": _integer("actions at once on a node, 0 for twice its processors", "0"),
-    "load-threshold": Option("load of the processors beyond which fewer actions are started", "80%", "percentage"),
-    "cluster-delay": _time("longest way of a message between nodes", "60s"),
+    "load-threshold": Option("CPU load above which fewer actions are started", "80%", "percentage"),
+    "cluster-delay": _time("maximum delay of a message between nodes", "60s"),
     "cluster-ipc-limit": _integer("messages that may wait for a slow client", "500"),
     "dc-deadtime": _time("how long a starting node waits for others", "20s"),
     "election-timeout": _time("how long choosing a coordinator may take", "2min"),
@@ -137,22 +137,24 @@ RESOURCE_META: Mapping[str, Option] = {
     "target-role": _choice("what the resource should be", "Started", "Started Stopped Promoted Unpromoted Master Slave"),
     "is-managed": _yes_no("the cluster may start and stop it", "true"),
     "maintenance": _yes_no("leave it alone, monitors included", "false"),
-    "resource-stickiness": _score("how much it wants to stay where it is", "0"),
+    "resource-stickiness": _score("how strongly it prefers to stay where it is", "0"),
     "migration-threshold": _score("failures on a node after which it leaves", "INFINITY"),
     "failure-timeout": _time("after this time a failure is forgotten; 0 for never", "0"),
     "priority": _score("which resource gives way when not all can run", "0"),
-    "critical": _yes_no("its failure moves what depends on it", "true"),
+    "critical": _yes_no("its failure may move the resources that it is colocated with", "true"),
     "requires": _choice("when it may start", "", "nothing quorum fencing unfencing"),
-    "multiple-active": _choice("when it runs twice", "stop_start", "block stop_only stop_start stop_unexpected"),
+    "multiple-active": _choice(
+        "what to do if it is active on several nodes", "stop_start", "block stop_only stop_start stop_unexpected"
+    ),
     "allow-migrate": _yes_no("move it while it runs, if the agent can", "false"),
-    "allow-unhealthy-nodes": _yes_no("may run on nodes of bad health", "false"),
+    "allow-unhealthy-nodes": _yes_no("may run on unhealthy nodes", "false"),
     "restart-type": _choice("restart when what it is ordered after restarts", "ignore", "ignore restart"),
     "clone-max": _integer("instances in the cluster", ""),
     "clone-min": _integer("instances that must run before others may start", "0"),
     "clone-node-max": _integer("instances on one node", "1"),
     "globally-unique": _yes_no("instances differ from each other", "false"),
     "interleave": _yes_no("clones that depend on it wait for the instance on their node only", "false"),
-    "notify": _yes_no("tell instances of each other", "false"),
+    "notify": _yes_no("notify instances of each other's actions", "false"),
     "ordered": _yes_no("start one instance after another", "false"),
     "promotable": _yes_no("instances can be promoted", "false"),
     "promoted-max": _integer("promoted instances in the cluster", "1"),
@@ -169,10 +171,10 @@ OPERATION_ATTRIBUTES: Mapping[str, Option] = {
     "interval": _time("how often it is done; 0 for when it is needed", "0"),
     "timeout": _time("how long it may take", "20s"),
     "start-delay": _time("how long to wait before the first time", "0"),
-    "on-fail": _choice("what follows its failure", "", "ignore block stop restart standby fence restart-container demote"),
-    "role": _choice("only while the resource is this", "", "Started Stopped Promoted Unpromoted Master Slave"),
+    "on-fail": _choice("what to do if it fails", "", "ignore block stop restart standby fence restart-container demote"),
+    "role": _choice("only while the resource has this role", "", "Started Stopped Promoted Unpromoted Master Slave"),
     "enabled": _yes_no("off keeps the definition, and does nothing", "true"),
-    "record-pending": _yes_no("show it while it is under way", "true"),
+    "record-pending": _yes_no("show it while it is in progress", "true"),
 }
 
 
@@ -281,7 +283,7 @@ def _check_value(what: str, value: str | None, option: Option) -> Iterator[Repor
         why = f"only {several.group(1)} of it counts, {counted:g} s"
         yield warning("crm.several-units", f"{what} is {value!r}", why, "write it with one unit, such as 90min")
     elif option.kind == "time" and _DECIMAL_PLACES.match(value):
-        why = f"decimal places do not count, so it is {(parse_ms(value) or 0) / 1000:g} s"
+        why = f"decimal places are ignored, so it is {(parse_ms(value) or 0) / 1000:g} s"
         yield warning("crm.decimal-places", f"{what} is {value!r}", why, "write it in a smaller unit, such as 90min")
 
 

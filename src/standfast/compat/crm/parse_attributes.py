@@ -55,7 +55,7 @@ def read_pairs(
             pairs.append(etree.Element("nvpair", {"name": cursor.group(1), "value": cursor.group(2)}))
         elif cursor.accept(PAIR_NAME):
             if word.startswith("#"):
-                why = "a # starts a comment at the beginning of a line only"
+                why = "# starts a comment only at the beginning of a line"
                 cursor.refuse_last(f"{word} is not an attribute: {why}", remedy="put the comment on a line of its own")
             if needs_values:
                 following = cursor.peek() or ""

@@ -202,7 +202,7 @@ def _read_op(cursor: Cursor) -> etree._Element:
     for pair in read_pairs(cursor):
         name = pair.get("name") or ""
         if pair.get("value") is None and name[:1].isdigit():
-            cursor.refuse(f"what is {name} to be?", remedy=f"interval={name} or timeout={name}")
+            cursor.refuse(f"{name} needs a value", remedy=f"interval={name} or timeout={name}")
         if name in grammar_tables.OP_ATTRIBUTES and pair.get("id-ref") is None:
             element.set(name, pair.get("value", ""))
         else:

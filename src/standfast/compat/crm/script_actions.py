@@ -79,7 +79,7 @@ def _placed(script: Script, given: Mapping[str, str], faults: list[Report]) -> d
         else:
             names = [*known, *(path.rpartition(":")[2] for path in known)]
             begun = next((one for one in names if one.startswith(name)), name)
-            why = "" if script.is_complete else "of an agent that is not installed here, only what the script names is known"
+            why = "" if script.is_complete else "the agent is not installed here, so only the script's own parameters are known"
             remedy = did_you_mean(begun, names, f"crm script show {script.name} lists them")
             faults.append(error("script.unknown", f"{script.name} has no parameter {name}", why, remedy))
     return found

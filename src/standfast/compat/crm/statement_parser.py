@@ -239,7 +239,7 @@ def _read_xml(cursor: Cursor) -> etree._Element:
     except etree.XMLSyntaxError as fault:
         cursor.refuse("the XML cannot be read", str(fault.msg), at=0)
     if element.getroottree().docinfo.doctype:
-        cursor.refuse("a document type has no place in the configuration", at=0)
+        cursor.refuse("a document type is not allowed in the configuration", at=0)
     return element
 
 

@@ -104,7 +104,7 @@ class AgentProcesses:
     def run(self, effect: RunAgent) -> None:
         """Start the agent; the answer comes by `exited`, also when it cannot be started."""
         if len(self._children) >= PROCESSES_MAX:
-            self._fail(effect.run, f"{PROCESSES_MAX} agents run already", ProcessFault.OTHER)
+            self._fail(effect.run, f"{PROCESSES_MAX} agents are already running", ProcessFault.OTHER)
             return
         try:
             self._children[effect.run] = self._start(by_way_of_the_proof(with_disks(with_secrets(effect))))

@@ -117,7 +117,7 @@ def main(agent: list[str], environment: Mapping[str, str]) -> None:
     if old is not None and _is_elsewhere(parameters, old):
         lock.unlink(missing_ok=True)
         resource = environment.get("OCF_RESOURCE_INSTANCE", "")
-        syslog.syslog(f"{resource}: {lock} is removed: another server has all that this host has")
+        syslog.syslog(f"{resource}: {lock} is removed: another server has all of this host's data")
     os.execve(agent[0], agent, dict(environment))
 
 

@@ -277,7 +277,7 @@ class Units:
         if result == "done":
             return AgentExited(effect.run, Rc.OK, b"", b"")
         if result == "lost":
-            raise BusError("", f"nobody has said how the {effect.verb} of {effect.unit} ended")
+            raise BusError("", f"the result of the {effect.verb} of {effect.unit} is unknown")
         if result == "timeout":
             return _failed(effect, f"systemd {effect.verb} job for {effect.unit} timed out", ProcessFault.TIMED_OUT)
 

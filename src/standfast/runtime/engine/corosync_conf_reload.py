@@ -116,16 +116,16 @@ def settle_interrupted(source: ConfigSource) -> Report | None:
     try:
         if source.former_path.exists():
             source.former_path.replace(source.path.resolve())
-            what = "the corosync.conf before the last change is used"
-            return warning("config.unconfirmed", what, "this host stopped before somebody confirmed the change")
+            what = "the previous corosync.conf is used"
+            return warning("config.unconfirmed", what, "this host stopped before the change was confirmed")
         if not source.next_path.exists():
             return None
         source.next_path.unlink()
     except OSError as fault:
         remedy = f"compare {source.path} with that of another node (crm corosync diff)"
-        return warning("config.interrupted", "a change of corosync.conf is passed over", fault.strerror or str(fault), remedy)
-    why = "this host stopped while all were agreeing on another one, which it gets from them if they follow it"
-    return notice("config.interrupted", "the corosync.conf before the last change is used", why)
+        return warning("config.interrupted", "a change of corosync.conf is ignored", fault.strerror or str(fault), remedy)
+    why = "this host stopped during the change; if the other nodes applied it, it gets the file from them"
+    return notice("config.interrupted", "the previous corosync.conf is used", why)
 
 
 def take_newer(source: ConfigSource, newer: FileSent, state_dir: Path) -> None:
@@ -138,7 +138,7 @@ def take_newer(source: ConfigSource, newer: FileSent, state_dir: Path) -> None:
         write_file(path, newer.text.encode(), mode)
         write_file(state_dir / VERSION_FILE, write_version(newer.version))
     except OSError as fault:
-        what = f"{path}, which the others have changed while this host was away, cannot be written"
+        what = f"{path}, which the others have changed while this host was offline, cannot be written"
         raise Refused(error("config.not-written", what, fault.strerror or str(fault), "free space or repair the disk")) from None
 
 
@@ -183,7 +183,7 @@ class Reloading:
         if caller.uid != 0:
             reply(_failed(error("engine.not-root", "only root may change corosync.conf", "", "use sudo")))
         elif not isinstance(text, str) or not isinstance(confirm_s, int) or not 0 <= confirm_s <= CONFIRM_S_MAX:
-            why = f"a text is needed, and at most {CONFIRM_S_MAX} s to confirm it"
+            why = f"a string is required, and at most {CONFIRM_S_MAX} s to confirm it"
             reply(_failed(error("reload.request", "that is not a new corosync.conf", why)))
         else:
             self.change(text, step, reply, confirm_s, caller.user)
@@ -201,7 +201,7 @@ class Reloading:
             self._waiting, self._changed, self._changed_by = done, (), user
             self._tasks.begin(self._ask(text, confirm_s, step))
         else:
-            done(_failed(error("reload.under-way", "another reload is under way", "", "wait a few seconds, then try again")))
+            done(_failed(error("reload.under-way", "another reload is in progress", "", "wait a few seconds, then try again")))
 
     async def _ask(self, text: str, confirm_s: int, step: Step) -> None:
         try:
@@ -212,9 +212,7 @@ class Reloading:
         except Refused as refused:
             self._reply(_failed(*refused.reports))
         except Exception as bug:  # whoever asks next must not be told that this reload is still under way
-            self._reply(
-                _failed(error("reload.failed", "corosync.conf is not followed: internal error", repr(bug), "see the log"))
-            )
+            self._reply(_failed(error("reload.failed", "corosync.conf is not applied: internal error", repr(bug), "see the log")))
             raise
 
     def perform(self, effect: ReadFile | ReloadEnded | ChangeSettled, step: Step, tell: Callable[[Report], None]) -> None:
@@ -294,10 +292,10 @@ class Reloading:
     def _said_by_user(self, config: ClusterConfig, ended: ReloadEnded) -> Report:
         """Who has changed what: the node where it was typed knows."""
         live, later = changes(self.config, config, is_relisted=ended.is_relisted)
-        found = self._changed or (*live, *later) or ("nothing that counts",)
+        found = self._changed or (*live, *later) or ("nothing significant",)
         more = f", and {len(found) - CHANGES_SHOWN} more" if len(found) > CHANGES_SHOWN else ""
         what = f"{self._changed_by} has changed corosync.conf on all nodes: {', '.join(found[:CHANGES_SHOWN])}{more}"
-        why = f"the file before it comes back after {ended.confirm_s} s, unless that is confirmed" if ended.confirm_s else ""
+        why = f"the previous file is restored after {ended.confirm_s} s, unless you confirm" if ended.confirm_s else ""
         return notice("config.changed", what, why, "crm corosync confirm" if ended.confirm_s else "")
 
     def _replaced(self, text: str, confirm_s: int) -> tuple[Report, ...]:
@@ -325,27 +323,27 @@ class Reloading:
                 return notice("config.confirmed", "the last change of corosync.conf is confirmed")
             self._source.former_path.replace(self._source.path.resolve())
         except OSError as fault:
-            return error("config.not-written", f"{self._source.path} could not be put back", fault.strerror or str(fault))
+            return error("config.not-written", f"{self._source.path} could not be restored", fault.strerror or str(fault))
         finally:
             if former is not None and not is_kept:
                 self.config = former
                 self._relog(former.logging)
-        return warning("config.taken-back", "nobody has confirmed the last change: the corosync.conf before it is back")
+        return warning("config.taken-back", "the last change was not confirmed: the previous corosync.conf is restored")
 
     def _follow(self, config: ClusterConfig, ended: ReloadEnded) -> tuple[Report, ...]:
         live, later = changes(self.config, config, is_relisted=ended.is_relisted)
         self.config = followed(self.config, config, is_relisted=ended.is_relisted)
         self._relog(config.logging)
         if not live and not later:
-            return (notice("config.unchanged", "corosync.conf says the same as what is in force"),)
+            return (notice("config.unchanged", "corosync.conf matches the running configuration"),)
         reports = list(config.notices)
         if live:
             reports.append(notice("config.reloaded", f"followed by all members from now on: {_shown(live)}"))
         if later:
-            remedy = "restart standfast-engine, one node after the other"
+            remedy = "restart standfast-engine, one node at a time"
             if "standfast.engine" in later:  # the two would not know of each other, and both start everything
-                remedy = "change it on all nodes at once, in maintenance mode: docs/engines.md, Another engine"
-            what = f"not followed before a restart: {_shown(later)}"
+                remedy = "change it on all nodes at once, in maintenance mode: docs/engines.md, Switch to another engine"
+            what = f"not applied until a restart: {_shown(later)}"
             reports.append(warning("config.restart-needed", what, ended.obstacle, remedy))
         return tuple(reports)
 

@@ -71,7 +71,7 @@ class JoinHost:
             return failure(request, error("engine.not-root", "only root may let others join", "", "use sudo"), exit_code=4)
         ttl_s, count = request.get("ttl_s", TTL_S), request.get("count", 1)
         if not isinstance(ttl_s, int) or not isinstance(count, int):
-            return failure(request, error("join.limits", "the time and the count of a token are numbers"))
+            return failure(request, error("join.limits", "a token's lifetime and count must be numbers"))
         token, stored = self._server.invite(_now_s(), self._addresses(), ttl_s, count)
         try:
             write_file(self._path, stored)
@@ -105,7 +105,7 @@ class JoinHost:
         """Change the nodelist, unless the host stands in it from an earlier attempt; then hand out the files."""
         name = admit.request.name
         if admit.request.is_replacing and not admit.node and name in self.running():
-            why, remedy = "a host can take the place of one that is gone", "stop it there first: crm cluster stop"
+            why, remedy = "a host can only replace one that is gone", "stop it there first: crm cluster stop"
             self._step(Admitted(admit.number, None, (error("join.running", f"{name} is running", why, remedy),)))
             return
         try:
@@ -150,7 +150,7 @@ class JoinHost:
         key = b""
         if self._keys is not None:
             if self._keys.next.exists():
-                remedy = "end that first: crm cluster rotate-key"
+                remedy = "finish that first: crm cluster rotate-key"
                 raise Refused(error("join.key-changes", "the cluster's key is being changed", "", remedy))
             key = self._keys.ring().send.reveal()
         return Admitted(admit.number, JoinPackage(node, self._source.path.read_text(encoding="utf-8"), key))
@@ -162,8 +162,8 @@ def put_aside(files: Iterable[Path]) -> Report:
     for path in files:
         with contextlib.suppress(OSError):
             moved.append(str(path.rename(path.with_name(path.name + ".removed"))))
-    remedy = "crm cluster join takes this host into a cluster again"
-    return notice("engine.put-aside", f"this node was removed; kept are {', '.join(moved)}", "", remedy)
+    remedy = "crm cluster join adds this host to a cluster again"
+    return notice("engine.put-aside", f"this node was removed; files kept: {', '.join(moved)}", "", remedy)
 
 
 def _now_s() -> int:

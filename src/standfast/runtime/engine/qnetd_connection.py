@@ -303,7 +303,7 @@ def _opened(folder: Path, data: bytes) -> bytes:
 
 def _export(folder: Path) -> bytes:
     if not _database_changed_ns(folder):
-        raise _refusal(folder, "there is no database of certificates")
+        raise _refusal(folder, "there is no certificate database")
     reading, writing = os.pipe()
     target = ["-o", f"/dev/fd/{writing}", "-W", ""]
     source = ["-d", f"sql:{folder}", "-n", NICKNAME, "-k", f"{folder}/pwdfile.txt"]

@@ -102,7 +102,7 @@ class AddressKeeperHost:
         try:
             self._perform(self._keeper.step(_now_us(), event))
         except Exception as bug:
-            what = "the address keeper has an internal error and starts again; it keeps the addresses that are up"
+            what = "the address keeper hit an internal error and is restarting; it keeps the addresses that are up"
             self._tell(error("keeper.bug", what, repr(bug), "report it, with the log"))
             raise SystemExit(1) from bug
         if isinstance(event, NetworkChanged) and self._network is not None and self._routes != self._network.sourced_routes:

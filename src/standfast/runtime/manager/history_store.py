@@ -42,7 +42,7 @@ class HistoryStore:
             db.execute("PRAGMA synchronous=NORMAL")
             version = db.execute("PRAGMA user_version").fetchone()[0]
             if version > FORMAT:
-                raise sqlite3.NotSupportedError(f"its format {version} is of a later release")
+                raise sqlite3.NotSupportedError(f"its format {version} is from a later release")
             for statement in SCHEMA:
                 db.execute(statement)
             db.execute(f"PRAGMA user_version={FORMAT}")

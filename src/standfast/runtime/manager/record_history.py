@@ -107,7 +107,7 @@ class HistoryRecorder:
         try:
             self._look(event, effects)
         except Exception as bug:
-            what = "something that happened is not in the record"
+            what = "an event is missing from the history"
             self._tell(warning("history.bug", what, repr(bug), "report it, with the log"))
 
     def _look(self, event: NodeInput, effects: Iterable[NodeEffect]) -> None:
@@ -230,7 +230,7 @@ class HistoryRecorder:
         if done.cancelled() or (fault := done.exception()) is None:
             return not done.cancelled()
         if not self._is_failing:
-            what = f"the record in {self._state_dir} cannot be written: events are missing in it"
+            what = f"the history in {self._state_dir} cannot be written: events are being lost"
             self._tell(warning("history.not-written", what, str(fault), "free space or repair the disk"))
         self._is_failing = True
         return False
@@ -280,8 +280,8 @@ class HistoryRecorder:
         if done.cancelled():
             return
         if (fault := done.exception()) is not None:
-            what = f"no record of events is kept in {self._state_dir}"
-            remedy = "free space, or look at the folder's rights, and start again"
+            what = f"no event history is kept in {self._state_dir}"
+            remedy = "free space, or check the directory's permissions, and restart"
             self._tell(warning("history.not-kept", what, str(fault), remedy))
             self._waiting.clear()
             return
@@ -336,7 +336,7 @@ class HistoryRecorder:
         """The verbs `history` and `history.add`."""
         refusal = permissions.refusal(request["verb"], caller.uid, caller.gid, self._controller.identity.admin_gid)
         if is_restricted(self._controller.cib.root, access_rules.Caller(caller.user, caller.groups)):
-            why = "with enable-acl only root and hacluster may read the record"
+            why = "with enable-acl only root and hacluster may read the history"
             refusal = error("cib.denied", "Permission denied", why, "ask an administrator")
 
         if refusal is not None:
@@ -353,7 +353,7 @@ class HistoryRecorder:
             send(caller.connection, failure(request, report, exit_code=64))
             return
         if self._store is None:
-            report = warning("history.not-kept", "this node keeps no record", "", "its log says why")
+            report = warning("history.not-kept", "this node keeps no history", "", "its log says why")
             send(caller.connection, failure(request, report))
             return
 
@@ -386,7 +386,7 @@ class HistoryRecorder:
 def _reply(request: Json, done: asyncio.Future[list[Row]], missing: Json) -> Json:
     if done.cancelled() or (fault := done.exception()) is not None:
         why = "" if done.cancelled() else str(fault)
-        return failure(request, warning("history.unreadable", "the record cannot be read", why, "check the disk"))
+        return failure(request, warning("history.unreadable", "the history cannot be read", why, "check the disk"))
     entries = [
         {"node": node, "number": number, "at_us": at_us, "kind": kind, "facts": msgspec.Raw(facts.encode())}
         for node, number, at_us, kind, facts in done.result()
@@ -465,7 +465,7 @@ class AlertAgents:
     def _start(self, agent: Agent, event: Event) -> None:
         self._under_way = [call for call in self._under_way if not call.done()]
         if len(self._under_way) >= ALERTS_MAX:
-            self._tell(warning("alert.full", f"alert {agent.id} is not told of an event", f"{ALERTS_MAX} calls wait already"))
+            self._tell(warning("alert.full", f"alert {agent.id} missed an event", f"{ALERTS_MAX} calls are already queued"))
             return
         if self._threads is None:
             self._threads = ThreadPoolExecutor(AT_ONCE_MAX, "alert", initializer=share_priority)
@@ -500,7 +500,7 @@ def call(path: str, environment: Environment, timeout_s: float) -> str:
         with contextlib.suppress(ProcessLookupError):
             os.killpg(process.pid, signal.SIGKILL)
         process.communicate()
-        return f"not done within {timeout_s:g} s, and ended"
+        return f"killed after {timeout_s:g} s"
 
     text = " ".join(output.decode(errors="replace").split())[-OUTPUT_CHARS_MAX:]
     return f"exit code {process.returncode}: {text}".removesuffix(": ") if process.returncode else ""

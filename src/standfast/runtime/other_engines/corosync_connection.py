@@ -201,7 +201,7 @@ class CorosyncConnection(OtherEngineConnection[CorosyncInput, CorosyncEffect]):
         # brings anything is how that shows.
         self._empty_wakes = 0 if events else self._empty_wakes + 1
         if self._empty_wakes > EMPTY_WAKES_MAX:
-            self._lose("its connection brings nothing any more")
+            self._lose("its connection has gone silent")
             return
         for event in events:
             self._step(event)
@@ -245,7 +245,7 @@ class CorosyncConnection(OtherEngineConnection[CorosyncInput, CorosyncEffect]):
         asked = connection.shutdown_dispatch()
         if asked:
             self._shutdown_asked_s = asyncio.get_running_loop().time()
-            what = "Corosync was asked to shut down and may not: this node's manager runs on it"
+            what = "Corosync was asked to shut down, which is refused: this node's manager runs on it"
             self._tell(warning("corosync.shutdown-refused", what, "", "stop standfast first"))
             self._tools.background(self._refuse_shutdown(connection))
 
@@ -330,7 +330,7 @@ class CorosyncConnection(OtherEngineConnection[CorosyncInput, CorosyncEffect]):
         """Corosync's own reload, on all nodes."""
         connection = self._connected()
         await self._apart.call(connection.reload, CALL_S)
-        return [notice("corosync.reloaded", "the daemons of all nodes have read their corosync.conf again")]
+        return [notice("corosync.reloaded", "the daemons on all nodes have reloaded corosync.conf")]
 
     def _connected(self) -> Connection:
         if self._connection is None:

@@ -53,7 +53,7 @@ class Access:
                 context.load_cert_chain(self.cert_file, self.key_file)
         except (OSError, ssl.SSLError) as fault:
             what = "the certificates for etcd cannot be used"
-            remedy = "look at ca_file, cert_file and key_file in standfast { etcd { } }"
+            remedy = "check ca_file, cert_file and key_file in standfast { etcd { } }"
             raise Refused(error("etcd.certificates", what, str(fault), remedy), exit_code=78) from None
         return context
 
@@ -290,7 +290,7 @@ def _document(data: bytes, status: int) -> Any:
     try:
         return json.loads(data)
     except ValueError:
-        raise EtcdError(data[:200].decode("utf-8", "replace").strip() or f"HTTP {status} without a word", UNKNOWN) from None
+        raise EtcdError(data[:200].decode("utf-8", "replace").strip() or f"HTTP {status} without a message", UNKNOWN) from None
 
 
 def _result(document: Any, status: int) -> Json:
@@ -299,7 +299,7 @@ def _result(document: Any, status: int) -> Json:
         raise EtcdError("no JSON object", UNKNOWN)
     fault = document.get("error")
     if isinstance(fault, dict):
-        raise EtcdError(str(fault.get("message", "an error without words")), int(fault.get("grpc_code") or UNKNOWN))
+        raise EtcdError(str(fault.get("message", "an error without a message")), int(fault.get("grpc_code") or UNKNOWN))
     if fault is not None or status >= 400:
         text = str(document.get("message") or fault or f"HTTP {status}")
         raise EtcdError(text, int(document.get("code") or UNKNOWN))

@@ -119,7 +119,7 @@ class EtcdConnection(OtherEngineConnection[EtcdInput, EtcdEffect]):
                 self._nodes.local, boot, self._prefix, self._nodes.votes, self.remembered(), self._nodes.names
             )
             what = f"connected to etcd at {self._endpoint.url} as node {self._nodes.local}"
-            self._tell(notice("etcd.connected", what, f"a node that is not heard of leaves after {opened.ttl_s} s"))
+            self._tell(notice("etcd.connected", what, f"a silent node is dropped after {opened.ttl_s} s"))
             self._reading = EtcdReading(opened.revision, opened.entries)
             self._probe_at_s = asyncio.get_running_loop().time()
             self._watching = self._spawn(self._watch())
@@ -160,7 +160,7 @@ class EtcdConnection(OtherEngineConnection[EtcdInput, EtcdEffect]):
         asked = {"compare": [_unchanged(key, seen)], "success": [{"request_put": self._own_key}]}
         done = await endpoint.call("/v3/kv/txn", asked, OPEN_S)
         if not done.get("succeeded", False):
-            raise Unreachable(f"{key} in etcd was written by somebody else just now")
+            raise Unreachable(f"{key} in etcd was just written by someone else")
 
         revision = int(done["header"]["revision"])
         found = await endpoint.call("/v3/kv/range", {**self._range(), "revision": str(revision)}, OPEN_S)
@@ -278,14 +278,14 @@ class EtcdConnection(OtherEngineConnection[EtcdInput, EtcdEffect]):
 
         match self._reading.judge(mark, revision, keys):
             case Finding.OTHER_HISTORY:
-                what = "etcd has another history than this node has read: it was restored from a backup"
+                what = "etcd's history differs from what this node has read: it was restored from a backup"
                 self._tell(warning("etcd.restored", what, "the nodes register again, and keep their configuration"))
                 self._lose("etcd was restored", keeps_place=True)
                 return
             case Finding.SILENT:
-                what = "etcd's watch has ended in silence: another one is opened"
-                why = "changes are there that it has not brought for a second"
-                self._tell(warning("etcd.silent-watch", what, why, "does a firewall forget quiet connections to etcd?"))
+                what = "etcd's watch has stalled: opening a new one"
+                why = "it has not delivered pending changes for a second"
+                self._tell(warning("etcd.silent-watch", what, why, "does a firewall drop idle connections to etcd?"))
                 self._watch_anew(what)
 
         if is_renewed and node_key(self._prefix, self._nodes.local) in keys:
@@ -430,7 +430,7 @@ class EtcdConnection(OtherEngineConnection[EtcdInput, EtcdEffect]):
 
     async def reload(self) -> list[Report]:
         """Nothing of etcd's is ours to reload."""
-        return [notice("etcd.no-reload", "etcd is configured by itself; standfast { } is read at the next start")]
+        return [notice("etcd.no-reload", "etcd is configured separately; standfast { } is read at the next start")]
 
 
 def _entry(kv: Json, *, is_put: bool) -> KeyChange:

@@ -244,7 +244,7 @@ class ProviderTools:
         try:
             answer = await self._verb(caller, request)
         except (Unreachable, Stuck) as fault:
-            answer = failure(request, error("engine.provider", "the cluster layer did not do it", str(fault)))
+            answer = failure(request, error("engine.provider", "the cluster layer rejected it", str(fault)))
         self._server.send(caller.connection, answer)
 
     async def _verb(self, caller: Caller, request: Json) -> Json:
@@ -256,7 +256,7 @@ class ProviderTools:
                 what = "only root may adjust the engine"
                 return failure(request, error("engine.not-root", what, "", "use sudo"), exit_code=4)
             case "engine.invite" | "engine.change" | "engine.files":
-                what, why = "the nodes do not change their files together here", "Corosync or etcd is the cluster layer"
+                what, why = "corosync.conf cannot be changed on all nodes at once here", "Corosync or etcd is the cluster layer"
                 remedy = "change them on each node, by the rules of that layer (docs/engines.md)"
                 return failure(request, error("engine.other-layer", what, why, remedy))
             case "engine.reload":

@@ -42,7 +42,7 @@ def stop_first(session: CommandContext, edit: EditState, running: Collection[str
     does not stop for a command, only when it is deleted: that is said."""
     alone = session.cluster.left_alone() & frozenset(running)
     for name in sorted(alone):
-        session.output.warn(f"{name} runs unmanaged: the cluster stops it as soon as it is not configured any more")
+        session.output.warn(f"{name} runs unmanaged: the cluster stops it as soon as it is no longer configured")
     names = sorted(frozenset(running) - alone)
     if not names:
         return
@@ -89,9 +89,9 @@ def name_left_running(session: CommandContext, gone: Mapping[str, Object]) -> No
     if not gone:
         return
     for name in sorted(session.cluster.left_alone() & gone.keys()):
-        what = f"{name} still runs, and is not configured any more"
+        what = f"{name} is still running, but is no longer configured"
         why = "when maintenance ends, the cluster stops it"
-        remedy = f"to let it run on, type before: crm resource refresh {name}"
+        remedy = f"to keep it running, first run: crm resource refresh {name}"
         session.output.say(warning("crm.left-running", what, why, remedy), "configure")
 
 
@@ -146,5 +146,5 @@ def _report(constraint: str, resource: str, attribute: str) -> Report:
         "crm.attribute-missing",
         f"{resource} stops everywhere until a node has the attribute {attribute}",
         f"{constraint} forbids it where {attribute} is not defined, and no node has it yet",
-        f"commit first what sets {attribute}, and {constraint} when crm_mon -A1 shows it",
+        f"first commit the resource that sets {attribute}, then {constraint} once crm_mon -A1 shows the attribute",
     )

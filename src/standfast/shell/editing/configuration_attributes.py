@@ -107,7 +107,7 @@ def put_meta_deep(configuration: Configuration, name: str, attribute: str, value
             notes.append(f"{inner.get('id')} keeps its own {attribute}={own}: {_lift(inner, attribute)}")
         else:
             remove(inner, META, attribute)
-            notes.append(f"removed {attribute}={own} of {inner.get('id')}, which said otherwise")
+            notes.append(f"removed {attribute}={own} of {inner.get('id')}, which conflicted")
     notes += _other_reasons(element, attribute, value, is_forced=is_forced)
     put(configuration, element, META, attribute, value)
     return notes
@@ -126,7 +126,7 @@ def _other_reasons(element: etree._Element, attribute: str, value: str, *, is_fo
             shown = f"{other}={get(found, META, other)}"
             if is_forced and found.tag != "rsc_defaults":
                 remove(found, META, other)
-                notes.append(f"removed {shown} of {found.get('id')}, which said otherwise")
+                notes.append(f"removed {shown} of {found.get('id')}, which conflicted")
             else:
                 owner = found.get("id") or "rsc_defaults"
                 notes.append(f"{owner} has {shown}, which stays: {_lift(found, other)}")

@@ -159,7 +159,7 @@ def upgrade(session: CommandContext) -> None:
     if isinstance(new, Report):
         raise Refused(new)
     if new is root:
-        session.output.info(f"{root.get('validate-with')} is new enough: nothing was changed")
+        session.output.info(f"{root.get('validate-with')} is up to date: nothing was changed")
         return
     session.cluster.apply([{"kind": "replace", "xml": etree.tostring(new, encoding="unicode")}])
     session.output.info(f"upgraded from {root.get('validate-with')} to {new.get('validate-with')}")

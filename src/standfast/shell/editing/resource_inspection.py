@@ -150,7 +150,7 @@ def untrace(configuration: Configuration, wanted: TracedOperations) -> bool:
 def _traceable(configuration: Configuration, name: str) -> etree._Element:
     element = resource(configuration, name)
     if element.tag != "primitive" or element.get("class") != "ocf":
-        why = "a group or clone has no agent" if element.tag != "primitive" else "only OCF agents write down their steps"
+        why = "a group or clone has no agent" if element.tag != "primitive" else "only OCF agents support tracing"
         raise Refused(error("shell.no-trace", f"{name} cannot be traced", why))
     return element
 

@@ -111,7 +111,7 @@ def _warn_of_absence(session: CommandContext, wish: _MoveWords) -> None:
         return
     state = "in standby" if node["online"] else "offline"
     session.output.warn(
-        f"{wish.node} is {state}: {wish.resource} moves there once it is back. crm resource clear {wish.typed} takes that back"
+        f"{wish.node} is {state}: {wish.resource} moves there once it is back. crm resource clear {wish.typed} undoes that"
     )
 
 

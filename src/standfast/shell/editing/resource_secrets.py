@@ -51,7 +51,7 @@ class ResourceSecrets:
         if present is None:
             raise _nothing(f"{owner} has no {name} in the configuration")
         if present == MARK:
-            raise Refused(error("secret.exists", f"{name} of {owner} is a secret already"), exit_code=EXIT_EXISTS)
+            raise Refused(error("secret.exists", f"{name} of {owner} is already a secret"), exit_code=EXIT_EXISTS)
         self._store(owner, name, present, is_new=True)
         self._put(owner, name, MARK)
 
@@ -103,13 +103,13 @@ class ResourceSecrets:
             raise _nothing(str(wrong)) from None
         except OSError as fault:
             what = f"{fault.filename or self._folder} cannot be written"
-            raise Refused(error("shell.file", what, fault.strerror or str(fault), "this takes root: sudo")) from fault
+            raise Refused(error("shell.file", what, fault.strerror or str(fault), "this requires root: use sudo")) from fault
         lacking = self._copy(files)
         if self._uses_cib and is_new and (older := self._older(lacking)):
-            what = f"no secret is made of {name} yet: {' and '.join(older)} would not have it"
-            why = f"without it release 0.2.0 can neither look for {owner} nor stop it, and {owner} would be blocked"
+            what = f"{name} cannot be made a secret yet: {' and '.join(older)} would not have it"
+            why = f"without it release 0.2.0 can neither probe {owner} nor stop it, and {owner} would be blocked"
             remedy = (
-                f"type this again once ssh leads to {' and '.join(older)}, or the new release runs there (crm cluster upgrade)"
+                f"run this again once ssh can reach {' and '.join(older)}, or the new release runs there (crm cluster upgrade)"
             )
             raise Refused(error("secret.older-node", what, why, remedy))
 
@@ -124,7 +124,7 @@ class ResourceSecrets:
 
     def _forget(self, owner: str, name: str) -> None:
         files = " ".join(shlex.quote(str(file)) for file in delete_secret(self._folder, owner, name))
-        self._on_others(lambda nodes: run_everywhere(nodes, "", f"rm -f {files}"), "has the secret still")
+        self._on_others(lambda nodes: run_everywhere(nodes, "", f"rm -f {files}"), "still has the secret")
 
     def _copy(self, files: Sequence[Path]) -> tuple[str, ...]:
         """Copy them to the other nodes, and name those that lack them afterwards."""

@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 CARRIED_OUT = ("cib", "crm")
 TITLES = {
     "cib": "Configure the cluster",
-    "crm": "Run commands of crm",
+    "crm": "Run crm commands",
     "install": "Install packages",
     "service": "Change services of the host",
     "call": "Run a command",
@@ -62,7 +62,7 @@ def check(session: CommandContext, steps: Sequence[Step], name: str) -> bool:
         except Refused as refused:
             if refused.exit_code != EXIT_DISCONNECTED:
                 raise
-            session.output.info("the cluster does not run here, so that only the syntax was checked")
+            session.output.info("the cluster is not running here, so only the syntax was checked")
             return True
     reports = level.check_changes() if session.edit is not None else ()
     session.output.say_all(reports)
@@ -75,7 +75,7 @@ def run(session: CommandContext, steps: Sequence[Step], name: str) -> bool:
     by_hand = [step for step in steps if step.kind not in CARRIED_OUT]
     if len(by_hand) == len(steps):
         what = f"nothing of {name} is done here"
-        why = "it is about hosts, not about the cluster's configuration"
+        why = "it changes hosts, not the cluster's configuration"
         raise Refused(error("script.hosts", what, why, "by ssh on each node"))
 
     for step in by_hand:
@@ -122,7 +122,7 @@ def take_in(
     different = changed_ids(before, after)
     taken = [ident for ident in named if ident in different and before.find(ident) is not None]
     if taken and not is_forced:
-        what = f"{', '.join(taken)} exists already and would be changed"
+        what = f"{', '.join(taken)} already exists and would be changed"
         raise Refused(error("script.taken", what, "", remedy))
     level.session.output.say_all(level.edit.replace(changed))
 

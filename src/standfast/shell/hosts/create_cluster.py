@@ -102,13 +102,13 @@ def create(session: CommandContext, first: FirstAddress, links: Sequence[str], c
     wanted = _failover_ip(vip)
     if is_unfinished:
         cluster_members.start(session)
-        session.output.write(f"The cluster {cluster} runs: what is missing is added.")
+        session.output.write(f"The cluster {cluster} is already running: adding what is missing.")
         _configure(session, wanted and _with_prefix(wanted, vip, own_networks()), first.followed)
         return True
 
     if wanted is not None and wanted.ip in [each.ip for each in own_networks()]:
-        why = "the failover IP moves from host to host, and each keeps its own beside it"
-        raise Refused(error("cluster.vip", f"{wanted.ip} is this host's own address", why, "name one that nobody has"))
+        why = "the failover IP moves from host to host, and each host also keeps its own address"
+        raise Refused(error("cluster.vip", f"{wanted.ip} is this host's own address", why, "choose an unused address"))
 
     own = _links(wanted, links)
     wanted = wanted and _with_prefix(wanted, vip, own)
@@ -119,7 +119,7 @@ def create(session: CommandContext, first: FirstAddress, links: Sequence[str], c
         return False
 
     cluster_members.set_up(session, first_file(cluster, name, own), os.urandom(KEY_BYTES_DEFAULT))
-    write(f"The cluster runs. Its key is {KEYFILE}, its configuration {CONFIG_FILE}.")
+    write(f"The cluster is running. Its key is {KEYFILE}, its configuration {CONFIG_FILE}.")
     _configure(session, wanted, first.followed)
     return True
 
@@ -156,7 +156,7 @@ def _links(vip: Interface | None, links: Sequence[str]) -> list[Interface]:
     found = [cluster_address(None, address_of(link)) for link in links]
     networks = [each.network for each in found]
     if len(set(networks)) < len(networks):
-        what = f"{' and '.join(links)} are not links of their own"
+        what = f"{' and '.join(links)} are not separate links"
         raise Refused(error("cluster.address", what, "they are in one network", "name one address for each network"))
     if len(found) > LINKS_MAX:
         raise Refused(error("cluster.address", f"there can be {LINKS_MAX} links, not {len(found)}"))
@@ -178,7 +178,7 @@ def _failover_ip(text: str) -> Interface | None:
         return ipaddress.ip_interface(text)
     except ValueError:
         what = f"{text[:60]!r} is not an address"
-        raise Refused(error("cluster.vip", what, "", "write for example --vip 172.16.0.100/24")) from None
+        raise Refused(error("cluster.vip", what, "", "for example, --vip 172.16.0.100/24")) from None
 
 
 def _configure(session: CommandContext, vip: Interface | None, followed: FollowedCheck | None) -> None:
@@ -225,17 +225,17 @@ def followed_check(given: Mapping[str, str]) -> FollowedCheck | None:
     """The check that the options of `crm cluster init` describe; None where they name none. Raises Refused."""
     check, follow = given.get("--check", ""), given.get("--follow", "")
     if follow and check:
-        raise Refused(error("cluster.check", "--check and --follow exclude each other", "", "an address follows one of them"))
+        raise Refused(error("cluster.check", "--check and --follow are mutually exclusive", "", "an address follows one of them"))
     if not (follow or check):
         if lost := [name for name in (*OPTIONS, "--strict") if name in given]:
-            what = f"{lost[0]} says how a check is asked, and there is none"
+            what = f"{lost[0]} configures a check, but no check was given"
             raise Refused(error("cluster.check", what, "", '--check "killall -0 haproxy"'))
         return None
     if follow and follow not in PATRONI:
         raise Refused(error("cluster.follow", f"nothing is known of {follow!r}", "", f"--follow {' or '.join(PATRONI)}"))
     interval = given.get("--interval", PATRONIS_INTERVAL if follow else INTERVAL)
     if not parse_ms(interval):
-        raise Refused(error("cluster.interval", f"{interval!r} is not a time between two questions", "", "--interval 2s"))
+        raise Refused(error("cluster.interval", f"{interval!r} is not a valid check interval", "", "--interval 2s"))
     named = [("check", PATRONI[follow]), ("elsewhere", "503")] if follow else [("check", check)]
     named += [(name[2:], given[name]) for name in ("--fall", "--rise", "--timeout") if name in given]
     health_checks.parse("ha-vip-check", tuple(named))

@@ -65,8 +65,8 @@ def change_unit(verb: str, unit: str) -> None:
     if code != 0:
         what, why = f"systemctl {verb} {unit} failed", text or f"systemctl ended with {code}"
         if "dependency" in why and run_systemctl("is-failed", SBD, is_quiet=True)[0] == 0:
-            remedy = "journalctl -u sbd says why; crm cluster health sbd. Then type this again"
-            raise Refused(error("shell.systemd", what, f"{SBD} is to guard this host, and does not start", remedy))
+            remedy = "journalctl -u sbd says why; crm cluster health sbd. Then run this again"
+            raise Refused(error("shell.systemd", what, f"{SBD} must guard this host, but does not start", remedy))
         raise Refused(error("shell.systemd", what, why, f"journalctl -u {unit}"))
 
 
@@ -104,7 +104,7 @@ def start_in_background() -> None:
     until_s = time.monotonic() + (WAITING_S if is_waiting else START_S_MAX)
     while time.monotonic() < until_s and not (_pid() and is_engine_running()):
         if os.waitpid(pid, os.WNOHANG)[0]:
-            raise Refused(error("shell.start", "the node has ended again", last_words()))
+            raise Refused(error("shell.start", "the node has exited again", last_words()))
         time.sleep(0.01)
 
 
@@ -112,14 +112,14 @@ def stop_in_background() -> None:
     """Its resources move away first. Raises Refused where it was not started by `start`, or does not end."""
     pid = _pid()
     if not pid:
-        remedy = "end it where it was started: `standfast node` takes Ctrl-C and SIGTERM"
+        remedy = "stop it where it was started: `standfast node` stops on Ctrl-C or SIGTERM"
         raise Refused(error("shell.not-in-background", "no node runs in the background here", "", remedy))
     os.kill(pid, signal.SIGTERM)
     until_s = time.monotonic() + STOP_S_MAX
     while _pid():
         if time.monotonic() > until_s:
-            what = f"the node still stops after {STOP_S_MAX:g} s"
-            remedy = "crm status shows what is awaited; type it again to wait on"
+            what = f"the node is still stopping after {STOP_S_MAX:g} s"
+            remedy = "crm status shows what it is waiting for; run this again to keep waiting"
             raise Refused(error("shell.not-stopped", what, "", remedy))
         time.sleep(0.1)
 

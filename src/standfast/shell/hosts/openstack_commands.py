@@ -79,7 +79,7 @@ def wanted(cluster: RunningCluster, cloud: str, nodes: Sequence[str]) -> tuple[D
 def _cloud(given: str) -> str:
     name = given or os.environ.get("OS_CLOUD", "") or ("envvars" if os.environ.get("OS_AUTH_URL") else "")
     if not name:
-        what = "it is not said which cloud is meant"
+        what = "no cloud is specified"
         remedy = "crm configure property openstack-cloud=NAME (of clouds.yaml), or --cloud NAME, or OS_CLOUD"
         raise Refused(error("shell.openstack", what, "", remedy))
     return name
@@ -88,7 +88,7 @@ def _cloud(given: str) -> str:
 def chosen(found: DesiredState, words: Sequence[str]) -> tuple[DesiredAddress, ...]:
     """What the words mean: resources by name, addresses, networks. Raises Refused."""
     if not words:
-        raise Refused(error("shell.usage", "nothing is named", "", "a resource (ha-vip), an address or a CIDR"))
+        raise Refused(error("shell.usage", "no address is specified", "", "a resource (ha-vip), an address or a CIDR"))
     items = []
     for word in words:
         named = [item for item in found.addresses if item.resource == word]
@@ -112,13 +112,11 @@ def refuse_senseless(items: Sequence[DesiredAddress], *, is_forced: bool) -> Non
         network = ip_network(item.address)
         if network.prefixlen < SITE_BITS:
             if not is_forced:
-                what = f"{item.address} lets each node send from any address in it, whoever has that"
+                what = f"{item.address} lets each node send from any address in it, no matter who owns it"
                 remedy = "name the network that the nodes route; or force it: crm -F openstack allow ..."
-                raise Refused(
-                    error("shell.openstack", what, "Neutron's protection against forged addresses would be off", remedy)
-                )
+                raise Refused(error("shell.openstack", what, "Neutron's anti-spoofing protection would be off", remedy))
         elif network.is_unspecified or network.is_multicast or network.is_loopback or network.is_link_local:
-            what = f"{item.address} is nothing that a host sends from to others"
+            what = f"{item.address} is not a valid source address"
             raise Refused(error("shell.openstack", what, "", "name a failover IP, an address or a network that the nodes route"))
 
 
@@ -130,14 +128,14 @@ def own_subnets(worker: Worker, found: DesiredState, items: Sequence[DesiredAddr
     warnings = []
     for network, subnet, has_node in allowed_neighbours(items, survey(worker, found, is_deep=False).outcome.seen):
         if has_node:
-            what = f"{network} takes in the nodes' own subnet {subnet}: each node could answer for every neighbour"
-            why = "Neutron's protection against forged addresses would be off there"
+            what = f"{network} includes the nodes' own subnet {subnet}: each node could answer for every neighbour"
+            why = "Neutron's anti-spoofing protection would be off there"
             remedy = (
                 "name the failover IPs one by one, or the network that the nodes route; or force it: crm -F openstack allow ..."
             )
             raise Refused(error("shell.openstack", what, why, remedy))
         what = f"{network} is a part of the nodes' own subnet {subnet}: each node may answer for every address in it"
-        warnings.append(warning("shell.openstack", what, "", "keep other hosts out of it, or take it back: crm openstack revoke"))
+        warnings.append(warning("shell.openstack", what, "", "keep other hosts out of it, or undo this: crm openstack revoke"))
     return warnings
 
 
@@ -278,7 +276,7 @@ def _ports(ports: list[Json]) -> Iterator[str]:
             yield f"        allowed pairs: {', '.join(port['pairs']) or 'none'}"
             yield f"        security groups: {', '.join(port['security_groups']) or 'none'}"
         else:
-            yield "        port security is off: every address may leave it"
+            yield "        port security is off: it may send from any address"
 
 
 def _address(item: Json) -> Iterator[str]:

@@ -131,7 +131,7 @@ def replace_everywhere(session: CommandContext, text: str, confirm_s: int = 0) -
             severity = Severity(fields["severity"])
             session.output.say(Report(fields["code"], severity, fields["what"], fields["why"], fields["remedy"]))
     if confirm_s:
-        session.output.write(f"Type `crm corosync confirm` within {confirm_s} s, or the file before it is in force again.")
+        session.output.write(f"Type `crm corosync confirm` within {confirm_s} s, or the previous file is restored.")
 
 
 def compare_everywhere(session: CommandContext, path: str, text: str, words: Sequence[str]) -> bool:
@@ -144,7 +144,7 @@ def compare_everywhere(session: CommandContext, path: str, text: str, words: Seq
         answers = {ids.get(str(each["node"]), ""): each for each in engine.call("engine.files")["files"]}
     found, is_whole = {local: text.encode()}, True
     for name in chosen:
-        answer = answers.get(name, {"text": "", "fault": "it is offline, and gets the file of the others when it is back"})
+        answer = answers.get(name, {"text": "", "fault": "it is offline, and gets the current file when it is back"})
         if answer["fault"]:
             session.output.say(error("config.not-compared", f"{name} is not compared", answer["fault"]))
             is_whole = False

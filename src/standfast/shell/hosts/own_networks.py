@@ -89,7 +89,9 @@ def cluster_address(vip: Interface | None, given: str) -> Interface:
         found = [each for each in mine if vip.ip in each.network]
         if not found:
             what = f"this host has no address in the network of {vip.ip}"
-            raise Refused(error("cluster.address", what, f"it has {shown}", "--vip is one more address of such a network"))
+            raise Refused(
+                error("cluster.address", what, f"it has {shown}", "--vip must be a free address in one of the host's networks")
+            )
         return found[0]
 
     found = [each for each in mine if each.version == 4] or list(mine)

@@ -186,9 +186,9 @@ def _report_unreachable(session: CommandContext, names: Sequence[str], disks: Se
         done = {name.lower() for name in self_resetting(session.cluster.configuration().root)}
     for name in names:
         if name.lower() in done:
-            session.output.info(f"{name} cannot be reached by ssh, but sbd has been set up there already")
+            session.output.info(f"{name} cannot be reached by ssh, but sbd is already set up there")
         else:
-            session.output.warn(f"{name} cannot be reached by ssh, so sbd is not set up there yet", "type the same command there")
+            session.output.warn(f"{name} cannot be reached by ssh, so sbd is not set up there yet", "run the same command there")
 
 
 def missing_on_new_host(root: etree._Element, name: str) -> Report | None:
@@ -231,7 +231,7 @@ def reset_by_stop(leaving: Sequence[str]) -> Report | None:
         return None
     names = " and ".join(peer["name"] or f"node {peer['node']}" for peer in staying)
     why = f"SBD cannot read {' and '.join(lost)}, and without its disk a host is reset as soon as it has no majority"
-    remedy = "first replace the disk (docs/sbd.md); crm cluster health sbd has to end with OK"
+    remedy = "first replace the disk (docs/sbd.md); crm cluster health sbd must report OK"
     return warning("sbd.reset-by-stop", f"{names} will be reset", why, remedy)
 
 
@@ -264,20 +264,22 @@ def prepare_disks(session: CommandContext, disks: Sequence[str], *, is_agreed: b
     for path in disks:
         try:
             times, _ = sbd_command.read_header(path)
-            session.output.info(f"{path} is an SBD disk already, and stays as it is")
+            session.output.info(f"{path} is already an SBD disk and is left unchanged")
         except Refused as refused:
             if refused.reports[0].code in ("sbd.not-installed", "sbd.no-answer"):
                 raise
             if is_in_use(path):
                 what = f"{path} is in use: mounted, or a part of another disk"
-                raise Refused(error("sbd.disk-in-use", what, "", "lsblk says by what; SBD needs a disk of its own")) from None
+                raise Refused(
+                    error("sbd.disk-in-use", what, "", "lsblk shows what uses it; SBD needs a disk of its own")
+                ) from None
             bare.append(path)
 
     lost = f"data on {' and '.join(bare)}"
     if (
         bare
         and not is_agreed
-        and not session.output.agrees(f"All {lost} will be lost. Go on", "sbd", "add --yes", f"all {lost} would be lost")
+        and not session.output.agrees(f"All {lost} will be lost. Continue", "sbd", "add --yes", f"all {lost} would be lost")
     ):
         return False
 
@@ -375,7 +377,7 @@ def everywhere(hosts: Hosts, script: str) -> list[NodeResult]:
 
 def refuse_failed(done: Sequence[NodeResult], what: str) -> None:
     if failed := [each for each in done if each.code]:
-        raise Refused(error("sbd.host-failed", what, _why_failed(failed), "fix it there, then type this again"))
+        raise Refused(error("sbd.host-failed", what, _why_failed(failed), "fix it there, then run this again"))
 
 
 def _why_failed(failed: Sequence[NodeResult]) -> str:

@@ -101,7 +101,7 @@ class CibLevel(Level):
         self.output.write(patch_text(etree.fromstring(changes.encode())) if changes else "")
         return True
 
-    @command("commit [NAME]", "make a draft the configuration of the cluster", completes=("draft",))
+    @command("commit [NAME]", "apply a draft to the cluster", completes=("draft",))
     def do_commit(self, call: Call) -> bool:
         """The draft stays."""
         name = self._chosen(call.words)
@@ -188,7 +188,7 @@ class CibStatusLevel(Level):
 
     name = "cibstatus"
 
-    @command(_LOAD, "take the status of a file, of a draft, or of the cluster again", completes=("file",), takes=one("a file"))
+    @command(_LOAD, "load the status from a file, a draft or the cluster", completes=("file",), takes=one("a file"))
     def do_load(self, call: Call) -> bool:
         """`configure simulate` starts from it, too."""
         supposed_status.load(self.session, call.words[0])
@@ -240,7 +240,10 @@ class CibStatusLevel(Level):
         raise usage_refused("node NODE online|offline|unclean")
 
     @command(
-        _OP, "suppose that an operation ended so", completes=("operation", "resource", "op_result", "node"), takes=Arity(3, 5)
+        _OP,
+        "suppose that an operation had this result",
+        completes=("operation", "resource", "op_result", "node"),
+        takes=Arity(3, 5),
     )
     def do_op(self, call: Call) -> bool:
         """OPERATION: probe, monitor[:INTERVAL], start, stop, promote, ... EXIT_CODE: success, generic, ... or a number.
@@ -257,7 +260,7 @@ class CibStatusLevel(Level):
 
     @command(
         "ticket TICKET grant|revoke|activate|standby",
-        "suppose that this site has a ticket, or has it no more",
+        "suppose that this site has a ticket, or has lost it",
         completes=("none", "supposed_ticket"),
     )
     def do_ticket(self, call: Call) -> bool:
@@ -278,7 +281,7 @@ class CibStatusLevel(Level):
             return True
         if found.origin == LIVE_STATUS:
             remedy = "type cibstatus, and the commands there: simulate shows what follows; or crm what-if"
-            self.output.warn("this was supposed for a moment only: nothing in the cluster changes", remedy)
+            self.output.warn("this was only a simulation: nothing in the cluster changes", remedy)
         else:
             supposed_status.save(found, found.origin)
         return True

@@ -102,14 +102,14 @@ class ClusterLevel(Level):
 
     @command(
         "restart [--all|NODE...]",
-        "stop and start the services of this node, or of others one after the other",
+        "stop and start the services of this node, or of others one at a time",
         completes=("node",),
         destructive=True,
     )
     def do_restart(self, call: Call) -> bool:
         return self._elsewhere("restart", call) if call.words else self._stop() and self._act("start", _units())
 
-    @command("enable [--now] [--all|NODE...]", "start services at boot; --now: and now", completes=("node",))
+    @command("enable [--now] [--all|NODE...]", "start services at boot; --now: also start them now", completes=("node",))
     def do_enable(self, call: Call) -> bool:
         if call.words not in ((), ("--now",)):
             return self._elsewhere("enable", call)
@@ -117,7 +117,7 @@ class ClusterLevel(Level):
 
     @command(
         "disable [--now] [--all|NODE...]",
-        "do not start services at boot; --now: and stop them",
+        "do not start services at boot; --now: also stop them now",
         completes=("node",),
         destructive=True,
     )
@@ -169,7 +169,7 @@ class ClusterLevel(Level):
         "init [--vip ADDRESS/PREFIX [--check CHECK|--follow patroni [--interval 2s] [--fall 1] [--rise 1] [--timeout 1500ms]"
         " [--strict]]] [-i IF...] [--name NAME] [--node HOST...] [-s DISK [-w WATCHDOG]] [--yes]\n"
         "init sbd -s DISK [-s DISK -s DISK] [-w WATCHDOG] [--yes]\ninit sbd -S [-w WATCHDOG]",
-        "make this host the first node of a new cluster; sbd: have it fence by a shared disk, or (-S) by watchdogs alone",
+        "make this host the first node of a new cluster; sbd: set up fencing with a shared disk, or (-S) with watchdogs alone",
     )
     def do_init(self, call: Call) -> bool:
         """Writes key and configuration, starts the daemons, and has other hosts join, or prints what to type there."""
@@ -183,7 +183,7 @@ class ClusterLevel(Level):
         if sbd.is_alone:
             return self._fence(sbd, is_agreed=is_agreed)
         if sbd.is_diskless and len(wanted.nodes) < LEAST_WITHOUT_DISK - 1:
-            what = "a watchdog alone fences from three nodes on"
+            what = "fencing by watchdogs alone needs at least three nodes"
             raise Refused(error("cluster.one-node", what, "", "crm cluster init; join the others; then crm cluster init sbd -S"))
         if sbd.disks:
             from standfast.shell.hosts.sbd_setup import check_disks
@@ -209,9 +209,7 @@ class ClusterLevel(Level):
             return set_up_without_disk(self.session, sbd.watchdog)
         return set_up(self.session, sbd.disks, sbd.watchdog, is_agreed=is_agreed)
 
-    @command(
-        _JOIN, "make this host a node of the cluster whose token it is given, or that ssh gets from a member", completes=("file",)
-    )
+    @command(_JOIN, "join a cluster, with a token or by fetching one from a member over ssh", completes=("file",))
     def do_join(self, call: Call) -> bool:
         """The token comes from FILE, the standard input or the prompt, so that no list of processes shows it."""
         from standfast.shell.crmsh_options import of_join
@@ -223,7 +221,7 @@ class ClusterLevel(Level):
             self.output.warn(f"{wanted.watchdog} guards nothing yet", "crm cluster init sbd here, as on the others")
         return is_in
 
-    @command("add HOST...", "have bare hosts join this cluster, by ssh")
+    @command("add HOST...", "add new hosts to this cluster over ssh")
     def do_add(self, call: Call) -> bool:
         """Standfast has to be installed there."""
         from standfast.shell.hosts.cluster_members import add_hosts
@@ -232,7 +230,7 @@ class ClusterLevel(Level):
             raise usage_refused("add HOST...", "Expected a host")
         return add_hosts(self.session, call.words)
 
-    @command("invite [--count N] [--ttl 30m]", "print a token by which other hosts can join")
+    @command("invite [--count N] [--ttl 30m]", "print a token that lets other hosts join")
     def do_invite(self, call: Call) -> bool:
         """For one host and half an hour, unless it is said otherwise."""
         from standfast.joining.join_token import TTL_S
@@ -244,7 +242,9 @@ class ClusterLevel(Level):
             raise usage_refused(self.table["invite"].usage, "Expected a number of hosts, and a time such as 30m or 48h")
         return invite(self.session, int(count), ttl_ms // 1000)
 
-    @command("remove NODE... [--yes]", "take nodes out of the cluster for good", "delete", completes=("node",), destructive=True)
+    @command(
+        "remove NODE... [--yes]", "remove nodes from the cluster permanently", "delete", completes=("node",), destructive=True
+    )
     def do_remove(self, call: Call) -> bool:
         """What runs there moves away first; a node that is down is only struck off."""
         from standfast.shell.crmsh_options import of_remove
@@ -257,7 +257,7 @@ class ClusterLevel(Level):
 
     @command(
         "rename NAME",
-        "give the whole cluster another name: every service stops and starts again",
+        "rename the cluster: every service is restarted",
         destructive=True,
         takes=one("a name"),
     )
@@ -306,7 +306,7 @@ class ClusterLevel(Level):
 
     @command(
         "run COMMAND [NODE...]",
-        "run a command of sh on all nodes, or on some, by ssh",
+        "run a shell command on all or some nodes, over ssh",
         completes=("none", "node"),
         takes=some("a command"),
     )
@@ -332,7 +332,7 @@ class ClusterLevel(Level):
     def do_diff(self, call: Call) -> bool:
         return other_nodes.file_differences(self.session, os.path.abspath(call.words[0]), call.words[1:])
 
-    @command("upgrade", "show which release each node runs, and what the cluster waits for to use what is new")
+    @command("upgrade", "show which release each node runs, and which nodes still need the upgrade")
     def do_upgrade(self, _call: Call) -> bool:
         """Nothing changes by it: docs/operations.md has the way."""
         from standfast.shell.hosts.all_nodes import show_releases
@@ -355,9 +355,9 @@ class ClusterLevel(Level):
         write, file = self.output.write, answer["file"]
         lacking = ", ".join(map(str, answer["lacking"]))
         if step == "finish":
-            write("This node uses the next key alone. Finish on the others too, in any order.")
+            write("This node now uses only the new key. Finish on the others too, in any order.")
         elif not answer["moving"]:
-            write("One key is in use. `crm cluster rotate-key begin` makes the next one.")
+            write("One key is in use. `crm cluster rotate-key begin` creates the next one.")
         elif lacking:
             write(f"{'Made ' if answer['made'] else ''}{file}: both keys are accepted here.")
             write(f"Not seen with the next key yet: {lacking}. On each of them: copy {file} there (mode 0400, by scp),")

@@ -62,12 +62,12 @@ class ConfigureLevel(Level):
     _is_only_shown = False
     """Whether the last commit showed its plan, and nobody was there to agree: leaving does not commit either."""
     levels = (
-        ("ra", "resource agents: what there is, and what they say of themselves"),
+        ("ra", "resource agents: list them and show their meta-data"),
         ("cib", "drafts of the whole configuration, in files"),
         ("cibstatus", "what if: a node lost, an operation failed"),
         ("template", "ready-made configurations to fill in"),
         ("assist", "rearrange several objects at once"),
-        ("configure conflicts", "changes that gave way to others, made on the other side of a cut"),
+        ("configure conflicts", "changes that were overruled by the other side of a split"),
         ("history", "what happened: failovers and how long they took, failures, changes"),
     )
     keywords: ClassVar[Mapping[str, str]] = {name: page.summary for name, page in KEYWORD_PAGES.items()}
@@ -112,7 +112,7 @@ class ConfigureLevel(Level):
         if notice is not None and not released and any(keyword.startswith(lowered) for keyword in KEYWORDS):
             found = sorted({entry.name, *(keyword for keyword in KEYWORDS if keyword.startswith(lowered))})
             remedy = f"did you mean {' or '.join(found)}?"
-            raise Refused(error("shell.ambiguous", "No such command", "it could be more than one", remedy))
+            raise Refused(error("shell.ambiguous", "No such command", "it is ambiguous", remedy))
         return entry, notice
 
     @command("KEYWORD ...", "define an object: primitive, group, clone, location, property, ... (crm configure help KEYWORD)")
@@ -192,7 +192,7 @@ class ConfigureLevel(Level):
         self.output.say_all(notices)
         return True
 
-    @command("rename OLD NEW", "give an object another id", completes=("object",), takes=Arity(2, 2))
+    @command("rename OLD NEW", "rename an object", completes=("object",), takes=Arity(2, 2))
     def do_rename(self, call: Call) -> bool:
         old, new = call.words
         self.edit.replace(editing.rename(self.edit.now, old, new, self._running([old])))
@@ -252,7 +252,7 @@ class ConfigureLevel(Level):
             write_file(name, text, is_secret=any(map(SECRET.search, names)))
         return True
 
-    @command("verify", "look for mistakes in what is being edited")
+    @command("verify", "check the pending configuration for errors")
     def do_verify(self, _call: Call) -> bool:
         """The semantic checks and the scheduler's own, on everything; errors fail."""
         from standfast.shell.editing.configuration_faults import faults
@@ -264,7 +264,7 @@ class ConfigureLevel(Level):
 
     @command(
         "simulate [nograph] [v...] [scores] [utilization] [actions]",
-        "show what the cluster would do with what is being edited",
+        "show what the cluster would do with the pending changes",
         "ptest",
         completes=("simulate",),
     )
@@ -300,7 +300,7 @@ class ConfigureLevel(Level):
             )
         return True
 
-    @command("load [xml] update|replace|push FILE|-", "take the configuration of a file", completes=("method", "file"))
+    @command("load [xml] update|replace|push FILE|-", "load the configuration from a file", completes=("method", "file"))
     def do_load(self, call: Call) -> bool:
         """update merges by id, replace erases all but the nodes first, push is update and deletes what the file does not name."""
         words = [word for word in call.words if word != "xml"]
@@ -370,11 +370,14 @@ class ConfigureLevel(Level):
         changed = editing.load(self.edit.now, definitions, editing.Method.EDIT, objects, running)
         self.output.say_all(self.edit.replace(changed))
         if any(definition.comments for definition in definitions):
-            what, remedy = "comments are gone with the commit: the cluster keeps none", 'a resource keeps its description="..."'
+            what, remedy = (
+                "comments are dropped on commit: the cluster does not store them",
+                'a resource keeps its description="..."',
+            )
             self.output.say(notice("crm.comment", what, "", remedy))
 
     @command(
-        "validate-all RSC", "let a resource's agent look at its parameters", completes=("resource",), takes=one("one resource")
+        "validate-all RSC", "have a resource's agent validate its parameters", completes=("resource",), takes=one("one resource")
     )
     def do_validate_all(self, call: Call) -> bool:
         from standfast.shell.agent_by_hand import agent_name, primitive, validate
@@ -384,7 +387,7 @@ class ConfigureLevel(Level):
 
     @command(
         "rsctest RSC... [NODE...]",
-        "let agents start and stop resources, past the cluster",
+        "let agents start and stop resources, bypassing the cluster",
         completes=("resource", "node"),
         destructive=True,
     )
@@ -415,7 +418,7 @@ class ConfigureLevel(Level):
         self.output.write(self.edit.now.root.get("validate-with") or "none")
         return True
 
-    @command("upgrade [force]", "bring a configuration of an old schema up to today's", completes=("force",))
+    @command("upgrade [force]", "upgrade the configuration to the current schema", completes=("force",))
     def do_upgrade(self, call: Call) -> bool:
         """At once, not with the next commit; so nothing may be pending."""
         if call.words not in ((), ("force",)):
@@ -456,7 +459,7 @@ class ConfigureLevel(Level):
         return bool(self.edit)
 
     @command(
-        "erase [nodes]", "delete everything but the nodes; nodes: delete these alone", completes=("nodes",), destructive=True
+        "erase [nodes]", "delete everything but the nodes; nodes: delete only the nodes", completes=("nodes",), destructive=True
     )
     def do_erase(self, call: Call) -> bool:
         """Like an empty file loaded with replace. Members of the running cluster stay listed."""

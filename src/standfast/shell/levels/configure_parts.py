@@ -67,7 +67,7 @@ class AssistLevel(Level):
         elements = [_primitive(edit.now, name) for name in dict.fromkeys(call.words)]
         if any(element.get("template") for element in elements):
             remedy = "crm configure show type:rsc_template"
-            raise Refused(error("assist.template", "one of them has a template already", "", remedy))
+            raise Refused(error("assist.template", "one of them already has a template", "", remedy))
 
         agents = {agent_name(element) for element in elements}
         if len(agents) > 1:
@@ -84,7 +84,7 @@ class AssistLevel(Level):
         for element in (_primitive(after, item.get("id") or "") for item in elements):
             _refer(element, name, {kind: dict(_common(elements, kind)) for kind in _SHARED})
         edit.now = after
-        self.output.info(f"template {name} made: commit makes it take effect")
+        self.output.info(f"template {name} created: commit to apply it")
         return True
 
     @command(
@@ -103,7 +103,7 @@ class AssistLevel(Level):
             ("colocation", constraint, "inf:", "(", *call.words, ")", dummy),
         ):
             self.output.say_all(edit.add(parse(statement_of_words(words), providers)))
-        self.output.info(f"{constraint} and {dummy} made: commit makes them take effect")
+        self.output.info(f"{constraint} and {dummy} created: commit to apply them")
         return True
 
 
@@ -146,7 +146,7 @@ class ConflictsLevel(Level):
 
     name = "conflicts"
 
-    @command("show [-o json]", "show what gave way, and the command that brings it back", "list", completes=("none",))
+    @command("show [-o json]", "show the overruled changes, and the commands that restore them", "list", completes=("none",))
     def do_show(self, call: Call) -> bool:
         words, form = without_output(call.words)
         if words:
@@ -158,12 +158,12 @@ class ConflictsLevel(Level):
         for each in found:
             self.output.write(f"{each.id}  {each.sentence()}")
         if found:
-            self.output.info("crm configure conflicts take ID brings the other value back, keep ID leaves it as it is")
+            self.output.info("crm configure conflicts take ID restores the other value, keep ID keeps the current one")
         else:
-            self.output.info("no change has given way to another one")
+            self.output.info("there are no conflicts")
         return True
 
-    @command("take ID [--plan]", "bring back the value that gave way", completes=("none",))
+    @command("take ID [--plan]", "restore the overruled value", completes=("none",))
     def do_take(self, call: Call) -> bool:
         """--plan: shows what the cluster would do, and asks first."""
         cib = self.cluster.cib()
@@ -171,14 +171,14 @@ class ConflictsLevel(Level):
         chosen = _chosen(cib, words, self.table["take"].usage)
         if not chosen.patch:
             why = "it is too large, or would no longer be a valid configuration"
-            remedy = f"the whole configuration of {chosen.node} is in the folder dropped/ of its state"
-            raise Refused(error("shell.conflict-lost", f"{chosen.thing} cannot be brought back by a command", why, remedy))
+            remedy = f"the whole configuration of {chosen.node} is in dropped/ in its state directory"
+            raise Refused(error("shell.conflict-lost", f"{chosen.thing} cannot be restored automatically", why, remedy))
         operations = merge_conflicts.taking(cib, chosen)
         if is_asked and not self._is_plan_welcome(cib, operations):
             return False
         return self._apply(operations)
 
-    @command("keep ID", "leave it as it is, and forget the value that gave way", completes=("none",))
+    @command("keep ID", "keep the current value, and discard the overruled one", completes=("none",))
     def do_keep(self, call: Call) -> bool:
         """The note goes from all places where it was shown."""
         cib = self.cluster.cib()
@@ -193,8 +193,8 @@ class ConflictsLevel(Level):
 
         after = Cib(copy.deepcopy(cib))
         apply(after, Change(operations, Origin()))
-        what_if_configuration(self.session, after.configuration, "When this is brought back:")
-        if self.is_forced or self.output.ask("Do you want to bring it back"):
+        what_if_configuration(self.session, after.configuration, "When this is restored:")
+        if self.is_forced or self.output.ask("Do you want to restore it"):
             return True
         self.output.info("nothing was changed")
         return False
@@ -229,7 +229,7 @@ class TemplateLevel(Level):
     def files(self) -> ScriptFiles:
         return ScriptFiles(self.session.options.script_folders)
 
-    @command("list [templates|configs]", "list templates, and the forms that were made of them", completes=("template_words",))
+    @command("list [templates|configs]", "list templates, and the forms created from them", completes=("template_words",))
     def do_list(self, call: Call) -> bool:
         """Templates are the scripts of `crm script list`."""
         if call.words not in ((), ("templates",), ("configs",)):
@@ -256,7 +256,7 @@ class TemplateLevel(Level):
             names.insert(0, next(name for number in count(1) if (name := f"{names[0]}-{number}") not in taken))
         form, *templates = names
         if os.path.exists(_path(form)):
-            raise Refused(error("template.exists", f"there is a form {form} already", "", f"template delete {form}"))
+            raise Refused(error("template.exists", f"form {form} already exists", "", f"template delete {form}"))
         _write(form, _form_text(form, [files.load(name) for name in templates], dict(value.split("=", 1) for value in values)))
         self._in_use = form
         self.output.info(f"{_path(form)} made: template edit, show, apply")
@@ -278,7 +278,7 @@ class TemplateLevel(Level):
         self.output.write("\n".join(step.text for step in self._steps(self._chosen(call.words))))
         return True
 
-    @command(_APPLY, "take the configuration that a form makes over into what is being edited", completes=("template_method",))
+    @command(_APPLY, "add a form's configuration to the pending changes", completes=("template_method",))
     def do_apply(self, call: Call) -> bool:
         """A commit makes it take effect. update: objects that are there already are changed; replace: all others are deleted."""
         method = call.words[0] if call.words[:1] in (("update",), ("replace",)) else ""
@@ -332,7 +332,7 @@ def _form_text(name: str, scripts: Sequence[Script], given: dict[str, str]) -> s
     used: set[str] = set()
     parts = {part.name for script in scripts for part in script.parts}
     scripts = [script for script in scripts if script.name not in parts]  # `new web apache filesystem`: a part of the first
-    lines = ["# Write values behind the =. What stays empty has its default, or is left out.", ""]
+    lines = ["# Write values after the =. Empty ones get their default, or are left out.", ""]
     for number, script in enumerate(scripts):
         lines += [f"# {script.shortdesc}", f"script {script.name}"]
         own = {"id": name if number == 0 else f"{name}-{script.name}"} | given

@@ -65,7 +65,7 @@ def corosync_conf() -> str:
         with open(CONFIG_FILE, encoding="utf-8", errors="replace") as file:
             return file.read(CONFIG_FILE_BYTES_MAX)
     except FileNotFoundError:
-        remedy = "crm cluster init makes a new one, crm cluster join takes this host into one"
+        remedy = "crm cluster init creates one, crm cluster join joins one"
         raise Refused(error("cluster.none", "this host belongs to no cluster", f"there is no {CONFIG_FILE}", remedy)) from None
     except OSError as fault:
         raise unreadable(CONFIG_FILE, fault) from fault
@@ -176,7 +176,7 @@ class CorosyncLevel(Level):
         if not found:
             section, _, name = call.words[0].rpartition(".")
             key = SECTIONS.get(section, {}).get(name)
-            why = f"the default counts: {key.default}" if key is not None and key.default else ""
+            why = f"the default applies: {key.default}" if key is not None and key.default else ""
             raise Refused(error("config.path", f"{CONFIG_FILE} has no {call.words[0]}", why, "crm corosync show"))
         self.output.write("\n".join(found))
         return True
@@ -255,7 +255,7 @@ class CorosyncLevel(Level):
         """By scp; `reload` makes them follow it."""
         return other_nodes.copy_file(self.session, CONFIG_FILE, call.words)
 
-    @command("pull NODE", "take over corosync.conf of another node", completes=("node",), takes=one("a node"))
+    @command("pull NODE", "copy corosync.conf from another node", completes=("node",), takes=one("a node"))
     def do_pull(self, call: Call) -> bool:
         nodes, local = chosen_nodes(self.cluster, call.words)
         (done,) = run_everywhere(nodes, local, f"cat {shlex.quote(CONFIG_FILE)}")
@@ -288,10 +288,10 @@ class CorosyncLevel(Level):
             other_nodes.replace_everywhere(self.session, text, confirm_s)
             return True
         if confirm_s:
-            what = "only a running cluster takes a change back"
+            what = "only a running cluster can roll a change back"
             raise Refused(error("config.not-confirmable", what, "", "leave --confirm out"))
         store(text)
-        self.output.info("changed on this host only: crm corosync push copies it, crm corosync reload makes all follow")
+        self.output.info("changed on this host only: crm corosync push copies it, crm corosync reload applies it")
         return True
 
     def _warn(self, config: ClusterConfig) -> None:
@@ -343,7 +343,7 @@ class LinkLevel(Level):
 
     @command(
         "update LINK [NODE=ADDRESS...] [options NAME=[VALUE]...]",
-        "change addresses or options of a link; an empty value takes an option out",
+        "change addresses or options of a link; an empty value removes an option",
         completes=("none",),
     )
     def do_update(self, call: Call) -> bool:
@@ -355,7 +355,7 @@ class LinkLevel(Level):
         addresses, options = _given(call.words[1:])
         return self._take_over(_with_options(_with_addresses(text, names, link, addresses), link, options))
 
-    @command("remove LINK", "take a link out", completes=("none",), destructive=True, takes=one("the number of a link"))
+    @command("remove LINK", "remove a link", completes=("none",), destructive=True, takes=one("the number of a link"))
     def do_remove(self, call: Call) -> bool:
         return self._take_over(_without_link(corosync_conf(), call.words[0]))
 
@@ -398,10 +398,10 @@ def _with_link(text: str, names: Sequence[_NodeName], words: Sequence[str]) -> s
     missing = [node.name for node in names if not addresses.keys() & {node.name, str(node.ident)}]
     if missing:
         what = f"the address of {', '.join(missing)} on the new link is missing"
-        raise Refused(error("config.link", what, "it joins all nodes"))
+        raise Refused(error("config.link", what, "a link connects all nodes"))
     free = [number for number in range(LINKS_MAX) if number not in links]
     if not free:
-        raise Refused(error("config.link", f"there are {LINKS_MAX} links already", "more cannot be"))
+        raise Refused(error("config.link", f"there are already {LINKS_MAX} links", "that is the maximum"))
     return _with_options(_with_addresses(text, names, free[0], addresses), free[0], options)
 
 

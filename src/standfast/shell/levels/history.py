@@ -177,7 +177,7 @@ class HistoryLevel(Level):
 
     @command(
         "transitions [NUMBER|FROM:TO]... [--since TIME]",
-        "decisions that this node kept as files",
+        "scheduler inputs that this node has saved",
         "peinputs",
         completes=("decision",),
     )
@@ -189,7 +189,7 @@ class HistoryLevel(Level):
         if text:
             self.output.write(text)
         else:
-            self.output.info("this node kept none of them: each keeps what it decided itself")
+            self.output.info("this node kept none of them: each node keeps only its own decisions")
         return True
 
     @command(_TRANSITION, "what was decided then; its log; a draft of that configuration", completes=("transition", "simulate"))
@@ -220,7 +220,7 @@ class HistoryLevel(Level):
 
     @command(
         "diff PE PE [status]",
-        "what was configured differently at two decisions (see transitions); status: what ran elsewhere",
+        "compare the configuration at two decisions (see transitions); status: compare placement",
         completes=("decision", "decision", "status_word"),
     )
     def do_diff(self, call: Call) -> bool:
@@ -236,7 +236,7 @@ class HistoryLevel(Level):
 
     @command(
         "limit [FROM [TO]]",
-        "tell only of this time, until the shell is left; without a time, of all",
+        "show only this period until you leave the shell; without a time, remove the limit",
         "timeframe",
         takes=Arity(0, 2),
     )
@@ -251,7 +251,7 @@ class HistoryLevel(Level):
             self.output.warn("the shell ends here, and with it the limit", "crm history events --since TIME")
         return True
 
-    @command("refresh [force]", "nothing to do: every command reads the record again")
+    @command("refresh [force]", "nothing to do: every command rereads the history")
     def do_refresh(self, call: Call) -> bool:
         """For habits and scripts of crmsh."""
         if call.words not in ((), ("force",), ("--force",)):
@@ -366,7 +366,7 @@ def _missing(record: Record) -> str:
     """Whose entries are not in it, and what to do about that; "" where it is complete."""
     if record.on_their_way:
         names = " and ".join(record.on_their_way)
-        return f"not complete yet: what {names} recorded meanwhile is on its way; type it again in a few seconds"
+        return f"not complete yet: still fetching the events of {names}; try again in a few seconds"
     if record.out_of_reach:
         names = " and ".join(record.out_of_reach)
         return f"without what {names} may have recorded since this node lost contact"

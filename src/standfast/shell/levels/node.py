@@ -44,7 +44,10 @@ class NodeLevel(Level):
         return True
 
     @command(
-        "standby [NODE|--all] [reboot|forever]", "let no resource run on a node", completes=("node", "lifetime"), destructive=True
+        "standby [NODE|--all] [reboot|forever]",
+        "move all resources off a node and keep them off",
+        completes=("node", "lifetime"),
+        destructive=True,
     )
     def do_standby(self, call: Call) -> bool:
         """Resources move away. `reboot`: until the node leaves the cluster."""
@@ -73,7 +76,7 @@ class NodeLevel(Level):
             self.output.info(f"online node {name}")
         return done
 
-    @command("maintenance [NODE]", "let the cluster start and stop nothing on a node", completes=("node",))
+    @command("maintenance [NODE]", "stop managing the resources on a node", completes=("node",))
     def do_maintenance(self, call: Call) -> bool:
         return self._set_maintenance(call, "true")
 
@@ -101,18 +104,16 @@ class NodeLevel(Level):
         self.output.info(f"node {call.words[0]} was fenced by {done.get('delegate', '')}")
         return True
 
-    @command("clearstate NODE", "say that a node is known to be down", completes=("node",), destructive=True, takes=one())
+    @command("clearstate NODE", "confirm that a node is down", completes=("node",), destructive=True, takes=one())
     def do_clearstate(self, call: Call) -> bool:
         """What ran there starts elsewhere. Only for a node that you know to be off: nothing checks it."""
         if not confirms_off(self.session, call.words[0]):
             return False
         self.cluster.call("fence.confirm", node=call.words[0], client="crm")
-        self.output.info(f"node {call.words[0]} is taken as down")
+        self.output.info(f"node {call.words[0]} is confirmed down")
         return True
 
-    @command(
-        "server [NODE...]", "show where a node is reached: a remote one at its server, otherwise by its name", completes=("node",)
-    )
+    @command("server [NODE...]", "show a node's address: the server of a remote node, otherwise its name", completes=("node",))
     def do_server(self, call: Call) -> bool:
         configuration = self.cluster.configuration()
         for name in [node_name(configuration, word) for word in call.words] or configuration.node_names():

@@ -17,7 +17,7 @@ from standfast.shell.hosts import openstack_commands as work
 
 OPTIONS = ("--cloud", "--nodes")
 MARK_BYTES = 4
-LOOSE = "nothing keeps it so until the cluster knows the cloud: crm configure property openstack-cloud=NAME"
+LOOSE = "the cluster will not maintain this until it knows the cloud: crm configure property openstack-cloud=NAME"
 
 
 class OpenStackLevel(Level):
@@ -67,12 +67,12 @@ class OpenStackLevel(Level):
         labels = ", ".join(item.label for item in items)
         is_kept = root is None or wanted_addresses.option(root, wanted_addresses.CLOUD)
         return self._tell(
-            done, form, f"{labels}: allowed already on {', '.join(node.name for node in found.nodes)}", "" if is_kept else LOOSE
+            done, form, f"{labels}: already allowed on {', '.join(node.name for node in found.nodes)}", "" if is_kept else LOOSE
         )
 
     @command(
         "revoke RESOURCE|ADDRESS|CIDR... [-o json] [--cloud NAME] [--nodes A,B]",
-        "take an address or a network from every node's port, and delete the port that was made for it",
+        "remove an address or a network from every node's port, and delete the port that was made for it",
         completes=("resource",),
         destructive=True,
     )
@@ -94,7 +94,7 @@ class OpenStackLevel(Level):
             done = work.carry_out(worker, replace(found, addresses=(), revoked=gone, is_whole=False), is_thorough=True)
         return self._tell(done, form, f"{', '.join(gone)}: no node's port allows it")
 
-    @command("doctor [--fix] [-o json] [--cloud NAME] [--nodes A,B]", "say what is wrong on OpenStack's side, and how to fix it")
+    @command("doctor [--fix] [-o json] [--cloud NAME] [--nodes A,B]", "show what is wrong on OpenStack's side, and how to fix it")
     def do_doctor(self, call: Call) -> bool:
         """Findings with what, why and the command; --fix mends what can be mended without harm, and looks again."""
         words, form = without_output(call.words)

@@ -48,13 +48,13 @@ class OptionsLevel(Level):
         self.session.options.is_forced = preferences.is_set("force")
         return True
 
-    @command("save", "keep the preferences (set has done so already)")
+    @command("save", "save the preferences (set already does)")
     def do_save(self, _call: Call) -> bool:
         """For habits and scripts of crmsh."""
         self.output.info(f"the preferences are in {user_file()}")
         return True
 
-    @command("reset", "forget your own preferences", destructive=True)
+    @command("reset", "reset your preferences", destructive=True)
     def do_reset(self, _call: Call) -> bool:
         """What the host's file says holds again."""
         Preferences().reset()

@@ -50,7 +50,7 @@ class RaLevel(Level):
         self.output.write(" ".join(found))
         return True
 
-    @command("info [CLASS:[PROVIDER:]]TYPE", "show what an agent says of itself", "meta", completes=("agent",))
+    @command("info [CLASS:[PROVIDER:]]TYPE", "show an agent's description and parameters", "meta", completes=("agent",))
     def do_info(self, call: Call) -> bool:
         """Description, parameters with defaults (required ones have a star), operations with the advised timeouts."""
         from standfast.compat.crm.parse_objects import split_agent
@@ -71,7 +71,7 @@ class RaLevel(Level):
 
     @command(
         "validate [CLASS:[PROVIDER:]]TYPE [NAME=VALUE...]",
-        "let an agent say whether parameters make sense on this host",
+        "have an agent validate parameters on this host",
         completes=("agent",),
     )
     def do_validate(self, call: Call) -> bool:

@@ -78,7 +78,7 @@ class ResourceLevel(Level):
 
     @command(
         "why RSC [--at TIME] [full]",
-        "say why a resource runs where it runs, or nowhere, and what would change that",
+        "explain where a resource runs or why it is stopped, and what would change that",
         completes=("resource",),
     )
     def do_why(self, call: Call) -> bool:
@@ -147,13 +147,11 @@ class ResourceLevel(Level):
     def do_manage(self, call: Call) -> bool:
         return self._set_meta(self._named(call), "is-managed", "true")
 
-    @command("unmanage RSC...", "let the cluster leave resources alone; they are still monitored", completes=("resource",))
+    @command("unmanage RSC...", "stop managing resources; they are still monitored", completes=("resource",))
     def do_unmanage(self, call: Call) -> bool:
         return self._set_meta(self._named(call), "is-managed", "false")
 
-    @command(
-        "maintenance RSC [on|off]", "let the cluster leave a resource alone, without monitors", completes=("resource", "on_off")
-    )
+    @command("maintenance RSC [on|off]", "stop managing and monitoring a resource", completes=("resource", "on_off"))
     def do_maintenance(self, call: Call) -> bool:
         switch = call.words[1].lower() if len(call.words) == 2 else "on"
         if not 1 <= len(call.words) <= 2 or switch not in ("on", "off", "true", "false"):
@@ -162,7 +160,7 @@ class ResourceLevel(Level):
 
     @command(
         "move RSC [NODE] [LIFETIME] [force]",
-        "move a resource, to NODE or off where it is",
+        "move a resource, to NODE or away from its current node",
         "migrate",
         completes=("resource", "node"),
     )
@@ -176,17 +174,24 @@ class ResourceLevel(Level):
         return resource_moves.ban(self.session, call.words, "ban RSC [NODE] [LIFETIME] [force]")
 
     @command(
-        "clear RSC [NODE]", "remove what move and ban have left", "unmove", "unmigrate", "unban", completes=("resource", "node")
+        "clear RSC [NODE]",
+        "remove the constraints created by move and ban",
+        "unmove",
+        "unmigrate",
+        "unban",
+        completes=("resource", "node"),
     )
     def do_clear(self, call: Call) -> bool:
         return resource_moves.clear(self.session, call.words, "clear RSC [NODE]")
 
-    @command("cleanup [RSC] [NODE] [force]", "forget failures, and look again", completes=("resource", "node"))
+    @command("cleanup [RSC] [NODE] [force]", "clear failures and probe again", completes=("resource", "node"))
     def do_cleanup(self, call: Call) -> bool:
         """Only of resources that failed. A member of a group or clone is cleaned up with all of it, unless by force."""
         return self._forget(call, refresh=False)
 
-    @command("refresh [RSC] [NODE] [force]", "forget all history, and look again", "reprobe", completes=("resource", "node"))
+    @command(
+        "refresh [RSC] [NODE] [force]", "clear the operation history and probe again", "reprobe", completes=("resource", "node")
+    )
     def do_refresh(self, call: Call) -> bool:
         return self._forget(call, refresh=True)
 
@@ -282,7 +287,7 @@ class ResourceLevel(Level):
 
     @command(
         "trace RSC [OPERATION] [INTERVAL] [DIR]",
-        "let an agent write down every step of an operation",
+        "trace every step of an agent's operation",
         completes=("resource", "agent_action"),
     )
     def do_trace(self, call: Call) -> bool:
@@ -297,7 +302,7 @@ class ResourceLevel(Level):
         self.output.info(f"{what}; crm resource untrace {wanted.resource} ends it")
         return done
 
-    @command("untrace RSC [OPERATION] [INTERVAL]", "end what trace began", completes=("resource", "agent_action"))
+    @command("untrace RSC [OPERATION] [INTERVAL]", "stop tracing", completes=("resource", "agent_action"))
     def do_untrace(self, call: Call) -> bool:
         """Of all operations unless one is named."""
         from standfast.shell.editing.resource_inspection import read_words, untrace
@@ -387,11 +392,11 @@ class MaintenanceLevel(Level):
 
     name = "maintenance"
 
-    @command("on [RSC]", "let the cluster start and stop nothing, or leave one resource alone", completes=("resource",))
+    @command("on [RSC]", "put the cluster, or one resource, into maintenance", completes=("resource",))
     def do_on(self, call: Call) -> bool:
         return self._switch(call, "true")
 
-    @command("off [RSC]", "let the cluster look after things again", completes=("resource",))
+    @command("off [RSC]", "end maintenance", completes=("resource",))
     def do_off(self, call: Call) -> bool:
         """It looks at the state of every resource first."""
         return self._switch(call, "false")
@@ -414,7 +419,7 @@ class MaintenanceLevel(Level):
 
     @command(
         "action RSC ACTION",
-        "run an action of a resource's agent on this host, past the cluster",
+        "run an action of a resource's agent on this host, bypassing the cluster",
         completes=("resource", "agent_action"),
         destructive=True,
         takes=Arity(2, 2),
@@ -426,7 +431,7 @@ class MaintenanceLevel(Level):
         name, action = call.words
         configuration = self.cluster.configuration()
         if not (self.is_forced or self._is_in_maintenance(name)):
-            why = "the cluster would take what you do for a failure"
+            why = "the cluster would treat the result as a failure"
             raise Refused(error("shell.not-maintained", f"{name} is not in maintenance", why, f"crm maintenance on {name}"))
         host = os.uname().nodename
         nodes = self.cluster.places_of(name)

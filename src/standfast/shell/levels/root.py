@@ -15,11 +15,11 @@ drill [RSC...] --at "Sun 04:00"|never [--probe ADDRESS:PORT,...]
 drill --last [-o json]"""
 _DRILL_HELP = """\
 Each service is interrupted twice, one service after the other. A drill does not start while anything is wrong, or while the loss
-of a host would leave a service down. It goes back at the first doubt, and on Ctrl-C. It asks before it starts (crm -F: not).
+of a host would leave a service down. It reverts on any problem and on Ctrl-C. It asks first, except with -F.
 
   --plan                 say what would move, or why no drill would start; nothing is touched
   --probe ADDRESS:PORT   also connect to these ports from this host; failover IPs are pinged anyway
-  --at "Sun 04:00"       run it each week, once in the cluster; never: no longer
+  --at "Sun 04:00"       run it each week, once in the cluster; never: cancel the schedule
   --last                 the report of the last drill, on whichever node it ran
   -o json                the report or the plan for programs"""
 
@@ -32,21 +32,21 @@ class RootLevel(Level):
         ("configure", "the configuration: show, edit, load, commit"),
         ("resource", "resources: start, stop, move, clean up"),
         ("node", "nodes: standby, online, maintenance"),
-        ("ra", "resource agents: what there is, and what they say of themselves"),
+        ("ra", "resource agents: list them and show their meta-data"),
         ("cluster", "this node's cluster services"),
         ("corosync", "the cluster layer: links, quorum, its configuration"),
-        ("maintenance", "let the cluster start and stop nothing while a person works"),
+        ("maintenance", "suspend resource management while you work"),
         ("cib", "drafts of the whole configuration, in files"),
         ("cibstatus", "what if: a node lost, an operation failed"),
         ("script", "ready-made configurations: a failover IP, a web server, a database"),
         ("template", "ready-made configurations to fill in"),
         ("assist", "rearrange several objects at once"),
-        ("site", "tickets, where the cluster has other sites"),
-        ("options", "what you prefer: editor, waiting, colours"),
+        ("site", "tickets for multi-site clusters"),
+        ("options", "your preferences: editor, waiting, colours"),
         ("openstack", "the cloud's side of failover IPs: ports, pairs, what is missing there"),
         ("history", "what happened: failovers and how long they took, failures, changes"),
-        ("web", "the cluster as a page for a browser"),
-        ("sbd", "fencing by a shared disk: disks, times, watchers"),
+        ("web", "the cluster's web page"),
+        ("sbd", "fencing by a shared disk: disks, timeouts, watchers"),
     )
 
     @staticmethod
@@ -85,7 +85,7 @@ class RootLevel(Level):
         self.session.verdict = doctor(self.session, is_json=form == "json" or (not form and self.session.options.wants_json))
         return self.session.verdict == OK
 
-    @command("verify [scores]", "look for mistakes in the live configuration; scores: show those of all resources too")
+    @command("verify [scores]", "check the live configuration for errors; scores: show those of all resources too")
     def do_verify(self, call: Call) -> bool:
         if call.words not in ((), ("scores",)):
             raise usage_refused("verify [scores]")
@@ -120,7 +120,7 @@ class RootLevel(Level):
 
     @command(
         "what-if node NODE EVENT\nwhat-if resource RSC fails [OPERATION]\nwhat-if configure FILE\nwhat-if all",
-        "say what the cluster would do if something happened; nothing is touched",
+        "show what the cluster would do if something happened; nothing is touched",
         "whatif",
         completes=("what_if", "node"),
     )
@@ -162,7 +162,7 @@ class RootLevel(Level):
 
     @command(
         "report [-f TIME] [-t TIME] [OPTIONS] [DEST]",
-        "collect logs, record, configuration and states of all nodes into one archive",
+        "collect logs, history, configuration and status of all nodes into one archive",
         completes=("file",),
     )
     def do_report(self, call: Call) -> bool:
@@ -175,7 +175,7 @@ class RootLevel(Level):
             return True
         return run_tool("crm_report", *words) == 0
 
-    @command("wait [SECONDS]", "wait until the cluster has done all it has to do")
+    @command("wait [SECONDS]", "wait until the cluster is idle")
     def do_wait(self, call: Call) -> bool:
         """Shows what happens meanwhile on a terminal."""
         from standfast.shell.wait_for_cluster import wait_for_rest

@@ -34,7 +34,7 @@ class SbdLevel(Level):
 
     name = "sbd"
 
-    @command("status", "say by which disks the cluster fences, and on which hosts sbd runs")
+    @command("status", "show the SBD disks, and the hosts on which sbd runs")
     def do_status(self, _call: Call) -> bool:
         """Fails where it does not run on all of them."""
         write, disks = self.output.write, read_settings().devices
@@ -49,7 +49,7 @@ class SbdLevel(Level):
         for done in sorted(sbd_setup.everywhere(hosts, sbd_setup.LOOK), key=lambda done: done.node):
             watchdog, _, since = done.out.decode(errors="replace").strip().partition("\n")
             runs_everywhere = runs_everywhere and bool(since)
-            state = f"sbd runs since {since}" if since else "sbd does not run"
+            state = f"sbd has been running since {since}" if since else "sbd does not run"
             write(f"{done.node:{width}}  {f'cannot be reached ({done.err})' if done.code else f'{state}, watchdog {watchdog}'}")
         return runs_everywhere
 
@@ -95,14 +95,14 @@ class SbdLevel(Level):
         if not is_used:
             self.output.warn("the cluster has no device that fences by disks", "crm cluster init sbd -s DISK")
         is_good = runs_everywhere and not faults and is_used
-        self.output.write("OK: sbd runs on all hosts, and the times fit" if is_good else "")
+        self.output.write("OK: sbd runs on all hosts, and the timeouts are consistent" if is_good else "")
         return is_good
 
     @command(
         "configure show [disk_metadata|sysconfig|property]\n"
         "configure [watchdog-timeout=N] [msgwait-timeout=N] [allocate-timeout=N] [loop-timeout=N]\n"
         "          [crashdump-watchdog-timeout=N] [watchdog-device=DEVICE]",
-        "show or change the times on the disks, and the watchdog; let a host dump its memory before it resets itself",
+        "show or change the timeouts on the disks, and the watchdog; let a host dump its memory before it resets itself",
     )
     def do_configure(self, call: Call) -> bool:
         """Changes restart sbd on all hosts. What runs goes on."""
@@ -120,7 +120,7 @@ class SbdLevel(Level):
             raise Refused(error("sbd.watchdog", what, "", "sbd query-watchdog lists them"))
         return self._change(times, given.get(WATCHDOG, ""))
 
-    @command("device add|remove DISK...", "use a further disk, or one less")
+    @command("device add|remove DISK...", "add or remove a disk")
     def do_device(self, call: Call) -> bool:
         """Restarts sbd on all hosts. What runs goes on."""
         disks = [disk for word in call.words[1:] for disk in word.split(";") if disk]
@@ -138,15 +138,15 @@ class SbdLevel(Level):
                 return False
         else:
             if missing := [disk for disk in disks if disk not in before]:
-                raise Refused(error("sbd.disks", f"{missing[0]} is none of SBD's disks", "", f"those are {' '.join(before)}"))
+                raise Refused(error("sbd.disks", f"{missing[0]} is not one of SBD's disks", "", f"those are {' '.join(before)}"))
             after = [disk for disk in before if disk not in disks]
             if not after:
                 remedy = "crm cluster init sbd -s DISK takes another one; crm sbd purge ends fencing by disks"
-                raise Refused(error("sbd.disks", "one disk has to stay", "", remedy))
+                raise Refused(error("sbd.disks", "at least one disk must remain", "", remedy))
         values = {"SBD_DEVICE": ";".join(after)}
         sbd_setup.change_and_restart(self.session, lambda hosts, undo: sbd_setup.change_disks(self.session, hosts, values, undo))
         if len(after) == 2:
-            self.output.warn("with two disks no message counts when one is lost", "use one, or three")
+            self.output.warn("with two disks, fencing fails if either is lost", "use one, or three")
         return True
 
     @command(
@@ -191,7 +191,7 @@ class SbdLevel(Level):
         sbd_setup.check_watchdog(hosts, watchdog)
         disks, on_disk = read_settings().devices, {name: seconds for name, seconds in times.items() if name != DUMP}
         if on_disk and not disks:
-            what = "this host has no SBD disk, which would hold the times"
+            what = "this host has no SBD disk, to store the timeouts on"
             raise Refused(error("sbd.no-disk", what, "", "crm cluster init sbd -s DISK"))
         before = {disk: dict(sbd_command.read_header(disk)[0]) for disk in disks}
         new = _new_times(before[disks[0]], times, self._dump_s()) if disks else {}
@@ -222,7 +222,7 @@ class SbdLevel(Level):
     def _warn_without_crash_kernel(self, hosts: sbd_setup.Hosts) -> None:
         without = [done.node for done in sbd_setup.everywhere(hosts, "grep -qx 1 /sys/kernel/kexec_crash_loaded") if done.code]
         if without:
-            what = f"{', '.join(without)} can make no dump yet: no kernel is loaded for that"
+            what = f"{', '.join(without)} cannot write a dump yet: no crash kernel is loaded"
             self.output.warn(what, "install kdump there (Debian: kdump-tools), and boot with crashkernel=")
 
     def _lengthen_fencing(self, msgwait_s: int) -> None:
@@ -262,7 +262,7 @@ def _new_times(before: Mapping[str, int], given: Mapping[str, int], dump_s: int)
     if new["msgwait"] < needed_s:
         dump = f" and a dump of {dump_s} s" if dump_s else ""
         what = f"msgwait-timeout={new['msgwait']} is too short for watchdog-timeout={new['watchdog']}{dump}"
-        why = "a host may run on while its services start elsewhere"
+        why = "a host may keep running while its services start elsewhere"
         raise Refused(error("sbd.msgwait", what, why, f"msgwait-timeout={needed_s}"))
     return new
 
@@ -277,7 +277,7 @@ def _refuse_lost(present: Sequence[str], new: Sequence[str], *, is_only: bool) -
                 raise
             others = " ".join(f"-s {each}" for each in new)
             remedy = f"crm cluster init sbd {others}" if is_only else f"crm sbd device remove {disk}"
-            what, why = f"{disk}, which the cluster fences by, cannot be read", refused.reports[0].why
+            what, why = f"{disk}, which the cluster uses for fencing, cannot be read", refused.reports[0].why
             raise Refused(error("sbd.lost-disk", what, why, f"to continue without it: {remedy}")) from refused
 
 

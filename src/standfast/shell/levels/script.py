@@ -67,7 +67,7 @@ class ScriptLevel(Level):
 
     @command(
         "verify SCRIPT [NAME=VALUE...]",
-        "show what a script would configure, and whether that is right",
+        "show what a script would configure, and check it",
         completes=("script", "script_parameter"),
     )
     def do_verify(self, call: Call) -> bool:
@@ -75,7 +75,7 @@ class ScriptLevel(Level):
         _without_common(script, given)
         return self._verify(script, steps(script, given))
 
-    @command(_RUN, "configure what a script is for", completes=("script", "script_parameter"))
+    @command(_RUN, "run a script and apply its configuration", completes=("script", "script_parameter"))
     def do_run(self, call: Call) -> bool:
         """dry_run=yes: as verify."""
         script, given = self._read(call, _RUN)

@@ -39,7 +39,7 @@ class WebLevel(Level):
             self.output.info(f"from another machine first: ssh -L {port}:localhost:{port} {host}")
         return True
 
-    @command("status", "say whether the page is on, where, and who is logged in")
+    @command("status", "show whether the page is on, where, and who is logged in")
     def do_status(self, _call: Call) -> bool:
         answer = web_page.ask_status()
         self.output.write(f"The page of this node is on: {answer['address']}")
@@ -49,7 +49,7 @@ class WebLevel(Level):
         return True
 
     @command(
-        "enable [ADDRESS[:PORT]]", "switch the page on, now and at boot; without ADDRESS for this host alone", takes=Arity(0, 1)
+        "enable [ADDRESS[:PORT]]", "switch the page on, now and at boot; without ADDRESS on localhost only", takes=Arity(0, 1)
     )
     def do_enable(self, call: Call) -> bool:
         """ADDRESS: one of this host, or 0.0.0.0 for all: over TLS, with a certificate that is made unless there is one."""
@@ -74,7 +74,7 @@ class WebLevel(Level):
             if not is_loopback(host) and not CERTIFICATE.exists():
                 names = dict.fromkeys((socket.getfqdn(), socket.gethostname(), host))
                 make_certificate(CERTIFICATE, tuple(names), datetime.now(UTC))
-                self.output.info(f"made {CERTIFICATE}; one of your authority, with its key, may take its place")
+                self.output.info(f"made {CERTIFICATE}; you can replace it with your own certificate and key")
             shown = f"[{host}]" if ":" in host else host
             OPTIONS_FILE.write_text(f'OPTIONS="--listen {shown}:{port}"\n')
         except OSError as fault:

@@ -13,7 +13,7 @@ from standfast.tools.tool_runner import tool_with_help
 HELP = """\
 usage: corosync -v | -t [-c FILE]
 
-  -v, --version        print the version of Corosync that this engine takes the place of
+  -v, --version        print the version of Corosync that this engine replaces
   -t, --test           check the configuration and exit: 0 when the engine would start with it
   -c, --config=FILE    with -t: this file instead of /etc/corosync/corosync.conf
   -h, --help           print this text
@@ -33,7 +33,7 @@ _VERSION = f"Corosync Cluster Engine, version '{COROSYNC_VERSION}'\nStandfast {_
 @tool_with_help("corosync", HELP, _OPTIONS, version=_VERSION)
 def main(options: Options, _: Sequence[str]) -> int:
     if "test" not in options:
-        what = "this command starts no engine"
+        what = "this command does not start the engine"
         raise refusal("corosync.usage", what, "", "systemctl start standfast-engine", exit_code=EXIT_USAGE)
     from standfast.tools import config_check
 

@@ -43,7 +43,7 @@ def main(options: Options, _: Sequence[str]) -> int:
 
     for letter, what in _NOT_OFFERED.items():
         if letter in options:
-            return _failed(f"-{letter}: {what} keys is not offered: change corosync.conf, then corosync-cfgtool -R")
+            return _failed(f"-{letter}: {what} keys is not supported: change corosync.conf, then corosync-cfgtool -R")
 
     if "s" in options:
         return _set(options.rest)

@@ -51,7 +51,7 @@ def main(options: Options, _: Sequence[str]) -> int:
     except OSError as fault:
         return _failed(EXIT_ARGUMENT, f"Failed to open random source: {fault.strerror}")
     if len(key) < int(size):
-        return _failed(EXIT_ARGUMENT, f"Could not read {source}: it holds {len(key)} bytes only")
+        return _failed(EXIT_ARGUMENT, f"Could not read {source}: it has only {len(key)} bytes")
     say(f"Writing corosync key to {path}.\n")
     return _write(path, key)
 

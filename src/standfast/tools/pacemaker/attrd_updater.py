@@ -32,11 +32,11 @@ _CHANGES = ("update", "update-both", "delete", "delay-only")
 
 COMMAND = Command(
     "attrd_updater",
-    "Show and change attributes of nodes that last until the node leaves the cluster; agents call it.",
+    "Show and change transient node attributes, which last until the node leaves the cluster.",
     {
         "Which attribute": (
             option("name", "n", "name", value="NAME", text="the attribute of this name"),
-            option("pattern", "P", "pattern", value="REGEX", text="all whose names match (with -U, -B, -D)"),
+            option("pattern", "P", "pattern", value="REGEX", text="all matching attributes (with -U, -B, -D)"),
         ),
         "Commands": (
             option("update", "U", "update", value="VALUE", text="set it; value++ and value+=N count up"),
@@ -45,10 +45,10 @@ COMMAND = Command(
             option("delay-only", "Y", "update-delay", text="accepted: the delay is that of each call"),
             option("query", "Q", "query", text="print the value on this node"),
             option("delete", "D", "delete", text="remove it"),
-            option("refresh", "R", "refresh", text="accepted: values are in the CIB already"),
+            option("refresh", "R", "refresh", text="accepted: values are already in the CIB"),
         ),
         "Further options": (
-            option("delay", "d", "delay", value="TIME", text="wait for further changes, then put all in force at once"),
+            option("delay", "d", "delay", value="TIME", text="wait for further changes, then apply them all at once"),
             option("node", "N", "node", value="NODE", text="on this node instead of the local one", if_empty=EXIT_NO_SUCH),
             option("all", "A", "all", text="with -Q: the values on all nodes"),
             option("set", "s", "set", value="ID", text="the set of attributes for a new one"),

@@ -135,7 +135,7 @@ def _refuse_cut_off(manager: Manager, place: Place) -> None:
     if manager.matches(lost_state(node["id"])):
         name = node.get("uname") or node["id"]
         what, why = f"{name} cannot be reached", "the change would be lost when it is back"
-        raise refusal("attribute.cut-off", what, why, f"type the same command on {name}", exit_code=EXIT_DISCONNECTED)
+        raise refusal("attribute.cut-off", what, why, f"run the same command on {name}", exit_code=EXIT_DISCONNECTED)
 
 
 def written(place: Place, name: str, value: str, matches: list[Found]) -> dict[str, object]:

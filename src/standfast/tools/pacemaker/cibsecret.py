@@ -18,8 +18,8 @@ COMMAND = Command(
     notes="""Commands:
   set RESOURCE PARAMETER [VALUE]   store a value; without one it is asked for, or read from standard input
   get RESOURCE PARAMETER           print it
-  check RESOURCE PARAMETER         whether the value on this host is whole
-  stash RESOURCE PARAMETER         make a secret of a value that stands in the configuration
+  check RESOURCE PARAMETER         verify the value on this host
+  stash RESOURCE PARAMETER         move a value from the configuration into a secret
   unstash RESOURCE PARAMETER       put it back into the configuration
   delete RESOURCE PARAMETER        delete the parameter and its value
   sync                             copy all secrets of this host to the other nodes

@@ -22,7 +22,7 @@ COMMAND = Command(
         "Which attribute": (
             option("name", "n", "name", "attr-name", value="NAME", text="the attribute or option of this name",
                    if_empty=EXIT_NO_SUCH),
-            option("pattern", "P", "pattern", value="REGEX", text="all whose names match (with -t nodes or -t status)"),
+            option("pattern", "P", "pattern", value="REGEX", text="all matching attributes (with -t nodes or -t status)"),
             option("promotion", "p", "promotion", takes="maybe", value="RSC",
                    text="the promotion score of a resource (default: that of the agent that calls)"),
             option("set", "s", "set-name", value="ID", text="the one in this set, when several match", if_empty=EXIT_CONFIG),

@@ -29,7 +29,7 @@ HELP = """\
 usage: crm_diff ORIGINAL (NEW | PATCH) [OPTIONS]
 
   -o, --original=FILE  -O, --original-string=XML   the original
-  -n, --new=FILE       -N, --new-string=XML        what there is now: print the difference
+  -n, --new=FILE       -N, --new-string=XML        the new version: print the difference
   -p, --patch=FILE                                 a difference: apply it and print the result
   -s, --stdin          both from standard input    -c, --cib         versions and digest of a CIB count
   -u, --no-version     leave versions out          --output-as=text|xml

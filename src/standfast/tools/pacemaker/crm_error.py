@@ -12,7 +12,7 @@ from standfast.tools.tool_runner import Output, tool
 
 COMMAND = Command(
     "crm_error",
-    "Say what an exit code or a return code of Pacemaker means.",
+    "Explain what an exit code or a return code of Pacemaker means.",
     {
         "Options": (
             option("exit", "X", "exit", text="the numbers are exit codes of tools"),
@@ -40,7 +40,7 @@ def main(options: Options, output: Output) -> int:
         try:
             code = int(word)
         except ValueError:
-            raise refusal("crm_error.number", f"{word!r} is no number", exit_code=EXIT_USAGE) from None
+            raise refusal("crm_error.number", f"{word!r} is not a number", exit_code=EXIT_USAGE) from None
         name, text = known.get(code, ("CRM_EX_UNKNOWN", "Unknown exit status") if "exit" in options else ("Unknown", "Error"))
         line = f"{name} - {text}" if with_names else text
         output.item(line, "result-code", code=str(code), name=name if with_names else None, description=text)

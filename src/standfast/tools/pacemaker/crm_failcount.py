@@ -12,14 +12,14 @@ from standfast.tools.tool_runner import Output, tool
 
 COMMAND = Command(
     "crm_failcount",
-    "Show how often a resource failed on a node, and forget it.",
+    "Show or clear the fail count of a resource on a node.",
     {
         "Commands": (
             option("query", "G", "query", "get-value", text="print the fail count"),
-            option("delete", "D", "delete", "delete-attr", text="forget the failures"),
+            option("delete", "D", "delete", "delete-attr", text="clear the failures"),
         ),
         "Further options": (
-            option("resource", "r", "resource", "resource-id", value="ID", text="the resource (needed)"),
+            option("resource", "r", "resource", "resource-id", value="ID", text="the resource (required)"),
             option("node", "N", "node", value="NODE", text="on this node instead of the local one", if_empty=EXIT_USAGE),
             option("node", "U", "uname", takes="value"),
             option("operation", "n", "operation", value="NAME", text="only failures of this operation"),

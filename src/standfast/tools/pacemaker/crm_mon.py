@@ -54,11 +54,11 @@ _XML = ("xml", "legacy")
 
 COMMAND = Command(
     "crm_mon",
-    "Show the status of the cluster: nodes, resources, failures; once, or again and again.",
+    "Show the status of the cluster: nodes, resources, failures; once or continuously.",
     {
         "How often": (
             option("once", "1", "one-shot", text="print the status once and exit"),
-            option("interval", "i", "interval", value="TIME", text="how long between two looks (default 5 s)"),
+            option("interval", "i", "interval", value="TIME", text="refresh interval (default 5 s)"),
             option("daemon", "d", "daemonize", text="run in the background; needs --output-to or --external-agent"),
             option("pid-file", "p", "pid-file", value="FILE", text="with -d: where the process id is kept"),
             option("agent", "E", "external-agent", value="PROGRAM",
@@ -84,7 +84,7 @@ COMMAND = Command(
                    text="constraints that keep resources off nodes; only those whose ids start so"),
             option("attributes", "A", "show-node-attributes", text="attributes of nodes"),
             option("hide", "D", "hide-headers", text="no summary"),
-            option("detail", "R", "show-detail", text="ids of nodes, single instances of clones, technical words"),
+            option("detail", "R", "show-detail", text="ids of nodes, single instances of clones, technical terms"),
             option("description", "show-description", text="descriptions of resources"),
             option("brief", "b", "brief", text="counts instead of names"),
             option("pending", "j", "pending"),
@@ -92,7 +92,7 @@ COMMAND = Command(
         ),
         "Old names": (
             option("html-file", "h", "as-html", value="FILE", text="the same as --output-as=html --output-to=FILE"),
-            option("legacy", "X", "as-xml", text="XML in the frame of Pacemaker 1"),
+            option("legacy", "X", "as-xml", text="XML in the format of Pacemaker 1"),
             option("plain", "N", "disable-ncurses", text="the same as --output-as=text"),
             option("cgi", "w", "web-cgi", text="an HTML page with the header of a CGI program"),
             option("cgi", "html-cgi"),
@@ -368,7 +368,7 @@ def _go_to_background(pid_file: str) -> bool:
     with contextlib.suppress(OSError, ValueError), open(pid_file, encoding="ascii") as stream:
         other = int(stream.read())
         os.kill(other, 0)
-        raise Refused(error("crm_mon.running", f"crm_mon runs already, as process {other}", pid_file, f"kill {other}"))
+        raise Refused(error("crm_mon.running", f"crm_mon is already running as process {other}", pid_file, f"kill {other}"))
     if os.fork():
         return False
     os.setsid()

@@ -50,16 +50,16 @@ DESCRIPTION = "description.txt"
 HELP = """\
 usage: crm_report [OPTIONS] [DEST]
 
-  -f, --from TIME      begin of what is to be looked into (default 12 hours ago): "2026-12-21 03:00:00", 03:00, yesterday, 2h
-  -t, --to TIME        its end (default now)
-  -n, --nodes NODES    these nodes only (default all that the cluster has)
+  -f, --from TIME      start of the period to collect (default 12 hours ago): "2026-12-21 03:00:00", 03:00, yesterday, 2h
+  -t, --to TIME        end of the period (default now)
+  -n, --nodes NODES    these nodes only (default all)
   -S, --single-node    this node only
-  -l, -E FILE          take this file along, too: a log of a service, say
+  -l, -E FILE          also include this file, such as a service's log
   -p PATTERN           mask values of these names, too (a regular expression; passwords, secrets and tokens always are)
-  -L PATTERN           lines of the log that analysis.txt is to have, too (a regular expression; errors always are)
-  -d, --as-directory   leave a folder instead of an archive
-      --replace        write over an older report of that name
-  DEST                 name of the archive without its ending, - for standard output (default crm_report-DATE)
+  -L PATTERN           also copy matching log lines to analysis.txt (a regular expression; errors always are)
+  -d, --as-directory   create a directory instead of an archive
+      --replace        overwrite an older report of that name
+  DEST                 name of the archive without its extension, - for standard output (default crm_report-DATE)
 
 -n, -l, -E, -p and -L may be repeated.
 """
@@ -176,7 +176,7 @@ def _take_along(folder: Path, path: Path, secrets: re.Pattern[str]) -> None:
             file.seek(max(0, path.stat().st_size - EXTRA_BYTES_MAX))
             text = file.read(EXTRA_BYTES_MAX).decode(errors="replace")
     except OSError as fault:
-        complain("crm_report", (error("report.file", f"{path} is missing in the report", fault.strerror or str(fault)),))
+        complain("crm_report", (error("report.file", f"{path} is missing from the report", fault.strerror or str(fault)),))
         return
     (folder / path.name).write_text(masked(text, secrets))
 
@@ -242,7 +242,7 @@ def _others(top: Path, own: str, options: Options, span: tuple[int, int]) -> lis
         except (tarfile.TarError, OSError, EOFError):
             missing.append(done.node)
             why, remedy = done.err or f"exit code {done.code}", f"there: crm_report -S -f {span[0]}"
-            complain("crm_report", (error("report.node", f"{done.node} is missing in the report", why, remedy),))
+            complain("crm_report", (error("report.node", f"{done.node} is missing from the report", why, remedy),))
     return missing
 
 
@@ -294,7 +294,7 @@ def _clear(path: Path, options: Options) -> None:
     """Make room for a report of the same name. Raises Refused unless --replace says so, and for a folder that is none."""
     if "replace" not in options:
         remedy = "give another name, or --replace"
-        raise refusal("report.exists", f"{path} is there already", "", remedy, exit_code=EXIT_USAGE)
+        raise refusal("report.exists", f"{path} already exists", "", remedy, exit_code=EXIT_USAGE)
     if not path.is_dir():
         path.unlink()
         return

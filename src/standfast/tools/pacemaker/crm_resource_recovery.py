@@ -173,7 +173,7 @@ def restart(asked: Invocation) -> int:
         what = f"Could not complete restart of {asked.name}, {len(missing)} resources remaining"
         raise refusal("crm_resource.slow", what, ", ".join(missing), "crm status", exit_code=EXIT_TIMEOUT)
 
-    asked.output.tell("All of them run again.\n")
+    asked.output.tell("All of them are running again.\n")
     return 0
 
 
@@ -232,7 +232,7 @@ def wait(asked: Invocation) -> int:
     """Until nothing is under way. Raises Refused (124) when that takes too long."""
     if _settle(asked, time.monotonic() + asked.wait_s):
         return 0
-    raise refusal("crm_resource.busy", "actions are still under way", "", "crm status", exit_code=EXIT_TIMEOUT)
+    raise refusal("crm_resource.busy", "actions are still in progress", "", "crm status", exit_code=EXIT_TIMEOUT)
 
 
 def delete_resource(asked: Invocation) -> int:

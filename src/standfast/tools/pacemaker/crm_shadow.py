@@ -22,7 +22,7 @@ COMMAND = Command(
     "Work on a draft of the configuration (a shadow CIB). While CIB_shadow names it, every tool reads and changes the draft "
     "instead of the cluster.",
     {
-        "Questions about the present draft": (
+        "Queries about the current draft": (
             option("which", "w", "which", text="print its name"),
             option("display", "p", "display", text="print its XML"),
             option("diff", "d", "diff", text="print what it changes; exit code 1 when there is a difference"),
@@ -33,13 +33,13 @@ COMMAND = Command(
             option("create-empty", "e", "create-empty", value="NAME", text="make an empty one"),
             option("commit", "C", "commit", value="NAME", text="make it the cluster's configuration (needs --force)"),
             option("delete", "D", "delete", value="NAME", text="remove it (needs --force)"),
-            option("edit", "E", "edit", text="open the present one in $EDITOR"),
+            option("edit", "E", "edit", text="open the current one in $EDITOR"),
             option("reset", "r", "reset", value="NAME", text="recreate it from the cluster (needs --force)"),
             option("switch", "s", "switch", value="NAME", text="work on another draft"),
         ),
         "Further options": (
-            option("force", "f", "force", text="yes, I mean it"),
-            option("batch", "b", "batch", text="start no shell, only say what to type"),
+            option("force", "f", "force", text="confirm a dangerous command"),
+            option("batch", "b", "batch", text="do not start a shell; only print the commands"),
             option("all", "a", "all", text="with --commit: the whole document; a running cluster keeps its own status"),
             option("schema", "v", "validate-with", value="SCHEMA", text="with --create-empty: of this schema"),
         ),
@@ -56,7 +56,7 @@ _COMMANDS = ("create", "create-empty", "commit", "delete", "reset", "switch")
 def main(options: Options, output: Output) -> int:
     action = options.last((*_QUESTIONS, *_COMMANDS))
     if not action or options.rest:
-        what = f"{options.rest[0]!r} is not understood" if options.rest else "a question or command is needed"
+        what = f"{options.rest[0]!r} is not understood" if options.rest else "a query or command is required"
         raise refusal("crm_shadow.usage", what, "", "--help lists them", exit_code=EXIT_USAGE)
     cluster = Manager("crm_shadow", file=os.environ.get(CIB_FILE, ""))
     if action in _QUESTIONS:

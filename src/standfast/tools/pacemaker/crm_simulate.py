@@ -44,7 +44,7 @@ VERSION = "Pacemaker 2.1.5\nWritten by Andrew Beekhof and the Pacemaker project 
 HELP = """\
 usage: crm_simulate [OPTIONS]
 
-What is done (without any: the status is shown):
+Operations (default: show the status):
   -R, --run                    show what the cluster would do
   -S, --simulate               also do it, on a copy, and show the status afterwards
   -X, --in-place               like -S, and write the result back to the input file
@@ -52,10 +52,10 @@ What is done (without any: the status is shown):
   -s, --show-scores            show assignment scores        -U, --show-utilization    show utilization
   -P, --profile=DIR            plan for every XML file of a directory, with times; -N, --repeat=N  N times each
 
-What happens before:
+Events to inject first:
   -u, --node-up=NODE           a node joins                  -d, --node-down=NODE      a node leaves
   -f, --node-fail=NODE         a node is lost
-  -i, --op-inject=OPSPEC       an operation has this result  -F, --op-fail=OPSPEC      it will, when the plan is carried out
+  -i, --op-inject=OPSPEC       an operation has this result  -F, --op-fail=OPSPEC      the same, during the simulation
   -g, --ticket-grant=TICKET    -r, --ticket-revoke=TICKET    -b, --ticket-standby=TICKET   -e, --ticket-activate=TICKET
   -q, --quorum=BOOL            -w, --watchdog=BOOL           -t, --set-datetime=ISO8601
 
@@ -67,7 +67,7 @@ Input:
 Output:
   -I, --save-input=FILE        the CIB after the events      -O, --save-output=FILE    the CIB at the end
   -G, --save-graph=FILE        the transition graph, XML     -D, --save-dotfile=FILE   the same for dot(1)
-  -a, --all-actions            in the dot file, also what need not be done
+  -a, --all-actions            in the dot file, include optional actions
       --output-as=text|xml|none    --output-to=FILE          -Q, --quiet               scores and utilization only
   -V, --verbose                errors; -VV warnings; -VVV all -$, --version             -?, --help
 """
@@ -287,7 +287,7 @@ def _profile(options: Options, form: str, request: str) -> tuple[int, str]:
 def _repeat(options: Options) -> int:
     text = options.value("repeat", "1")
     if not text.isascii() or not text.isdecimal() or int(text) > REPEAT_MAX:
-        raise refusal("simulate.repeat", f"{text!r} is no number of repetitions up to {REPEAT_MAX}", exit_code=EXIT_USAGE)
+        raise refusal("simulate.repeat", f"{text!r} is not a repeat count of at most {REPEAT_MAX}", exit_code=EXIT_USAGE)
     return int(text)
 
 

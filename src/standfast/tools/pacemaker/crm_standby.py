@@ -14,7 +14,7 @@ COMMAND = Command(
     "Show and change whether a node is in standby: it stays in the cluster and runs no resources.",
     {
         "Commands": (
-            option("query", "G", "query", "get-value", text="print the present value, on or off (the default)"),
+            option("query", "G", "query", "get-value", text="print the current value, on or off (the default)"),
             option("update", "v", "update", "attr-value", value="on|off", text="set it", if_empty=EXIT_USAGE),
             option("delete", "D", "delete", "delete-attr", text="back to the default, off"),
         ),

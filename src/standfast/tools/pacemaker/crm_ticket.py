@@ -35,7 +35,7 @@ COMMAND = Command(
             option("activate", "a", "activate", text="end standby"),
             option("set", "S", "set-attr", value="NAME", text="set an attribute to the value of -v"),
             option("delete", "D", "delete-attr", value="NAME", text="remove an attribute"),
-            option("cleanup", "C", "cleanup", text="forget all that this site knows of the ticket"),
+            option("cleanup", "C", "cleanup", text="delete this site's state of the ticket"),
         ),
         "Further options": (
             option("ticket", "t", "ticket", value="ID", text="the ticket", if_empty=EXIT_USAGE),

@@ -53,7 +53,7 @@ def _work(options: Options, output: Output) -> int:
         output.say(f"{CRM_VERSION}\n")
         return 0
     if options.rest not in (("metadata",), ["metadata"]) or part not in PARTS:
-        what, remedy = f"{output.name} only tells its metadata", "the cluster is run by: systemctl start standfast"
+        what, remedy = f"{output.name} only prints its metadata", "the cluster is run by: systemctl start standfast"
         raise refusal("daemon.usage", what, "", remedy, exit_code=EXIT_USAGE)
     tree = Tree()
     settings = tuple(item for item in (*CLUSTER_OPTIONS, *FENCING_PARAMETERS) if item.part == part)

@@ -11,7 +11,7 @@ from standfast.tools.tool_runner import Output, tool
 FEATURES = ("cibsecrets", "corosync-ge-2", "systemd")
 COMMAND = Command(
     "pacemakerd",
-    "Tell the version, the features and the state of the cluster's manager on this host.",
+    "Show the version, the features and the state of the cluster's manager on this host.",
     {
         "Options": (
             option("features", "F", "features", text="the version, and what was built in"),
@@ -47,5 +47,5 @@ def main(options: Options, output: Output) -> int:
 
         show_daemon(manager.call("status"), output)
         return 0
-    report = error("pacemakerd.usage", "this command starts no cluster", "", "systemctl start standfast")
+    report = error("pacemakerd.usage", "this command does not start the cluster", "", "systemctl start standfast")
     raise Refused(report, exit_code=EXIT_USAGE)

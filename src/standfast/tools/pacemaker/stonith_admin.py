@@ -22,20 +22,20 @@ _QUERIES = (
     option("registered", "L", "list-registered", text="all devices of the configuration"),
     option("installed", "I", "list-installed", text="the fence agents on this host"),
     option("targets", "s", "list-targets", value="DEVICE", text="nodes that a device says it fences"),
-    option("metadata", "M", "metadata", text="what the agent of -a says of itself"),
+    option("metadata", "M", "metadata", text="the meta-data of the agent given with -a"),
     option("query", "Q", "query", value="DEVICE", text="ask a device whether it works"),
     option("history", "H", "history", value="NODE", text="the last success ('*': of all nodes; -V: everything; -c: forget)"),
-    option("last", "h", "last", value="HOST", text="when a node was fenced last"),
+    option("last", "h", "last", value="HOST", text="when a node was last fenced"),
     option("validate", "K", "validate", text="have the agent of -a check the parameters of -o and -e"),
 )
 _FENCING = (
     option("fence", "F", "fence", value="HOST", text="turn a node off"),
-    option("unfence", "U", "unfence", value="HOST", text="give a node its access"),
+    option("unfence", "U", "unfence", value="HOST", text="unfence a node"),
     option("reboot", "B", "reboot", value="HOST", text="restart a node"),
-    option("confirm", "C", "confirm", value="HOST", text="I know that this node is down"),
+    option("confirm", "C", "confirm", value="HOST", text="confirm that a node is down"),
 )
 _FURTHER = (
-    option("cleanup", "c", "cleanup", text="with -H: forget what was fenced"),
+    option("cleanup", "c", "cleanup", text="with -H: clear the fencing history"),
     option("broadcast", "b", "broadcast", text="accepted: every node has the whole history"),
     option("agent", "a", "agent", value="AGENT", text="the fence agent (with -M and -K)", if_empty=EXIT_NO_SUCH),
     option("option", "o", "option", value="NAME=VALUE", text="with -K: a parameter (may be repeated)"),
@@ -45,7 +45,7 @@ _FURTHER = (
     option("timeout", "t", "timeout", value="SECONDS", text=f"how long it may take (default {DEFAULT_TIMEOUT_S})"),
     option("delay", "y", "delay", value="SECONDS", text="wait before fencing"),
     option("as-id", "n", "as-node-id", text="with -h: the node is given by its id"),
-    option("tolerance", "tolerance", value="SECONDS", text="do nothing when the same succeeded less than this ago"),
+    option("tolerance", "tolerance", value="SECONDS", text="do nothing if the same action succeeded within this time"),
     option("quiet", "q", "quiet", text="say less"),
 )
 _NOT_HERE = (
@@ -266,7 +266,7 @@ def _number(options: Options, key: str, default: int) -> int:
     if not text:
         return default
     if not text.isdecimal():
-        raise _usage(f"--{key} {text!r} is no number of seconds", "see --help")
+        raise _usage(f"--{key} {text!r} is not a number of seconds", "see --help")
     return int(text)
 
 
