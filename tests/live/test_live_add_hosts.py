@@ -77,7 +77,7 @@ def test_hosts_join_by_one_command_on_two_links_and_leave_by_another() -> None:
         wait_until("all online", lambda: online(two) == online(three) == ["node-1", "node-2", "node-3"], 20)
         assert two.type("crm corosync get nodelist.node.ring1_addr").split() == ["172.16.1.10", "172.16.1.20", "172.16.1.30"]
         assert two.type("crm corosync get totem.cluster_name") == "berlin\n"
-        assert "belongs to a cluster already" in one.type("crm cluster add node-3", check=False)
+        assert "belongs to a cluster" in one.type("crm cluster add node-3", check=False)
 
         one.type("crm cluster remove node-2 node-3 -y")
         wait_until("node-1 alone", lambda: online(one) == ["node-1"], 20)

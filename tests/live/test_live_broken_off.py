@@ -79,7 +79,7 @@ def test_what_broke_off_anywhere_is_typed_again() -> None:
         for step in INIT:
             dies(first, step, init)
             assert "172.16.0.100 is served here" in first.type(f"crm {init}"), step
-            assert "belongs to a cluster already" in first.type(f"crm {init}", check=False)
+            assert "belongs to a cluster" in first.type(f"crm {init}", check=False)
             if step is not INIT[-1]:
                 make_bare(first)
 
@@ -94,5 +94,5 @@ def test_what_broke_off_anywhere_is_typed_again() -> None:
             said = host.type("crm cluster join", stdin=token)
             assert f"{host.name} takes part" in said, step
             assert ("split brain" in said) is (host is others[0]), "told when a pair comes into being"
-            assert "belongs to a cluster already" in host.type("crm cluster join", stdin=token, check=False)
+            assert "belongs to a cluster" in host.type("crm cluster join", stdin=token, check=False)
         wait_until("all online", lambda: online(first) == sorted(lab.hosts), 20)

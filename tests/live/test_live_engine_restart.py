@@ -99,7 +99,7 @@ def test_an_engine_that_is_started_again_moves_nothing(daemons: tuple[Rig, Daemo
         assert [starts(each) for each in hosts] == before, f"{case}: the service was started again"
         assert "1 of 2 votes" not in stack.log(other).read_text(), f"{case}: there was a view without the node"
 
-    assert "its manager runs" in holder.type("corosync-cfgtool -H", check=False)
+    assert "the manager is running" in holder.type("corosync-cfgtool -H", check=False)
     assert holder.named("sf-engine"), "it leaves only with the manager"
 
 

@@ -74,7 +74,7 @@ def test_two_bare_hosts_serve_an_address_after_two_commands_and_go_on_to_five_an
     assert online(one) == [one.name, two.name]
     assert time.monotonic() - start_s < 30
     assert "the token has been used: by node-2" in others[0].type("crm cluster join", check=False, stdin=token(said))
-    assert "belongs to a cluster already" in two.type("crm cluster init --yes", check=False)
+    assert "belongs to a cluster" in two.type("crm cluster init --yes", check=False)
 
     said = others[0].type("hostname node-2; crm cluster join --replace", check=False, stdin=token(two.type("crm cluster invite")))
     assert "node-2 is running" in said

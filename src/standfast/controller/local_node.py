@@ -116,7 +116,7 @@ class LocalNode:
                         self._forget(request)
                 self.orders.ask()
             case AboutToAct(job) if self.managers.view is None or job.id in self._outdated:
-                self._out.add(GiveUp(job.id, "this node was apart from the others since it was told to"))
+                self._out.add(GiveUp(job.id, "this node was cut off after it received the order"))
             case AboutToAct(job):
                 self.orders.take(Go(job.id))
                 self.orders.ask()
@@ -238,7 +238,7 @@ class LocalNode:
             case RemoteOrder(_, Execute(target)) if target == local:
                 self.remote.missed()
             case RunFencing(target, job) if target == local:
-                self._out.add(Finished(Ran(job.id, ok=False, reason="another node coordinates since", recalled=True)))
+                self._out.add(Finished(Ran(job.id, ok=False, reason="another node has become coordinator", recalled=True)))
 
     def void_orders(self) -> None:
         """The others go on without this node, or in another view: orders that wait for their confirmation are void."""
@@ -365,13 +365,13 @@ class LocalNode:
             return
         if again and (failed := cib_queries.failed_stops(self._replica.cib.root, self.identity.id)):
             what = f"stopping although {', '.join(failed)} may still run here"
-            remedy = "look for its processes before it starts elsewhere"
+            remedy = "check for its processes before it starts elsewhere"
             self._out.log(warning("controller.stopped-regardless", what, "the stop failed", remedy))
             self._leave()
             return
         if again:
-            what = "still stopping: what runs here has to stop before another node starts it"
-            self._out.log(notice("controller.still-stopping", what, "", "crm status shows what is awaited"))
+            what = "still stopping: resources must stop here before another node starts them"
+            self._out.log(notice("controller.still-stopping", what, "", "crm status shows what it is waiting for"))
         else:
             self._out.log(notice("controller.stopping", "stopping: resources leave this node first"))
             self._asked_to_stop_s = self._out.now.wall_s
@@ -393,14 +393,14 @@ class LocalNode:
         """A node that is stopping need not wait for the cluster layer to come back."""
         if self._is_stopping:
             self._let_go("this node has left the cluster")
-            self._end(0, notice("controller.stopped", "stopped; the engine went first"))
+            self._end(0, notice("controller.stopped", "stopped; the engine exited first"))
 
     def stops_if_fenced(self) -> bool:
         """If the others consider this node fenced, they take over its resources, so it stops (fence-reaction=stop)."""
         if self._fencing.was_fenced:
             self._out.add(Revoked("the cluster has fenced this node"), node_effects.ToEngine(Leave()))
             remedy = "make sure that the fencing device really cuts this host off, then start the node again"
-            report = error("controller.fenced", "this node was fenced, says its device, and is still alive", "", remedy)
+            report = error("controller.fenced", "this node is still alive although its device reported it fenced", "", remedy)
             self._end(EXIT_CONFIG, report)  # after which neither the supervisor (NO_RESTART) nor the units restart the manager
         return self._fencing.was_fenced
 

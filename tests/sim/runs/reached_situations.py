@@ -42,7 +42,7 @@ LOG_PATTERNS = {
     "a transition is cut short": r"was aborted",
     "a node stops in order": r"resources leave this node first",
     "an agent fails": r"ended with rc 1 instead of 0",
-    "a fenced node learns that it was not": r"this node was fenced, says its device, and is still alive",
+    "a fenced node learns that it was not": r"this node is still alive although its device reported it fenced",
 }
 COMMANDS = (
     "power", "kill", "kill-engine", "kill-manager", "kill-keeper", "pause", "freeze", "thaw", "stall", "busy", "resources",

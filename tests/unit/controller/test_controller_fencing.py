@@ -359,7 +359,7 @@ def away_and_back(name: str, back_after_s: float, delay_base: str) -> FencedRig:
 
 
 @pytest.mark.parametrize(
-    ("name", "reason"), [("n3", "n3 came back before it was fenced"), ("n1", "another node coordinates since")]
+    ("name", "reason"), [("n3", "n3 came back before it was fenced"), ("n1", "another node has become coordinator")]
 )
 def test_a_node_that_comes_back_before_it_was_fenced_is_let_be(name: str, reason: str) -> None:
     """The lowest takes the duty when it comes back, and what the others were ordered before it does is void."""

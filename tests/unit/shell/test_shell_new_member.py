@@ -64,7 +64,7 @@ def test_what_was_found_is_said(session: CommandContext, tmp_path: Path) -> None
         cluster_members.refuse_second_cluster()
     (tmp_path / "corosync.conf").write_text("{")
     (tmp_path / "authkey").write_bytes(b"k")
-    with pytest.raises(Refused, match=r"there is a key, .*authkey; there is a file .*corosync\.conf, which cannot be read"):
+    with pytest.raises(Refused, match=r"there is a key, .*authkey; there is a file .*corosync\.conf, which is unreadable"):
         cluster_members.refuse_second_cluster()
 
 
@@ -208,7 +208,7 @@ def test_a_member_is_asked_for_a_token_by_ssh(session: CommandContext, monkeypat
         cluster_members.join(session, "", "node1", is_replacing=False)
     assert asked == [(("node1",), "", "crm -o json cluster invite")]
     monkeypatch.setattr(cluster_members, "run_everywhere", lambda *_: [NodeResult("node1", 255, b"", "no route to host")])
-    with pytest.raises(Refused, match=r"no route to host \(type crm cluster invite on node1"):
+    with pytest.raises(Refused, match=r"no route to host \(run crm cluster invite on node1"):
         cluster_members.join(session, "", "node1", is_replacing=False)
 
 

@@ -340,7 +340,7 @@ class EngineHost:
             asyncio.get_running_loop().add_reader(echo.fileno(), self._echoed, link, echo)
         else:
             why = "a peer that stalls briefly is declared dead after the usual timeout"
-            self._tell(notice("engine.no-echo", f"kernels cannot be asked on {address[0]}: {echo.fault}", why))
+            self._tell(notice("engine.no-echo", f"peers cannot be pinged on {address[0]}: {echo.fault}", why))
         return echo
 
     def _echoed(self, link: int, echo: Echo) -> None:
@@ -385,7 +385,7 @@ class EngineHost:
                             self._client_wants_reports = request.wants_reports
                         self._step(Requested(request))
         except (ConnectionError, Malformed) as fault:
-            self._tell(error("engine.manager-line", "the line to the manager broke", str(fault)))
+            self._tell(error("engine.manager-line", "the connection to the manager broke", str(fault)))
         except asyncio.CancelledError:
             return  # the loop ends; asyncio's own callback would print a cancelled connection as an error
         finally:
@@ -406,7 +406,9 @@ class EngineHost:
         self._client.write(frame)
         if self._client.transport.get_write_buffer_size() > UNSENT_BYTES_MAX:
             self._client.transport.abort()
-            self._tell(error("engine.manager-slow", "the manager does not read: its line is cut", "", "see the manager's log"))
+            self._tell(
+                error("engine.manager-slow", "the manager is not reading: its connection is closed", "", "see the manager's log")
+            )
 
     def _tell(self, report: Report) -> None:
         """To the log, and to the manager, which keeps the record of what happened."""
@@ -470,7 +472,7 @@ class EngineHost:
         if verb not in VERBS or not isinstance(node, int) or not isinstance(value, int):
             return failure(request, error("engine.bad-adjustment", f"cannot adjust {verb!r}", "", f"one of {', '.join(VERBS)}"))
         if verb == "leave" and self._client is not None and not value:  # Pacemaker denies Corosync its shutdown, too
-            what = "this node does not leave: its manager runs, and services would keep running here while others start them"
+            what = "refusing to leave: the manager is running, so services would stay up here while others start them"
             remedy = "systemctl stop standfast-engine stops both in order; --force leaves anyway"
             return failure(request, error("engine.in-use", what, "", remedy))
         self._step(OperatorCommand(verb, NodeId(node), value))
@@ -481,7 +483,7 @@ class EngineHost:
         if caller.uid != 0:
             return failure(request, error("engine.not-root", "only root may change the key", "", "use sudo"), exit_code=4)
         if self._keys is None:
-            what = "the key stands in corosync.conf (totem.key)"
+            what = "the key is stored in corosync.conf (totem.key)"
             return failure(
                 request, error("engine.key-inline", what, "", "move it to a file (totem.keyfile), then it can be changed")
             )
@@ -489,7 +491,7 @@ class EngineHost:
         step, made = request.get("step", "status"), False
         lacking = self._engine.lacking_key
         if step == "finish" and not self._keys.next.exists():
-            return failure(request, error("engine.no-next-key", f"there is no {self._keys.next}", "nothing is under way"))
+            return failure(request, error("engine.no-next-key", f"there is no {self._keys.next}", "no key change is in progress"))
         if step == "finish" and lacking:
             remedy = f"copy {self._keys.next} there and run `crm cluster rotate-key begin`; start what is down"
             what = f"not seen with the next key yet: {', '.join(lacking)}"
@@ -502,7 +504,7 @@ class EngineHost:
 
         if step in ("begin", "finish"):
             self._step(KeysReloaded(self._keys.ring()))
-            self._tell(notice("engine.rekeyed", "the key was taken over" if step == "finish" else "a next key is known"))
+            self._tell(notice("engine.rekeyed", "the new key is in use" if step == "finish" else "the next key is loaded"))
 
         return success(
             request,

@@ -142,6 +142,6 @@ class KeeperLine:
         with contextlib.suppress(OSError):  # it has ended just now
             if Path(f"/proc/{pid}/comm").read_text() == "sf-keeper\n":
                 os.kill(pid, signal.SIGKILL)
-                what = "the address keeper hangs: it is replaced"
-                self._tell(warning("engine.keeper-hangs", what, f"process {pid} reads nothing"))
+                what = "the address keeper hangs: replacing it"
+                self._tell(warning("engine.keeper-hangs", what, f"process {pid} is not reading"))
         self._writer.transport.abort()  # what another listener would find there is old

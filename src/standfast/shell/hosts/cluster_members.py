@@ -50,10 +50,10 @@ _LOOPBACK = "127."
 
 def refuse_second_cluster() -> None:
     """Raises Refused with what makes this host a node already."""
-    remedy = "crm cluster status shows it; to make this host bare again, stop it and move these files away"
+    remedy = "crm cluster status shows it; to reset this host, stop the cluster and move these files aside"
     found = [*_running(), *_files()]
     if found:
-        raise Refused(error("cluster.exists", "this host belongs to a cluster already", "; ".join(found), remedy))
+        raise Refused(error("cluster.exists", "this host already belongs to a cluster", "; ".join(found), remedy))
 
 
 def has_run() -> bool:
@@ -80,7 +80,7 @@ def _running() -> list[str]:
         try:
             endpoint.bind(("", PORT_FIRST))
         except OSError as fault:
-            return [f"port {PORT_FIRST}/udp is taken ({fault.strerror}), as by Corosync"]
+            return [f"port {PORT_FIRST}/udp is in use ({fault.strerror}), perhaps by Corosync"]
     return []
 
 
@@ -92,7 +92,7 @@ def _files() -> list[str]:
     except FileNotFoundError:
         return found
     except (OSError, Refused):
-        return [*found, f"there is a file {CONFIG_FILE}, which cannot be read or is not right"]
+        return [*found, f"there is a file {CONFIG_FILE}, which is unreadable or invalid"]
     addresses = [address for node in config.nodelist for _, address in node.addresses]
     if all(address.startswith(_LOOPBACK) for address in addresses):
         return found
@@ -115,7 +115,7 @@ def set_up(session: CommandContext, corosync_conf: str, authkey: bytes) -> None:
         os.makedirs(STATE_DIR, mode=0o750, exist_ok=True)
         Path(STATE_DIR, MARKER).touch()
     except OSError as fault:
-        raise unwritable(fault.filename, fault, "this takes root: sudo") from fault
+        raise unwritable(fault.filename, fault, "this requires root: use sudo") from fault
     start(session)
 
 
@@ -158,8 +158,8 @@ def _put_aside(session: CommandContext) -> None:
         for each in state.iterdir():
             shutil.move(str(each), kept / each.name)
     except OSError as fault:
-        raise Refused(error("shell.file", f"{state} cannot be put aside", fault.strerror or str(fault))) from fault
-    session.output.info(f"what a former cluster left in {state} is in {kept} now")
+        raise Refused(error("shell.file", f"{state} cannot be moved aside", fault.strerror or str(fault))) from fault
+    session.output.info(f"the files of a previous cluster in {state} were moved to {kept}")
 
 
 def _start() -> None:
@@ -214,7 +214,7 @@ def join(session: CommandContext, file: str, member: str = "", *, is_replacing: 
     name = host_name()
     request = JoinRequest(_host_id(), name, tuple(map(str, own_networks())), is_replacing, 0)
     package = _talk(token, request)
-    session.output.write(f"The cluster has taken in {package.node}.")
+    session.output.write(f"The cluster has accepted {package.node}.")
     set_up(session, package.corosync_conf, package.authkey)
     return _takes_part(session)
 
@@ -222,7 +222,7 @@ def join(session: CommandContext, file: str, member: str = "", *, is_replacing: 
 def _takes_part(session: CommandContext) -> bool:
     finished()
     nodes = [str(node["name"]) for node in session.cluster.status()["situation"]["nodes"] if node["online"]]
-    session.output.write(f"{host_name()} takes part. Online: {', '.join(sorted(nodes))}.")
+    session.output.write(f"{host_name()} has joined. Online: {', '.join(sorted(nodes))}.")
     _warn_of_split_brain(session)
     if not is_watched():
         _warn_of_missing_sbd(session, host_name())
@@ -271,8 +271,8 @@ def _invited_by(member: str) -> str:
     (done,) = run_everywhere((member,), "", "crm -o json cluster invite")
     token = re.search(rb'"token": ?"([^"]*)"', done.out)  # the start-up files of root's shell may print something, too
     if done.code or token is None:
-        remedy = f"type crm cluster invite on {member}, and here what it prints"
-        raise Refused(error("join.ssh", f"{member} gave no token by ssh", done.err, remedy))
+        remedy = f"run crm cluster invite on {member}, then run the command it prints here"
+        raise Refused(error("join.ssh", f"{member} returned no token over ssh", done.err, remedy))
     return token[1].decode(errors="replace")
 
 
@@ -289,7 +289,7 @@ def _host_id() -> bytes:
         with open(os.open(HOST_ID, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW, 0o600), "w", encoding="ascii") as file:
             file.write(made.hex() + "\n")
     except OSError as fault:
-        raise unwritable(HOST_ID, fault, "this takes root: sudo") from fault
+        raise unwritable(HOST_ID, fault, "this requires root: use sudo") from fault
     return made
 
 
@@ -336,7 +336,7 @@ def add_hosts(session: CommandContext, hosts: Sequence[str]) -> bool:
             token = str(engine.call("engine.invite", count=1, ttl_s=TTL_S)["token"])
         (done,) = run_everywhere((host,), "", "crm cluster join", typed=f"{token}\n".encode())
         if done.code:
-            remedy = f"crm cluster invite here, and on {host} what it prints"
+            remedy = f"crm cluster invite here, then run the command it prints on {host}"
             session.output.say(error("cluster.not-added", f"{host} has not joined", done.err or f"exit code {done.code}", remedy))
             are_in = False
         else:
@@ -404,7 +404,7 @@ def _without(session: CommandContext, name: str) -> tuple[NodeConfig, str, str]:
     node = find_node(config, id_of(session.cluster, name))
     name = node.name or name
     if name in (host_name(), host_name().partition(".")[0]):
-        remedy = "type it on another node"
+        remedy = "run it on another node"
         raise Refused(error("cluster.remove-self", f"{name} is this host, and cannot remove itself", "", remedy))
     return node, name, without_node(text, config, str(node.id))
 
@@ -428,7 +428,7 @@ def _remove(session: CommandContext, name: str, *, is_agreed: bool) -> bool:
 def _forget(session: CommandContext, name: str) -> None:
     session.cluster.call("node.forget", node=name)
     session.output.write(f"{name} is no longer a node of this cluster.")
-    session.output.info(f"the disk of {name} still holds the cluster's key: crm cluster rotate-key begin makes another one")
+    session.output.info(f"the disk of {name} still holds the cluster's key: crm cluster rotate-key begin creates a new one")
 
 
 def _is_member(node: int) -> bool:
