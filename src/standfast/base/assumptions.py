@@ -5,7 +5,7 @@ from __future__ import annotations
 from standfast.base.ids import US_PER_S
 
 CLOCK_RATE_PARTS = 100
-"""Clocks of different hosts are never compared. They run equally fast, but for one part in this many."""
+"""Clocks of different hosts are never compared. They run equally fast, except for one part in this many."""
 
 PORT_SETTLING_US = 35 * US_PER_S
 """How long a switch's port may pass nothing after its carrier came: listening and learning, 15 s each (802.1D, Forward Delay),

@@ -34,7 +34,7 @@ def parameters_of(primitive: Element) -> dict[str, str]:
 
 
 def meta_of(primitive: Element) -> dict[str, str]:
-    """Its meta attributes, else those of what it is in, and of rsc_defaults, without those that depend on a rule."""
+    """Its meta attributes, otherwise those of what it is in, and of rsc_defaults, without those that depend on a rule."""
     defaults = [found for above in primitive.iterancestors("configuration") for found in above.iterfind("rsc_defaults/*")]
     containers = [list(above.iterchildren("meta_attributes")) for above in primitive.iterancestors(*CONTAINERS)]
     found: dict[str, str] = {}

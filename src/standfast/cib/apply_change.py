@@ -1,6 +1,6 @@
 """Applying a change to a document: all of it or nothing, the same on every node.
 
-The rules are Pacemaker's (checked against cibadmin 2.1.5), but for these, where its own are dangerous:
+The rules are Pacemaker's (checked against cibadmin 2.1.5), except for these, where its own are dangerous:
 
 * REPLACE of the whole document, and ERASE, leave `status` alone: it belongs to the nodes, and an old file must not make a cluster
   forget what runs. Replace the scope `status` to do it on purpose.

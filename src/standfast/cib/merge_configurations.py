@@ -342,7 +342,7 @@ def _things(configuration: Element) -> dict[Key, Element]:
 
 
 def _children(element: Element | None) -> dict[Key, Element]:
-    """The children by what makes one the same on both sides: the id, an nvpair's name, else kind and place."""
+    """The children by what makes one the same on both sides: the id, an nvpair's name, otherwise kind and place."""
     found: dict[Key, Element] = {}
     for child in () if element is None else element:
         kind = str(child.tag)  # the shell's objects may hold comments

@@ -205,7 +205,7 @@ def _is_up(peer: Mapping[str, Any], link: int) -> bool:
 
 
 def addresses_of(status: Status, node: int) -> list[str]:
-    """The addresses of a node by link: from its peer entry, else from the configuration."""
+    """The addresses of a node by link: from its peer entry, otherwise from the configuration."""
     for peer in status["peers"]:
         if peer["node"] == node and peer["links"]:
             return [address for address, _ in peer["links"]]

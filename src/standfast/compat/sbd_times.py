@@ -72,7 +72,7 @@ def options_of(root: Element) -> dict[str, str]:
 
 
 def disks_in_use(root: Element, settings: SbdSettings) -> tuple[str, ...]:
-    """The disks that messages go to: those of the devices, else those of this host's file."""
+    """The disks that messages go to: those of the devices, otherwise those of this host's file."""
     named = [path for device in devices_of(root) for path in device.disks]
     return tuple(dict.fromkeys(named or settings.devices))
 

@@ -114,7 +114,7 @@ def is_listed(resource: ResourceStatus, view: View) -> bool:
 
 
 def shown_members(group: ResourceStatus, view: View) -> list[ResourceStatus]:
-    """The members of a group that a view shows: those that are named, active or not, else what is active."""
+    """The members of a group that a view shows: those that are named, active or not, otherwise what is active."""
     return [
         child
         for child in group.children

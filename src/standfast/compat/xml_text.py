@@ -127,7 +127,7 @@ def pair_id(set_id: str, name: str) -> str:
 
 
 def setting(place: Place, name: str, value: str, *, set_id: str = "", own_id: str = "") -> str:
-    """The XML that sets an attribute when it is merged into the place's scope: the one with `own_id`, else a new one."""
+    """The XML that sets an attribute when it is merged into the place's scope: the one with `own_id`, otherwise a new one."""
     set_id = set_id or place.set_id
     levels = (*place.levels, (place.set_tag, {"id": set_id}))
     pair = tag("nvpair", {"id": own_id or pair_id(set_id, name), "name": name, "value": value})

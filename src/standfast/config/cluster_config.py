@@ -389,7 +389,7 @@ class ClusterConfig:
 
     @property
     def expected_votes(self) -> int:
-        """Votes of the whole cluster: as written, else the sum of the nodelist."""
+        """Votes of the whole cluster: as written, otherwise the sum of the nodelist."""
         return self.quorum.expected_votes or sum(node.votes for node in self.nodelist)
 
     def node(self, node_id: int) -> NodeConfig | None:

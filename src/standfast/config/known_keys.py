@@ -346,7 +346,7 @@ CmapKey = tuple[str, str, str]
 """(key, type, value): type is str, u8, u16, u32, u64, i32; value as cmapctl prints it."""
 
 _TOTEM_NUMBERS = ("consensus", "join", "max_messages", "merge", "token_retransmits_before_loss_const", "window_size")
-"""Numbers in use that scripts read: what the file says, else Corosync's defaults. Only the token has an effect here."""
+"""Numbers in use that scripts read: what the file says, otherwise Corosync's defaults. Only the token has an effect here."""
 
 _HIDDEN = {"totem.key"}
 _UNTOLD = {*_HIDDEN, "totem.config_version"}

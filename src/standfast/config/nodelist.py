@@ -272,7 +272,7 @@ def listed_addresses(config: ClusterConfig) -> tuple[str, ...]:
 
 def link_faults(config: ClusterConfig, own: Collection[str], interfaces: Sequence[Interface], uname: str) -> tuple[Report, ...]:
     """What keeps this host off the links of its node. `own` are the listed addresses that it can use. One error with the code
-    NO_ADDRESS where that is none of its node's; else a warning for each link that does not work."""
+    NO_ADDRESS where that is none of its node's; otherwise a warning for each link that does not work."""
     try:
         node = local_node(config, own, uname)
     except Refused as refused:

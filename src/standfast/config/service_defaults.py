@@ -75,7 +75,7 @@ _NUMBERS = {
 @dataclass(frozen=True, slots=True)
 class SbdSettings:
     """One host's settings. `watchdog_device` is "" where none is to be used; `start_delay_s` is -1 for "as long as a message may
-    take", which the disk says (msgwait), else twice the watchdog's time. `node_name` is "" for the host's own."""
+    take", which the disk says (msgwait), otherwise twice the watchdog's time. `node_name` is "" for the host's own."""
 
     devices: tuple[str, ...] = ()
     watchdog_device: str = "/dev/watchdog"

@@ -36,7 +36,7 @@ def count_failure(
     root: Element, node: NodeKey, name: str, note: OperationEnded, now_s: int, *, is_ignored: bool = False
 ) -> tuple[Operation, ...]:
     """Count a failure on a node, as Pacemaker's controller does: a failed stop, and by default
-    (start-failure-is-fatal) a failed start, is for ever. One that is ignored leaves its time alone."""
+    (start-failure-is-fatal) a failed start, is forever. One that is ignored leaves its time alone."""
     fatal = note.action == "stop"
     if note.action == "start":
         fatal = option_value(root, "start-failure-is-fatal") == "true"

@@ -5,7 +5,7 @@
 
 The plan was made from a CIB that says what is under way, so it orders the same again, or a stop there: with that it says what
 else has to wait. An operation that it does not mention it takes for done, or for never begun: then nothing may begin but a
-fencing, which waits for no resource. Instances of a clone wait for each other, but for a primary that has failed.
+fencing, which waits for no resource. Instances of a clone wait for each other, except for a primary that has failed.
 
 A promotion is always taken for done, and may take minutes (Galera copies all data in it). So the configuration is asked what has
 to wait for it: everything that a chain of order constraints ties to its clone. The same goes for a notification.
@@ -174,7 +174,7 @@ def _without(action: Action, left_out: Collection[int]) -> Action:
 
 
 def _waiting_for(graph: Graph, ids: Iterable[int], clone: str) -> list[Action]:
-    """What waits for these, but for the promotion that waits for nothing but the end of all starts."""
+    """What waits for these, except for the promotion that waits for nothing but the end of all starts."""
     starts = {f"{clone}_running_0", f"{clone}_confirmed-post_notify_running_0"}
     promotion = {f"{clone}_promote_0", f"{clone}_pre_notify_promote_0"}
     keys = {action.id: action.operation_key for action in graph.actions}

@@ -30,7 +30,7 @@ from standfast.openstack.openstack_node import CloudInput
 from standfast.remote.remote_effects import RemoteInput
 
 CIB = b"C"
-"""The first byte of a payload: one of the replicated CIB, else MANAGER_MESSAGE."""
+"""The first byte of a payload: one of the replicated CIB, otherwise MANAGER_MESSAGE."""
 
 FLUSH = "send"
 """The timer that sends what was proposed."""

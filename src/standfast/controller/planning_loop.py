@@ -390,7 +390,7 @@ class Coordinator:
     def _compare(self, reason: str) -> tuple[Effect, ...]:
         """The status changed while agents are told what comes next, and so it did before. Some write a new score each time they
         are told, and in each monitor: if that always voided the plan, as in Pacemaker, none would ever be carried out, and two
-        primaries would stay for ever. So nothing new is started until a newer plan is there to compare with."""
+        primaries would stay forever. So nothing new is started until a newer plan is there to compare with."""
         assert self._run is not None
         if self._run.is_held:
             self._outdated_by = reason

@@ -171,7 +171,7 @@ class RunningTransition:
 
     def fire(self) -> tuple[Action, ...]:
         """Everything that may start now and has room: in the graph's order, then as it became ready. Pseudo events confirm
-        themselves on the way, but for the end of a guest node, which is to be written down."""
+        themselves on the way, except for the end of a guest node, which is to be written down."""
         out: list[Action] = []
         if self.is_held:
             return ()
@@ -334,7 +334,7 @@ class EarlierTransitions:
     other service is recovered while a database takes minutes to start. Here a transition that is to end is given up when nothing
     has happened in it for SLOW_US, and the next plan begins with what is independent of the rest (independent_part.py). After a
     change of view nothing waits for them: the executors keep the order for each resource.
-    Invariants (`check`): each is to end, and has something under way with a deadline, so none is kept for ever; all that is
+    Invariants (`check`): each is to end, and has something under way with a deadline, so none is kept forever; all that is
     awaited has a deadline.
     """
 

@@ -149,7 +149,7 @@ class CorosyncTimes:
 
 
 def lease_ms_of(consensus_ms: int, given_ms: int | None, default_ms: int) -> int:
-    """The lease on this Corosync: as in the file, else nine tenths of its consensus timeout (for the reason in
+    """The lease on this Corosync: as in the file, otherwise nine tenths of its consensus timeout (for the reason in
     corosync_engine.py), not less than our own default, and not more than ten seconds."""
     if given_ms is not None:
         return given_ms

@@ -286,7 +286,7 @@ class FileCame(Struct, frozen=True):
 
 
 class ReloadEnded(Struct, frozen=True):
-    """Reload `number` is over. `is_applied`: the file that was read for it is in force, at all members; else at none, and
+    """Reload `number` is over. `is_applied`: the file that was read for it is in force, at all members; otherwise at none, and
     `reports` has the reasons. `is_asker`: it was asked for here. `is_relisted`: so are its nodelist and rules of quorum; else
     these wait for a restart, and `obstacle` may say why. `confirm_s`: ChangeSettled follows within so long."""
 

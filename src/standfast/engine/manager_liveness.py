@@ -85,7 +85,7 @@ class ManagerLiveness:
             tell(notice("engine.manager-restarts", "the manager is being restarted", why))
 
     def begin(self, now_us: int) -> None:
-        """The engine starts: a manager that never comes is told to the others too, or they would wait for it for ever."""
+        """The engine starts: a manager that never comes is told to the others too, or they would wait for it forever."""
         self.deadline_us = now_us + self.times.manager_start_ms * US_PER_MS
 
     def suspend(self, late_us: int) -> None:

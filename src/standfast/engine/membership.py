@@ -44,7 +44,7 @@ from standfast.engine.view_numbers import SEQ_FILE, SEQ_LOW, SEQ_RESERVED, read_
 
 SETTLE_US = 200 * US_PER_MS
 RETURN_US = 2_500 * US_PER_MS
-"""What a peer takes to count in who has come back (engine/failure_detector.py), but for one that has done so many times."""
+"""What a peer takes to count in who has come back (engine/failure_detector.py), except for one that has done so many times."""
 
 PAIR_RETURN_US = 10_500 * US_PER_MS
 """The same for whoever it is. Of two nodes each may have quorum alone, and would act; others stop by a view without quorum."""

@@ -174,7 +174,7 @@ def _name(element: etree._Element) -> str:
 
 
 def _description(element: etree._Element, tag: str) -> str:
-    """The description in English, else the first one."""
+    """The description in English, otherwise the first one."""
     found = element.findall(tag)
     chosen = next((d for d in found if d.get("lang", "en").lower().startswith("en")), found[0] if found else None)
     text = _text(chosen)

@@ -267,7 +267,7 @@ ABOUT_TO_DEMOTE = {("notify_type", "pre"), ("notify_operation", "demote")}
 
 
 def is_news(job: Job, outcome: Outcome) -> bool:
-    """The first result is reported, and then each one that differs from the last report; but for one that comes between the
+    """The first result is reported, and then each one that differs from the last report; except for one that comes between the
     word of a demotion and the demotion itself. If that does not follow, the next one is reported. That another host claims a
     failover IP, or no longer does, is news although the monitor succeeds."""
     is_demoted_early = job.is_to_be_demoted and (outcome.status, outcome.rc) == (OpStatus.DONE, Rc.OK)

@@ -101,7 +101,7 @@ def target_lines(job: Job, action: str, argument: str, listed: str = "") -> byte
 
 
 def port(job: Job) -> str:
-    """The target's name for the device: its value in pcmk_host_map, else its own."""
+    """The target's name for the device: its value in pcmk_host_map, otherwise its own."""
     name = fencing_devices.mapped(job.target, dict(job.parameters).get("pcmk_host_map", ""))
     return job.target if name is None else name
 
@@ -487,7 +487,7 @@ def _unlisted(job: Job, names: tuple[str, ...]) -> str:
 
 
 def _reason_of(event: AgentExited) -> str:
-    """Why an agent failed: what it says, else its exit code."""
+    """Why an agent failed: what it says, otherwise its exit code."""
     if event.rc is None:
         return event.failure or "the agent cannot be started"
     words = "".join(c if c.isprintable() else " " for c in last_reason(event.stderr))[:200]

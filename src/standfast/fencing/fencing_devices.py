@@ -72,7 +72,7 @@ def alternatives(configuration: FencingConfiguration, target: str, action: str) 
 
 
 def levels_of(configuration: FencingConfiguration, target: str) -> tuple[FenceLevel, ...]:
-    """The target's levels, first one first: those for its name, else those by pattern, else those by attribute."""
+    """The target's levels, first one first: those for its name, otherwise those by pattern, otherwise those by attribute."""
     attributes = dict(dict(configuration.attributes).get(target, ()))
     for kind in ("target", "target-pattern", "target-attribute"):
         found = [level for level in configuration.levels if level.kind == kind and _is_for(level, target, attributes)]

@@ -57,7 +57,7 @@ _NUMBERS = re.compile(r"\d+")
 
 @dataclass(frozen=True, slots=True)
 class ResourceFacts:
-    """`address` is that of a failover IP, else ""; `active_on` are nodes where the last finished operation left it running.
+    """`address` is that of a failover IP, otherwise ""; `active_on` are nodes where the last finished operation left it running.
     `against` has (node, why) for those where a check that it follows does not succeed."""
 
     address: str = ""

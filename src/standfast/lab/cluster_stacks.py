@@ -70,7 +70,7 @@ class Stack:
         """Take back what `move` left in the configuration."""
 
     def one_shot(self) -> list[str]:
-        """The command of a one-shot tool that writes a node attribute, but for the value; empty where there is none."""
+        """The command of a one-shot tool that writes a node attribute, except for the value; empty where there is none."""
         return []
 
     def kill_all(self, host: Host) -> None:

@@ -311,7 +311,7 @@ def _list(action: str) -> Steps[FenceResult]:
 
 
 def _find(wanted: str) -> Steps[Server]:
-    """The server by its UUID, else by its name, which must be unique."""
+    """The server by its UUID, otherwise by its name, which must be unique."""
     own = wanted
     if not re.fullmatch(r"[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}", wanted):
         found = neutron_api.servers((yield from _one(neutron_api.list_servers([wanted]))))

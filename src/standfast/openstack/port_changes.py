@@ -137,7 +137,7 @@ class Home:
 
 @dataclass(frozen=True, slots=True)
 class MakeVip:
-    """Give an address a port of ours. `is_fixed`: as a fixed address of it; else the port only notes that it is allowed."""
+    """Give an address a port of ours. `is_fixed`: as a fixed address of it; otherwise the port only notes that it is allowed."""
 
     address: DesiredAddress
     network: str

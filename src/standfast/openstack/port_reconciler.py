@@ -174,7 +174,7 @@ class Reconciler:
                 self._abandon()
 
     def _look_soon(self, now_us: int, before: DesiredState | None, desired: DesiredState) -> None:
-        """Look at the cloud at once where a node was lost; else the first look may wait, and so may one after failures."""
+        """Look at the cloud at once where a node was lost; otherwise the first look may wait, and so may one after failures."""
         if before is None or _without_holders(before) != _without_holders(desired):
             self._thorough_at_us, self._thorough_gap_us = now_us, THOROUGH_FIRST_US
 

@@ -1,4 +1,4 @@
-"""Calls that may block for ever, made in a thread that nobody waits for beyond a deadline.
+"""Calls that may block forever, made in a thread that nobody waits for beyond a deadline.
 
 Corosync's libraries wait without a limit for a daemon that does not answer (CS_IPC_TIMEOUT_MS is -1), and nothing can end such a
 call. So there is at most one of them at a time.

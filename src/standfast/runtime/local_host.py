@@ -80,7 +80,7 @@ def protect(process: str, *, real_time: bool, may_leave_cgroup: bool = True) -> 
 
 
 def _take_real_time(*, may_leave_cgroup: bool) -> None:
-    """With CONFIG_RT_GROUP_SCHED only groups with a real-time budget may have such processes. Each begins without one, but for
+    """With CONFIG_RT_GROUP_SCHED only groups with a real-time budget may have such processes. Each begins without one, except for
     the root. Only the hierarchy of the cpu controller (cgroups(7), version 1) is left: in systemd's own the process stays with
     its unit. Version 2 has one for all, and systemd would not take this process's READY from outside its unit."""
     wanted = os.SCHED_RR | os.SCHED_RESET_ON_FORK, os.sched_param(REAL_TIME_LEVEL)

@@ -248,7 +248,7 @@ class _File:
         self._lost = 0
 
     def write(self, line: bytes) -> str:
-        """Append a line; "" when that worked, else the reason."""
+        """Append a line; "" when that worked, otherwise the reason."""
         try:
             if self._fd < 0:
                 self._fd = _open(self.path)
@@ -292,7 +292,7 @@ class _Syslog:
         self._retry_s = float("-inf")
 
     def write(self, line: bytes, now_s: float) -> str:
-        """Send a line without waiting; "" when that worked, else the reason."""
+        """Send a line without waiting; "" when that worked, otherwise the reason."""
         if self._socket is not None:
             with contextlib.suppress(OSError):
                 return self._send(self._socket, line)

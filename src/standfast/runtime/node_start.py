@@ -69,7 +69,7 @@ def prepare(paths: Paths) -> Start:
 
 
 def first_start(paths: Paths) -> Start:
-    """Without an address all daemons wait, because the file may have to be mended. Not where an engine runs: the host has lost
+    """Without an address all daemons wait, because the file may have to be corrected. Not where an engine runs: the host has lost
     its address since, and the services here are still to be looked after. Raises Refused."""
 
     def attempt() -> Start:

@@ -1,4 +1,4 @@
-"""Work on several disks at once, each in a process of its own: a disk that hangs holds up that one alone, and for ever.
+"""Work on several disks at once, each in a process of its own: a disk that hangs holds up that one alone, and forever.
 
 A thread would not do: a process does not end while one of its threads waits for a disk.
 """

@@ -8,7 +8,7 @@ A systemd unit is restarted by ending its main process, and that is the supervis
 works until the next supervisor has loaded everything, and ends when the next daemon is about to take its place (`take_over`).
 
 The manager has no supervisor in its unit, and is away while the next one is loaded. It leaves a file that says so to the engine,
-which then waits for longer than after a crash (engine/manager_liveness.py), also if it is restarted itself meanwhile.
+which then waits for longer than after a crash (engine/manager_liveness.py), even if it is restarted itself meanwhile.
 """
 
 from __future__ import annotations
@@ -103,7 +103,7 @@ def take_over(name: str, pid_file: Path, sign: signal.Signals) -> bool:
 
 
 def announce_restart(run_dir: Path) -> None:
-    """From now on SIGUSR1, by which the manager's unit is restarted, leaves word that it was that. It ends this process as ever,
+    """From now on SIGUSR1, by which the manager's unit is restarted, leaves word that it was that. It ends this process as usual,
     also when the event loop hangs."""
     announcement = run_dir / RESTARTS
     with contextlib.suppress(OSError):

@@ -190,7 +190,7 @@ def _router(op: Op) -> Node | None:
 
 
 def _guest_meta(op: Op) -> dict[str, str]:
-    """The guest's host as passed to an agent on a guest node: the present one for stops and demotions, else the next one."""
+    """The guest's host as passed to an agent on a guest node: the present one for stops and demotions, otherwise the next one."""
     launcher = None if op.node is None else op.node.launcher
     if launcher is None or op.rsc is None:
         return {}

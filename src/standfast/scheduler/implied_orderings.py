@@ -274,8 +274,8 @@ def clone_update_ordered(cluster: Cluster, first: Op, then: Op, node: Node | Non
 
 
 def _paired(op: Op, instance: Resource, task: str, node: Node | None, is_first: bool = False) -> Op | None:
-    """An instance's action that is interleaved. Of a bundle, what others wait for is what runs inside, but for stops; and
-    what waits is the container, but for changes of role."""
+    """An instance's action that is interleaved. Of a bundle, what others wait for is what runs inside, except for stops; and
+    what waits is the container, except for changes of role."""
     inside = op.task not in ("stop", "stopped") if is_first else op.task in ("promote", "promoted", "demote", "demoted")
     holder = role_holder(instance) if inside else instance
     return find_task(holder, task, node if holder is instance else None)

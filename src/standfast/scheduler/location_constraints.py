@@ -144,7 +144,7 @@ def expand_tags(
 
         <rsc_order first="web" first-action="start" then="db"/>        web is a tag of a and b
 
-        <rsc_order>                                                    with all_become_sets; else `then` stays an attribute
+        <rsc_order>                                                    with all_become_sets; otherwise `then` stays an attribute
           <resource_set id="web" sequential="false" action="start"> a b </resource_set>
           <resource_set id="db"> db </resource_set>
         </rsc_order>

@@ -70,7 +70,7 @@ def passes(cluster: Cluster, rule: etree._Element, subject: Subject, depth: int 
 
 
 def find_element(cluster: Cluster, element_id: str) -> etree._Element | None:
-    """The first element of this id: in the configuration, else in the status section (whose ids are rarely used)."""
+    """The first element of this id: in the configuration, otherwise in the status section (whose ids are rarely used)."""
     found = cluster.ids.get(element_id)
     if found is None or found.tag != "template":
         cluster.notes.mark()  # it may change without any change of what refers to it

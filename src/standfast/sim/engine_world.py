@@ -167,7 +167,7 @@ class EngineWorld:
             self.give(node, ClientGone(is_restart))
 
     def kill(self, node: NodeId, *, power: bool = False) -> None:
-        """The engine's process ends at once; without power the whole host is silent, else its kernel refuses datagrams."""
+        """The engine's process ends at once; without power the whole host is silent, otherwise its kernel refuses datagrams."""
         host = self.hosts[node]
         host.engine = None
         host.is_attached = False

@@ -196,7 +196,7 @@ class _Asking(threading.Thread):
 
 
 def _connect(daemon: str) -> Connection:
-    """One that may only watch, where this user can have it; else the one for members of haclient, who may do more."""
+    """One that may only watch, where this user can have it; otherwise the one for members of haclient, who may do more."""
     may_watch = os.access(os.path.join(RUN_DIR, f"{daemon}-watch.sock"), os.W_OK)
     return Connection(f"{daemon}-watch" if may_watch else daemon, timeout_s=ASK_S)
 

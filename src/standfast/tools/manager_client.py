@@ -41,7 +41,7 @@ class Manager:
         self._timeout_s = timeout_s
 
     def call(self, verb: str, **arguments: Any) -> dict[str, Any]:
-        """One request, one reply. Raises Refused: 102 when nobody answers, else what the manager says."""
+        """One request, one reply. Raises Refused: 102 when nobody answers, otherwise what the manager says."""
         reply = self._reply_to(verb, arguments)
         if not reply.get("ok", True):
             raise daemons_refusal(reply)

@@ -119,7 +119,7 @@ def _work(argv: Sequence[str]) -> int:
 
 
 def _settings(options: list[tuple[str, str]], command: str) -> SbdSettings:
-    """The variables, as the unit or a fence agent hands them over; else the host's file."""
+    """The variables, as the unit or a fence agent hands them over; otherwise the host's file."""
     variables = {name: value for name, value in os.environ.items() if name.startswith("SBD_") and name != "SBD_OPTS"}
     settings = with_options(settings_of(variables), options)
     if settings.devices or variables or command == "create":

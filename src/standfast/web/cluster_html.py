@@ -306,7 +306,7 @@ class Line:
         return max((service.tone for service in (self.top, *self.members)), key=TONES.index)
 
     def matching(self, word: str) -> Line | None:
-        """What of it a search finds: all of a group whose own line has the word, else the members that have it."""
+        """What of it a search finds: all of a group whose own line has the word, otherwise the members that have it."""
         if word in _text(self.top).lower():
             return self
         members = tuple(member for member in self.members if word in _text(member).lower())

@@ -76,7 +76,7 @@ def configure(connection: ManagerConnection, text: str) -> tuple[Committed | Non
 
 
 def undo(connection: ManagerConnection, committed: Committed) -> None:
-    """Take a commit back as one change. What it added goes, also if it was stopped or moved since; what else others have changed
+    """Take a commit back as one change. What it added goes, even if it was stopped or moved since; what else others have changed
     stays. Raises Refused where they have changed the same objects as the commit."""
     cluster = RunningCluster(lambda _timeout_s: connection)
     before = {item.ident for item in committed.before.objects()}

@@ -45,7 +45,7 @@ ANSWERS = ("echo", "proxy")
 """Kinds that answer what one host alone was asked."""
 
 DEFEND_INTERVAL_US = 10 * US_PER_S
-"""RFC 5227 2.4: at most one defence in this time, or two defenders answer each other for ever."""
+"""RFC 5227 2.4: at most one defence in this time, or two defenders answer each other forever."""
 
 QUIET_US = 60 * US_PER_S
 """After this long without another host's claim, the next is a new conflict; one that goes on is reported once in this time."""

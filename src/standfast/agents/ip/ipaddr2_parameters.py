@@ -32,7 +32,7 @@ Address = IPv4Address | IPv6Address
 @dataclass(frozen=True, slots=True)
 class Parameters:
     """A failover IP as configured. `prefix` and `nic` are None where the routes decide; `broadcast` is "", "+", "-" or an
-    address; `preferred_s` None means as long as the address is valid; `lease_s` 0 means for ever (no lease)."""
+    address; `preferred_s` None means as long as the address is valid; `lease_s` 0 means forever (no lease)."""
 
     ip: Address
     nic: str | None = None

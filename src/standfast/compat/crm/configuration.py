@@ -27,7 +27,7 @@ class Object:
 
     @property
     def name(self) -> str:
-        """The name shown to people: a node's uname, else the id."""
+        """The name shown to people: a node's uname, otherwise the id."""
         return self.element.get("uname") or self.ident if self.keyword == "node" else self.ident
 
 
@@ -130,7 +130,7 @@ class Configuration:
         return [] if section is None else [next(_objects_of("nodes", child)) for child in section.iterchildren("node")]
 
     def find_any(self, name: str) -> Object | None:
-        """The resource, constraint, ... of that id, else the node of that name."""
+        """The resource, constraint, ... of that id, otherwise the node of that name."""
         return self.find(name) or self.find_node(name)
 
     def find_set(self, keyword: str, ident: str) -> Object | None:

@@ -377,7 +377,7 @@ class Cursor:
         return self.expect(RESOURCE, "a resource").group()
 
     def description(self) -> str:
-        """The text of `description=` if it is next, else an empty text."""
+        """The text of `description=` if it is next, otherwise an empty text."""
         return self.group(1) if self.accept(DESCRIPTION) else ""
 
     def refuse(self, what: str, why: str = "", remedy: str = "", at: int | None = None) -> NoReturn:

@@ -10,7 +10,7 @@ Are the options of the cluster, of resources and of operations known, and can th
 A value that the scheduler would ignore is an ERROR, because the cluster would go on with another one; an unknown name may be a
 user's own and is a WARNING, with the name that was probably meant.
 
-Options that older releases of Pacemaker called otherwise: converted where their meaning is clear, else reported with their
+Options that older releases of Pacemaker called otherwise: converted where their meaning is clear, otherwise reported with their
 successor. Many configurations, guides and scripts still use them.
 """
 

@@ -199,7 +199,7 @@ def _read_date_fields(cursor: Cursor) -> dict[str, str]:
 
 
 def read_score(cursor: Cursor, text: str) -> tuple[str, str]:
-    """`("score", N)` for a number or (-)inf, else `("score-attribute", NAME)`: the value of a node attribute."""
+    """`("score", N)` for a number or (-)inf, otherwise `("score-attribute", NAME)`: the value of a node attribute."""
     word = grammar_tables.SCORE_WORDS.get(text.lower())
     if word:
         return "score", word

@@ -169,7 +169,7 @@ def read_monitor(cursor: Cursor) -> etree._Element:
 def split_agent(name: str, providers: Providers) -> tuple[str, str, str]:
     """`[CLASS:[PROVIDER:]]TYPE` as (class, provider, type); ("", "", "") when it has too many or empty parts.
 
-    Without a provider, heartbeat's agent is meant if there is one (or none is known), else pacemaker's, else the first.
+    Without a provider, heartbeat's agent is meant if there is one (or none is known), otherwise pacemaker's, otherwise the first.
     """
     parts = name.split(":")
     if len(parts) > 3 or not all(parts):

@@ -87,7 +87,7 @@ class EngineConnection:
 async def follow_engine(
     run_dir: Path, connected: Callable[[asyncio.StreamWriter], None], heard: Callable[[ConfirmedMembership], None]
 ) -> None:
-    """Listens for ever, and anew when the engine was away: meanwhile nothing is confirmed, and earlier confirmations expire."""
+    """Listens forever, and anew when the engine was away: meanwhile nothing is confirmed, and earlier confirmations expire."""
     while True:
         with contextlib.suppress(OSError, Malformed):
             reader, writer = await asyncio.open_unix_connection(run_dir / "membership.sock")

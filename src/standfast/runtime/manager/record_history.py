@@ -480,7 +480,7 @@ class AlertAgents:
 
 
 def call(path: str, environment: Environment, timeout_s: float) -> str:
-    """Run one agent to its end; "" when it went well, else why not."""
+    """Run one agent to its end; "" when it went well, otherwise why not."""
     try:
         process = subprocess.Popen(
             [*_as_user(), path],

@@ -61,7 +61,7 @@ class CorosyncConnection(OtherEngineConnection[CorosyncInput, CorosyncEffect]):
     def __init__(
         self, nodes: NodeNames, lease_ms: int | None, state_dir: Path, tools: ProviderTools, tell: Callable[[Report], None]
     ) -> None:
-        """`lease_ms` as the file says, else None. Raises Refused without the libraries, or with a damaged state folder."""
+        """`lease_ms` as the file says, otherwise None. Raises Refused without the libraries, or with a damaged state folder."""
         self._libraries = Libraries()
         super().__init__(nodes, state_dir, tools, tell)
         self._lease_ms = lease_ms

@@ -1,6 +1,6 @@
 """Corosync's client libraries, called as they are (cffi, ABI mode): one connection to the daemon of this host.
 
-Callbacks become events, and errors text. `open`, `leave`, `votes` and everything of the tools may block for ever, so
+Callbacks become events, and errors text. `open`, `leave`, `votes` and everything of the tools may block forever, so
 corosync_connection.py calls them in a thread with a deadline. The three dispatches and `cast` never block. The prototypes are
 those of corosync 3.1 (cpg.h, quorum.h, votequorum.h, cmap.h, cfg.h).
 """

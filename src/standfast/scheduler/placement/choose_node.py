@@ -30,7 +30,7 @@ def sorted_nodes(cluster: Cluster, table: dict[str, Allowed], active: Node | Non
 
 
 def _tie(a: Allowed, b: Allowed) -> bool:
-    """Whether two nodes are equal but for how many resources they have."""
+    """Whether two nodes are equal except for how many resources they have."""
     return a.node.available() == b.node.available() and (a.score == b.score or not a.node.available())
 
 

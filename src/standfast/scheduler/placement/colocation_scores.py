@@ -286,7 +286,7 @@ def _chained_factor(factor: float, chained: Colocation) -> float:
 def applied(
     cluster: Cluster, table: dict[str, Allowed], source: Resource, colocation: Colocation, factor: float, nonnegative: bool
 ) -> dict[str, Allowed] | None:
-    """The table that a walk from `source` on ends with, if adding everything at once gives the same; else None."""
+    """The table that a walk from `source` on ends with, if adding everything at once gives the same; otherwise None."""
     draw = _draw_of(cluster, source, colocation, factor)
     if draw is None:
         return None

@@ -375,7 +375,7 @@ def _part_of(instance: Resource, name: str) -> Resource | None:
 
 
 def _anonymous_instance(cluster: Cluster, node: Node, clone: Resource, name: str) -> Resource | None:
-    """An instance known on this node already, else the first free one, else a new one for this history only."""
+    """An instance known on this node already, otherwise the first free one, otherwise a new one for this history only."""
     found: Resource | None = None
     free: Resource | None = None
     skip_free = False

@@ -109,7 +109,7 @@ def read_words(words: Sequence[str]) -> TracedOperations | None:
 
 
 def trace(configuration: Configuration, wanted: TracedOperations) -> None:
-    """Switch it on. Operations that are not configured are added, but for monitors: those would then run. Raises Refused."""
+    """Switch it on. Operations that are not configured are added, except for monitors: those would then run. Raises Refused."""
     element = _traceable(configuration, wanted.resource)
     found = list(_operations(element, wanted))
     known = len(found)

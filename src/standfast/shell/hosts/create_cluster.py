@@ -62,7 +62,7 @@ rsc_defaults resource-stickiness=1000
 FAILOVER_IP = "primitive ha-vip IPaddr2 params ip={address} cidr_netmask={prefix} op monitor interval=10s\n"
 
 PATRONI = {"patroni": "http://127.0.0.1:8008/primary", "patroni-replica": "http://127.0.0.1:8008/replica"}
-"""What Patroni answers with 200 where the leader is, and where a replica is that follows it, else with 503 (its
+"""What Patroni answers with 200 where the leader is, and where a replica is that follows it, otherwise with 503 (its
 docs/rest_api.rst)."""
 
 ABOVE_STICKINESS = 100_000

@@ -168,7 +168,7 @@ def kind_of_cloud(desired: DesiredState, found: Survey) -> Json:
 
 
 def property_change(root: _Element, name: str, value: str) -> list[dict[str, object]]:
-    """The operations that set a cluster property wherever it is set, else in the first set; an empty value deletes it."""
+    """The operations that set a cluster property wherever it is set, otherwise in the first set; an empty value deletes it."""
     sets = root.iterfind("configuration/crm_config/cluster_property_set")
     pairs = [(block.get("id", ""), pair.get("id", "")) for block in sets for pair in block if pair.get("name") == name]
     if not value:
@@ -227,7 +227,7 @@ def _config() -> ClusterConfig | None:
 
 
 def _udp_ports() -> tuple[int, ...]:
-    """The ports on which this cluster's nodes talk: corosync.conf's, else corosync's default."""
+    """The ports on which this cluster's nodes talk: corosync.conf's, otherwise corosync's default."""
     config = _config()
     if config is None:
         return (UDP_PORT,)

@@ -22,7 +22,7 @@ def own_networks() -> tuple[Interface, ...]:
 
 
 def own_addresses() -> tuple[str, ...]:
-    """Every address that is up on this host, but for those of the loopback."""
+    """Every address that is up on this host, except for those of the loopback."""
     found = (*_local_routes(), *(each.ip for each in _ipv6()))
     return tuple(dict.fromkeys(str(ip) for ip in found if not ip.is_loopback))
 

@@ -196,7 +196,7 @@ class CibStatusLevel(Level):
 
     @command(_SAVE, "write the status to a file or draft, for crm_simulate and later", completes=("file",))
     def do_save(self, call: Call) -> bool:
-        """Over the status of a CIB that is there; else with the configuration that is being edited."""
+        """Over the status of a CIB that is there; otherwise with the configuration that is being edited."""
         found = supposed_status.supposed(self.session)
         target = call.words[0] if call.words else found.origin
         if len(call.words) > 1:

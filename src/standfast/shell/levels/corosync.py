@@ -270,7 +270,7 @@ class CorosyncLevel(Level):
 
     @command("log", "show the log of the cluster layer")
     def do_log(self, _call: Call) -> bool:
-        """logging.logfile where there is one, else the journal."""
+        """logging.logfile where there is one, otherwise the journal."""
         files = _values_at(corosync_conf(), "logging.logfile")
         pager = shlex.split(os.environ.get("PAGER") or Preferences().get("pager")) if self.output.is_interactive else ["cat"]
         argv = [*pager, files[-1]] if files else ["journalctl", "-u", "standfast*"]

@@ -96,7 +96,7 @@ class OpenStackLevel(Level):
 
     @command("doctor [--fix] [-o json] [--cloud NAME] [--nodes A,B]", "show what is wrong on OpenStack's side, and how to fix it")
     def do_doctor(self, call: Call) -> bool:
-        """Findings with what, why and the command; --fix mends what can be mended without harm, and looks again."""
+        """Findings with what, why and the command; --fix repairs what can be repaired without harm, and looks again."""
         words, form = without_output(call.words)
         words, wants_fix = without(words, "--fix")
         left, found, root = self._desired(words, call.name)
@@ -176,7 +176,7 @@ class OpenStackLevel(Level):
             self.session.cluster.apply(work.property_change(root, wanted_addresses.ALLOW, " ".join(after)))
 
     def _mend(self, worker: Any, found: DesiredState, listed: Sequence[Finding], root: Any) -> list[Report]:
-        """What can be mended without harm to anybody."""
+        """What can be corrected without harm to anybody."""
         changes: list[Report] = []
         requests = {str(finding.request.body): finding.request for finding in listed if finding.request is not None}
         if requests:

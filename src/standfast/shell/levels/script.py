@@ -145,7 +145,7 @@ class ScriptLevel(Level):
 
 
 def _without_common(script: Script, given: dict[str, str]) -> dict[str, str]:
-    """Take the parameters that every script of crmsh has out of `given`, but for those that this script asks for itself."""
+    """Take the parameters that every script of crmsh has out of `given`, except for those that this script asks for itself."""
     own = dict(parameters_of(script))
     return {name: given.pop(name) for name in OF_THE_RUN if name in given and name not in own}
 

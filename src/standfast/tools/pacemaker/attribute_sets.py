@@ -52,7 +52,7 @@ class Wanted:
 
 
 def local_node(manager: Manager) -> str:
-    """The node that a command means when it names none: an agent's own, else this host's."""
+    """The node that a command means when it names none: an agent's own, otherwise this host's."""
     return os.environ.get(ON_NODE) or manager.local_node()[0]
 
 
@@ -113,7 +113,7 @@ def _is_number(text: str) -> bool:
 def update(
     manager: Manager, place: Place, name: str, value: str, matches: list[Found], set_id: str = "", nvpair_id: str = ""
 ) -> None:
-    """Set an attribute: the one that is there, else a new one in the first set. Raises Refused (109) when several match."""
+    """Set an attribute: the one that is there, otherwise a new one in the first set. Raises Refused (109) when several match."""
     if len(matches) > 1:
         lines = "; ".join(f"value {match.value} (id={match.id}, set={match.set_id})" for match in matches)
         what = f"several attributes match name={name}"
@@ -139,7 +139,7 @@ def _refuse_cut_off(manager: Manager, place: Place) -> None:
 
 
 def written(place: Place, name: str, value: str, matches: list[Found]) -> dict[str, object]:
-    """The change that sets an attribute: the first that is there, else a new one in the usual set."""
+    """The change that sets an attribute: the first that is there, otherwise a new one in the usual set."""
     found = matches[0] if matches else Found("", name, "", place.set_id)
     return modify(place.scope, setting(place, found.name, value, set_id=found.set_id, own_id=found.id))
 

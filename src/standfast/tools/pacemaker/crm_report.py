@@ -208,7 +208,7 @@ def _output(command: Sequence[str]) -> str:
 
 
 def log_text(span: tuple[int, int], now_s: int) -> str:
-    """The log of this node's daemons, from the file that corosync.conf names, else from the journal."""
+    """The log of this node's daemons, from the file that corosync.conf names, otherwise from the journal."""
     from standfast.shell.hosts.node_services import log_lines
 
     try:

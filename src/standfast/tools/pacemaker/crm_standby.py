@@ -1,4 +1,4 @@
-"""crm_standby: whether a node may run resources; `standby` as a node attribute, for ever or until the node restarts."""
+"""crm_standby: whether a node may run resources; `standby` as a node attribute, forever or until the node restarts."""
 
 from __future__ import annotations
 

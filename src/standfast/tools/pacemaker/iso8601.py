@@ -108,7 +108,7 @@ def _with_day(given: str, now_s: int) -> str:
 
 
 def _zone_s(given: str, moment_s: int) -> int:
-    """How far the zone of a date and time is ahead of UTC: what it says, else that of this host. A date alone is in UTC."""
+    """How far the zone of a date and time is ahead of UTC: what it says, otherwise that of this host. A date alone is in UTC."""
     from standfast.scheduler.iso8601_dates import offset_s_of
 
     local_s = time.localtime(moment_s).tm_gmtoff
