@@ -208,7 +208,7 @@ def test_a_member_is_asked_for_a_token_by_ssh(session: CommandContext, monkeypat
         cluster_members.join(session, "", "node1", is_replacing=False)
     assert asked == [(("node1",), "", "crm -o json cluster invite")]
     monkeypatch.setattr(cluster_members, "run_everywhere", lambda *_: [NodeResult("node1", 0, b"Log in as debian", "")])
-    with pytest.raises(Refused, match="node1 gave no token"):
+    with pytest.raises(Refused, match="node1 returned no token"):
         cluster_members.join(session, "", "node1", is_replacing=False)
     monkeypatch.setattr(cluster_members, "run_everywhere", lambda *_: [NodeResult("node1", 255, b"", "no route to host")])
     with pytest.raises(Refused, match=r"no route to host \(run crm cluster invite on node1"):
