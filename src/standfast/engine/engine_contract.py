@@ -281,6 +281,8 @@ class EngineStatus:
     """Why this host reaches nobody, whatever the others do (LostNodes)."""
     notices: tuple[NetworkFault, ...] = ()
     """What is no fault of the network, but may tell why a node is away: its port is closed, for example."""
+    port: int = 0
+    """The UDP port of link 0; 0 where the provider is not the embedded engine."""
 
 
 class ConfirmedBy(StrEnum):

@@ -70,6 +70,7 @@ def status_of(
         faults=tuple(fault for fault in faults if fault.severity != Severity.NOTICE),
         notices=tuple(fault for fault in faults if fault.severity == Severity.NOTICE),
         cut_off=cut_off,
+        port=next((node.addresses[0][1] for node in nodes if node.addresses and node.addresses[0]), 0),
     )
 
 
@@ -160,8 +161,9 @@ _RULES = "nft list ruleset, firewall-cmd --list-all or ufw status shows the rule
 _PORT = "corosync.conf has another port (mcastport)"
 
 OLD_RELEASE = f"links.{RejectReason.OLD_RELEASE}"
-LOGGED = frozenset((OLD_RELEASE, *(f"links.{reason}" for reason in NO_MEMBER)))
-"""What the links log themselves, each time that they refuse it."""
+LEFT = "links.left"
+LOGGED = frozenset((LEFT, OLD_RELEASE, *(f"links.{reason}" for reason in NO_MEMBER)))
+"""What is in the log already: a goodbye, and what the links refuse."""
 
 Key = tuple[str, NodeId, int]
 """(code, peer, link)"""
@@ -240,8 +242,10 @@ class NetworkFaults:
             elif node in members:
                 self._absent.pop(node, None)
                 found.update(self._of_links(now_us, node, name))
-            elif detector.peers[node].boot == 0 and detector.peers[node].ended_boot:  # it said goodbye, and was not heard since
+            elif detector.peers[node].has_left:  # its silence is no fault, but what it sends after a new start may show one
                 self._absent.pop(node, None)
+                verdict = self._of_greetings(now_us, node, name) or notice(LEFT, f"the cluster was stopped on {name}")
+                found[verdict.code, node, 0] = verdict
             else:
                 found.update(self._of_absence(now_us, node, name, listed))
             if self._links.has_twin(now_us, node):
@@ -278,7 +282,7 @@ class NetworkFaults:
         for each in health:
             if each not in silent and each.is_unusable:
                 yield ("links.path-unusable", node, each.link), _unusable(name, each)
-            elif each not in silent and 0 < each.carries_bytes < self._links.allowed_bytes:
+            elif each not in silent and each.is_narrow:
                 yield ("links.path-narrow", node, each.link), _narrow(name, each)
 
     # ---- a peer that is away ----------------------------------------------------------------------------------------
@@ -299,16 +303,21 @@ class NetworkFaults:
         if verdict is not None:
             yield (verdict.code, node, 0), verdict
 
-    def _verdict(self, now_us: int, node: NodeId, name: str, absence: _Absence, address: Address) -> Report | None:
-        if refused := self._links.why_refused(now_us, node):
+    def _of_greetings(self, now_us: int, node: NodeId, name: str) -> Report | None:
+        """Why a peer that sends does not become a member."""
+        health = self._links.health(node)
+        if (refused := self._links.why_refused(now_us, node)) or not (health and self._links.is_deaf(now_us, node)):
             return refused
-        host, port = address
-        if self._links.is_deaf(now_us, node):
-            what = f"{name} is heard, but does not hear this node"
-            why = f"what this host sends to {host} does not arrive at its UDP port {port}"
-            remedy = f"open UDP port {port} for what comes in at {name}, and for what goes out here: {_RULES}"
-            return error("links.deaf-peer", what, why, remedy)
+        host, port = health[0].address
+        what = f"{name} is heard, but does not hear this node"
+        why = f"a firewall, most likely, drops what this host sends to UDP port {port} of {host}"
+        remedy = f"open UDP port {port} inbound on {name}, and outbound here: {_RULES}"
+        return error("links.deaf-peer", what, why, remedy)
 
+    def _verdict(self, now_us: int, node: NodeId, name: str, absence: _Absence, address: Address) -> Report | None:
+        if fault := self._of_greetings(now_us, node, name):
+            return fault
+        host, port = address
         recent_us = max(absence.since_us, now_us - 2 * PING_EVERY_US)
         if absence.refused_us >= recent_us:
             remedy = f"start the cluster there: crm cluster start. If it runs, {_PORT} there, or a firewall rejects it: {_RULES}"

@@ -123,7 +123,7 @@ class Detector:
         state, was = p.state, p.boot
         if was != boot:
             p.take(now_us, PeerEvent.GONE)
-            p.boot = boot
+            p.boot, p.has_left = boot, False
             p.echo_us = 0
 
         p.take(now_us, PeerEvent.HEARD)
@@ -191,7 +191,7 @@ class Detector:
     def gone(self, now_us: int, node: NodeId) -> None:
         """`node` said goodbye."""
         p = self.peers[node]
-        p.ended_boot = p.boot or p.ended_boot
+        p.ended_boot, p.has_left = p.boot or p.ended_boot, True
         p.take(now_us, PeerEvent.GONE)
         self._noted()
 
@@ -393,6 +393,8 @@ class Peer:
     state: PeerState = PeerState.ABSENT
     boot: int = 0
     ended_boot: int = 0
+    has_left: bool = False
+    """It said goodbye, and was not heard since."""
     heard_us: int = 0
     admitted_us: int = 0
     lost_us: int | None = None

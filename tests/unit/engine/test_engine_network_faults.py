@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import pytest
 from tests.sim.world.checked_engines import CheckedEngines
 
-from standfast.base.ids import US_PER_S, NodeId
+from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.report import Report, Tell
 from standfast.engine.engine_effects import AddressClaimed, EngineEffect
 from standfast.engine.links.encryption import AuthKey, KeyRing
@@ -36,6 +37,11 @@ class World(CheckedEngines):
         engine, host = self.hosts[node].engine, self.hosts[node]
         assert engine is not None
         return [(fault.code, fault.node, fault.link) for fault in engine.status(host.local_us(self.now_us)).faults]
+
+    def notices(self, node: NodeId) -> list[str]:
+        engine, host = self.hosts[node].engine, self.hosts[node]
+        assert engine is not None
+        return [notice.code for notice in engine.status(host.local_us(self.now_us)).notices]
 
 
 def test_a_healthy_cluster_says_nothing() -> None:
@@ -155,3 +161,41 @@ def test_another_authkey_is_called_by_its_name_and_not_a_firewall() -> None:
     world.start(B)
     world.run(10 * US_PER_S)
     assert world.faults(A) == []
+
+
+def test_a_node_that_was_restarted_and_then_killed_has_a_closed_port() -> None:
+    world = World(3)
+    world.leave(B)
+    world.run(15 * US_PER_S)
+    assert (world.notices(A), world.codes(A)) == (["links.left"], []), "a clean stop is nothing for the log"
+    world.start(B)
+    world.run(10 * US_PER_S)
+    world.kill(B)
+    world.run(15 * US_PER_S)
+    assert world.notices(A) == ["links.port-closed"]
+
+
+@pytest.mark.parametrize("code", ["links.other-key", "links.deaf-peer"])
+def test_a_node_that_was_stopped_cleanly_and_comes_back_with_a_fault_is_looked_into(code: str) -> None:
+    world = World(2)
+    world.leave(B)
+    world.run(5 * US_PER_S)
+    if code == "links.other-key":
+        world._key = KeyRing(AuthKey(bytes(range(128))))
+    else:
+        world.network.cut(A, B, 0)
+    world.start(B)
+    world.run(20 * US_PER_S)
+    assert (code, B, 0) in world.faults(A)
+
+
+@pytest.mark.parametrize("deaf_ms", [450, 600, 900, 5000])
+def test_a_peer_that_misses_everything_for_a_while_has_no_narrow_path(deaf_ms: int) -> None:
+    """As after a pause: it is heard, and what was sent to it is lost. The path is searched anew at 30 s."""
+    world = World(2, links=2)
+    world.run(24 * US_PER_S + 900 * US_PER_MS)
+    world.network.cut(A, B, 1)
+    world.run(deaf_ms * US_PER_MS)
+    world.network.heal()
+    world.run(10 * US_PER_S)
+    assert "links.path-narrow" not in world.codes(A)

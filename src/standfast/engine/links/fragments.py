@@ -198,6 +198,11 @@ class PathSize:
         """Whether small datagrams pass, but none of a useful size."""
         return self._tiny >= TINY_UNUSABLE
 
+    @property
+    def is_narrow(self) -> bool:
+        """Whether a finished search has found the limit that is in use. `usable` is small during a search too."""
+        return self.usable < self._too_large <= min(self.allowed, self.usable + STEP_BYTES)
+
     def probe(self, now_us: int, heard_us: int) -> int:
         """To be called with each heartbeat: the size of the probe that goes out with it, 0 for none. `heard_us`: when the peer
         was heard last on this link. While it is silent, nothing follows from missing answers."""
@@ -233,10 +238,11 @@ class PathSize:
             self._tiny += self.asked == self.smallest
             return False
         self._answered_us = now_us
+        # It was late, not lost; or nothing at all was answered so far, as by a host that was paused, which says nothing of sizes.
+        if size >= self._lost or not self._passed:
+            self._lost = self.allowed + 1
         self._passed = max(self._passed, size)
         self.usable = max(self.usable, size)
-        if size >= self._lost:  # it was late, not lost
-            self._lost = self.allowed + 1
         if not self.asked or size < self.asked:
             return False
         if self._confirms:

@@ -127,7 +127,8 @@ class Inbound(Struct, frozen=True):
 class LinkHealth:
     """One link of a peer. `last_heard_us` is when it last brought an accepted datagram in this session (None: never);
     `hears_us` is what the peer reports for the other direction. `carries_bytes` is the size of the largest datagram that reaches
-    it, as far as is known (0: that is not looked for); `is_unusable`: none of a useful size does."""
+    it, as far as is known (0: that is not looked for); `is_unusable`: none of a useful size does; `is_narrow`: larger
+    ones are known not to."""
 
     link: int
     address: Address
@@ -135,6 +136,7 @@ class LinkHealth:
     hears_us: bool
     carries_bytes: int = 0
     is_unusable: bool = False
+    is_narrow: bool = False
 
 
 _NOTHING = Inbound()
@@ -205,7 +207,7 @@ class Links:
         found = []
         for link, address in p.addresses.items():
             path = p.paths.get(link)
-            sizes = (path.usable, path.is_unusable) if path else (0, False)
+            sizes = (path.usable, path.is_unusable, path.is_narrow) if path else (0, False, False)
             found.append(LinkHealth(link, address, p.heard_us.get(link), bool(p.hears >> link & 1), *sizes))
         return tuple(found)
 
