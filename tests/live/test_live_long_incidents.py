@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import json
 import re
+import shlex
 import shutil
 import signal
+import sys
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
@@ -30,16 +32,25 @@ table inet filter {
   chain input {
     type filter hook input priority 0; policy drop;
     iif lo accept
-    ip protocol icmp accept
+    meta l4proto { icmp, ipv6-icmp } accept
     tcp dport { 22, 80 } accept
   }
 }
 X"""
+OUTBOUND = """nft add table inet filter; nft 'add chain inet filter output { type filter hook output priority 0; }'
+nft add rule inet filter output udp dport 5407 drop"""
+READ_PAGE = """
+import html, sys, urllib.request as web
+address, ticket = sys.argv[1:]
+browser, root = web.build_opener(web.ProxyHandler({}), web.HTTPCookieProcessor()), "/".join(address.split("/")[:3])
+browser.open(f"{root}/login", f"ticket={ticket}".encode())
+print(html.unescape(browser.open(root).read().decode()))
+"""
 
 
 class Incident(NamedTuple):
     """`fault` is typed on the second host, while it is down if it `reboots`. Its doctor names the `causes`, one after the other
-    as they are ended; `elsewhere` is what the first host says."""
+    as they are ended; `elsewhere` is what the first host says. The pages say the same."""
 
     name: str
     fault: str
@@ -61,7 +72,7 @@ INCIDENTS = (
         "the key was copied wrongly",
         "cd /etc/corosync; cp authkey k; echo >> k; rm authkey; mv k authkey; chown 1000:1000 authkey; chmod 644 authkey",
         True, ("is open to other users", "the authkey of test-node-1 and test-node-3 differs"),
-        "its host is up, but the cluster is stopped there",
+        "the cluster is not running on test-node-2",
     ),
     Incident(
         "corosync.conf has another port",
@@ -70,18 +81,28 @@ INCIDENTS = (
     ),
     Incident(
         "a firewall on one host", FIREWALL,
-        False, ("the firewall of this host drops UDP port 5407",), "does not arrive at its UDP port 5407",
+        False, ("the firewall of test-node-2 drops UDP port 5407 (inbound)",), "a firewall on test-node-2, or on the way there",
+    ),
+    Incident(
+        "a firewall drops what one host sends", OUTBOUND,
+        False, ("the firewall of test-node-2 drops UDP port 5407 (outbound)",), "a firewall on test-node-2 drops UDP port",
     ),
 )
 # fmt: on
 
 
 @pytest.fixture(scope="module")
-def lab() -> Iterator[Lab]:
+def lab(request: pytest.FixtureRequest) -> Iterator[Lab]:
     """One cluster for all of them: each incident ends with a cluster that is well."""
     with Lab(NAMES) as made:
         stack = PlayStack(made)
+        if request.param == "IPv6":
+            for number, host in enumerate(made.hosts.values(), 1):
+                host.address = f"fd00::{number}"
+                host.type(f"ip addr add {host.address}/64 dev eth0 nodad")
         stack.prepare()
+        for host in made.hosts.values() if request.param == "IPv6" else ():
+            host.type("sed -i '/broadcast/d; /bindnetaddr/d; s/version: 2/&\\n  ip_version: ipv6/' /etc/corosync/corosync.conf")
         stack.boot_as_a_user()
         stack.configure()
         yield made
@@ -103,18 +124,32 @@ def diagnosis(host: Host, words: str) -> dict[str, Any]:
     return found
 
 
+def assert_on_page(host: Host, words: str) -> None:
+    """As its service does, the page runs without the right to listen on the wire."""
+    start = "setsid setpriv --bounding-set=-all standfast-web --listen 127.0.0.1:0 </dev/null &"
+    host.type(f"exec >/dev/null 2>&1; crm web status || {start}")
+    read = f"{sys.executable} -c {shlex.quote(READ_PAGE)} $(crm web open 2>/dev/null)"
+    wait_until(f"the page of {host.name} says {words!r}", lambda: words in host.type(read, check=False), WITHIN_S, 1.0)
+
+
 def type_on(lab: Lab, host: Host, command: str) -> None:
     """The lab's hosts have no ssh server, so the test carries a file that scp is to fetch."""
-    if fetched := re.fullmatch(r"scp -p ([\d.]+):(\S+) (\S+)", command):
+    if fetched := re.fullmatch(r"scp -p \[?([\w.:]+?)\]?:(/\S+) (\S+)", " ".join(shlex.split(command))):
         source = next(each for each in lab.hosts.values() if each.address == fetched[1])
         host.write(fetched[3], source.read_bytes(fetched[2]), int(source.type(f"stat -c %a {fetched[2]}"), 8))
     else:
         host.type(command)
 
 
-@pytest.mark.parametrize("incident", INCIDENTS, ids=lambda incident: incident.name)
+@pytest.mark.parametrize(
+    ("lab", "incident"),
+    [*(("IPv4", each) for each in INCIDENTS), *(("IPv6", each) for each in INCIDENTS[2:4])],
+    ids=lambda each: getattr(each, "name", each),
+    indirect=["lab"],
+    scope="module",
+)
 def test_an_incident_is_named_and_ends_with_what_was_printed(lab: Lab, incident: Incident) -> None:
-    if incident.fault is FIREWALL and not shutil.which("nft"):
+    if "nft" in incident.fault and not shutil.which("nft"):
         pytest.skip("that takes nft (package nftables)")
     one, two, _ = lab.hosts.values()
     diagnosis(two, '"state": "ok"')
@@ -125,9 +160,12 @@ def test_an_incident_is_named_and_ends_with_what_was_printed(lab: Lab, incident:
         two.type("crm cluster start", check=False)
 
     assert diagnosis(one, incident.elsewhere)["exit_code"] == 1
+    assert_on_page(one, incident.elsewhere)
     for cause in incident.causes:
         found = diagnosis(two, cause)
         assert re.search(r"ended with [12]", two.type("crm doctor; echo ended with $?"))
+        if cause == incident.causes[-1]:
+            assert_on_page(two, cause)
         if incident.by_hand:
             two.type(incident.by_hand)
         for command in (command for problem in found["problems"] for command in problem["commands"]):

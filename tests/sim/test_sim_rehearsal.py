@@ -126,7 +126,7 @@ def test_two_nodes_double_faults_say_what_is_left_out(files: list[str], capsys: 
     out = capsys.readouterr().out
     assert "3 played of" in out
     assert "left out (--within, --doubles)" in out
-    assert "ha-vip runs nowhere: no node is left that could run it." in out
+    assert "no node is left, so ha-vip is not running." in out
 
 
 @pytest.mark.thorough

@@ -32,6 +32,7 @@ VERBS: dict[str, Right] = {
     "fence.history": Right.CHANGE,
     "history": Right.READ,
     "history.add": Right.CHANGE,
+    "network.look": Right.READ,
     "node.figures": Right.READ,
     "node.forget": Right.CHANGE,
     "node.local": Right.READ,

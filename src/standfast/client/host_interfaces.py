@@ -6,10 +6,15 @@ import contextlib
 import ipaddress
 import json
 import os
+import re
+import select
+import shutil
 import socket
+import struct
 import subprocess
 import time
-from collections.abc import Collection
+from collections.abc import Collection, Mapping, Sequence
+from typing import Any
 
 from standfast.base.report import Refused, Report
 from standfast.client.local_files import CONFIG_FILE
@@ -18,10 +23,28 @@ from standfast.config.nodelist import HostAddress, Interface, is_name, link_faul
 from standfast.config.parse_corosync_conf import parse_config
 
 PATIENCE_S = 5.0
-LISTEN_S = 2.0
-"""An engine greets the nodes that it misses several times in this time."""
-_MAGIC = b"Sf"
-"""How an engine's datagrams begin (engine/links/encryption.py)."""
+LISTEN_S = 1.5
+"""An engine greets the nodes that it misses at least once a second."""
+_PASSING_S = 0.05
+"""Ample for a datagram to get from the wire through the firewall."""
+_ETH_P_ALL, _SO_ATTACH_FILTER = 3, 26
+_ENGINE_DATAGRAMS = (
+    (0x28, 0, 0, 0xFFFFF000),  # the Ethernet type (SKF_AD_PROTOCOL)
+    (0x15, 0, 3, 0x0800),  # IPv4:
+    (0xB1, 0, 0, 0),  # X = the length of the header
+    (0x30, 0, 0, 9),  # its protocol
+    (0x05, 0, 0, 3),
+    (0x15, 0, 6, 0x86DD),  # IPv6:
+    (0x01, 0, 0, 40),  # X = the length of the header
+    (0x30, 0, 0, 6),  # its next header
+    (0x15, 0, 3, socket.IPPROTO_UDP),
+    (0x48, 0, 0, 8),  # the first bytes of the payload
+    (0x15, 0, 1, int.from_bytes(b"Sf")),  # as in engine/links/encryption.py
+    (0x06, 0, 0, 128),  # pass
+    (0x06, 0, 0, 0),
+)
+"""A socket filter (the kernel's networking/filter.rst), so that the traffic of a busy host is not copied."""
+_DROPS = re.compile(r'"(drop|reject|REJECT)"')
 _NO_NETWORK = {"LOOPBACK", "NOARP"}
 
 
@@ -109,38 +132,105 @@ def own_link_faults(config: ClusterConfig | None = None) -> tuple[Report, ...]:
     return link_faults(config, own, host_interfaces(), os.uname().nodename)
 
 
-def ports_sent_to(hosts: Collection[str]) -> dict[str, int]:
-    """The UDP port of this host that the engine at each of these addresses sends to, whether or not anybody listens there. It
-    sends nothing itself: a raw socket gets a copy of what the firewall lets in (raw(7)). That takes root."""
-    found: dict[str, int] = {}
-    is_v6 = any(":" in host for host in hosts)
+def look_at_wire(hosts: Collection[str], port: int) -> dict[str, Any]:
+    """Why the engines at these addresses and this host's, which uses `port`, do not meet. It only listens, and that takes root.
+
+    A packet socket sees a datagram on the wire's side of the firewall (packet(7)), a raw socket on the other side (raw(7)). So a
+    drop is observed, whichever program wrote the rules. `sent_to` has the port that each host sends to, if anything comes from
+    it; `dropped` the directions in which this host drops, `openings` the commands against that."""
+    sent_to: dict[str, int] = {}
+    reached: set[str] = set()
+    by_bytes = {ipaddress.ip_address(host).packed: host for host in hosts}
     until_s = time.monotonic() + LISTEN_S
-    with (
-        contextlib.suppress(OSError),  # the time is over, or this user may not
-        socket.socket(socket.AF_INET6 if is_v6 else socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_UDP) as sock,
-    ):
-        while len(found) < len(hosts) and (left_s := until_s - time.monotonic()) > 0:
-            sock.settimeout(left_s)
-            packet, (host, *_) = sock.recvfrom(128)
-            datagram = packet if is_v6 else packet[4 * (packet[0] & 0xF) :]  # only IPv4 comes with its header
-            if host in hosts and datagram[8:].startswith(_MAGIC):
-                found.setdefault(host, int.from_bytes(datagram[2:4]))
-    return found
+    with contextlib.ExitStack() as opened:
+        inside = {host: opened.enter_context(_raw_socket(host)) for host in hosts}
+        wire = opened.enter_context(_wire_socket())
+        while (left_s := until_s - time.monotonic()) > 0 and select.select([wire], [], [], left_s)[0]:
+            packet, (_, _, kind, *_) = wire.recvfrom(128)
+            is_v6 = packet[0] >> 4 == 6
+            source, target = (packet[8:24], packet[24:40]) if is_v6 else (packet[12:16], packet[16:20])
+            at = 40 if is_v6 else 4 * (packet[0] & 0xF)
+            if kind == socket.PACKET_OUTGOING and target in by_bytes:
+                reached.add(by_bytes[target])
+            elif kind == socket.PACKET_HOST and source in by_bytes and sent_to.get(by_bytes[source]) != port:
+                sent_to[by_bytes[source]] = int.from_bytes(packet[at + 2 : at + 4])
+        senders = [host for host in hosts if sent_to.get(host) == port]
+        dropped = {
+            "inbound": [host for host in senders if not select.select([inside[host]], [], [], _PASSING_S)[0]],
+            "outbound": [host for host in senders if host not in reached],
+        }
+    ways = [way for way, some in dropped.items() if some]
+    openings = _firewall_openings(port, ways, is_v6=any(":" in host for host in senders)) if ways else []
+    return {"port": port, "sent_to": sent_to, "dropped": ways, "openings": openings}
 
 
-def firewall_openings(port: int) -> tuple[str, ...]:
-    """The commands that let a UDP port in, if an input chain of this host drops by default and no rule names the port."""
+def _raw_socket(host: str) -> socket.socket:
+    """Readable once a UDP datagram of that host has passed the firewall."""
+    sock = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_UDP)
+    with contextlib.suppress(OSError):  # without a route it takes those of all hosts, and no drop is claimed
+        sock.connect((host, 0))
+    return sock
+
+
+def _wire_socket() -> socket.socket:
+    """For the engines' datagrams on all interfaces, in both directions, from their IP header on."""
+    import ctypes
+
+    sock = socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM, socket.htons(_ETH_P_ALL))
+    code = b"".join(struct.pack("=HBBI", *instruction) for instruction in _ENGINE_DATAGRAMS)
+    buffer = ctypes.create_string_buffer(code, len(code))
+    sock.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, struct.pack("HL", len(_ENGINE_DATAGRAMS), ctypes.addressof(buffer)))
+    with contextlib.suppress(BlockingIOError):  # what came before the filter
+        while sock.recv(1, socket.MSG_DONTWAIT):
+            pass
+    return sock
+
+
+def _firewall_openings(port: int, ways: Collection[str], *, is_v6: bool) -> list[str]:
+    """The commands that open a UDP port, each for the program that owns a table which may drop it. Any table can drop what
+    another one has accepted."""
     try:
         done = subprocess.run(["nft", "-j", "list", "ruleset"], check=True, capture_output=True, timeout=PATIENCE_S)  # noqa: S607
         ruleset = json.loads(done.stdout)["nftables"]
     except (OSError, ValueError, LookupError, subprocess.SubprocessError):
-        return ()
-    if any(str(port) in (text := json.dumps(each["rule"]["expr"])) and '"accept"' in text for each in ruleset if "rule" in each):
-        return ()
+        ruleset = []
     chains = [each["chain"] for each in ruleset if "chain" in each]
-    if any(chain["table"] == "firewalld" for chain in chains):
-        return (f"firewall-cmd --add-port={port}/udp", f"firewall-cmd --permanent --add-port={port}/udp")
-    closed = [chain for chain in chains if (chain.get("hook"), chain.get("policy")) == ("input", "drop")]
-    if closed and any(chain["name"].startswith("ufw-") for chain in chains):
-        return (f"ufw allow {port}/udp",)
-    return tuple(f"nft insert rule {each['family']} {each['table']} {each['name']} udp dport {port} accept" for each in closed)
+    rules = [each["rule"] for each in ruleset if "rule" in each]
+    dropping = {(rule["family"], rule["table"]) for rule in rules if _DROPS.search(json.dumps(rule["expr"]))}
+    commands = []
+    for way in ways:
+        hook = "input" if way == "inbound" else "output"
+        closed = [
+            chain
+            for chain in chains
+            if (chain.get("hook"), chain.get("type")) == (hook, "filter")
+            and chain["family"] in ("inet", "ip6" if is_v6 else "ip")
+            and (chain.get("policy") == "drop" or (chain["family"], chain["table"]) in dropping)
+        ]
+        for chain in closed or [{"table": "filter", "name": hook.upper()}]:  # nft does not show iptables-legacy's rules
+            if chain["table"] == "firewalld":
+                commands += _for_firewalld(port, way, chains)
+            elif (chain["table"], chain["name"]) != ("filter", hook.upper()) or chain.get("family") == "inet":
+                commands.append(f"nft insert rule {chain['family']} {chain['table']} {chain['name']} udp dport {port} accept")
+            elif _is_ufw_enabled():
+                commands.append(f"ufw prepend allow {way.removesuffix('bound')} {port}/udp")
+            elif shutil.which(program := "ip6tables" if is_v6 else "iptables"):
+                commands.append(f"{program} -I {chain['name']} -p udp --dport {port} -j ACCEPT")
+    return list(dict.fromkeys(commands))
+
+
+def _for_firewalld(port: int, way: str, chains: Sequence[Mapping[str, Any]]) -> list[str]:
+    """Zones filter what comes in and policies what goes out (firewalld.policies(5)); only active ones have chains."""
+    pattern, option = (
+        (r"filter_IN_(?!policy_)(.+)_allow", "zone") if way == "inbound" else (r"filter_OUT_policy_(.+)_allow", "policy")
+    )
+    names = [found[1] for chain in chains if (found := re.fullmatch(pattern, chain["name"]))]
+    return [f"firewall-cmd {keep}--{option}={name} --add-port={port}/udp" for name in names for keep in ("", "--permanent ")]
+
+
+def _is_ufw_enabled() -> bool:
+    try:
+        with open("/etc/ufw/ufw.conf", encoding="utf-8", errors="replace") as file:
+            return "ENABLED=yes" in file.read().split()
+    except OSError:
+        return False

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import datetime
 from functools import cache
+from itertools import filterfalse
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from standfast.base import node_attributes
@@ -17,13 +18,18 @@ from standfast.compat.exit_codes import execution_text, ocf_text
 from standfast.compat.fault_reports import (
     SET_THEM,
     WITHOUT_QUORUM,
+    Separation,
     absences_of,
+    ask_there,
     clocks_apart,
     fault_reports,
+    faults_of,
     journal_reports,
+    missing_hosts,
+    separations,
 )
 from standfast.compat.status_text_resources import flags, is_disabled, is_promotable, leaves, suspended_on
-from standfast.scheduler.explain.explanation import Advice, listed
+from standfast.scheduler.explain.explanation import STRANGER, Advice, because, listed
 
 if TYPE_CHECKING:
     from lxml import etree
@@ -36,6 +42,8 @@ if TYPE_CHECKING:
 
 PROMOTED = ("Promoted", "Master")
 NAMED_MAX = 3
+_AT_THE_HOST = "it takes a person at the host or the switch"
+_NO_COMMAND = {"cib.disk-full": "only you know which files may go", "links.address-taken": STRANGER}
 EXPLAINED_MAX = 20
 """Of more services that are down the causes are not looked for: they are the same, most likely."""
 
@@ -44,7 +52,8 @@ class Finding(NamedTuple):
     """What is wrong, what to do about it, and whom it is about. `at_s`: since when, where that is known.
 
     `what` and `remedy` are whole sentences. `why` is the end of `what` and `advice` the parts of `remedy`, which
-    `crm doctor` shows apart. `is_outage`: a service is down because of it. `code` is that of the report behind it."""
+    `crm doctor` shows apart. `is_outage`: a service is down because of it. `code` is that of the report behind it.
+    `cause` is the beginning of `what`, if a consequence follows it."""
 
     what: str
     remedy: str
@@ -55,10 +64,15 @@ class Finding(NamedTuple):
     advice: Advice | None = None
     is_outage: bool = False
     code: str = ""
+    cause: str = ""
 
     @classmethod
     def of(cls, headline: str, why: str, advice: Advice, resource: str = "", node: str = "") -> Finding:
         return cls(f"{headline}: {why}" if why else headline, advice.sentence(), resource, node, why=why, advice=advice)
+
+    @classmethod
+    def caused(cls, cause: str, effect: str, why: str, advice: Advice, resource: str = "", node: str = "") -> Finding:
+        return cls.of(_so(cause, effect), why, advice, resource, node)._replace(cause=cause)
 
     @property
     def headline(self) -> str:
@@ -67,6 +81,13 @@ class Finding(NamedTuple):
     @property
     def steps(self) -> Advice:
         return self.advice or Advice(self.remedy)
+
+
+def _so(cause: str, effect: str) -> str:
+    """`db is banned from every node, so it is not running`."""
+    subject, _, predicate = effect.partition(" ")
+    is_same = cause.startswith(f"{subject} ") and "; " not in cause and predicate.startswith(("is ", "has "))
+    return because([cause], f"it {predicate}" if is_same else effect)
 
 
 class Lack(NamedTuple):
@@ -78,7 +99,7 @@ class Lack(NamedTuple):
     behind: str
 
 
-NOWHERE, UNLED = "runs nowhere", "has no promoted instance"
+NOWHERE, UNLED = "is not running", "has no promoted instance"
 
 
 def lacks(situation: Situation) -> tuple[Lack, ...]:
@@ -108,17 +129,19 @@ def _lacks(top: ResourceStatus) -> Iterator[Lack]:
                 yield Lack(each.id, f"is promoted on {listed(promoted)} at once", each.id)
 
 
-def headline(status: Mapping[str, Any], situation: Situation, problems: int) -> str:
-    """The first line of the page and of `crm status`: whether everything is served. `problems` is the number of findings."""
-    here, found = str(status["local_node"]), lacks(situation)
+def headline(status: Mapping[str, Any], situation: Situation, wrong: Sequence[Finding]) -> str:
+    """The first line of the page and of `crm status`: whether everything is served, and if not, first why."""
+    here, found, problems = str(status["local_node"]), lacks(situation), len(wrong)
+    causes = [*dict.fromkeys(each.cause for each in wrong if each.is_outage and each.cause)]
+    cause = causes[0] + "; there are other causes too" * (len(causes) > 1) if causes else ""
     if down := [lack.resource for lack in found if lack.what == NOWHERE]:
         place = f" on {here}, which is alone" if is_alone(status, situation) else ""
-        return f"{_subject(down)} not running{place}"
+        return _so(cause, f"{_subject(down)} not running{place}")
     services = [each for top in situation.resources for each in (top.children if top.kind == "group" else (top,))]
     if suspended := [each.id for each in services if any(suspended_on(leaf.id, situation) for leaf in leaves([each]))]:
         return f"{here} is cut off, and does not serve {listed(suspended)}"
     if found:
-        return listed([f"{lack.resource} {lack.what}" for lack in found[:NAMED_MAX]])
+        return _so(cause, listed([f"{lack.resource} {lack.what}" for lack in found[:NAMED_MAX]]))
     if off := held_back(situation):
         word = "held back" if any(leaf.nodes for leaf in leaves(off)) else "stopped"
         runs = f"{_subject([each.id for each in off])} {word} by an administrator"
@@ -160,22 +183,22 @@ def _lacking(situation: Situation, adviser: Adviser) -> tuple[Finding, ...]:
     first = {name: some[0] for name, some in found.items()}  # a group is down because its first member is
     explained = [lack.resource for lack in first.values()][:EXPLAINED_MAX]
     reasons = {name: advisor.about_lack(name) for name in explained if (advisor := adviser())}
-    shared: dict[tuple[str, str, Advice], list[str]] = {}
+    shared: dict[tuple[str, str, str, Advice], list[str]] = {}
     for name, lack in first.items():
-        shared.setdefault((lack.what, *reasons.get(lack.resource, ("", Advice()))), []).append(name)
+        shared.setdefault((lack.what, *reasons.get(lack.resource, ("", "", Advice()))), []).append(name)
     out = []
-    for (what, why, advice), causes in shared.items():
+    for (what, cause, why, advice), causes in shared.items():
         names = [
             name
             for each in causes
             for name in ([lack.resource for lack in found[each]] if first[each].resource == each else [each])
         ]
-        many = {NOWHERE: "run nowhere", UNLED: "have no promoted instance"}.get(what, what)
+        many = {NOWHERE: "are not running", UNLED: "have no promoted instance"}.get(what, what)
         said = f"{names[0]} {what}" if len(names) == 1 else f"{listed(names)} {many}"
         if len(names) > NAMED_MAX:
             said = f"{sum(len(found[each]) for each in causes)} services {many}"
         steps = advice if advice.first or advice.commands else Advice(f"crm resource why {names[0]}")
-        out.append(Finding.of(said, why, steps, names[0])._replace(is_outage=True))
+        out.append(Finding.caused(cause, said, why, steps, names[0])._replace(is_outage=True))
     return tuple(out)
 
 
@@ -258,20 +281,50 @@ def findings(
 ) -> Iterator[Finding]:
     """What does not run, the network, quorum, nodes, failures, changes that gave way. `status` is the reply to that verb,
     `situation` a part of it; `cib` gets the CIB, for the causes."""
-    adviser = _adviser(status, cib)
+    known = [*separations(status, engine)]
+    if engine is not None and known:
+        ids = {node for apart in known for node in apart.ids}
+        engine = {**engine, "faults": [fault for fault in faults_of(engine) if str(fault["node"]) not in ids]}
+    found = [*_findings(status, situation, engine, _adviser(status, cib))]
+    for apart in known:
+        found = _explained_by(apart, found, status)
+    yield from found
+
+
+def _explained_by(apart: Separation, found: list[Finding], status: Mapping[str, Any]) -> list[Finding]:
+    """A known cause comes first. It replaces the guesses about its nodes, and its advice that for the outages that follow."""
+
+    def follows(each: Finding) -> bool:
+        is_absence = each.node in apart.nodes and not each.resource
+        is_of_quorum = not status["quorate"] and (each.is_outage or each.code in ("quorum.none", "links.cut-off"))
+        return each.code != "separation" and (is_absence or is_of_quorum)
+
+    outages = [Finding.of(each.headline, "", apart.advice) for each in found if follows(each) and each.is_outage]
+    offline = f"node {apart.nodes[0]} is offline" if len(apart.nodes) == 1 else f"{len(apart.nodes)} nodes are offline"
+    effect = offline if status["quorate"] else f"{status['local_node']} has no quorum"
+    first = Finding.caused(apart.cause, effect, apart.why, apart.advice, node=apart.nodes[0])._replace(code="separation")
+    return [*(each._replace(is_outage=bool(outages)) for each in (first, *outages)), *filterfalse(follows, found)]
+
+
+def _findings(
+    status: Mapping[str, Any], situation: Situation, engine: Mapping[str, Any] | None, adviser: Adviser
+) -> Iterator[Finding]:
     yield from _lacking(situation, adviser)
     policy = dict(situation.options).get("no-quorum-policy", "")
     reports = (*journal_reports(status), *fault_reports(engine, {node.id: node.name for node in situation.nodes}, policy))
-    yield from (Finding.of(each.what, each.why, Advice(each.remedy))._replace(code=each.code) for each in reports)
+    for report in reports:
+        advice = Advice(report.remedy, no_command=_NO_COMMAND.get(report.code, ""))
+        yield Finding.of(report.what, report.why, advice)._replace(code=report.code)
     if not status["quorate"] and all(each.code != "quorum.none" for each in reports):
         what = WITHOUT_QUORUM if policy == "ignore" else "no quorum"
         yield Finding(what, "bring back the missing nodes; crm corosync status quorum counts the votes", code="quorum.none")
     if fault := str((engine or {}).get("cut_off") or ""):
-        yield Finding(_cut_off_sentence(fault), "check this host's cable and switch")
+        advice = Advice("check this host's cable and switch", no_command=_AT_THE_HOST)
+        yield Finding.of(_cut_off_sentence(fault), "", advice)._replace(code="links.cut-off")
     yield from _nodes(situation, engine, adviser)
     yield from (Finding(sentence, SET_THEM) for sentence in clocks_apart(status))
+    yield from dict.fromkeys(_unnoticed(situation, adviser))  # a clone is probed under more than one name
     yield from _resources(situation, adviser)
-    yield from _unnoticed(situation, adviser)
     yield from _bad_replicas(situation)
     for each in status.get("conflicts", ()):
         from standfast.cib.merge_conflicts import KEEP  # with lxml, which `crm status` has no use for
@@ -282,14 +335,15 @@ def findings(
 
 def _nodes(situation: Situation, engine: Mapping[str, Any] | None, adviser: Adviser) -> Iterator[Finding]:
     back_in_s, absences = returning(engine), absences_of(engine)
+    hosts = {node: host for host, node in missing_hosts(engine).items()}
     for node in situation.nodes:
         absence = absences.get(node.id, {})
         if node.unclean and not node.online and (advisor := adviser()):
             why, advice = advisor.about_lost_nodes()
             held = [leaf.id for leaf in leaves(situation.resources) if node.name in leaf.nodes]
             waits = f"what ran there ({_few(held)}) starts nowhere else until then" if held else ""
-            what = f"node {node.name} is lost and not fenced yet"
-            yield Finding.of(what, "; ".join(filter(None, (why, waits))), advice, node=node.name)._replace(is_outage=bool(held))
+            what = f"the lost node {node.name} cannot be fenced" if why else f"node {node.name} is lost and not fenced yet"
+            yield Finding.caused(why, what, waits, advice, node=node.name)._replace(is_outage=bool(held))
         elif node.unclean:
             remedy = "check the host; once you are sure that it is off: crm node clearstate"
             yield Finding(f"node {node.name} is lost and not fenced yet", remedy, node=node.name)
@@ -299,14 +353,10 @@ def _nodes(situation: Situation, engine: Mapping[str, Any] | None, adviser: Advi
         elif not node.online and absence.get("code") == "links.old-release":
             remedy = "install the other nodes' release there, and start it again"
             yield Finding(f"node {node.name} is offline: its release is too old", remedy, node=node.name)
-        elif not node.online and absence.get("code") == "links.port-closed":
-            why = "its host is up, but the cluster is stopped there, or its corosync.conf has another port (mcastport)"
-            yield Finding.of(f"node {node.name} is offline", why, Advice(f"type crm doctor on {node.name}"), node=node.name)
-        elif not node.online and absence.get("severity") == "error":  # the fault is a finding of its own
-            yield Finding(f"node {node.name} is offline", str(absence["remedy"]), node=node.name)
+        elif not node.online and node.kind != "remote":
+            yield _offline(node.name, absence, hosts.get(node.id, node.name), has_looked=bool((engine or {}).get("wire")))
         elif not node.online:
-            verb = "start pacemaker_remote (or standfast-remote)" if node.kind == "remote" else "crm cluster start"
-            remedy = f"check that the host is on and plugged in, then {verb} there"
+            remedy = "check that the host is on and plugged in, then start pacemaker_remote (or standfast-remote) there"
             if node.launcher:
                 remedy = f"it runs inside {node.launcher}: crm resource why {node.launcher}"
             yield Finding(f"node {node.name} is offline", remedy, node=node.name)
@@ -315,6 +365,24 @@ def _nodes(situation: Situation, engine: Mapping[str, Any] | None, adviser: Advi
             why = "" if node.standby else "what runs there is neither monitored nor restarted, so it may be down"
             advice = _ending(adviser, node.name, state, f"crm node {verb} {node.name}")
             yield Finding.of(f"node {node.name} is in {state}", why, advice, node=node.name)
+
+
+def _offline(name: str, absence: Mapping[str, Any], host: str, *, has_looked: bool) -> Finding:
+    """A member that is away. `has_looked`: the wire shows that it does not send to another port."""
+    what, code = f"node {name} is offline", absence.get("code")
+    outcome = f"{name} rejoins, or the command says what keeps it from starting, such as the mode of its key"
+    start = Advice(commands=(f"crm cluster start {name}",), outcome=outcome)
+    if code == "links.left":
+        return Finding.caused(f"the cluster was stopped on {name}", what, "", start, node=name)
+    if code == "links.port-closed" and has_looked:
+        why = "its host is up; the cluster has ended there, or refuses to start"
+        return Finding.caused(f"the cluster is not running on {name}", what, why, start, node=name)
+    if code in ("links.port-closed", "links.port-silent"):
+        why = "its host is up, but the cluster is stopped there, has another port (mcastport), or is behind a firewall"
+        return Finding.of(what, why, ask_there([host]), node=name)
+    if absence.get("severity") == "error":  # the fault is a finding of its own
+        return Finding(what, str(absence["remedy"]), node=name)
+    return Finding.of(what, "", start._replace(first="check that the host is on and plugged in"), node=name)
 
 
 def _few(names: Sequence[str]) -> str:
@@ -338,7 +406,8 @@ def _resources(situation: Situation, adviser: Adviser) -> Iterator[Finding]:
                 suspended.add(place)
                 remedy = f"check cable, switch port, VLAN and firewall of {failure.node}; it recovers by itself once they work"
                 what = f"{failure.node} does not serve {failure.resource}: {failure.exit_reason}"
-                yield Finding(what, remedy, failure.resource, failure.node, is_outage=True)
+                advice = Advice(remedy, no_command=_AT_THE_HOST)
+                yield Finding.of(what, "", advice, failure.resource, failure.node)._replace(is_outage=True)
             continue
         if said := node_attributes.check_failure_on(failure.exit_reason or "", failure.node):
             remedy = f"fix it on {failure.node}; this clears when the check succeeds"
@@ -375,8 +444,8 @@ def _unnoticed(situation: Situation, adviser: Adviser) -> Iterator[Finding]:
     if not is_true(dict(situation.options).get("stop-removed-resources", "true")):
         for each in (each for each in situation.resources if each.orphaned and each.nodes):
             advice = Advice("", ("crm configure property stop-orphan-resources=true",), f"{each.id} stops", (each.id,))
-            why = "it was deleted while it ran, and stop-orphan-resources is false"
-            yield Finding.of(f"{each.id} runs on {listed(each.nodes)} without being configured", why, advice)
+            cause = f"{each.id} was deleted while stop-orphan-resources is false"
+            yield Finding.caused(cause, f"it still runs on {listed(each.nodes)} without being configured", "", advice)
     agents = {_name(leaf): leaf.agent for leaf in leaves(situation.resources)}
     by_node: dict[str, list[OperationStatus]] = {}
     for op in situation.operations:
@@ -390,11 +459,12 @@ def _unnoticed(situation: Situation, adviser: Adviser) -> Iterator[Finding]:
                 mac = reason.removeprefix(ALSO_CLAIMED)
                 remedy = f"find {mac} in the switch's table, and give that host another address or switch it off"
                 what = f"another host ({mac}) uses the address of {name} too"
-                yield Finding.of(what, f"some clients reach that host instead of {node}", Advice(remedy), name)
+                effect = f"some clients reach that host instead of {node}"
+                yield Finding.caused(what, effect, "", Advice(remedy, no_command=STRANGER), name)
             elif not op.interval_ms and (op.rc == NOT_INSTALLED_RC or op.status == NOT_INSTALLED_STATUS):
                 if (advisor := adviser()) and not advisor.is_kept_off(name, node):
-                    why = reason or f"its agent {agents[name]}, or a program that it needs, is not installed there"
-                    yield Finding.of(f"{node} cannot run {name}", why, advisor.about_failure(name), name, node)
+                    cause = f"the agent {agents[name]}, or a program that it needs, is not installed on {node}"
+                    yield Finding.caused(cause, f"{name} cannot run there", reason, advisor.about_failure(name), name, node)
             elif not op.interval_ms and op.rc == 0 and _was_surplus(op, operations):
                 yield _started_outside(name, agents[name], node)
 
@@ -413,8 +483,9 @@ def _started_outside(name: str, agent: str, node: str) -> Finding:
         advice = Advice("", (f"crm cluster run 'systemctl disable {unit}' {node}", refresh))
     else:
         advice = Advice(f"take its service out of the boot sequence of {node} (systemctl disable)", (refresh,))
-    why = "something else starts it at boot, and the cluster had to stop it; that can interrupt it at every reboot"
-    return Finding.of(f"{name} was already running on {node} when the cluster started there", why, advice, name, node)
+    cause = f"something else starts {name} when {node} boots"
+    why = "it was already running when the cluster started there, and had to be stopped"
+    return Finding.caused(cause, "every reboot can interrupt it", why, advice, name, node)
 
 
 def _result(failure: OperationStatus) -> str:
@@ -445,7 +516,9 @@ def _bad_replicas(situation: Situation) -> Iterator[Finding]:
         waiting = [(each, node) for each in clone.children if each.role == "Unpromoted" for node in each.nodes]
         if waiting and all(_score(each, scores.get(node, {})).startswith("-") for each, node in waiting):
             nodes = listed(sorted(node for _, node in waiting))
-            yield Finding(f"{nodes} could not take {clone.id} over: its agent does not trust the data there", WAIT, clone.id)
+            cause = f"the agent of {clone.id} does not trust the data on {nodes}"
+            advice = Advice(WAIT, no_command="a new copy deletes the data there, and only you know whether it is needed")
+            yield Finding.caused(cause, "no replica could take over", "", advice, clone.id)
         behind = [node for each, node in waiting if scores.get(node, {}).get(_name(each) + FOLLOWS) == "0"]
         if behind:
             yield Finding(f"{listed(sorted(behind))} lacks data of {clone.id}: replication lags or has stopped", LOOK, clone.id)

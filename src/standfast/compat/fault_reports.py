@@ -7,13 +7,14 @@ for it, so the cluster's names are put in here.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
-from typing import Any
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from typing import Any, NamedTuple
 
 from standfast.base.cluster_status import Situation
 from standfast.base.durations import duration
 from standfast.base.node_attributes import DISK_FULL
 from standfast.base.report import Report, Severity
+from standfast.scheduler.explain.explanation import Advice, listed
 
 MINUTE_MS = 60_000
 SHOWN_MAX = 10
@@ -26,6 +27,7 @@ PENDING = -1
 """The status of an operation that has not ended."""
 
 WITHOUT_QUORUM = "services keep running without quorum, because no-quorum-policy is ignore"
+CONF_FILE, KEY_FILE = "/etc/corosync/corosync.conf", "/etc/corosync/authkey"
 
 Engine = Mapping[str, Any] | None
 Fault = Mapping[str, Any]
@@ -47,6 +49,82 @@ def absences_of(engine: Engine) -> dict[str, Fault]:
     members = {peer["node"] for peer in (engine or {}).get("peers", ()) if peer.get("member")}
     known = (*(engine or {}).get("notices", ()), *faults_of(engine))
     return {str(fault["node"]): fault for fault in known if fault["node"] not in members and fault["code"] != "quorum.none"}
+
+
+def missing_hosts(engine: Engine) -> dict[str, str]:
+    """The ids of the nodes that are no members, by their first addresses."""
+    peers = [peer for peer in (engine or {}).get("peers", ()) if not peer["member"] and peer["node"] != (engine or {})["local"]]
+    return {peer["links"][0][0]: str(peer["node"]) for peer in peers if peer["links"]}
+
+
+class Separation(NamedTuple):
+    """What keeps `nodes`, whose clusters run, apart from this one."""
+
+    ids: tuple[str, ...]
+    nodes: tuple[str, ...]
+    cause: str
+    why: str
+    advice: Advice
+
+
+def separations(status: Mapping[str, Any], engine: Engine) -> Iterator[Separation]:
+    """A key, a port or a firewall, by the engine's verdicts and its key `wire`: the manager's answer to `network.look`."""
+    if not missing_hosts(engine):
+        return
+    names, absences, wire = node_names(status), absences_of(engine), (engine or {}).get("wire") or {}
+    here, port, sent_to = status["local_node"], wire.get("port"), wire.get("sent_to", {})
+    kinds: dict[str, dict[str, str]] = {}
+    for host, node in missing_hosts(engine).items():
+        kind = absences.get(node, {}).get("code", "")
+        if kind != "links.other-key" and host in sent_to:
+            kind = "port" if sent_to[host] != port else "firewall" if wire["dropped"] else kind
+        kinds.setdefault(kind, {})[host] = node
+
+    for kind, hosts in kinds.items():
+        ids, nodes = tuple(hosts.values()), tuple(sorted(names.get(node) or host for host, node in hosts.items()))
+        who = listed(nodes)
+        if kind == "links.other-key":
+            file = next((value for key, _, value in (engine or {}).get("cmap", ()) if key == "totem.keyfile"), KEY_FILE)
+            cause = f"the authkey of {who} differs from that of {here}"
+            yield Separation(ids, nodes, cause, "", _copy(file, hosts, is_quorate=status["quorate"]))
+        elif kind == "port":
+            cause = f"the port (mcastport) in corosync.conf of {who} differs from that of {here}"
+            why = f"it is {listed(sorted({str(sent_to[host]) for host in hosts}))} there and {port} here"
+            yield Separation(ids, nodes, cause, why, _copy(CONF_FILE, hosts, is_quorate=status["quorate"]))
+        elif kind == "firewall":
+            cause = f"the firewall of {here} drops UDP port {port} ({listed(wire['dropped'])})"
+            yield Separation(ids, nodes, cause, "", _opening(wire["openings"], port))
+        elif kind == "links.deaf-peer" and wire:
+            cause = f"a firewall on {who}, or on the way there, drops UDP port {port}"
+            why = f"datagrams from there arrive, and those that {here} sends do not"
+            yield Separation(ids, nodes, cause, why, ask_there(hosts))
+        elif kind == "links.port-silent" and wire and not hosts.keys() & sent_to:
+            cause = f"a firewall on {who} drops UDP port {port}, or the cluster hangs there"
+            yield Separation(ids, nodes, cause, "its host answers ping, but nothing comes from that port", ask_there(hosts))
+
+
+def ask_there(hosts: Iterable[str]) -> Advice:
+    """Only a host itself can read its firewall and its files."""
+    outcome = "it names the cause on that host, and prints the commands that fix it"
+    return Advice(commands=tuple(f"ssh {host} crm doctor" for host in hosts), outcome=outcome)
+
+
+def _opening(commands: Sequence[str], port: object) -> Advice:
+    if not commands:
+        return Advice(f"open UDP port {port}, and check rp_filter", no_command="neither nft nor iptables shows what drops it")
+    is_saved = all(command.startswith(("ufw", "firewall-cmd")) for command in commands)
+    outcome = "the nodes meet again" + ("" if is_saved else "; save the rule too, so that it survives a reboot")
+    return Advice(commands=tuple(commands), outcome=outcome)
+
+
+def _copy(file: str, hosts: Collection[str], *, is_quorate: bool) -> Advice:
+    """The file of the side with quorum counts. `hosts` are the addresses of those that have another one."""
+    outcome = "the nodes meet again; services that run on a restarted node stop there"
+    places = {host: f"'[{host}]':{file}" if ":" in host else f"{host}:{file}" for host in hosts}
+    if not is_quorate:
+        return Advice(commands=(f"scp -p {next(iter(places.values()))} {file}", "crm cluster restart"), outcome=outcome)
+    commands = [each for host, place in places.items() for each in (f"scp -p {file} {place}", f"ssh {host} crm cluster restart")]
+    return Advice(commands=tuple(commands), outcome=outcome)
 
 
 def quorum_policy(status: Mapping[str, Any]) -> str:
@@ -83,7 +161,7 @@ def journal_reports(status: Mapping[str, Any]) -> tuple[Report, ...]:
             Severity.WARNING,
             f"the disk under {folder} on {node['name']} is full",
             "once its reserve is used up, that node can't save changes of the configuration",
-            f"free space on {node['name']} (df {folder}); the cluster notices it by itself",
+            f"free space on {node['name']} (du -xh -d2 /var | sort -h shows what takes it); the cluster notices it by itself",
         )
         for node in status.get("situation", {}).get("nodes", ())
         if (folder := dict(node["attributes"]).get(DISK_FULL))

@@ -151,7 +151,8 @@ def _with_engine(session: CommandContext, render: Render, *, has_headline: bool)
         said += [*remarks(situation, engine), *taking_long(reply, situation), *filter(None, [status_text.proof_line(reply)])]
         text, is_good = render({**reply, "remarks": said, **({"device": device_sentence(device)} if device else {})})
         if has_headline:
-            text = f"{headline(reply, situation, len([*findings(reply, situation, engine)]))}\n\n{text}"
+            wrong = [*findings(reply, situation, engine, session.cluster.cib)]
+            text = f"{headline(reply, situation, wrong)}\n\n{text}"
         return text, is_good
 
     return summary

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from standfast.base.primitive_settings import fencing_devices
 from standfast.base.report import warning
+from standfast.client.daemon_connection import engine_status
 from standfast.client.local_files import chosen_file
 from standfast.shell.past_decisions import Decisions, parse, parse_time
 
@@ -32,6 +33,7 @@ PROOF_S_MAX = 60.0
 COMMIT_PROOF_S_MAX = 3.0
 """Of processor time. A person waits for the commit."""
 WORSE_MAX = 5
+_HOST_IS_UP = ("links.port-closed", "links.port-silent", "links.deaf-peer", "links.other-key")
 
 
 def clock_of(now_s: int) -> Callable[[int], str]:
@@ -124,7 +126,7 @@ def _points(points: int) -> str:
 
 
 def _as_json(explanation: Explanation) -> Json:
-    plain = asdict(explanation, dict_factory=lambda pairs: {key: value for key, value in pairs if key != "edit"})
+    plain = asdict(explanation, dict_factory=lambda pairs: {key: value for key, value in pairs if key not in ("edit", "brief")})
     return {"sentence": explanation.sentence(), **plain}
 
 
@@ -192,27 +194,37 @@ def _splits(status: Json) -> tuple[Split, ...]:
 
 
 def confirms_off(session: CommandContext, name: str) -> bool:
-    """Ask whether a lost node is really off, with what would start elsewhere. Scripts and -F are not asked, and neither is
-    anybody about a node that the manager refuses (a member, an unknown one)."""
+    """Ask whether a lost node is really off, with what would start elsewhere. Nobody is asked with -F, or about a node that the
+    manager refuses (a member, an unknown one). Without a terminal crmsh refuses; here it warns and goes on, because the scripts
+    of earlier releases have no -F."""
+    from standfast.compat.fault_reports import absences_of
     from standfast.scheduler.explain.explanation import listed
     from standfast.scheduler.explain.what_if import forecast, suppose_off
 
-    if session.options.is_forced or not session.output.is_interactive:
+    if session.options.is_forced:
         return True
-    question = question_of_now(session)
+    question, output = question_of_now(session), session.output
     node = question.unpack().find_node(name)
     if node is None or node.online:
         return True
     steps = forecast(question, suppose_off(question, name)).steps
     starts = {step.resource: [place for place in step.after if place not in step.before] for step in steps}
-    lines = [f"  {resource} starts on {listed(places)}" for resource, places in starts.items() if places]
-    session.output.write(f"{name} does not answer. That does not prove that it is off: its network may be down.")
-    if lines:
-        session.output.write("\n".join(["If you confirm that it is off:", *lines]))
-        session.output.write(f"If {name} is still running, these services then run twice, which can destroy their data.")
-    if session.output.ask(f"Are you sure that {name} is off"):
+    lines = [f"{resource} starts on {listed(places)}" for resource, places in starts.items() if places]
+    is_up = not chosen_file() and absences_of(engine_status()).get(node.id, {}).get("code") in _HOST_IS_UP
+    doubt = f"{name} " + ("is not off: its host answered a moment ago" if is_up else "does not answer, but may only be cut off")
+    risk = f"If {name} is still running, these services then run twice, which can destroy their data"
+    if not output.is_interactive:
+        why = f"{'; '.join(lines)}. {risk}" if lines else ""
+        what = f"{doubt}; there is no terminal to ask on, so it is taken as off"
+        output.say(warning("shell.not-asked", what, why, f"in scripts, write crm -F node clearstate {name}"))
         return True
-    session.output.info(f"nothing was changed; check the power of {name} first, or fence it: crm node fence {name}")
+    output.write(f"{doubt}.")
+    if lines:
+        output.write("\n  ".join(["If you confirm that it is off:", *lines]))
+        output.write(f"{risk}.")
+    if output.ask(f"Are you sure that {name} is off"):
+        return True
+    output.info(f"nothing was changed; check the power of {name} first, or fence it: crm node fence {name}")
     return False
 
 

@@ -6,6 +6,7 @@ A replay rehearses the one fault that the history has recorded.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import asdict, field, replace
 from html import escape
@@ -21,7 +22,7 @@ from standfast.compat.move_constraints import BAN, PREFER, Placement
 from standfast.history.failover_list import Failover, ServedWhere, story
 from standfast.history.history_entries import CHECKED, FAILED, HEALED, LOST, MOVED, PARTED, Entry
 from standfast.history.history_text import table
-from standfast.scheduler.explain.explanation import listed
+from standfast.scheduler.explain.explanation import because, listed
 from standfast.sim.rehearsal_faults import (
     FROZEN_US,
     NODE_WORDS,
@@ -53,7 +54,8 @@ class RehearsalReport:
     left_out: int = 0
 
 
-NOWHERE = " runs nowhere"
+DOWN = re.compile(r"(.*)(?:, so|; as a result,) \S+ is not running\.")
+"""What `crm resource why` says of a service that is down: the causes, then that."""
 
 
 def rehearse(
@@ -177,7 +179,7 @@ def _bad(found: RehearsalReport) -> dict[tuple[str, ...], list[str]]:
         for result in outcome.results:
             first, second = alone[one.key, result.service], alone[other.key, result.service]
             if result.before and result.away_us is None and second.away_us is not None:
-                reason = result.why.partition(": ")[2] if NOWHERE in result.why else ""
+                reason = said[1] if (said := DOWN.fullmatch(result.why)) else ""
                 reasons.setdefault(reason, []).append(result.service if reason else result.why)
             if result.twice and not first.twice and not second.twice:
                 twice.append(f"{result.service} has two holders: {_doubled_text(result)}")
@@ -188,10 +190,10 @@ def _bad(found: RehearsalReport) -> dict[tuple[str, ...], list[str]]:
 
 
 def _joined(reasons: dict[str, list[str]]) -> list[str]:
-    """What runs nowhere for the same reason, in one sentence; whole sentences where there is no such reason."""
+    """What is down for the same reason, in one sentence; whole sentences where there is no such reason."""
     told = []
     for reason, names in reasons.items():
-        told += [f"{listed(names)} {'run' if len(names) > 1 else 'runs'} nowhere: {reason}"] if reason else names
+        told += [because([reason], f"{listed(names)} {'are' if len(names) > 1 else 'is'} not running.")] if reason else names
     return told
 
 

@@ -341,10 +341,10 @@ class FaultRun:
         return FaultOutcome(results, rests)
 
     def _why(self, lost: list[str]) -> tuple[dict[str, str], list[str]]:
-        """Why services run nowhere, in the words of `crm resource why`, and what is blocked: by the remaining nodes' document."""
+        """Why services are down, in the words of `crm resource why`, and what is blocked: by the remaining nodes' document."""
         cib = self._world.survivor()
         if cib is None:
-            return {name: f"{name} runs nowhere: no node is left that could run it." for name in lost}, []
+            return {name: f"no node is left, so {name} is not running." for name in lost}, []
         question = Question(cib.root, WALL_S + self._world.now_us // US_PER_S)
         ask = answer(question)
         blocked = [rsc.xml_id for rsc in walk(ask.cluster.resources) if rsc.blocked and not rsc.children]

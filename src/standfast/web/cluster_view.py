@@ -149,7 +149,7 @@ def view_of(sources: Sources, clock: Clock) -> ClusterView:
         now_us=now_us,
         as_of=clock(now_us),
         addresses=tuple(_addresses(services, situation, sources.cib, record, now_us)),
-        headline=headline(status, situation, len(found)),
+        headline=headline(status, situation, found),
         tone=_tone(services, has_troubles=bool(found)),
         apart=_apart(status, situation, sources.engine) if is_alone(status, situation) else "",
         stopped=_stopped(services, entries, clock),

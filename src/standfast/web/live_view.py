@@ -19,6 +19,7 @@ from standfast.base.exit_codes import EXIT_DISCONNECTED, EXIT_TIMEOUT
 from standfast.base.ids import US_PER_S
 from standfast.base.report import Refused, error
 from standfast.client.daemon_connection import refusal
+from standfast.compat.fault_reports import absences_of, missing_hosts
 from standfast.history.history_entries import Entry, entry_of
 from standfast.shell.why_and_what_if import clock_of
 from standfast.web.cluster_html import sections, unknown_state
@@ -225,6 +226,9 @@ class ClusterReader:
             status: Json = (await self._engine.call("engine.status"))["status"]
         except Refused:
             return None
+        if status.get("port") and (hosts := missing_hosts(status)):
+            with contextlib.suppress(Refused):  # a manager of an earlier release
+                status["wire"] = (await self.manager.call("network.look", hosts=[*hosts], port=status["port"]))["wire"]
         return status
 
     async def configuration(self, version: str) -> etree._Element:
@@ -239,11 +243,14 @@ class ClusterReader:
 
 
 def links_of(engine: Json | None) -> tuple[object, ...]:
-    """What may change without an event: which links carry something, and how long a node that came and went has to be steady."""
-    return tuple(
+    """What may change without an event: which links carry something, how long a node that came and went has to be steady, and
+    what is known of those that are away."""
+    known = engine or {}
+    links = [
         (peer["node"], peer.get("probation_ms", 0) // SHOWN_MS, *(tuple(link) for link in peer["links"]))
-        for peer in (engine or {}).get("peers", ())
-    )
+        for peer in known.get("peers", ())
+    ]
+    return (*links, *(fault["code"] for fault in absences_of(engine).values()), *known.get("wire", {}).values())
 
 
 def gather_s(took_s: float) -> float:

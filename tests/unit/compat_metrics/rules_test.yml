@@ -53,13 +53,13 @@ tests:
   - name: a service that is banned from every node
     interval: 15s
     input_series:
-      - { series: 'standfast_service_fault{job="standfast",instance="a:9664",resource="db",fault="runs nowhere"}', values: "1x40" }
+      - { series: 'standfast_service_fault{job="standfast",instance="a:9664",resource="db",fault="is not running"}', values: "1x40" }
     alert_rule_test:
       - eval_time: 2m
         alertname: ServiceFault
         exp_alerts:
-          - exp_labels: { severity: critical, job: standfast, resource: db, fault: "runs nowhere" }
-            exp_annotations: { summary: "db runs nowhere", remedy: "crm resource why db" }
+          - exp_labels: { severity: critical, job: standfast, resource: db, fault: "is not running" }
+            exp_annotations: { summary: "db is not running", remedy: "crm resource why db" }
 
   - name: the loss of a host would leave a service down
     interval: 15s

@@ -295,4 +295,4 @@ def test_a_service_that_is_down_has_a_figure() -> None:
         resources=(ResourceStatus("db", "primitive"), ResourceStatus("old", "primitive", target_role="Stopped"))
     )
     found = exporter.service_faults({"situation": situation_to_json(situation)})
-    assert [dict(sample.labels) for sample in found.samples] == [{"resource": "db", "fault": "runs nowhere"}]
+    assert [dict(sample.labels) for sample in found.samples] == [{"resource": "db", "fault": "is not running"}]

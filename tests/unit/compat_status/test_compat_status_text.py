@@ -182,7 +182,7 @@ def test_a_replica_that_could_not_take_over_is_told_while_all_else_looks_well() 
         status["situation"]["nodes"][1]["attributes"] = [["master-db", score]]
         situation = situation_from_json(status["situation"])
         told[score] = [remarks(situation, None), [found.what for found in findings({"quorate": True}, situation)]]
-    said = "node2 could not take db-clone over: its agent does not trust the data there"
+    said = "the agent of db-clone does not trust the data on node2, so no replica could take over"
     assert told["100"] == [[], []]
     assert [told["-INFINITY"][0][0].startswith(said), told["-INFINITY"][1]] == [True, [said]]
 
@@ -340,10 +340,10 @@ def test_a_service_that_is_down_is_named_with_its_cause_and_the_cure() -> None:
     )
     found = judged(bans)
     what, remedy = found["g-db"]
-    assert what.startswith("g-db runs nowhere: ")
+    assert what.startswith("g-db is banned from every node, so it is not running: ")
     assert "cli-ban-g-db-on-node1" in what
     assert remedy == "crm resource clear g-db"
-    assert found["dbs"][0] == ("dbs has no promoted instance: the agent of dbs has set no promotion score on node1 and node2")
+    assert found["dbs"][0] == "the agent of dbs has set no promotion score on node1 and node2, so dbs has no promoted instance"
     assert set(found) == {"g-db", "dbs"}
 
     only = '<rsc_location id="licence" rsc="g-db" node="node2" score="-INFINITY"/>'
@@ -367,7 +367,7 @@ def test_an_unmanaged_service_that_died_is_down() -> None:
             entry.set("transition-magic", f"0:7;{entry.get('transition-key')}")
 
     what, remedy = judged("", dies)["report"]
-    assert what == "report runs nowhere: report is not managed (meta is-managed=false)"
+    assert what == "report is not managed (meta is-managed=false), so it is not running"
     assert remedy == "crm resource manage report"
 
 
@@ -387,4 +387,4 @@ def test_what_waits_for_another_member_of_its_group_is_told_with_that() -> None:
     children = [runs, {**member, "id": "ip"}, {**member, "id": "db"}]
     status["situation"]["resources"] = [{"id": "g", "kind": "group", "active": True, "children": children}]
     (found,) = lacking(status, situation_from_json(status["situation"]))
-    assert (found.what, found.remedy) == ("ip and db run nowhere", "crm resource why ip")
+    assert (found.what, found.remedy) == ("ip and db are not running", "crm resource why ip")

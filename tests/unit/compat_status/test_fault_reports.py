@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from standfast.base.report import Severity
-from standfast.compat.fault_reports import fault_reports
+from standfast.compat.fault_reports import fault_reports, separations
 from standfast.engine.votequorum import lack_of_quorum
 
 PEERS = [
@@ -53,3 +53,25 @@ def test_a_takeover_that_ignores_quorum_does_not_read_like_a_failure() -> None:
     assert report.severity is Severity.INFO
     assert report.sentence().startswith("services keep running without quorum")
     assert "corosync-quorumtool" not in report.sentence()
+
+
+@pytest.mark.parametrize(
+    ("code", "sent_to", "dropped", "cause", "command"),
+    [
+        ("links.other-key", 5405, [], "the authkey of two differs", "scp -p /etc/corosync/authkey '[fd00::2]':/etc/corosync/"),
+        ("links.left", 5407, [], "the port (mcastport) in corosync.conf of two", "scp -p /etc/corosync/corosync.conf"),
+        ("links.port-silent", 5405, ["inbound"], "the firewall of one drops UDP port 5405 (inbound)", "ufw prepend"),
+        ("links.deaf-peer", 5405, ["outbound"], "the firewall of one drops UDP port 5405 (outbound)", "ufw prepend"),
+        ("links.deaf-peer", 5405, [], "a firewall on two, or on the way there", "ssh fd00::2 crm doctor"),
+        ("links.port-closed", 5405, [], "", ""),  # it has just been started
+        ("links.port-silent", 0, [], "a firewall on two drops UDP port 5405, or the cluster hangs", "ssh fd00::2 crm doctor"),
+        ("links.never-heard", 0, [], "", ""),
+    ],
+)
+def test_what_keeps_a_running_node_apart(code: str, sent_to: int, dropped: list[str], cause: str, command: str) -> None:
+    status = {"local_node": "one", "quorate": True, "situation": {"nodes": [{"id": "8", "name": "two"}]}}
+    wire = {"port": 5405, "sent_to": {"fd00::2": sent_to} if sent_to else {}, "dropped": dropped, "openings": ["ufw prepend"]}
+    peers = [{"node": 8, "member": False, "links": [["fd00::2", False]]}]
+    engine = {"local": 7, "peers": peers, "faults": [{"node": 8, "code": code}], "wire": wire}
+    found = [(each.cause[: len(cause)], each.advice.commands[0][: len(command)]) for each in separations(status, engine)]
+    assert found == [(cause, command)] * bool(cause)

@@ -155,11 +155,11 @@ class Site(Rig):
         found: dict[str, Any] = json.loads(self.crm(node, "doctor", "-o", "json")[2])
         return found
 
-    def page(self, node: str) -> str:
-        """What the page says needs attention."""
+    def page(self, node: str) -> tuple[str, str]:
+        """The page's headline, and what it says needs attention."""
         cluster = RunningCluster(lambda _timeout_s: _Link(self, node))
         view = view_of(Sources(cluster.status(), cluster.cib(), None, ()), str)
-        return "\n".join(f"{each.finding.what} ({each.finding.remedy})" for each in view.troubles)
+        return view.headline, "\n".join(f"{each.finding.what} ({each.finding.remedy})" for each in view.troubles)
 
 
 class _Link:

@@ -423,7 +423,8 @@ def test_a_bad_request_is_answered_with_a_report(verb: str, arguments: dict[str,
 
 
 def test_every_verb_has_its_right_and_every_right_its_verb() -> None:
-    assert sorted([*VERBS, "history", "history.add", "node.figures"]) == sorted(permissions.VERBS)  # the runtime answers these
+    of_the_runtime = ("history", "history.add", "network.look", "node.figures")
+    assert sorted([*VERBS, *of_the_runtime]) == sorted(permissions.VERBS)
 
 
 def test_a_stranger_on_the_host_may_read_and_change_nothing() -> None:

@@ -16,7 +16,7 @@ from incident_rig import ADDRESS, HANGS, NODES, Site
 
 from standfast.base.report import Refused, error
 from standfast.executor.agent_metadata import AgentMetadata, Parameter
-from standfast.shell import agent_lookup, doctor
+from standfast.shell import agent_lookup, why_and_what_if
 from standfast.shell.hosts import all_nodes
 
 WARNING, CRITICAL = 1, 2
@@ -28,7 +28,7 @@ Step = str | float | Callable[[Site], object]
 
 
 class Incident(NamedTuple):
-    """`cause` stands in the diagnosis, and `typed` are its commands. `by_hand` does what it says to do first."""
+    """The diagnosis begins with `cause`, has `detail`, and prints `typed`. `by_hand` does what it says to do first."""
 
     name: str
     steps: tuple[Step, ...]
@@ -37,6 +37,7 @@ class Incident(NamedTuple):
     typed: tuple[str, ...]
     by_hand: Step = 0.0
     source: str = ""
+    detail: str = ""
 
 
 def fails(resource: str, action: str, rc: int, said: str = "", on: tuple[str, ...] = NODES) -> Step:
@@ -95,40 +96,41 @@ INCIDENTS = (
     Incident(
         "a forgotten ban",
         ("crm resource ban g-db n1", "crm resource ban g-db n2", lost(3)),
-        CRITICAL, "cli-ban-g-db-on-n1", ("crm resource clear g-db",),
+        CRITICAL, "g-db is banned from every online node, so", ("crm resource clear g-db",), detail="cli-ban-g-db-on-n1",
     ),
     Incident(
         "constraints contradict each other",
         (defined("location licence g-db rule -inf: #uname ne n3\nlocation report-not-there report -inf: n3\n"
                  "colocation report-with-db inf: report db"),),
-        CRITICAL, "report-not-there", ("crm configure delete report-not-there",),
+        CRITICAL, "report has to be with db, which is on n3; constraint report-not-there bans report from n3",
+        ("crm configure delete report-not-there",),
     ),
     Incident(
         "a monitor times out",
         (fails("shop", "monitor", HANGS), 45.0),
-        CRITICAL, "monitor of shop failed on n1, n2 and n3",
+        CRITICAL, "the monitor of shop failed on every node (Resource agent did not complete within 3s)",
         ("crm configure set shop.monitor.timeout 60s", *CLEAN_SHOP), Site.repair,
     ),
     Incident(
         "failed everywhere, then repaired",
         (fails("shop", "start", 1, SYNTAX), *RESTART_SHOP, Site.repair),
-        CRITICAL, SYNTAX, CLEAN_SHOP,
+        CRITICAL, f"the start of shop failed on every node ({SYNTAX})", CLEAN_SHOP,
     ),
     Incident(
         "a node was left in maintenance",
         ("crm resource meta shop delete migration-threshold", "crm node maintenance n1", dies("n1", "shop"), 12.0),
-        WARNING, "n1 is in maintenance: what runs there is neither monitored nor restarted", ("crm node ready n1",),
+        WARNING, "node n1 is in maintenance", ("crm node ready n1",), detail="neither monitored nor restarted",
     ),
     Incident(
         "fencing is on without a device",
         (defined("property stonith-enabled=true"), lost(1)),
-        CRITICAL, "no fencing device is configured",
+        CRITICAL, "fencing is on (stonith-enabled=true) and no fencing device is configured",
         ("crm node clearstate n1", "crm configure property stonith-enabled=false"),
     ),
     Incident(
         "another host has the address at a start",
         ("crm resource stop g-db", stranger, "crm resource start g-db", 40.0),
-        CRITICAL, f"{ADDRESS} is in use by aa:00:00:00:00:01", (), Site.repair,
+        CRITICAL, "the start of db-ip failed on", (), Site.repair, detail=f"{ADDRESS} is in use by aa:00:00:00:00:01",
     ),
     Incident(
         "another host has the address at a planned move",
@@ -138,17 +140,19 @@ INCIDENTS = (
     Incident(
         "a service is started at boot too",
         (lost(2), boots_with_shop),
-        WARNING, "shop was already running on n2 when the cluster started there", ("crm resource refresh shop n2 force",),
+        WARNING, "something else starts shop when n2 boots", ("crm resource refresh shop n2 force",),
     ),
     Incident(
         "an address in a group names an interface that no host has",
         ("crm resource param db-ip set nic ens192", 2.0),
-        CRITICAL, "ens192", ("crm resource param db-ip delete nic", "crm resource cleanup db-ip"),
+        CRITICAL, "the start of db-ip failed on", ("crm resource param db-ip delete nic", "crm resource cleanup db-ip"),
+        detail="ens192",
     ),
     Incident(
         "a node was renamed",
         (defined("location report-home report rule -inf: #uname ne n2"), lost(2), boots_renamed),
-        CRITICAL, "report-home (it allows only n2, and no node has that name)", ("crm configure delete report-home",),
+        CRITICAL, "constraint report-home bans report from every node", ("crm configure delete report-home",),
+        detail="(it allows only n2, and no node has that name)",
     ),
     Incident(
         "a fence handler left its constraint",
@@ -158,24 +162,25 @@ INCIDENTS = (
     Incident(
         "a resource was deleted while it ran",
         ("crm configure property stop-orphan-resources=false", deleted),
-        WARNING, "mail runs on n1 without being configured", ("crm configure property stop-orphan-resources=true",),
+        WARNING, "mail was deleted while stop-orphan-resources is false",
+        ("crm configure property stop-orphan-resources=true",),
     ),
     Incident(
         "a stop fails",
         (fails("mail", "stop", 1, "umount: /srv/export: target is busy."), "crm resource move mail n2"),
-        WARNING, "target is busy", ("crm resource cleanup mail",), Site.repair,
+        WARNING, "stop of mail failed on n1", ("crm resource cleanup mail",), Site.repair, detail="target is busy",
     ),
     Incident(
         "each move without a node left a ban",
         ("crm resource move report",) * 3,
-        CRITICAL, "cli-ban-report-on-n1", ("crm resource clear report",),
+        CRITICAL, "report is banned from every node", ("crm resource clear report",), detail="cli-ban-report-on-n1",
         source="https://lists.clusterlabs.org/pipermail/users/2016-March/018855.html",
     ),
     Incident(
         "the last member of a group that avoids another fails",
         (defined("location db-stays g-db rule -inf: #uname ne n3\ncolocation apart -inf: g-shop g-db"),
          fails("shop", "start", 1, SYNTAX, on=("n1", "n2")), *RESTART_SHOP),
-        CRITICAL, "start of shop failed on n1", CLEAN_SHOP, Site.repair,
+        CRITICAL, "the start of shop failed on n1", CLEAN_SHOP, Site.repair,
         source="https://access.redhat.com/solutions/5374451",
     ),
     Incident(
@@ -187,39 +192,41 @@ INCIDENTS = (
     Incident(
         "quorum is lost",
         (lost(2, 3),),
-        CRITICAL, "no quorum", ("crm cluster start n2",),
+        CRITICAL, "this partition has no quorum", ("crm cluster start n2",),
         source=WHY_NOT,
     ),
     Incident(
         "all instances stay replicas",
         ("crm resource stop ms-drbd", scores("", "", ""), "crm resource start ms-drbd"),
-        CRITICAL, "has set no promotion score", (), scores("30", "20", "10"),
+        CRITICAL, "the agent of ms-drbd has set no promotion score", ("crm node status-attr n1 set master-drbd 1",),
         source=f"{PAF}/189",
     ),
     Incident(
         "no replica could take over",
         (scores("1000", "-INFINITY", "-INFINITY"),),
-        WARNING, "its agent does not trust the data there", (), scores("1000", "100", "100"),
+        WARNING, "the agent of ms-drbd does not trust the data on n2 and n3", (), scores("1000", "100", "100"),
         source="https://github.com/ClusterLabs/resource-agents/issues/1234",
     ),
     Incident(
         "a promotion is aborted",
         (fails("drbd", "promote", 1, "ocf-exit-reason:n1 is the best candidate to promote", on=("n2", "n3")),
          "crm resource meta drbd set migration-threshold 1", "crm node standby n1"),
-        CRITICAL, "n1 is the best candidate to promote", ("crm node online n1",),
+        CRITICAL, "the promote of drbd failed on n2 and n3", ("crm node online n1",), detail="n1 is the best candidate",
         source=f"{PAF}/220",
     ),
     Incident(
         "the agent is missing on a third node",
         (lost(3), fails("drbd", "monitor", 5, on=("n3",)), lambda site: site.power_on(3)),
-        WARNING, "n3 cannot run drbd: its agent", ("crm resource cleanup drbd",), Site.repair,
+        WARNING, "the agent ocf:heartbeat:Dummy, or a program that it needs, is not installed on n3",
+        ("crm resource cleanup drbd",), Site.repair,
         source=f"{PAF}/124",
     ),
     Incident(
         "the agent lacks a program",
         (fails("mail", "start", 5, "ocf-exit-reason:Setup problem: couldn't find command: ip"),
          "crm resource stop mail", "crm resource start mail"),
-        CRITICAL, "couldn't find command: ip", ("crm resource cleanup mail",), Site.repair,
+        CRITICAL, "the start of mail failed on every node (Setup problem: couldn't find command: ip)",
+        ("crm resource cleanup mail",), Site.repair,
         source="https://github.com/NixOS/nixpkgs/issues/207891",
     ),
     Incident(
@@ -238,7 +245,8 @@ INCIDENTS = (
         "a tracked check fails on every node",
         (*(f"crm node status-attr {node} set nginx-up 0" for node in NODES),
          defined("location tracked g-shop rule -inf: nginx-up eq 0")),
-        CRITICAL, "nginx-up eq 0: it is 0", (), "crm node status-attr n2 set nginx-up 1",
+        CRITICAL, "constraint tracked bans g-shop from every node", (), "crm node status-attr n2 set nginx-up 1",
+        detail="nginx-up eq 0: it is 0",
         source="https://github.com/acassen/keepalived/issues/1371",
     ),
 )
@@ -251,7 +259,7 @@ def only_the_rig(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     parameters = tuple(map(Parameter, ("ip", "nic")))
     agent_lookup.agents.cache_clear()
     monkeypatch.setattr(agent_lookup, "installed", lambda _class, _provider, name: AgentMetadata(name, parameters=parameters))
-    for module in (doctor, all_nodes):
+    for module in (why_and_what_if, all_nodes):
         monkeypatch.setattr(module, "engine_status", dict)
     yield
     agent_lookup.agents.cache_clear()
@@ -281,13 +289,19 @@ def test_an_incident_is_named_and_ends_with_what_was_printed(incident: Incident)
 
     for node in site.members:
         _, code, text = site.crm(node, "doctor")
-        flowing = " ".join(text.replace("Why:", ":").split()).replace(" :", ":")
-        assert (code, incident.cause in flowing) == (incident.code, True), text
-    assert incident.cause in site.page(site.members[-1])
+        assert (code, text.partition(": ")[2].startswith(incident.cause)) == (incident.code, True), text
+        assert incident.detail in " ".join(text.split())
+    headline, page = site.page(site.members[-1])
+    health = site.crm(site.members[-1], "cluster", "health")[2]
+    for said in (page, health.replace("WRONG: ", "")):
+        assert (f"\n{incident.cause}" in f"\n{said}", incident.detail in said) == (True, True), said
+    if "not running" in headline or "no promoted" in headline:
+        assert headline.startswith(incident.cause)
     problem = site.doctor(site.members[0])["problems"][0]
     assert tuple(problem["commands"]) == incident.typed, text
     assert all(f"Type:    {command}\n" in text for command in incident.typed)
     assert problem["first"] or not incident.by_hand, "what the test does by hand was not asked for"
+    assert problem["commands"] or problem["no_command"], "neither a command, nor why there is none"
 
     site.ended.clear()
     take(site, incident.by_hand)
@@ -306,7 +320,7 @@ def test_an_incident_is_named_and_ends_with_what_was_printed(incident: Incident)
 
 def test_the_diagnosis_as_people_and_programs_get_it() -> None:
     site = Site()
-    assert site.crm("n2", "doctor") == (True, 0, "OK: everything runs that should, and 3 nodes are online\n")
+    assert site.crm("n2", "doctor") == (True, 0, "OK: all services are running, and 3 nodes are online\n")
     site.type("crm resource stop mail")
     is_good, code, text = site.crm("n2", "doctor")
     assert (is_good, code, "Stopped by an administrator:\n   mail: crm resource start mail" in text) == (True, 0, True)

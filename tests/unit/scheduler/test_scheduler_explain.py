@@ -150,8 +150,8 @@ def test_bans_on_both_nodes() -> None:
     world = World().primitive("ha-vip").constraint(BAN.format("ha-vip", "node1")).constraint(BAN.format("ha-vip", "node2"))
     found = world.why("ha-vip")
     assert found.sentence() == (
-        "ha-vip runs nowhere: node1 is banned (-INFINITY) by cli-ban-ha-vip-on-node1; "
-        "node2 is banned (-INFINITY) by cli-ban-ha-vip-on-node2."
+        "node1 is banned (-INFINITY) by cli-ban-ha-vip-on-node1; "
+        "node2 is banned (-INFINITY) by cli-ban-ha-vip-on-node2; as a result, ha-vip is not running."
     )
     assert cures(found) == ["crm resource clear ha-vip -> ha-vip would start on node1"]
 
@@ -159,8 +159,8 @@ def test_bans_on_both_nodes() -> None:
 def test_no_fence_device() -> None:
     found = World().option("stonith-enabled", "true").primitive("ha-vip").why("ha-vip")
     assert found.sentence() == (
-        "ha-vip runs nowhere: nothing is started or moved because fencing is on (stonith-enabled=true) and no fencing device is "
-        "configured."
+        "fencing is on (stonith-enabled=true) and no fencing device is configured, which stops all starts and moves, "
+        "so ha-vip is not running."
     )
     assert cures(found)[0].endswith("crm configure property stonith-enabled=false -> ha-vip would start on node1")
 
@@ -171,8 +171,8 @@ def test_a_chain_of_colocations_ends_at_its_cause() -> None:
     world.constraint('<rsc_colocation id="web-with-db" rsc="web" with-rsc="db" score="INFINITY"/>')
     found = world.why("web")
     assert found.sentence() == (
-        "web runs nowhere: web has to be with db, which runs nowhere (web-with-db); "
-        "db has to be with fs, which runs nowhere (db-with-fs); fs is told to be stopped (target-role=Stopped)."
+        "fs is told to be stopped (target-role=Stopped); db has to be with fs, which is not running (db-with-fs); "
+        "web has to be with db, which is not running (web-with-db); as a result, web is not running."
     )
     assert cures(found) == ["crm resource start fs -> web would start on node1"]
 
@@ -180,10 +180,10 @@ def test_a_chain_of_colocations_ends_at_its_cause() -> None:
 def test_failed_starts_on_both_nodes_and_what_cleaning_up_would_do() -> None:
     found = World().primitive("db").failed("db", "node1").failed("db", "node2", rc=5).why("db")
     assert found.sentence() == (
-        "db runs nowhere: node1 is banned because db failed there for good (a failed start counts as INFINITY): "
+        "node1 is banned because db failed there for good (a failed start counts as INFINITY): "
         "the start failed with 'error' (no such device) at T-1000; "
         "node2 is banned because an operation of db failed there: "
-        "the start failed with 'not installed' (no such device) at T-1000."
+        "the start failed with 'not installed' (no such device) at T-1000; as a result, db is not running."
     )
     assert cures(found)[0] == "crm resource cleanup db node1 -> db would start on node1, unless it fails again"
 
@@ -196,7 +196,7 @@ def test_migration_threshold() -> None:
 def test_a_ticket() -> None:
     world = World().primitive("db").constraint('<rsc_ticket id="t" rsc="db" ticket="site-a" loss-policy="stop"/>')
     found = world.why("db")
-    assert found.sentence() == "db runs nowhere: db needs the ticket site-a, which is not granted here."
+    assert found.sentence() == "db needs the ticket site-a, which is not granted here, so db is not running."
     assert cures(found) == ["crm_ticket --ticket site-a --grant -> db would start on node1"]
 
 
@@ -210,7 +210,7 @@ def test_utilization() -> None:
         )
     world.primitive("db", '<utilization id="u"><nvpair id="u-cpu" name="cpu" value="4"/></utilization>')
     assert world.why("db").sentence() == (
-        "db runs nowhere: node1 and node2 have too little capacity for db (cpu 4 needed, 2 left)."
+        "node1 and node2 have too little capacity for db (cpu 4 needed, 2 left), so db is not running."
     )
 
 
@@ -223,7 +223,7 @@ def test_health() -> None:
         state.append(etree.fromstring(f'<transient_attributes id="{name}">{xml}</transient_attributes>'))
     found = world.why("db")
     assert found.sentence() == (
-        "db runs nowhere: node1 and node2 are not healthy (#health-disk=red; node-health-strategy=only-green)."
+        "node1 and node2 are not healthy (#health-disk=red, node-health-strategy=only-green), so db is not running."
     )
     assert "db would start on node1" in cures(found)[0]
 
@@ -232,15 +232,15 @@ def test_no_quorum() -> None:
     world = World().primitive("db")
     world.root.set("have-quorum", "0")
     found = world.why("db")
-    assert found.sentence().startswith("db runs nowhere: this partition has no quorum (2 of 2 nodes; no-quorum-policy=stop)")
+    assert found.sentence().startswith("this partition has no quorum (2 of 2 nodes, no-quorum-policy=stop)")
 
 
 def test_an_order_behind_something_stopped() -> None:
     world = World().primitive("first", target_role="Stopped").primitive("then")
     world.constraint('<rsc_order id="o" first="first" then="then"/>')
     assert world.why("then").sentence() == (
-        "then runs nowhere: it may start only after the start of first, which cannot happen; "
-        "first is told to be stopped (target-role=Stopped)."
+        "first is told to be stopped (target-role=Stopped); then may start only after the start of first, which cannot happen; "
+        "as a result, then is not running."
     )
 
 
@@ -256,8 +256,8 @@ def test_a_rule_is_quoted_with_the_attribute_as_it_is() -> None:
     )
     found = world.why("db")
     assert found.sentence() == (
-        "db runs nowhere: node1 and node2 are banned (-INFINITY) by loc "
-        "(pingd not_defined: it is not defined or pingd lt 1: it is not defined)."
+        "node1 and node2 are banned (-INFINITY) by loc "
+        "(pingd not_defined: it is not defined or pingd lt 1: it is not defined), so db is not running."
     )
 
 
@@ -292,11 +292,11 @@ def test_only_a_clean_up_helps_what_a_failed_stop_has_blocked_and_what_waits_for
     world = World().primitive("ip").primitive("web").constraint('<rsc_order id="order" first="ip" then="web"/>')
     world.constraint('<rsc_colocation id="with" rsc="web" with-rsc="ip" score="INFINITY"/>').run()
     world.failed("web", "node1", task="stop").constraint(BAN.format("ip", "node1"))
-    said = "web is blocked until somebody looks after it: the stop failed with 'error' (no such device) at T-1000 on node1."
+    said = "the stop failed with 'error' (no such device) at T-1000 on node1, so web is blocked until somebody looks after it"
     cure = "see to it on node1, then: crm resource cleanup web -> the cluster manages it again"
     web, ip = world.why("web"), world.why("ip")
-    assert (web.sentence(), cures(web)) == (f"web runs on node1: {said}", [cure])
-    assert (ip.sentence().endswith(f"which cannot happen; {said}"), cures(ip)) == (True, [cure])
+    assert (web.sentence(), cures(web)) == (f"{said}. web runs on node1.", [cure])
+    assert (ip.sentence().startswith(f"{said}. ip runs on node1"), cures(ip)) == (True, [cure])
 
 
 def test_a_blocked_member_of_a_group_names_its_own_failure_alone() -> None:
@@ -305,7 +305,7 @@ def test_a_blocked_member_of_a_group_names_its_own_failure_alone() -> None:
         world.add("configuration/resources/group", f'<primitive id="{name}" class="ocf" provider="pacemaker" type="Dummy"/>')
     world.run().failed("web", "node1", task="stop").constraint(BAN.format("g", "node1"))
     said = "the stop failed with 'error' (no such device) at T-1000 on node1"
-    assert world.why("web").sentence() == f"web runs on node1: web is blocked until somebody looks after it: {said}."
+    assert world.why("web").sentence() == f"{said}, so web is blocked until somebody looks after it. web runs on node1."
 
 
 def test_fencing_is_not_switched_off_while_a_lost_node_may_still_run_services() -> None:
@@ -325,7 +325,7 @@ def test_unknown_resources_are_refused() -> None:
 @pytest.mark.thorough
 @pytest.mark.skipif(not SUITE.is_dir(), reason="needs ../shared/scheduler-suite (Pacemaker's scheduler cases)")
 def test_it_is_never_silent() -> None:
-    """On all of Pacemaker's cases: what runs nowhere, and will not, has a cause or an obstacle on some node."""
+    """On all of Pacemaker's cases: what is not running, and will not, has a cause or an obstacle on some node."""
     silent = []
     for path in sorted((SUITE / "xml").glob("*.xml")):
         question = Question(etree.parse(path).getroot(), NOW_S)

@@ -192,8 +192,8 @@ def test_what_if_another_configuration(cib_file: Path) -> None:
     _, out, _ = on_file().run("what-if", "configure", str(text))
     assert out.splitlines()[:3] == [
         f"Suppose the configuration of {text} is loaded (update):",
-        "web stops on node1 and runs nowhere then (due to node availability)",
-        "  web runs nowhere: node1 is banned (-INFINITY) by away; node2 is banned (-INFINITY) by away2.",
+        "web stops on node1 and stays down (due to node availability)",
+        "  node1 is banned (-INFINITY) by away; node2 is banned (-INFINITY) by away2; as a result, web is not running.",
     ]
     good, out, _ = on_file().run("what-if", "node", "node9", "down", "-o", "json")
     assert not good
@@ -287,8 +287,10 @@ def test_clearstate_asks_and_says_what_starts_where(cib_file: Path) -> None:
     assert shell.questions == ["Are you sure that node1 is off (y/n)? "]
     assert confirmed(shell) == ["node1"]
 
-    for shell in (Shell(Manager(cib), answers=("n",), is_forced=True), Shell(Manager(cib))):
-        assert shell.run("node", "clearstate", "node1")[0], "scripts of earlier releases go on working"
+    for shell in (Shell(Manager(cib), answers=("n",), is_forced=True), script := Shell(Manager(cib))):
+        good, out, err = shell.run("node", "clearstate", "node1")
+        assert (good, out) == (True, ""), "scripts of earlier releases go on working"
+        assert ("ha-vip starts on node2" in err, "crm -F node clearstate node1" in err) == (shell is script,) * 2
         assert (shell.questions, confirmed(shell)) == ([], ["node1"])
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import json
+import os
 from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -426,3 +427,14 @@ def test_on_another_cluster_layer_the_file_is_this_hosts_alone(conf: Path, monke
     assert "changed on this host only" in err
     assert "token: 5000" in conf.read_text()
     assert "leave --confirm out" in corosync("set", "totem.token", "6000", "--confirm", "60")[2]
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root's shell checks the key")
+def test_a_start_that_systemd_refuses_names_the_key(conf: Path, systemctl: Path, tmp_path: Path) -> None:
+    key = tmp_path / "authkey"
+    key.write_bytes(bytes(range(256)))
+    key.chmod(0o644)
+    conf.write_text(CONF.replace("transport: knet", f"keyfile: {key}"))
+    systemctl.with_name("systemctl").write_text("#!/bin/sh\necho Job failed >&2; exit 1\n")
+    good, _, err = Shell().run("cluster", "start")
+    assert (good, f"chmod 0400 {key}" in err.splitlines()[0]) == (False, True), err

@@ -86,7 +86,10 @@ def test_a_move_is_cleared_where_it_is_shown(page: PageRig) -> None:
 
 @pytest.mark.parametrize(
     ("role", "headline"),
-    [("Started", "■ pgs has no promoted instance"), ("Unpromoted", "◯ pgs is held back by an administrator")],
+    [
+        ("Started", "■ the agent of pgs has set no promotion score on node-1 and node-2, so pgs has no promoted instance"),
+        ("Unpromoted", "◯ pgs is held back by an administrator"),
+    ],
 )
 def test_a_database_without_a_promoted_instance_is_no_calm(page: PageRig, role: str, headline: str) -> None:
     """The agent of this cluster without one gives no node a score for promotion."""
@@ -103,8 +106,8 @@ def test_many_that_are_down_are_one_thing_to_look_at(page: PageRig) -> None:
     for node in ("node-1", "node-2"):
         page.call(page.cluster.lose, node)
     text = words(page.ask("GET", "/")[2])
-    assert "9 services run nowhere" in text
-    assert "ha-vip runs nowhere" not in text
+    assert "9 services are not running" in text
+    assert "ha-vip is not running" not in text
     assert "ha-vip 172.16.0.100 ■ Stopped Why?" in text
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import ipaddress
 import os
 import signal
 import sys
@@ -24,12 +25,13 @@ from standfast.agents.ip.ip_effects import LateRenewals
 from standfast.api.permissions import may_watch
 from standfast.base.durations import DurationCounts
 from standfast.base.effects import SetTimer, TimerFired
-from standfast.base.ids import NodeId
+from standfast.base.ids import NODES_MAX, NodeId
 from standfast.base.node_attributes import DISK_FULL
 from standfast.base.operations import EndAgent, RunAgent
 from standfast.base.report import Report, Tell, error, warning
 from standfast.cib.journal import JOURNAL_BYTES_MAX, recover
 from standfast.cib.replicated_cib import ReplicatedCib
+from standfast.client.host_interfaces import look_at_wire
 from standfast.client.local_files import is_full
 from standfast.client.sbd_host import look_for_watcher
 from standfast.compat.failover_drill import is_due
@@ -67,6 +69,8 @@ WATCHER_SOON_S = 0.5
 DRILL_LOOK_S, DRILL_RETRY_S = 10.0, 300.0
 """How often the coordinator looks whether a drill is due, and how long it pauses after the command has failed."""
 DISK_LOOK_S = 5.0
+WIRE_FRESH_S = 15.0
+"""How long the page is shown the result of a look at the wire; after a third of it the next look begins."""
 JOURNAL = "journal"
 
 
@@ -111,6 +115,7 @@ class ManagerHost:
         self._history = HistoryRecorder(node, (state_dir, run_dir), cluster_layer.say, tell)
         self._proof = ProofProcess(proof_command, self._step, tell)
         self._late_renewals = 0
+        self._wire = WireLooks()
 
     async def run(self) -> fx.Stop:
         """Serve until the node stops; returns its final Stop effect."""
@@ -317,6 +322,8 @@ class ManagerHost:
     def _asked(self, caller: Caller, request: Json) -> None:
         if request["verb"] in ("history", "history.add"):
             self._history.answer(caller, request, self._api.send)
+        elif request["verb"] == "network.look":
+            self._wire.ask(request, lambda wire: self._api.send(caller.connection, success(request, wire=wire)))
         elif request["verb"] == "node.figures":
             self._api.send(caller.connection, success(request, **self._figures()))
         else:
@@ -328,6 +335,32 @@ class ManagerHost:
             "waiting_operations": self._node.executor.waiting,
             "journal_writes": self._journal.durations.as_json(),
         }
+
+
+class WireLooks:
+    """Looks at the wire for the page and the tools, which may lack the right to. One look runs at a time, in a thread."""
+
+    def __init__(self) -> None:
+        self._looking: asyncio.Future[None] | None = None
+        self._seen: tuple[float, Json] = (-WIRE_FRESH_S, {})
+
+    def ask(self, request: Json, answer: Callable[[Json], object]) -> None:
+        """The request has the missing `hosts` and the engine's `port`. Without `wait` it gets the result of the last look."""
+        age_s = time.monotonic() - self._seen[0]
+        if (self._looking is None or self._looking.done()) and (request.get("wait") or age_s >= WIRE_FRESH_S / 3):
+            self._looking = asyncio.get_running_loop().run_in_executor(None, self._look, request)
+        if request.get("wait") and self._looking is not None:
+            self._looking.add_done_callback(lambda _: answer(self._seen[1]))
+        else:
+            answer(self._seen[1] if age_s < WIRE_FRESH_S else {})
+
+    def _look(self, request: Json) -> None:
+        try:
+            hosts = [str(ipaddress.ip_address(host)) for host in request["hosts"][:NODES_MAX]]
+            seen = look_at_wire(hosts, int(request["port"]))
+        except (OSError, ValueError, TypeError, LookupError):
+            seen = {}  # no right to listen, as in some containers, or no addresses
+        self._seen = time.monotonic(), seen
 
 
 RETRY_S = 5.0

@@ -12,7 +12,18 @@ from standfast.scheduler.actions.current_locations import assigned_to, located
 from standfast.scheduler.cluster_options import ROLE_TEXT, Role, int_or
 from standfast.scheduler.decision import Reason
 from standfast.scheduler.explain import suggested_changes
-from standfast.scheduler.explain.explanation import Asking, Cause, Place, ScorePart, failure_text, listed, times
+from standfast.scheduler.explain.explanation import (
+    NODES,
+    UNPROMOTED,
+    Asking,
+    Cause,
+    Place,
+    ScorePart,
+    failure_brief,
+    failure_text,
+    listed,
+    times,
+)
 from standfast.scheduler.memory import Colocation, Node, Resource, lineage, primitives
 from standfast.scheduler.placement.choose_node import is_put_off
 from standfast.scheduler.placement.clone_placement import promotion_score
@@ -33,7 +44,6 @@ _QUIET = (
 )
 """Sources that count on every node alike: `causes` reports them once."""
 _TICKETS = ("__no_ticket__", "__loss_of_ticket__", "__ticket_standby__", "__stateful_without_ticket__")
-UNPROMOTED = "why.unpromoted"
 _CLAUSES_MAX = 3
 _LASTING = ("why.banned", "why.failed", "why.not-opted-in", "why.ticket")
 """The causes that would still ban a resource if the node were available again."""
@@ -72,7 +82,7 @@ def unpromoted(ask: Asking, rsc: Resource) -> list[Cause]:
     found: list[Cause] = [_ticket(rsc)] if any(not need.ticket.granted or need.ticket.standby for need in clone.tickets) else []
     for colocation in all_this_with(places[0][0]):
         if colocation.dependent_role == Role.PROMOTED and colocation.score > 0 and not located(colocation.primary, assigned=True):
-            what = f"{clone.id} may be promoted only with {colocation.primary.id}, which runs nowhere ({colocation.id})"
+            what = f"{clone.id} may be promoted only with {colocation.primary.id}, which is not running ({colocation.id})"
             found.append(Cause(UNPROMOTED, what, source=colocation.id, blames=colocation.primary.id))
     against: dict[str, list[str]] = {}
     for child, node in places:
@@ -90,7 +100,11 @@ def unpromoted(ask: Asking, rsc: Resource) -> list[Cause]:
     scores = {node.name: promotion_score(child, node, {}) for child, node in places if node.name not in barred}
     if silent := sorted(name for name, (_, is_default) in scores.items() if is_default):
         what = f"the agent of {clone.id} has set no promotion score on {listed(silent)}"
-        found.append(Cause(UNPROMOTED, what, remedy=f"see what the agent says: crm history resource {clone.xml_id}"))
+        score = f"master-{next(iter(primitives(clone))).xml_id}"
+        remedy = f"if {silent[0]} has the newest data: crm node status-attr {silent[0]} set {score} 1"
+        found.append(
+            Cause(UNPROMOTED, what, source=score, remedy=remedy, edit=suggested_changes.node_attribute(silent[0], score, "1"))
+        )
     if refused := sorted(name for name, (score, is_default) in scores.items() if score < 0 and not is_default):
         what = f"the agent of {clone.id} does not trust the data on {listed(refused)} (its promotion score there is negative)"
         found.append(Cause(UNPROMOTED, what, remedy=f"see what the agent says: crm history resource {clone.xml_id}"))
@@ -183,6 +197,7 @@ def _failure(ask: Asking, rsc: Resource, node: Node, source: str) -> Cause:
     failures = [f.entry for f in ask.cluster.failures if f.node is node and name in (f.rsc.history_id, f.rsc.id)]
     last = max(failures, key=lambda entry: (entry.last_change_s, entry.call), default=None)
     said = f": {failure_text(last, ask.clock)}" if last is not None else ""
+    brief = failure_brief(last, rsc.xml_id) if last is not None else ""
     count = fail_count(ask.cluster, node, rsc).count
     if source == "__fail_limit__":
         limit = rsc.ban_after_failures
@@ -193,12 +208,14 @@ def _failure(ask: Asking, rsc: Resource, node: Node, source: str) -> Cause:
     elif source == "fatal-error":
         what = f"every node is banned because {rsc.id} failed on {node.name} in a way that no node can cure{said}"
         remedy = f"crm resource cleanup {rsc.xml_id}"
-        return Cause("why.failed", what, remedy=remedy, edit=suggested_changes.forgotten(rsc.id))
+        return Cause(
+            "why.failed", what, remedy=remedy, edit=suggested_changes.forgotten(rsc.id), brief=brief.replace(NODES, node.name)
+        )
     else:
         what = f"is banned because an operation of {rsc.id} failed there{said}"
 
     remedy = f"crm resource cleanup {rsc.xml_id} {node.name}"
-    return Cause("why.failed", what, node.name, remedy=remedy, edit=suggested_changes.forgotten(rsc.id, node.name))
+    return Cause("why.failed", what, node.name, remedy=remedy, edit=suggested_changes.forgotten(rsc.id, node.name), brief=brief)
 
 
 def _ticket(rsc: Resource) -> Cause:
@@ -225,12 +242,13 @@ def _colocation(rsc: Resource, node: Node, colocation: Colocation) -> Cause:
     role = "" if colocation.primary_role == Role.UNKNOWN else f" {ROLE_TEXT[colocation.primary_role].lower()}"
     if colocation.score < 0:
         what = f"is banned because {other.id}{role} is there{by}"
-        return Cause("why.apart", what, node.name, source, edit=suggested_changes.without(source) if source else None)
+        edit, brief = suggested_changes.without(source) if source else None, f"{rsc.id} must avoid {other.id} on {NODES}"
+        return Cause("why.apart", what, node.name, source, edit=edit, brief=brief)
     if where:
         placed = f"which is on {listed(where)}" if not role else f"which is{role} elsewhere"
         what = f"is banned because {rsc.id} has to be with {other.id}, {placed}{by}"
-        return Cause("why.together", what, node.name, source)
-    what = f"{rsc.id} has to be with {other.id}, which runs nowhere{by}"
+        return Cause("why.together", what, node.name, source, brief=f"{rsc.id} has to be with {other.id}, {placed}")
+    what = f"{rsc.id} has to be with {other.id}, which is not running{by}"
     return Cause("why.together", what, source=source, blames=other.id)
 
 
@@ -249,7 +267,7 @@ def _health(ask: Asking, node: Node, reason: Reason) -> Cause:
     ill = {k: v for k, v in node.attrs.items() if k.startswith("#health") and _is_ill(v)}
     said = ", ".join(f"{key}={value}" for key, value in ill.items())
     strategy = ask.cluster.option("node-health-strategy")
-    what = f"is not healthy ({said or score_text(reason.points)}; node-health-strategy={strategy})"
+    what = f"is not healthy ({said or score_text(reason.points)}, node-health-strategy={strategy})"
     remedy = f"after the repair: crm_attribute -N {node.name} -n '{next(iter(ill), '#health')}' -D -l reboot"
     return Cause("why.health", what, node.name, remedy=remedy, edit=suggested_changes.without_node_attributes(node.name, ill))
 
@@ -267,11 +285,12 @@ def _constraint(ask: Asking, rsc: Resource, node: Node, reason: Reason) -> Cause
     verb = "banned (-INFINITY)" if reason.points <= -INFINITY else f"disliked ({score_text(reason.points)})"
     since = ask.since(name)
     what = f"is {verb} by {name}{rule}" + (f" since {ask.clock(since)}" if since is not None else "")
+    banned = holder.get("rsc") or rsc.xml_id
     if name.startswith(("cli-ban-", "cli-prefer-")):
-        remedy = f"crm resource clear {rsc.top().xml_id}"
+        remedy, brief = f"crm resource clear {rsc.top().xml_id}", f"{banned} is banned from {NODES}"
     else:
-        remedy = f"crm configure delete {name}"
-    return Cause("why.banned", what, node.name, name, remedy, edit=suggested_changes.without(name))
+        remedy, brief = f"crm configure delete {name}", f"constraint {name} bans {banned} from {NODES}"
+    return Cause("why.banned", what, node.name, name, remedy, edit=suggested_changes.without(name), brief=brief)
 
 
 def _unknown_nodes(ask: Asking, rule: etree._Element) -> str:

@@ -18,15 +18,25 @@ from standfast.scheduler.actions.action_table import find_all
 from standfast.scheduler.cluster_options import Role, is_true
 from standfast.scheduler.decision import Change
 from standfast.scheduler.explain import suggested_changes
-from standfast.scheduler.explain.explain_nodes import UNPROMOTED, place_of, unpromoted
-from standfast.scheduler.explain.explanation import Asking, Cause, Cure, Edit, Explanation, Place, failure_text, listed
+from standfast.scheduler.explain.explain_nodes import place_of, unpromoted
+from standfast.scheduler.explain.explanation import (
+    BLOCKED,
+    UNPROMOTED,
+    Asking,
+    Cause,
+    Cure,
+    Edit,
+    Explanation,
+    Place,
+    because,
+    failure_brief,
+    failure_text,
+    listed,
+)
 from standfast.scheduler.flags_and_records import OPTIONAL, RUNNABLE, MultipleActive, Order, QuorumPolicy
 from standfast.scheduler.iso8601_dates import from_epoch
 from standfast.scheduler.memory import Cluster, Op, Resource, Variant, lineage, primitives, walk
 from standfast.scheduler.plan import decide, unpack
-
-BLOCKED = "why.blocked"
-"""The code of what nobody but a person gets going again."""
 
 _DEPTH_MAX = 8
 _GOES_UP = ("start", "running", "promote", "promoted", "load_stopped", "stonith", "stop", "demote")
@@ -82,13 +92,14 @@ def _unmanaged(ask: Asking, rsc: Resource) -> list[Cause]:
 def _no_fencing(ask: Asking, rsc: Resource) -> list[Cause]:
     if rsc.fence_device or not ask.cluster.fencing_enabled or ask.cluster.have_fencing:
         return []
-    what = "nothing is started or moved because fencing is on (stonith-enabled=true) and no fencing device is configured"
+    what = "fencing is on (stonith-enabled=true) and no fencing device is configured, which stops all starts and moves"
     or_else = "or: crm configure property stonith-enabled=false"
     if lost := [node.name for node in ask.cluster.nodes if node.unclean]:  # what they may still run would start a second time
         known = ", ".join(f"crm node clearstate {name}" for name in lost)
         or_else = f"or when {listed(lost)} {'is' if len(lost) == 1 else 'are'} surely off: {known}, then {or_else[4:]}"
     remedy = f"configure a fencing device (crm ra list stonith), {or_else}"
-    return [Cause("why.no-fence-device", what, remedy=remedy, edit=suggested_changes.option("stonith-enabled", "false"))]
+    edit = suggested_changes.option("stonith-enabled", "false")
+    return [Cause("why.no-fence-device", what, remedy=remedy, edit=edit)]
 
 
 def _stop_all(ask: Asking, _rsc: Resource) -> list[Cause]:
@@ -127,10 +138,11 @@ def _blocked(ask: Asking, rsc: Resource) -> list[Cause]:
     failures = [f for f in ask.cluster.failures if name in (f.rsc.history_id, f.rsc.id)]
     if rsc.blocked:
         last = max((f for f in failures), key=lambda f: (f.entry.last_change_s, f.entry.call), default=None)
-        said = f": {failure_text(last.entry, ask.clock)} on {last.node.name}" if last is not None else ""
-        what = f"{rsc.id} is blocked until somebody looks after it{said}"
+        said = f"{failure_text(last.entry, ask.clock)} on {last.node.name}" if last is not None else ""
+        what = because([said], f"{rsc.id} is blocked until somebody looks after it")
+        brief = failure_brief(last.entry, rsc.xml_id, last.node.name) if last is not None else ""
         remedy = f"see to it{f' on {listed(active)}' if active else ''}, then: crm resource cleanup {rsc.xml_id}"
-        return [Cause(BLOCKED, what, remedy=remedy, edit=suggested_changes.forgotten(rsc.id))]
+        return [Cause(BLOCKED, what, remedy=remedy, edit=suggested_changes.forgotten(rsc.id), brief=brief)]
     if any(r.resource == rsc.id and r.source == "on-fail" for r in ask.cluster.reasons):
         what = f"an operation of {rsc.id} failed, and its on-fail=stop keeps it stopped"
         return [Cause("why.on-fail", what, remedy=f"crm resource cleanup {rsc.xml_id}", edit=suggested_changes.forgotten(rsc.id))]
@@ -149,7 +161,7 @@ def _quorum(ask: Asking, rsc: Resource) -> list[Cause]:
         return []
     policy = ask.cluster.policy.name.lower()
     up = sum(node.online for node in ask.cluster.nodes)
-    what = f"this partition has no quorum ({up} of {len(ask.cluster.nodes)} nodes; no-quorum-policy={policy})"
+    what = f"this partition has no quorum ({up} of {len(ask.cluster.nodes)} nodes, no-quorum-policy={policy})"
     return [Cause("why.no-quorum", what, remedy="bring nodes back: crm corosync status shows votes")]
 
 
@@ -177,7 +189,7 @@ def _ordered_after(ask: Asking, rsc: Resource) -> list[Cause]:
         if first is not None and order.get("then") in names:
             free = [leaf for leaf in primitives(first) if leaf.assigned is None]
             if free:
-                what = f"it may start only after {first.id}, which does not run wherever it is needed ({order.get('id')})"
+                what = f"{rsc.id} may start only after {first.id}, which does not run wherever it is needed ({order.get('id')})"
                 causes.append(Cause("why.order", what, source=order.get("id") or "", blames=free[0].id))
     return causes
 
@@ -193,7 +205,7 @@ def _follow(op: Op, rsc: Resource, found: dict[str, Cause], seen: set[int], dept
             _follow(blocker, rsc, found, seen, depth + 1)
         else:
             task = blocker.task.removesuffix("_0")
-            what = f"it may start only after the {_noun(task)} of {other.id}, which cannot happen"
+            what = f"{rsc.id} may start only after the {_noun(task)} of {other.id}, which cannot happen"
             found.setdefault(other.id, Cause("why.order", what, blames=other.id))
 
 
@@ -336,7 +348,7 @@ def _quiet(place: Place, *, is_placed: bool, is_decided: bool) -> Place:
 def _overall(cluster: Cluster, rsc: Resource, places: list[Place]) -> list[Cause]:
     """The text when there is no single cause: no further instance of a clone is allowed."""
     limits = [r.source for r in cluster.reasons if r.resource == rsc.id and r.source in ("collective_limit_reached", "no-place")]
-    if limits and rsc.top().clone is not None:
+    if limits and rsc.top().clone is not None and any(leaf.assigned for leaf in primitives(rsc.top())):
         data = rsc.clone_data()
         what = f"{rsc.top().id} has an instance wherever it may (clone-max={data.max}, clone-node-max={data.node_max})"
         return [Cause("why.clone-limit", what)]
@@ -357,13 +369,14 @@ def _tie(rsc: Resource, places: list[Place]) -> list[Cause]:
 
 
 def _is_blocked(change: Change | None) -> bool:
-    return change is not None and change.verb == "Start" and "blocked" in change.reason
+    """Whether it is a start that cannot happen. That of an instance which is to be promoted is listed as its promotion."""
+    return change is not None and "blocked" in change.reason and (change.verb == "Start" or ("role", "Stopped") in change.places)
 
 
 def _verdict_of(rsc: Resource, change: Change | None) -> str:
-    """`ha-vip runs on node2`, `... and is about to move to node1`, `ha-vip runs nowhere`."""
+    """`ha-vip runs on node2`, `... and is about to move to node1`, `ha-vip is not running`."""
     active = [node.name for node in rsc.active_nodes]
-    runs = f"{rsc.id} runs on {listed(active)}" if active else f"{rsc.id} runs nowhere"
+    runs = f"{rsc.id} runs on {listed(active)}" if active else f"{rsc.id} is not running"
     if active and rsc.role == Role.PROMOTED:
         runs = f"{rsc.id} is promoted on {listed(active)}"
     if change is None or _is_blocked(change):
@@ -474,7 +487,7 @@ class _Trials:
     def _words(self, before: Explanation, target: str) -> str:
         name = self._name
         if not before.nodes:
-            return f"{name} would start on {target}" if target else f"{name} would still run nowhere"
+            return f"{name} would start on {target}" if target else f"{name} would still not start"
         if not target:
             return f"{name} would stop: no other node may run it"
         if target in before.nodes:

@@ -20,6 +20,15 @@ if TYPE_CHECKING:
 
 SHORT_MAX = 3
 """Clauses that are read at a glance."""
+REASON_MAX = 120
+"""Characters of an agent's message in a headline."""
+NODES = "\0"
+
+UNPROMOTED = "why.unpromoted"
+BLOCKED = "why.blocked"
+"""The code of what nobody but a person gets going again."""
+STRANGER = "that host is not part of the cluster"
+"""Why no command ends a conflict of addresses."""
 
 Edit = Callable[["Element"], None]
 """Changes a copy of the CIB as the command of a remedy would change the real one."""
@@ -42,7 +51,7 @@ class Cause:
 
     `what` is a sentence, or with `node` the predicate of that node ("is offline"); without `node` it counts everywhere.
     `source` is the id of the element (constraint, rule, nvpair) behind it, `blames` another resource whose own causes explain it,
-    `remedy` what to type.
+    `remedy` what to type. `brief` says it for a headline; in it NODES stands for all nodes that have this cause.
     """
 
     code: str
@@ -52,6 +61,7 @@ class Cause:
     remedy: str = ""
     blames: str = ""
     edit: Edit | None = field(default=None, compare=False, repr=False)
+    brief: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,12 +96,14 @@ class Cure:
 
 class Advice(NamedTuple):
     """What to do about a fault. `first` is what no command does; `commands` work as typed, in this order. `outcome` is what the
-    scheduler expects of them, and `interrupts` names the running resources that they stop, move or restart."""
+    scheduler expects of them, and `interrupts` names the running resources that they stop, move or restart.
+    `no_command` says why only a person can act."""
 
     first: str = ""
     commands: tuple[str, ...] = ()
     outcome: str = ""
     interrupts: tuple[str, ...] = ()
+    no_command: str = ""
 
     @property
     def warning(self) -> str:
@@ -103,6 +115,8 @@ class Advice(NamedTuple):
     def sentence(self) -> str:
         """On one line, for the status and the page."""
         steps = ", then: ".join(filter(None, (self.first, "; ".join(self.commands))))
+        if self.no_command:
+            steps += f". No command can do this: {self.no_command}"
         return f"{steps}. Note that {self.warning}" if self.interrupts else steps
 
 
@@ -120,9 +134,29 @@ class Explanation:
     cures: tuple[Cure, ...]
 
     def sentence(self) -> str:
-        """All that decides, as one sentence."""
-        clauses = [cause.what for cause in self.causes] + _clauses(self.places)
-        return f"{self.verdict}: {'; '.join(clauses)}." if clauses else f"{self.verdict}."
+        """All that decides. If something is wrong, its cause comes first, then what waits for that, then the consequence."""
+        if not self.nodes and not self.target:
+            origins = [cause.what for cause in self.causes if not cause.blames]
+            waiting = [cause.what for cause in reversed(self.causes) if cause.blames]
+            return f"{because([*origins, *_clauses(self.places), *waiting], self.verdict)}."
+        wrong = "; ".join(cause.what for cause in self.causes if cause.code in (UNPROMOTED, BLOCKED))
+        clauses = [cause.what for cause in self.causes if cause.code not in (UNPROMOTED, BLOCKED)] + _clauses(self.places)
+        return f"{wrong}. " * bool(wrong) + (f"{self.verdict}: {'; '.join(clauses)}." if clauses else f"{self.verdict}.")
+
+    def obstacles(self) -> str:
+        """For a headline: what keeps it off the nodes. Those that are offline are left out if one cause covers all others."""
+        shared: dict[str, list[str]] = {}
+        for place in self.places:
+            if cause := next((cause for cause in place.causes if cause.node), None):
+                shared.setdefault(cause.brief or f"{NODES} {cause.what}", []).append(place.node)
+        online = [place.node for place in self.places if all(cause.code != "why.offline" for cause in place.causes)]
+        clauses = []
+        for text, nodes in sorted(shared.items(), key=lambda item: item[0].startswith(NODES)):
+            if nodes == online and len(nodes) > 1:
+                return text.replace(NODES, "every node" if len(nodes) == len(self.places) else "every online node")
+            is_plural = len(nodes) > 1 and text.startswith(NODES)
+            clauses.append((f"{NODES} {_plural(text[2:])}" if is_plural else text).replace(NODES, listed(nodes)))
+        return "; ".join(clauses[:SHORT_MAX])
 
     def in_short(self) -> str:
         """What keeps it down. If it waits for another resource, only the causes of that one."""
@@ -160,6 +194,12 @@ def listed(words: Sequence[str], conjunction: str = "and") -> str:
     return f"{', '.join(words[:-1])} {conjunction} {words[-1]}"
 
 
+def because(causes: Sequence[str], effect: str) -> str:
+    """`a, so c`, or `a; b; as a result, c`."""
+    said = "; ".join(filter(None, causes))
+    return f"{said}{'; as a result,' if '; ' in said else ', so'} {effect}" if said else effect
+
+
 def _plural(predicate: str) -> str:
     """A predicate about several nodes."""
     for one, many in (("is ", "are "), ("has ", "have "), ("takes ", "take ")):
@@ -176,6 +216,14 @@ def failure_text(entry: HistoryEntry, clock: Callable[[int], str]) -> str:
     reason = f" ({entry.exit_reason})" if entry.exit_reason else ""
     when = f" at {clock(entry.last_change_s)}" if entry.last_change_s > 0 else ""
     return f"the {task} {verb}{result}{reason}{when}"
+
+
+def failure_brief(entry: HistoryEntry, resource: str, nodes: str = NODES) -> str:
+    """`the start of db failed on n1 (no such device)`."""
+    reason = entry.exit_reason or _STATUS_TEXT.get(entry.status or 0) or RC_TEXT.get(entry.rc or 0, f"code {entry.rc}")
+    reason = reason.partition(". ")[0]
+    shown = reason if len(reason) <= REASON_MAX else f"{reason[:REASON_MAX]}..."
+    return f"the {'probe' if entry.is_probe else entry.task} of {resource} failed on {nodes} ({shown})"
 
 
 def times(count: int) -> str:

@@ -20,9 +20,8 @@ from standfast.base.primitive_settings import parameters_of
 from standfast.scheduler import injected_events
 from standfast.scheduler.actions.operation_settings import find_config
 from standfast.scheduler.explain import suggested_changes
-from standfast.scheduler.explain.explain_nodes import UNPROMOTED
 from standfast.scheduler.explain.explain_resource import FAILURES, LARGE, Question, answer, explain_of, names_of
-from standfast.scheduler.explain.explanation import Advice, Cause, Edit, Explanation, listed
+from standfast.scheduler.explain.explanation import STRANGER, UNPROMOTED, Advice, Cause, Edit, Explanation, listed
 from standfast.scheduler.explain.what_if import ResourceForecast, Supposition, forecast
 from standfast.scheduler.memory import Failure, Resource, primitives, walk
 from standfast.scheduler.unpack.history_entries import NOT_INSTALLED, RC_NOT_INSTALLED, TIMEOUT
@@ -41,6 +40,7 @@ class Effort(IntEnum):
     BY_HAND = 1
     ANOTHER_HOST = 2
     DELETION = 3
+    LAST_RESORT = 4
 
 
 class _Step(NamedTuple):
@@ -69,17 +69,19 @@ class Advisor:
         is_unled = any(cause.code == UNPROMOTED for cause in part.causes)
         return (replace(part, target="", places=()) if is_unled else part).in_short()
 
-    def about_lack(self, name: str) -> tuple[str, Advice]:
-        """The same, and what to do."""
+    def about_lack(self, name: str) -> tuple[str, str, Advice]:
+        """The cause for a headline, the details that it leaves out, and what to do."""
         if name not in self._names:
-            return "", Advice()
+            return "", "", Advice()
         part, why = self._lacking_part(name), self.why(name)
         is_unled = any(cause.code == UNPROMOTED for cause in part.causes)
         if part.target and not is_unled:
-            return why, Advice()
+            return "", why, Advice()
         offered = {step.advice: step for step in self._steps(part, {name})}
         steps = sorted(offered.values(), key=lambda step: step.effort)
-        return why, self._mildest(steps, name, is_unled=is_unled)
+        cause = self._origin(part, {name})
+        details = "; ".join(clause for clause in why.split("; ") if clause not in cause)
+        return cause, details, self._mildest(steps, name, is_unled=is_unled)
 
     def about_failure(self, name: str) -> Advice:
         """What to do about the failed operations of a resource."""
@@ -112,6 +114,17 @@ class Advisor:
         unled = [part for part in parts if any(cause.code == UNPROMOTED for cause in part.causes)]
         return (unled or [part for part in parts if not part.nodes] or [*parts])[0]
 
+    def _origin(self, part: Explanation, seen: set[str]) -> str:
+        """Its first cause; if that is another resource, the cause of that one."""
+        causes = [cause for cause in part.causes if cause.code == UNPROMOTED or not part.target]
+        if not causes:
+            return "" if part.target else part.obstacles()
+        first = causes[0]
+        is_new = first.blames and first.blames not in seen
+        return (
+            (self._origin(self._lacking_part(first.blames), {*seen, first.blames}) if is_new else "") or first.brief or first.what
+        )
+
     # ---- what the causes offer ---------------------------------------------------------------------------------------
 
     def _steps(self, part: Explanation, seen: set[str]) -> Iterator[_Step]:
@@ -136,7 +149,12 @@ class Advisor:
             yield _Step(Effort.ANOTHER_HOST, advice, lambda root: self._bring_up(root, node.name))
         elif attributes := self._attributes_in(cause.source):  # such a rule protects the service, so it stays
             first = f"repair what sets the node attribute {listed(attributes)}; the service then starts by itself"
-            yield _Step(Effort.BY_HAND, Advice(first), cause.edit)
+            advice = Advice(first, no_command=f"without {cause.source} it would start on a node that fails the check")
+            yield _Step(Effort.BY_HAND, advice, cause.edit)
+        elif cause.code == UNPROMOTED and cause.source.startswith("master-") and ": " in cause.remedy:
+            condition, _, command = cause.remedy.removeprefix("if ").partition(": ")
+            first = f"make sure that {condition}, or name that node instead: the others will discard what it lacks"
+            yield _Step(Effort.LAST_RESORT, Advice(first, (command,)), cause.edit)
         elif cause.code == "why.ticket":
             yield _Step(Effort.BY_HAND, Advice("make sure that no other site holds the ticket", (cause.remedy,)), cause.edit)
         elif cause.edit is not None and cause.code != "why.health":
@@ -189,7 +207,8 @@ class Advisor:
         if IN_USE in reason:
             first = "give the other host another address, or switch it off; the service then starts by itself"
             # Its group follows it to whichever node is the first to find the address free.
-            advice = Advice(first, interrupts=tuple(leaf.id for leaf in primitives(rsc.top()) if leaf.active_nodes))
+            following = tuple(leaf.id for leaf in primitives(rsc.top()) if leaf.active_nodes)
+            advice = Advice(first, interrupts=following, no_command=STRANGER)
         elif entry.task == "stop":
             advice = Advice(f"stop {rsc.xml_id} by hand on {failures[-1].node.name}, or remove what keeps it busy", (cleanup,))
         elif entry.status == TIMEOUT:
@@ -233,7 +252,8 @@ class Advisor:
         if key in self._tried:
             return self._tried[key]
         first = "; ".join(dict.fromkeys(each.first for each in key if each.first))
-        advice = Advice(first, tuple(dict.fromkeys(command for each in key for command in each.commands)))
+        commands = tuple(dict.fromkeys(command for each in key for command in each.commands))
+        advice = Advice(first, commands, no_command="" if commands else key[0].no_command)
         if not self._trials:
             return advice, []
         self._trials -= 1
@@ -277,7 +297,7 @@ def _outcome(changes: Sequence[ResourceForecast]) -> str:
         shared.setdefault(_predicate(change), []).append(change.resource)
     clauses = []
     for predicate, names in shared.items():
-        plural = re.sub(r"\b(start|stop|move|run)s (?=on|from|nowhere)", r"\1 ", re.sub(r"(^| )is ", r"\1are ", predicate))
+        plural = re.sub(r"\b(start|stop|move|stay)s (?=on|from|down)", r"\1 ", re.sub(r"(^| )is ", r"\1are ", predicate))
         subject = listed(names) if len(names) <= NAMED_MAX else f"{len(names)} services"
         clauses.append(f"{subject} {plural if len(names) > 1 else predicate}")
     return "; ".join(clauses) or "nothing starts, stops or moves"

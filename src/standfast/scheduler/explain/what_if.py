@@ -149,7 +149,7 @@ def suppose_failure(question: Question, name: str, task: str) -> Supposition:
     rsc = _leaf(ask.cluster, name)
     node = rsc.active_nodes[0] if rsc.active_nodes else rsc.assigned
     if node is None:
-        what = f"{name} runs nowhere, and nothing of it can fail"
+        what = f"{name} is not running, so it cannot fail"
         raise Refused(error("what-if.nowhere", what, "", f"crm resource why {name}"))
     interval = _interval(rsc) if task == "monitor" else 0
     copy = deepcopy(question.root)
@@ -252,7 +252,7 @@ def _step(
         parts += [f"stops on {listed(gone)}"] if gone else []
         parts += [f"starts on {listed(new)}"] if new else []
         if gone and not becomes:
-            parts.append("runs nowhere then")
+            parts.append("stays down")
     elif change is not None and change.verb in _VERBS:
         parts.append(f"{_VERBS[change.verb]} on {listed(list(becomes))}")
 
@@ -282,7 +282,7 @@ def _newly_blocked(was: Cluster, becomes: Cluster, after: dict[str, dict[str, Ro
 
 
 def _lost(question: Question, steps: list[ResourceForecast], after: dict[str, dict[str, Role]]) -> tuple[str, ...]:
-    """Why what ran before runs nowhere in the end."""
+    """Why what ran before is down in the end."""
     names = [step.resource for step in steps if step.resource in after]
     if not names:
         return ()

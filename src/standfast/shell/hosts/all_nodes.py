@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 from collections.abc import Iterator, Sequence
+from pathlib import Path
 from typing import Any
 
 from lxml.etree import _Element as Element
@@ -15,9 +17,11 @@ from standfast.base.report import Refused, Report, Severity, error, notice, warn
 from standfast.base.unknown_names import no_such_node
 from standfast.client.daemon_connection import engine_status
 from standfast.client.local_files import CONFIG_FILE, STATE_DIR, is_full
+from standfast.client.secret_files import load_key
 from standfast.compat.cluster_findings import Finding, findings
 from standfast.compat.corosync_text import device_sentence
 from standfast.compat.crm.configuration_check import check
+from standfast.compat.fault_reports import missing_hosts
 from standfast.config.corosync_conf_edit import set_value
 from standfast.shell.agent_lookup import agents
 from standfast.shell.command_context import CommandContext
@@ -29,6 +33,9 @@ ALL, NOW = "--all", "--now"
 Json = dict[str, Any]
 ROW = "{:<24} {:<10} {}"
 
+KEY_RIGHTS = ("authkey.mode", "authkey.owner")
+"""Reports that matter while the node runs too, since it would not start again. Their remedy is a command."""
+
 DATABASE_BYTES_MIN = 16 << 20
 """PostgreSQL's write-ahead log grows by files of this size."""
 
@@ -39,7 +46,7 @@ _FOLDERS = {"pgsql": ("pgdata", "/var/lib/pgsql/data"), "mysql": ("datadir", "/v
 def carry_out(session: CommandContext, verb: str, words: Sequence[str]) -> bool:
     """On the nodes that `words` name, or with --all on every node of corosync.conf: the cluster need not run. Restarts go from
     node to node and end at the first that fails, so that what runs can move."""
-    known, local = _configured_names()
+    known, local = _configured_names(session)
     names = [word for word in words if word not in (ALL, NOW)]
     for name in names:
         if name not in known:
@@ -51,13 +58,15 @@ def carry_out(session: CommandContext, verb: str, words: Sequence[str]) -> bool:
     return all(tell(session, run_everywhere((node,), local, command)) for node in nodes)
 
 
-def _configured_names() -> tuple[list[str], str]:
-    """The nodes of corosync.conf by name, and which of them this host is."""
+def _configured_names(session: CommandContext) -> tuple[Sequence[str], str]:
+    """The nodes of corosync.conf by name, and which of them this host is. A running cluster knows the names that it lacks."""
     try:
         nodes = configured_cluster().nodelist
     except OSError as fault:
         raise Refused(error("shell.file", "corosync.conf cannot be read", fault.strerror or str(fault))) from fault
     nameless = [str(node.id) for node in nodes if not node.name]
+    if nameless and is_engine_running():
+        return chosen_nodes(session.cluster, ())
     if nameless:
         what = f"node {', '.join(nameless)} has no name in corosync.conf, so that it cannot be reached by it"
         raise Refused(error("shell.no-name", what, "", "add name: to each node of the nodelist"))
@@ -81,7 +90,7 @@ def rename(session: CommandContext, name: str) -> bool:
         what = "the quorum device knows the cluster by its name"
         raise Refused(error("cluster.renamed", what, "so does its certificate", remedy))
 
-    nodes, local = chosen_nodes(session.cluster, ()) if is_up else _configured_names()
+    nodes, local = chosen_nodes(session.cluster, ()) if is_up else _configured_names(session)
     if not tell(session, [done for done in run_everywhere(nodes, local, "true") if done.code]):
         raise Refused(error("cluster.renamed", "nothing was changed", "a node with the old name could not talk to the others"))
 
@@ -177,7 +186,7 @@ def health_faults(session: CommandContext) -> tuple[list[Finding], tuple[Report,
 
     status = session.cluster.status()
     situation = situation_from_json(status["situation"])
-    engine = engine_status()
+    engine = engine_and_wire(session)
     wrong = list(findings(status, situation, engine, session.cluster.cib))
     device = engine.get("device")
     if device and device["fault"]:
@@ -186,12 +195,36 @@ def health_faults(session: CommandContext) -> tuple[list[Finding], tuple[Report,
     reports = (
         *own_link_faults(),
         *network_reports(configuration.root, _link_ports()),
+        *(each for each in (key_faults() if engine.get("port") else ()) if each.code in KEY_RIGHTS),
         *state_disk_faults(),
         *data_disk_faults(configuration.root),
         *check(configuration, agents, is_two_node=is_two_node, is_watched=is_watched),
         *sbd_faults(configuration.root, has_third_vote=has_third_vote()),
     )
     return wrong, reports
+
+
+def engine_and_wire(session: CommandContext) -> Json:
+    """The engine's status; if nodes are missing, with what the manager sees of them on the wire."""
+    engine = dict(engine_status())
+    if engine.get("port") and (hosts := missing_hosts(engine)):
+        with contextlib.suppress(Refused):  # a manager of an earlier release
+            engine["wire"] = session.cluster.call("network.look", hosts=[*hosts], port=engine["port"], wait=True)["wire"]
+    return engine
+
+
+def key_faults() -> tuple[Report, ...]:
+    """Why the engine would refuse this host's key at its next start. Only root can tell."""
+    try:
+        config = configured_cluster()
+    except (OSError, Refused):
+        return ()
+    try:
+        if config.own.engine == "embedded" and not config.totem.key and os.geteuid() == 0:
+            load_key(Path(config.totem.keyfile))
+    except Refused as refused:
+        return refused.reports
+    return ()
 
 
 def _link_ports() -> set[int]:

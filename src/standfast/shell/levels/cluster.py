@@ -370,8 +370,13 @@ class ClusterLevel(Level):
         if not node_services.has_systemd() and verb in _WITHOUT_SYSTEMD:
             _WITHOUT_SYSTEMD[verb]()
             return True
-        for unit in units:
-            change_unit(verb, unit)
+        try:
+            for unit in units:
+                change_unit(verb, unit)
+        except Refused as refused:  # systemctl says only that the unit failed
+            from standfast.shell.hosts.all_nodes import key_faults
+
+            raise Refused(*(key_faults() if verb == "start" else ()), *refused.reports) from refused
         return True
 
 

@@ -54,14 +54,14 @@ class HistoryLevel(Level):
     def _say_open(self) -> None:
         """What of all that is still wrong, and what to do about it."""
         from standfast.api.status_json import situation_from_json
-        from standfast.client.daemon_connection import engine_status
         from standfast.compat.cluster_findings import findings
+        from standfast.shell.hosts.all_nodes import engine_and_wire
 
         try:
             status = self.cluster.status()
         except Refused:
             return  # no manager runs here: the record is read from its file
-        found = findings(status, situation_from_json(status["situation"]), engine_status(), self.cluster.cib)
+        found = findings(status, situation_from_json(status["situation"]), engine_and_wire(self.session), self.cluster.cib)
         lines = [f"  {finding.what}\n    what to do: {finding.remedy}" for finding in found]
         if lines:
             self.output.write("\n".join(["", "Needs attention:", *lines]))
