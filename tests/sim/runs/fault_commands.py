@@ -26,6 +26,7 @@
     stranger on|off                     a host outside the cluster has the address
     switch plain|suppress|stale|proxy   it answers ARP for whom it has seen, unicast too; a gateway answers for every address
     add-address N | delete-address N    by a person, on a node
+    source-routes N                     if it has the address, that becomes the source of its routes (IPsrcaddr) and of a new one
     mark N | contest N                  a change of the configuration; one of a value that others change, too
     move N TARGET | clear N | standby N TARGET on|off | role N RSC Stopped|Started | cleanup N | votes N COUNT
     replay N                            datagrams recorded long ago come again
@@ -36,13 +37,14 @@ Owns: the commands and what each does. Does not own: when (play_run.py).
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 
 from tests.sim.world.checked_cluster import CheckedCluster
 from tests.sim.world.faulty_agents import AgentBehaviour, SwitchBehaviour
 from tests.sim.world.faulty_neutron import ApiFault, CloudUsers
 from tests.sim.world.simulated_people import SERVICE
 
-from standfast.agents.ip.ip_effects import AddressSeen
+from standfast.agents.ip.ip_effects import AddressSeen, SourcedRoute
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.engine.engine_effects import OperatorCommand
 from standfast.sim.cluster.network_segment import FIRST_CLIENT
@@ -64,6 +66,9 @@ RELEASED_NAMES = {
 
 QNETD_US, SLOW_QNETD_US = 300, 400 * US_PER_MS
 """One way to the third vote's server."""
+
+ADDED_ROUTE = SourcedRoute("10.9.0.0/16", ADDRESS, is_connected=False, is_hosts_own=False)
+"""As the agent Route adds it."""
 
 CONDITION_KEYS = ("delay_us", "jitter_us", "loss", "duplication", "corruption")
 
@@ -93,6 +98,7 @@ class FaultCommands:
             "crash": lambda node: world.machines[node].agents.crash(SERVICE),
             "add-address": self._add_address,
             "delete-address": lambda node: world.machines[node].kernel.drop(ADDRESS),
+            "source-routes": self.source_routes,
             "back-up": world.back_up,
             "reinstall": lambda node: world.replace_disk(node, from_backup=False),
             "restore": lambda node: world.replace_disk(node, from_backup=True),
@@ -342,6 +348,12 @@ class FaultCommands:
             self.world.invariants.by_hand[node] = None
             kernel.held[ADDRESS] = HeldAddress(AddressSeen(NIC, ADDRESS, 24, "", None), None, 0)
             kernel.changed()
+
+    def source_routes(self, node: NodeId) -> None:
+        kernel = self.world.machines[node].kernel
+        if kernel.is_awake and ADDRESS in kernel.held and node not in self.world.invariants.by_hand:
+            kernel.routes = {network: replace(route, source=ADDRESS) for network, route in kernel.routes.items()}
+            kernel.put_route(ADDED_ROUTE)
 
     def _votes(self, words: list[str]) -> None:
         node = _node(words[0])

@@ -7,6 +7,8 @@ Owns: the phases, the bounds of liveness (L1 to L4, L6, L7), the outcome. Does n
 from __future__ import annotations
 
 from dataclasses import field
+from functools import partial
+from itertools import product
 
 from tests.sim.runs.fault_commands import FaultCommands
 from tests.sim.runs.reached_situations import ReachedSituations
@@ -62,6 +64,9 @@ VIEWS_PER_MINUTE = 3
 BUGS = (AssertionError, ArithmeticError, AttributeError, LookupError, TypeError, ValueError, RuntimeError, Refused)
 """Exceptions that no part may raise: each of them ends a run as a failure."""
 
+SOURCING_SEEDS, SOURCING_MS = 250, 2_000
+"""In so many of 1,000 seeds the holder makes the address the source of its routes, as with IPsrcaddr; it looks so often."""
+
 
 @dataclass(slots=True)
 class Outcome:
@@ -116,6 +121,9 @@ class ClusterRun:
             world.at(fault.at_ms * US_PER_MS, lambda fault=fault: self._do(fault.verb))  # type: ignore[misc]
             if fault.undo:
                 world.at(fault.until_ms * US_PER_MS, lambda fault=fault: self._do(fault.undo))  # type: ignore[misc]
+        if SeededRandom(world.seed, "routes").happens(SOURCING_SEEDS):
+            for at_ms, node in product(range(0, plan.safety_ms, SOURCING_MS), world.machines):
+                world.at(at_ms * US_PER_MS, partial(self.commands.source_routes, node))
         world.run(plan.safety_ms * US_PER_MS)
         self._is_over = True
 
@@ -273,6 +281,9 @@ class ClusterRun:
             if client.silent_us is not None:
                 return f"L2: client {client.id - 99} is not answered"
         for here in self.plan.core:
+            kernel = world.machines[here].kernel
+            if missing := sorted(kernel.own_routes().keys() - kernel.routes.keys()):
+                return f"L2: n{here} has lost its own route to {missing[0]}"
             if world.machines[here].unanswered:
                 return f"L4: n{here} has not answered {world.machines[here].unanswered} commands"
         life = world.checks.lives[self.plan.core[0]]

@@ -219,7 +219,7 @@ class SimulatedKeeper(SimulatedProcess[KeeperInput | NetworkChange, KeeperEffect
 
     def _decide(self, event: KeeperInput | NetworkChange) -> tuple[KeeperEffect, ...]:
         assert self.keeper is not None
-        happened = ip.NetworkChanged(self.kernel.state()) if isinstance(event, NetworkChange) else event
+        happened = self.kernel.report() if isinstance(event, NetworkChange) else event
         return self.keeper.step(self.host.local_us(self.world.now_us), happened)
 
     def _perform_one(self, effect: KeeperEffect) -> None:
@@ -246,6 +246,8 @@ class SimulatedKeeper(SimulatedProcess[KeeperInput | NetworkChange, KeeperEffect
             case ip.DropAddress(_, address, _):
                 kernel.drop(address)
                 self.soon(NetworkChange())
+            case ip.PutRoute(route):
+                kernel.put_route(route)
             case ip.Look():
                 self.soon(NetworkChange())
             case ip.Ask(_, address, to):

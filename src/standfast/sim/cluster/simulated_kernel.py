@@ -1,4 +1,4 @@
-"""A host's kernel (its interface, its addresses and their lifetimes) and the disk that holds the manager's journal.
+"""A host's kernel (its interface, its addresses and their lifetimes, its routes) and the disk that holds the manager's journal.
 
 A leased address ends between 20 ms before and about 1.25 s after its lifetime, as measured on Linux
 (agents/ip/failover_ip.py).
@@ -18,7 +18,7 @@ from standfast.sim.seeded_random import SeededRandom
 from standfast.sim.simulated_engine import EngineHost, Surroundings
 
 NIC = "eth0"
-NETWORK = "172.16.0.0/24"
+NETWORK, DEFAULT = "172.16.0.0/24", "0.0.0.0/0"
 ADDRESS = "172.16.0.100"
 """The failover IP, unless the user's configuration has others."""
 EARLY_US, USUAL_US, LATE_US = 20 * US_PER_MS, 400 * US_PER_MS, 1_250 * US_PER_MS
@@ -45,6 +45,9 @@ class SimulatedKernel:
         self.refused: set[str] = set()
         """Addresses that it refuses to add."""
         self.held: dict[str, HeldAddress] = {}
+        self.routes = self.own_routes()
+        self.lost_routes: tuple[ip.SourcedRoute, ...] = ()
+        """Those that went with their source address since a keeper last looked."""
         self.carrier = True
         self.is_forwarded = True
         """Whether the switch's port passes frames; after the carrier came back it may take its time."""
@@ -87,6 +90,19 @@ class SimulatedKernel:
 
     def drop(self, address: str) -> None:
         if self.held.pop(address, None) is not None:
+            gone = [network for network, route in self.routes.items() if route.source == address]
+            self.lost_routes += tuple(map(self.routes.pop, gone))
+            self.changed()
+
+    def own_routes(self) -> dict[str, ip.SourcedRoute]:
+        """As the host boots with them, by their network."""
+        connected = ip.SourcedRoute(NETWORK, address_of(self.host.id), is_connected=True, is_hosts_own=True)
+        return {NETWORK: connected, DEFAULT: ip.SourcedRoute(DEFAULT, "", is_connected=False, is_hosts_own=True)}
+
+    def put_route(self, route: ip.SourcedRoute) -> None:
+        """As Linux, it refuses a source that the host does not have, and a gateway that it cannot reach."""
+        if route.source in ("", address_of(self.host.id), *self.held) and (route.is_connected or NETWORK in self.routes):
+            self.routes.setdefault(route.network, route)
             self.changed()
 
     def _arm(self, address: str) -> None:
@@ -135,16 +151,22 @@ class SimulatedKernel:
     def boot(self) -> None:
         """Power is back: only the host's configured addresses are left."""
         self.held.clear()
+        self.routes, self.lost_routes = self.own_routes(), ()
         self.watched.clear()
         self.contacts.clear()
 
+    def report(self) -> ip.NetworkChanged:
+        """What netlink reports; each lost route once."""
+        lost, self.lost_routes = self.lost_routes, ()
+        return ip.NetworkChanged(self.state(), lost)
+
     def state(self) -> ip.NetworkState:
-        """What netlink reports."""
         link = ip.Interface(NIC, 2, mac_of(self.host.id), is_up=True, carrier=self.carrier)
         own = [(str(network[-1 - self.host.id]), network.prefixlen) for network in map(ip_network, self.networks)]
         own.append((address_of(self.host.id), 24))
         permanent = (ip.AddressSeen(NIC, address, prefix, NIC, None, frozenset({"permanent"})) for address, prefix in own)
-        routes = tuple(ip.Route(network, NIC, 0) for network in (NETWORK, *self.networks))
+        connected = (route.network for route in self.routes.values() if route.is_connected)
+        routes = tuple(ip.Route(network, NIC, 0) for network in (*connected, *self.networks))
         return ip.NetworkState((link,), (*permanent, *(held.seen for held in self.held.values())), routes)
 
 

@@ -1,0 +1,79 @@
+"""Reports from operation that virtual time can show: routes that go with the address, and people on both sides of a cut."""
+
+from __future__ import annotations
+
+import pytest
+from tests.repeats import repeats
+from tests.sim.runs.fault_commands import ADDED_ROUTE, FaultCommands
+from tests.sim.world.checked_cluster import CheckedCluster, ClusterSettings
+
+from standfast.base.ids import US_PER_S, NodeId
+from standfast.cib import merge_conflicts
+
+FIRST = NodeId(1)
+
+
+def served(nodes: int = 2, lan: str = "shared") -> CheckedCluster:
+    """The first host has the address."""
+    world = CheckedCluster(1, ClusterSettings(nodes=nodes, two_node=nodes == 2, lan=lan))
+    for node in world.hosts:
+        world.boot(node)
+    world.at(US_PER_S, world.people.configure)
+    play(world, 4, "move 1 1", 2, "clear 1", 1)
+    assert world.invariants.counts.holders == [FIRST]
+    return world
+
+
+def play(world: CheckedCluster, *steps: str | int) -> None:
+    """Commands, and seconds that pass."""
+    for step in steps:
+        if isinstance(step, str):
+            FaultCommands(world).do(step)
+        else:
+            world.run(step * US_PER_S)
+
+
+def test_an_address_that_is_put_back_brings_its_routes() -> None:
+    world = served()
+    play(world, "source-routes 1")
+    kernel = world.machines[FIRST].kernel
+    before = dict(kernel.routes)
+    assert ADDED_ROUTE in before.values()
+    play(world, "delete-address 1")
+    assert not kernel.routes
+    play(world, 1)
+    assert kernel.routes == before
+
+
+LOSSES = {
+    "cable": ("carrier 1 off", 8, "carrier 1 on"),
+    "isolated": ("isolate 1", 8, "rejoin 1"),
+    "lease-ends-while-stopped": ("pause 1", 8, "resume 1"),
+    "lease-ends-without-processes": ("kill 1", 8, "start 1"),
+}
+
+
+@pytest.mark.parametrize("loss", repeats(list(LOSSES), quick=2))
+def test_a_host_that_loses_the_address_gets_its_own_routes_back_and_can_take_over(loss: str) -> None:
+    world = served()
+    play(world, "source-routes 1", *LOSSES[loss], 12)
+    kernel = world.machines[FIRST].kernel
+    assert world.invariants.counts.holders == [2]
+    assert kernel.routes == kernel.own_routes()
+    play(world, "power 2", 3)
+    assert world.machines[FIRST].kernel.held
+
+
+@pytest.mark.parametrize(
+    ("nodes", "typed"),
+    [(2, ("1 2", "2 1")), (3, ("1 2", "1 3", "2 1"))],
+    ids=["pair", "minority-too"],
+)
+def test_each_side_of_a_cut_puts_the_other_into_standby_and_one_host_serves(nodes: int, typed: tuple[str, ...]) -> None:
+    world = served(nodes, lan="apart")
+    cuts = [f"cut 1 {other}" for other in range(2, nodes + 1)]
+    play(world, *cuts, 5, *(f"standby {who} on" for who in typed), 5, "mend", 15)
+    assert len(world.invariants.counts.holders) == 1
+    node = world.machines[FIRST].node
+    assert node is not None
+    assert merge_conflicts.read(node.controller.cib.root), "the standby that gave way is told"
