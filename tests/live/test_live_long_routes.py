@@ -1,15 +1,20 @@
-"""What the kernel and other programs do around a failover IP: routes that have it as their source, a copy on the standby."""
+"""What the kernel, other programs and people do around a failover IP: routes that have it as their source, a copy on the standby,
+a network manager, a host that cannot fork or write, standby on both sides of a cut."""
 
 from __future__ import annotations
 
+import contextlib
+import os
+import re
 import signal
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 import pytest
+from tests.live.live_faults import DISK
 
-from standfast.lab.cluster_stacks import Standfast
+from standfast.lab.cluster_stacks import Standfast, online
 from standfast.lab.lab_network import CLIENT_IP, VIP, Host, Lab, is_possible, wait_until
 
 pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(600)]
@@ -100,3 +105,81 @@ def test_the_standby_removes_a_copy_and_says_so(stack: Standfast) -> None:
     wait_until("it is removed", lambda: stack.lab.holders() == [holder.name], 5)
     wait_until("it is named", lambda: "was added to eth0 by another program" in standby.type("crm history log"), 20, 0.5)
     assert standby.holds(standby.address)
+
+
+def test_the_host_keeps_its_own_source_after_a_network_manager_has_put_its_address_back(stack: Standfast) -> None:
+    """As `netplan apply` and `networkctl reconfigure` do. The kernel makes the failover IP the primary address meanwhile."""
+    pair(stack)[0].type("crm -w resource param ha-vip set cidr_netmask 24")
+    holder, _ = pair(stack)
+    holder.type(f"ip addr del {holder.address}/24 dev eth0; ip addr add {holder.address}/24 dev eth0")
+    wait_until("its own source", lambda: f"src {holder.address} " in holder.type(f"ip route get {CLIENT_IP}", check=False), 5)
+    wait_until("it holds the address", lambda: stack.lab.holders() == [holder.name], 2)
+
+
+@contextlib.contextmanager
+def without_fork(host: Host) -> Iterator[None]:
+    """pids.max, in a cgroup below the one that the tests run in."""
+    own = re.search(r"^\d+:pids:(.*)", Path("/proc/self/cgroup").read_text(), re.MULTILINE)
+    if own is None:
+        pytest.skip("needs the pids controller of cgroups, version 1")
+    group = Path(f"/sys/fs/cgroup/pids{own[1]}", f"standfast-{os.getpid()}")
+
+    def move(pids: Iterable[object], to: Path) -> None:
+        for pid in pids:
+            with contextlib.suppress(ProcessLookupError):
+                (to / "cgroup.procs").write_text(str(pid))
+
+    group.mkdir()
+    try:
+        move(host.processes(), group)
+        (group / "pids.max").write_text("1")
+        yield
+    finally:
+        move((group / "cgroup.procs").read_text().split(), group.parent)
+        group.rmdir()
+
+
+def test_the_daemons_outlast_six_seconds_without_fork_and_the_service_runs_once(stack: Standfast) -> None:
+    hosts = stack.lab.hosts.values()
+    service = "primitive db ocf:heartbeat:Dummy params state=/run/db op monitor interval=2s"
+    pair(stack)[0].type(f"crm -w configure <<END\n{service}\ngroup g ha-vip db\ncommit\nEND")
+    holder, _ = pair(stack)
+
+    def running() -> list[Host]:
+        return [host for host in hosts if Path(f"/proc/{host.pid}/root/run/db").exists()]
+
+    def daemons() -> list[list[int]]:
+        return [holder.named(f"sf-{name}") for name in ("engine", "keeper", "manager")]
+
+    wait_until("the service runs", lambda: running() == [holder], 30)
+    before = daemons()
+    with without_fork(holder):
+        time.sleep(6)
+    assert daemons() == before
+    wait_until("one host has both", lambda: len(running()) == 1 and stack.lab.holders() == [running()[0].name], 60, 0.5)
+    assert stack.is_settled()
+
+
+def test_a_standby_that_boots_with_a_read_only_disk_is_named_and_takes_over(stack: Standfast) -> None:
+    holder, standby = pair(stack)
+    standby.signal_all(signal.SIGKILL)
+    wait_until("its processes have ended", lambda: not standby.named("sf-manager") + standby.named("sf-engine"), 10)
+    standby.type(f"mount --bind -o ro {DISK} {DISK}")
+    stack.boot_host(standby)
+    named = f"{standby.name} cannot write the configuration to its disk"
+    wait_until("it is named", lambda: named in holder.type("crm status"), 30, 1)
+    assert "Traceback" not in stack.log(standby).read_text()
+    holder.signal_all(signal.SIGKILL)
+    wait_until("it takes over", lambda: stack.lab.holders() == [standby.name], 15)
+
+
+def test_each_side_of_a_cut_puts_the_other_into_standby_and_one_host_serves(stack: Standfast) -> None:
+    holder, standby = pair(stack)
+    stack.lab.part()
+    for here, there in ((holder, standby), (standby, holder)):
+        wait_until("it is alone", lambda here=here: online(here) == [here.name], 20, 0.2)
+        here.type(f"crm node standby {there.name}")
+    stack.lab.part(healed=True)
+    wait_until("the conflict is told", lambda: "standby: off is in force" in holder.type("crm status"), 60, 1)
+    holder.type("crm_resource --wait -T 30")
+    wait_until("one holds it", lambda: len(stack.lab.holders()) == 1, 10)

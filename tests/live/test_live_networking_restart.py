@@ -46,3 +46,13 @@ def test_a_restart_on_each_node_leaves_the_address_served(lab: Lab) -> None:
         restart_networking(holder)
         wait_until("the other one holds it", partial(other.holds, ADDRESS), 10)
         wait_until("it may return", lambda: "not installed" not in hosts[0].type("crm_mon -1"), 20, 0.2)
+
+
+@pytest.mark.thorough
+def test_no_carrier_at_a_start_bans_a_node_only_until_its_cable_is_back(lab: Lab) -> None:
+    first = next(iter(lab.hosts.values()))
+    lab.switch.run(["sh", "-c", "; ".join(f"ip link set p1-{name} down" for name in lab.hosts)])
+    first.type(f"crm configure primitive web-ip IPaddr2 params ip={ADDRESS} op monitor interval=10s")
+    wait_until("both have tried", lambda: first.type("crm_mon -1").count("has no carrier") >= 2, 20, 0.5)
+    lab.switch.run(["ip", "link", "set", f"p1-{first.name}", "up"])
+    wait_until("it holds the address, without a cleanup", partial(first.holds, ADDRESS), 20)
