@@ -3,7 +3,8 @@
 A play builds the network, lets the reported thing happen, and then powers the holder off. After each step a client must be
 served and one host must have the address. The table of networks in docs/failover-ip.md is made of these results.
 
-The plays with a bond, a VLAN or a VRF are skipped on a kernel without them, and have not run anywhere yet.
+The plays with a bond, a VLAN or a VRF are skipped on a kernel without them. tests/machines/test_machines_networks.py runs them in
+Debian's.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ from standfast.lab.lab_network import VIP, Host, Lab, is_possible, wait_until
 
 pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(300)]
 
-VIP6, FRONT, ROUTED = "fd00::100", "172.16.91.100", "203.0.113.7"
+VIP6, FRONT, ROUTED, FAR = "fd00::100", "172.16.91.100", "203.0.113.7", "198.51.100.9"
 OWN = "172.16.0.{n}/24"
 
 KEEPALIVED = """
@@ -52,6 +53,19 @@ while True:
     time.sleep(1)
 """
 """A router's advertisement of fd00::/64, on-link and for SLAAC (RFC 4861 4.2, 4.6.2)."""
+
+PROXY_ARP = """
+import socket
+s = socket.socket(socket.AF_PACKET, socket.SOCK_RAW)
+s.bind(("br0", 0x806))
+own = s.getsockname()[4]
+while True:
+    frame = s.recv(64)
+    mac, sender, target = frame[22:28], frame[28:32], frame[38:42]
+    if frame[21] == 1 and sender != target and (not any(sender) or target == socket.inet_aton("172.16.0.1")):
+        s.send(mac + own + frame[12:21] + b"\\2" + own + target + mac + sender)
+"""
+"""A gateway that answers every probe. Linux's proxy_arp answers none, so it cannot play this part."""
 
 PUBLIC_ZONE = """nft 'table inet firewalld { chain filter_INPUT { type filter hook input priority 10;
 iifname lo accept; meta l4proto icmp accept; tcp dport 22 accept; reject with icmpx admin-prohibited; }; }'"""
@@ -97,7 +111,8 @@ class Play:
         return [host for host in self.hosts if host.holds(self.network.address)]
 
     def is_served(self) -> bool:
-        return not self.lab.client.run(["ping", "-c1", "-W1", self.network.address], check=False).returncode
+        source = ["-I", self.network.client] if self.network.client else []
+        return not self.lab.client.run(["ping", "-c1", "-W1", *source, self.network.address], check=False).returncode
 
     def outcome(self, within_s: float) -> str:
         """The word "served" as soon as one host has had the address, and answered, three times in a row; or what is wrong."""
@@ -120,7 +135,8 @@ class Play:
 @dataclass(frozen=True)
 class Network:
     """`named` is what `crm cluster health` says of it. `keepalived`: how keepalived comes out of it, unchanged. `within_s` is
-    the time allowed after the event. `needs` is a kind of link that not every kernel has."""
+    the time allowed after the event. `needs` is a kind of link that not every kernel has. `remedy` is what health advises, and is
+    typed where it does. `client` is the address that the client asks from."""
 
     report: str
     build: Callable[[Play], object]
@@ -132,6 +148,8 @@ class Network:
     keepalived: str = "served"
     within_s: float = 8
     needs: str = ""
+    remedy: str = ""
+    client: str = ""
 
 
 def second_cards(play: Play) -> None:
@@ -226,6 +244,47 @@ def card_without_address(play: Play) -> None:
     play.client("ip addr add 172.16.91.200/24 dev eth0")
 
 
+def suppressing(play: Play) -> None:
+    """Linux's bridge answers for the hosts, and learns the failover IP from their announcements."""
+    play.switch("ip addr add 172.16.0.1/24 dev br0; sysctl -qw net.ipv4.conf.br0.arp_accept=1")
+    for host in play.hosts:
+        mac = host.type("ip -brief link show eth0").split()[2]
+        play.switch(f"ip neigh replace {host.address} lladdr {mac} dev br0 nud permanent")
+        play.switch(f"ip link set p-{host.name} type bridge_slave proxy_arp_wifi on")
+
+
+def remembers(play: Play, holder: Host) -> None:
+    """The switch goes on answering for the holder after its death."""
+    mac = holder.type("ip -brief link show eth0").split()[2]
+    play.switch(
+        f"bridge fdb replace {mac} dev p-{holder.name} master static; ip neigh replace {VIP} lladdr {mac} dev br0 nud stale"
+    )
+
+
+def proxy_gateway(play: Play) -> None:
+    play.hosts[0].daemons.append(subprocess.Popen(play.lab.switch.command([sys.executable, "-Sc", PROXY_ARP])))
+
+
+def static_ipv6(play: Play) -> None:
+    play.client("ip addr add fd00::200/64 dev eth0 nodad")
+    play.each("ip addr add fd00::{n}/64 dev eth0 nodad")
+
+
+def on_standby(line: str) -> Callable[[Play, Host], None]:
+    return lambda play, holder: play.on(next(host for host in play.hosts if host is not holder), line)
+
+
+def client_behind_a_router(play: Play) -> None:
+    """Its requests arrive on the second card, and the default route leaves by the first."""
+    second_cards(play)
+    play.each(
+        "ip addr add 172.16.91.{n}/24 dev eth1; ip route add default via 172.16.0.200; sysctl -qw net.ipv4.conf.all.arp_ignore=1"
+    )
+    play.client(
+        f"ip addr add 172.16.91.200/24 dev eth0; ip addr add {FAR}/32 dev lo; sysctl -qw net.ipv4.conf.eth0.arp_announce=2"
+    )
+
+
 NETWORKS = {
     "bond-changes-its-mac": Network(
         "github.com/acassen/keepalived/issues/2298",
@@ -313,6 +372,48 @@ NETWORKS = {
         parameters="nic=eth1 cidr_netmask=24",
     ),
     "vxlan": Network("", vxlan, "on vx0, a VXLAN", nic="vx0", address=FRONT),
+    "arp-suppression": Network(
+        "github.com/aristanetworks/avd/issues/316", suppressing, "the switch on eth0 answers ARP", remembers
+    ),
+    "proxy-arp-gateway": Network("", proxy_gateway, "as a gateway with proxy ARP does"),
+    "proxy-arp-on-the-standby": Network(
+        "github.com/acassen/keepalived/issues/1507",
+        lambda _play: None,
+        "this node answers ARP for other hosts on eth0",
+        on_standby("sysctl -qw net.ipv4.conf.eth0.forwarding=1 net.ipv4.conf.eth0.proxy_arp_pvlan=1"),
+        remedy="sysctl -w net.ipv4.conf.all.proxy_arp_pvlan=0 net.ipv4.conf.eth0.proxy_arp_pvlan=0",
+    ),
+    "strict-rp-filter": Network(
+        "github.com/kube-vip/kube-vip/issues/507",
+        client_behind_a_router,
+        "on eth1, which has no default route and a strict rp_filter",
+        lambda play, _holder: play.each("sysctl -qw net.ipv4.conf.all.rp_filter=1"),
+        nic="eth1",
+        address=FRONT,
+        keepalived="unserved",
+        remedy="sysctl -w net.ipv4.conf.eth1.rp_filter=2",
+        client=FAR,
+    ),
+    "card-is-renamed": Network(
+        "github.com/acassen/keepalived/pull/2574",
+        lambda _play: None,
+        "it has no interface eth0",
+        on_standby("ip link set eth0 down; ip link set eth0 name lan0; ip link set lan0 up"),
+        parameters="nic=eth0",
+        keepalived="unserved",
+        within_s=20,
+        remedy="crm resource param ha-vip delete nic",
+    ),
+    "ipv6-is-disabled": Network(
+        "github.com/acassen/keepalived/pull/786",
+        static_ipv6,
+        "IPv6 is disabled on eth0",
+        on_standby("sysctl -qw net.ipv6.conf.eth0.disable_ipv6=1"),
+        address=VIP6,
+        parameters="nic=eth0 cidr_netmask=64",
+        keepalived="unserved",
+        remedy="sysctl -w net.ipv6.conf.eth0.disable_ipv6=0",
+    ),
 }
 
 
@@ -339,6 +440,18 @@ def playing(network: Network, *, is_standfast: bool) -> Iterator[Play]:
                 print(host.name, play.stack.log(host).read_text(errors="replace")[-2500:], sep=":\n")
 
 
+def follow_advice(play: Play) -> None:
+    """At least one host names the fault."""
+    wait_until("both are online", play.stack.is_settled, 60, 0.5)
+    said = {host: host.type("crm cluster health", check=False) for host in play.hosts}
+    print(*said.values())
+    named = [host for host in play.hosts if play.network.named in said[host]]
+    assert named
+    for host in named:
+        assert play.network.remedy in said[host]
+        host.type(play.network.remedy)
+
+
 @pytest.mark.parametrize("name", NETWORKS)
 def test_standfast_serves_with_one_holder_and_names_the_network(name: str) -> None:
     network = NETWORKS[name]
@@ -346,11 +459,14 @@ def test_standfast_serves_with_one_holder_and_names_the_network(name: str) -> No
         assert play.outcome(20) == "served"
         time.sleep(11 if name.endswith("its-mac") else 0)  # the first announcements would hide a missing one
         network.event(play, play.holders()[0])
+        if network.remedy:
+            follow_advice(play)
         assert play.outcome(network.within_s) == "served", network.report
         (holder,) = play.holders()
         said = holder.type("crm cluster health", check=False)
         print(said)
-        assert network.named in said
+        assert (network.named in said) is not bool(network.remedy)
+        assert ("answers ARP for" in said) is (name in ("arp-suppression", "proxy-arp-gateway"))
 
         play.each("nft flush ruleset || true")
         wait_until("both are online", lambda: len(online(holder)) == 2, 60, 0.5)

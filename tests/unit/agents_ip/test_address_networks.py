@@ -9,7 +9,7 @@ import pytest
 
 from standfast.agents.ip.address_place import routes_to_restore
 from standfast.agents.ip.ip_effects import AddressSeen, NetworkState, SourcedRoute
-from standfast.client.address_networks import closed_ports, recognise
+from standfast.client.address_networks import Heard, answering_for_others, closed_ports, recognise
 
 VIP = "172.16.0.100"
 HOST = NetworkState(addresses=(AddressSeen("eth0", "172.16.0.10", 24, "", None),))
@@ -30,7 +30,8 @@ def test_without_the_address_the_host_gets_its_own_routes_alone() -> None:
 
 def link(name: str = "eth0", master: str = "", **info: object) -> dict[str, Any]:
     own = [{"local": "172.16.0.10", "prefixlen": 24}]
-    return {"ifname": name, "link_type": "ether", "addr_info": own, "linkinfo": info} | ({"master": master} if master else {})
+    card = {"ifname": name, "link_type": "ether", "addr_info": own, "linkinfo": info, "settings": {}}
+    return card | ({"master": master} if master else {})
 
 
 def said(*links: dict[str, Any], **parameters: str) -> list[str]:
@@ -40,7 +41,46 @@ def said(*links: dict[str, Any], **parameters: str) -> list[str]:
 def test_a_plain_card_is_not_mentioned() -> None:
     assert not said(link())
     assert not said(link(), ip="no address")
-    assert not said(link(), nic="gone")
+    assert not said(link(), ip="10.9.0.1"), "a node outside that network is not meant to hold it"
+
+
+def test_an_interface_that_nic_names_must_be_there() -> None:
+    assert said(link(), nic="gone") == ["network.no-interface"]
+
+
+@pytest.mark.parametrize(
+    ("settings", "is_off_default", "codes"),
+    [
+        ({"ipv4/rp_filter": 1}, True, ["network.rp-filter"]),
+        ({"ipv4/rp_filter": 1}, False, []),
+        ({"ipv4/rp_filter": 2}, True, []),
+        ({"ipv4/proxy_arp_pvlan": 1, "ipv4/forwarding": 1}, False, ["network.own-proxy-arp"]),
+        ({"ipv4/proxy_arp_pvlan": 1}, False, []),
+        ({"ipv6/disable_ipv6": 1}, False, []),
+    ],
+)
+def test_settings_are_named_only_if_they_do_harm(settings: dict[str, int], codes: list[str], *, is_off_default: bool) -> None:
+    assert said(link() | {"settings": settings, "is_off_default": is_off_default}) == codes
+
+
+OWN, PEER = "172.16.0.10", "172.16.0.20"
+REPLIED, ANNOUNCED = Heard(PEER, "peer", is_announcement=False), Heard(PEER, "peer", is_announcement=True)
+
+
+@pytest.mark.parametrize(
+    ("heard", "codes"),
+    [
+        ([], []),
+        ([REPLIED, ANNOUNCED], []),
+        ([REPLIED, ANNOUNCED, REPLIED._replace(mac="its second card")], []),
+        ([REPLIED._replace(ip="172.16.0.77")], []),
+        ([REPLIED], ["network.arp-suppression"]),
+        ([REPLIED, ANNOUNCED, Heard(OWN, "gateway", is_announcement=False)], ["network.proxy-arp"]),
+    ],
+    ids=["silence", "plain", "two-cards", "not-asked", "switch", "gateway"],
+)
+def test_who_answers_a_probe_for_another_host(heard: list[Heard], codes: list[str]) -> None:
+    assert [report.code for report in answering_for_others("eth0", OWN, [PEER], heard)] == codes
 
 
 def test_a_bond_must_monitor_its_ports() -> None:
