@@ -3,8 +3,7 @@
 A play builds the network, lets the reported thing happen, and then powers the holder off. After each step a client must be
 served and one host must have the address. The table of networks in docs/failover-ip.md is made of these results.
 
-The plays with a bond, a VLAN or a VRF are skipped on a kernel without them. tests/machines/test_machines_networks.py runs them in
-Debian's.
+The plays with a bond, a VLAN or a VRF are skipped on a kernel without them, and have not run anywhere yet.
 """
 
 from __future__ import annotations
