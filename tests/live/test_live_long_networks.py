@@ -465,7 +465,7 @@ def test_standfast_serves_with_one_holder_and_names_the_network(name: str) -> No
         said = holder.type("crm cluster health", check=False)
         print(said)
         assert (network.named in said) is not bool(network.remedy)
-        assert ("answers ARP for" in said) is (name in ("arp-suppression", "proxy-arp-gateway"))
+        assert ("a failover does not wait for it" in said) is (name in ("arp-suppression", "proxy-arp-gateway"))
 
         play.each("nft flush ruleset || true")
         wait_until("both are online", lambda: len(online(holder)) == 2, 60, 0.5)

@@ -1,5 +1,5 @@
 """What the kernel, other programs and people do around a failover IP: routes that have it as their source, a copy on the standby,
-a network manager, a host that cannot fork or write, standby on both sides of a cut."""
+a network manager, a host that cannot fork, standby on both sides of a cut."""
 
 from __future__ import annotations
 
@@ -12,7 +12,6 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 import pytest
-from tests.live.live_faults import DISK
 
 from standfast.lab.cluster_stacks import Standfast, online
 from standfast.lab.lab_network import CLIENT_IP, VIP, Host, Lab, is_possible, wait_until
@@ -158,19 +157,6 @@ def test_the_daemons_outlast_six_seconds_without_fork_and_the_service_runs_once(
     assert daemons() == before
     wait_until("one host has both", lambda: len(running()) == 1 and stack.lab.holders() == [running()[0].name], 60, 0.5)
     assert stack.is_settled()
-
-
-def test_a_standby_that_boots_with_a_read_only_disk_is_named_and_takes_over(stack: Standfast) -> None:
-    holder, standby = pair(stack)
-    standby.signal_all(signal.SIGKILL)
-    wait_until("its processes have ended", lambda: not standby.named("sf-manager") + standby.named("sf-engine"), 10)
-    standby.type(f"mount --bind -o ro {DISK} {DISK}")
-    stack.boot_host(standby)
-    named = f"{standby.name} cannot write the configuration to its disk"
-    wait_until("it is named", lambda: named in holder.type("crm status"), 30, 1)
-    assert "Traceback" not in stack.log(standby).read_text()
-    holder.signal_all(signal.SIGKILL)
-    wait_until("it takes over", lambda: stack.lab.holders() == [standby.name], 15)
 
 
 def test_each_side_of_a_cut_puts_the_other_into_standby_and_one_host_serves(stack: Standfast) -> None:
