@@ -126,6 +126,22 @@ def test_the_exporter_says_which_disks_the_watcher_can_read(watched: Watched, di
     assert lines == [f'ha_cluster_sbd_devices{{device="{path}",status="{state}"}} 1.0' for path, state in states]
 
 
+@pytest.mark.thorough
+def test_the_exporter_says_which_disks_clusterlabs_watcher_can_read(both: tuple[str, Watched, Watched]) -> None:
+    device, _, theirs = both
+    host = theirs.host
+    host.type(f"sbd -d {device} -1 60 -2 1 -3 1 -4 120 create")  # the watchdog is not what is tested
+    host.write("/etc/default/sbd", f'SBD_DEVICE="{device}"\nSBD_PIDFILE=/run/theirs.pid\n'.encode())
+    theirs.watch(device, "-P -P -c -c")
+    line = f'ha_cluster_sbd_devices{{{{device="{device}",status="{{}}"}}}} 1.0'
+    assert line.format("healthy") in host.type("standfast-exporter --once")
+    with Path(device).open("r+b", buffering=0) as opened:
+        opened.write(bytes(4096))
+        os.fsync(opened.fileno())
+    wait_until("the disk is lost", lambda: line.format("unhealthy") in host.type("standfast-exporter --once"), 20, 1)
+    assert theirs.is_up()
+
+
 def test_a_watchdog_that_vanished_is_armed_when_it_is_there_again(watched: Watched, disk: Path) -> None:
     """Its driver was removed from under the watcher, which goes on, and loaded anew."""
     watched.watch(disk, "-P -P")

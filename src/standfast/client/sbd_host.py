@@ -17,6 +17,9 @@ from standfast.config.service_defaults import FILES, SbdSettings, parse_sbd_sett
 FILE_BYTES_MAX = 1 << 20
 OURS, THEIRS = "sf-watchdog", "sbd"
 """The watchers' processes, as ps shows them."""
+SERVANT = "sbd: watcher: {} - slot:"
+"""ClusterLabs' watcher has a child for each disk. It takes this title when it has read the disk, and ends at the first read that
+fails (servant_md in its sbd-md.c)."""
 NOTE_S = 1
 """Pause between two notes of the watcher about its disks."""
 
@@ -81,16 +84,27 @@ def note_disks(pid_file: Path, readable_until_us: dict[str, int]) -> None:
 
 
 def readable_disks() -> dict[str, bool]:
-    """Whether the watcher reads each configured disk: none, if it has ended. Empty under ClusterLabs' watcher, which does not
-    tell. Raises Refused, OSError, ValueError."""
+    """Whether the watcher reads each configured disk: none, if it has ended. Raises Refused, OSError, ValueError."""
     settings = read_settings()
-    if not settings.devices or watcher(settings.pid_file) == THEIRS:
+    if not settings.devices:
         return {}
+    if watcher(settings.pid_file) == THEIRS:
+        titles = _titles_of_children(Path(settings.pid_file).read_text().split()[0])
+        return {path: any(title.startswith(SERVANT.format(path)) for title in titles) for path in settings.devices}
     until_us: dict[str, int] = {}
     with contextlib.suppress(FileNotFoundError):
         until_us = json.loads(Path(f"{settings.pid_file}.disks").read_text())
     noted_us = (time.monotonic() - 2 * NOTE_S) * 1e6
     return {path: until_us.get(path, 0) > max(noted_us, 0) for path in settings.devices}
+
+
+def _titles_of_children(pid: str) -> list[str]:
+    titles = []
+    for process in Path("/proc").glob("[0-9]*"):
+        with contextlib.suppress(OSError, IndexError):  # it has just ended
+            if (process / "stat").read_text(errors="replace").rpartition(")")[2].split()[1] == pid:
+                titles.append((process / "cmdline").read_text(errors="replace"))
+    return titles
 
 
 def _is_newer(settings: Path | None, pid_file: str) -> bool:
