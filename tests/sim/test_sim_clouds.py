@@ -11,7 +11,7 @@ from tests.sim.runs.play_run import ClusterRun
 from tests.sim.runs.run_plan import read
 from tests.sim.world.checked_cluster import CheckedCluster, ClusterSettings
 from tests.sim.world.engine_invariants import InvariantViolated
-from tests.sim.world.faulty_neutron import ApiFault, FaultyNeutron
+from tests.sim.world.faulty_neutron import NET, ApiFault, FaultyNeutron
 
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.openstack.neutron_api import PORTS, list_ports
@@ -90,6 +90,26 @@ def test_a_lagging_reading_shows_what_was_before_the_last_write() -> None:
     assert asker.asks(asker.reads())[2]["ports"][0]["allowed_address_pairs"] == []
     asker.neutron.api_fault = ApiFault.WORKS
     assert asker.asks(asker.reads())[2]["ports"][0]["allowed_address_pairs"][0]["ip_address"] == ADDRESS
+
+
+def test_a_server_that_uses_the_address_is_found_on_the_last_page() -> None:
+    player = ClusterRun(read("> cluster seed=4 nodes=2 cloud=pairs resources=vip\n> core 1 2\n> safety 20s\n"))
+    neutron = player.world.neutron
+    assert neutron is not None
+    neutron.cloud.set_pairs(neutron.cloud.add_node("stranger", NET, "172.16.0.77"), ADDRESS)
+    player.safety()
+    assert neutron.cloud.pages
+    assert not any(neutron.allows(node, ADDRESS) for node in neutron.ports)
+
+
+@pytest.mark.parametrize(("driver", "ip"), [("ovn", "172.16.0.100"), ("ovs", "172.16.0.120")])
+def test_a_write_after_which_dhcp_takes_a_nodes_own_address_is_found(driver: str, ip: str) -> None:
+    asker = Asker("exclusive")
+    cloud, own = asker.neutron.cloud, asker.neutron.ports[ONE]
+    cloud.driver = driver
+    fields = {"fixed_ips": [*cloud.ports[own]["fixed_ips"], {"ip_address": ip}]}
+    with pytest.raises(InvariantViolated, match=f"makes DHCP give the node {ip}"):
+        asker.asks(HttpRequest(Service.NETWORK, "PUT", f"{PORTS}/{own}", body={"port": fields}))
 
 
 def test_a_write_that_drops_what_somebody_else_allowed_is_found() -> None:

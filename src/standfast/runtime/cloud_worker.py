@@ -66,7 +66,8 @@ class Cloud:
     def call(self, given: Json) -> Json:
         """Make the call that the line describes (runtime/cloud_worker.py)."""
         try:
-            return _whole(self._adapter(given["service"]), given)
+            adapter = self._adapter(given["service"])
+            return all_pages(lambda each: _answer(_send(adapter, each)), given)
         except Exception as fault:
             return _fault(fault)
 
@@ -133,11 +134,11 @@ def _without_sdk() -> None:
     sys.modules["openstack"] = bare
 
 
-def _whole(adapter: Any, given: Json) -> Json:
+def all_pages(send: Callable[[Json], Json], given: Json) -> Json:
     """The answer to one request. A cloud may cut each list into pages (neutron.conf, pagination_max_limit); a part of a list says
     nothing about what is not in it, so all pages are one answer, or the first that failed is."""
     end_s = time.monotonic() + given["timeout_ms"] / 1000
-    answer = _answer(_send(adapter, given))
+    answer = send(given)
     page = answer
     for _ in range(PAGES_MAX):
         links = [each for name, each in (page["body"] or {}).items() if name.endswith("_links") and isinstance(each, list)]
@@ -147,7 +148,7 @@ def _whole(adapter: Any, given: Json) -> Json:
         query = [pair for pair in given.get("query", ()) if pair[0] not in ("marker", "limit")]
         place = [pair for pair in parse_qsl(urlsplit(following[0]).query) if pair[0] in ("marker", "limit")]
         left_ms = max(1, int((end_s - time.monotonic()) * 1000))
-        page = _answer(_send(adapter, given | {"query": [*query, *place], "timeout_ms": left_ms}))
+        page = send(given | {"query": [*query, *place], "timeout_ms": left_ms})
         if page["status"] != 200 or not page["body"]:
             return page
         for name, each in page["body"].items():

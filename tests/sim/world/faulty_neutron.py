@@ -24,6 +24,7 @@ from typing import TYPE_CHECKING, Any
 
 from lxml import etree
 from tests.sim.world.checked_host import CheckedHost
+from tests.sim.world.cluster_invariants import FOR_EVER_US
 from tests.sim.world.engine_invariants import InvariantViolated
 from tests.sim.world.simulated_neutron import WatchedCloud
 
@@ -78,6 +79,9 @@ class FaultyNeutron:
         self.cloud.shows_port_security = seed % 4 != 0
         self.cloud.add_subnet(NET, NETWORK)
         self.cloud.add_subnet(NET, NETWORK_6)
+        self.cloud.page_size = (None, 1, 2)[seed % 3]
+        self.cloud.driver = "ovn" if seed % 2 else "ovs"
+        self.cloud.subnets[0]["enable_dhcp"] = seed % 5 in (1, 2)
         self.api_fault = ApiFault.WORKS
         self.ports: dict[NodeId, str] = {}
         self._servers: dict[NodeId, str] = {}
@@ -96,6 +100,7 @@ class FaultyNeutron:
         self._called_us: dict[tuple[NodeId, int, str], int] = {}
         self._owner: NodeId | None = None
         self._owned_us: dict[NodeId, int] = {}  # until when a port had the address, at least
+        self.open_us: dict[NodeId, int] = {}  # until when a port had no port security
         self.calls = self.lost = self.lagged = self.foreign_writes = self.put_back = self.passed_on = self.closed = 0
 
     # ---- what the nodes ask ------------------------------------------------------------------------------------------
@@ -250,6 +255,8 @@ class FaultyNeutron:
             self._put_fenced(machine)
 
     def _put_exclusive(self, machine: CheckedHost) -> None:
+        if self.cloud.subnets[0]["enable_dhcp"] and self._world.now_us - self.open_us.get(machine.id, -SHOWN_US) < SHOWN_US:
+            return  # a port without port security takes no pair, and needs none
         shown_us = self._world.now_us if self._owner == machine.id else self._owned_us.get(machine.id)
         if shown_us is None or self._world.now_us - shown_us > SHOWN_US:
             when = "never" if shown_us is None else f"{(self._world.now_us - shown_us) // US_PER_S} s ago"
@@ -322,6 +329,7 @@ class CloudUsers:
         """Neutron takes it off a port only together with its pairs."""
         fields: dict[str, Any] = {"port_security_enabled": is_on} | ({} if is_on else {"allowed_address_pairs": []})
         self._api.cloud.change(self._api.ports[node], fields)
+        self._api.open_us[node] = self._world.now_us if is_on else FOR_EVER_US
 
     def fill_quota(self, *, is_full: bool) -> None:
         """The project may have no port more than it has."""

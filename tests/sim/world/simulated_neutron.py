@@ -19,7 +19,8 @@ from ipaddress import ip_address, ip_network
 from tests.sim.world.engine_invariants import InvariantViolated
 
 from standfast.openstack.neutron_api import VIP_OWNER
-from standfast.openstack.openstack_effects import HttpRequest, Json, Reply
+from standfast.openstack.openstack_effects import CALL_TIMEOUT_MS, HttpRequest, Json, Reply
+from standfast.runtime.cloud_worker import all_pages
 
 PAIRS_MAX = 10
 
@@ -45,6 +46,10 @@ class FakeCloud:
         self.driver = "ovs"
         """Or ovn, as Neutron from Yoga to 2023.1 sets it up."""
         self.microversion = "2.95"
+        self.page_size: int | None = None
+        """Neutron's pagination_max_limit. The product's own code puts the pages together, as it does in the worker."""
+        self.pages = 0
+        """How many were asked for after a first one."""
         self._faults: list[Callable[[HttpRequest], Reply | None]] = []
         self._number = 0
 
@@ -155,12 +160,27 @@ class FakeCloud:
             limit = -1 if self.ports_max is None else self.ports_max
             return self._ok({"quota": {"port": {"limit": limit, "used": self._ports_used(), "reserved": 0}}})
         if request.method == "GET":
-            return self._list(what[1], request.query)
+            given = {"method": "GET", "query": request.query, "timeout_ms": CALL_TIMEOUT_MS}
+            whole = all_pages(lambda each: self._page(what[1], each["query"]), given)
+            return Reply(whole["status"], whole["body"], whole.get("fault"))
         if what[1] == "ports":
             return self._change(request, what[2] if len(what) > 2 else "")
         if what[1] == "floatingips" and request.method == "PUT":
             return self._lead(request, what[2])
         return _error(404, "NotFound", "no such resource")
+
+    def _page(self, kind: str, query: Iterable[tuple[str, str]]) -> Json:
+        """As neutron/api/api_common.py: a page begins after the item `marker`, and a full one has a link to the next."""
+        reply = self._list(kind, tuple(pair for pair in query if pair[0] not in ("marker", "limit")))
+        body, name, marker = reply.body or {}, kind.replace("-", "_"), dict(query).get("marker")
+        if self.page_size and reply.status == 200 and kind != "extensions":
+            self.pages += marker is not None
+            items = sorted(body[name], key=lambda item: str(item["id"]))
+            body[name] = page = [item for item in items if marker is None or item["id"] > marker][: self.page_size]
+            if len(page) == self.page_size:
+                href = f"http://neutron.invalid/v2.0/{kind}?limit={self.page_size}&marker={page[-1]['id']}"
+                body[f"{name}_links"] = [{"rel": "next", "href": href}]
+        return {"status": reply.status, "body": body}
 
     def _list(self, kind: str, query: tuple[tuple[str, str], ...]) -> Reply:
         known: dict[str, list[Json]] = {"ports": list(self.ports.values()), "subnets": self.subnets}
