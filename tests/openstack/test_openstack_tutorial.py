@@ -17,6 +17,8 @@ from test_openstack_cluster import prepare
 from test_openstack_third import DEVICE, LOCK_IP, drop_locks
 from tests.openstack_lab.ovn import Hypervisor
 
+from standfast.agents.ip.isolation_check import CENSUS_US
+from standfast.base.ids import US_PER_S
 from standfast.lab import engine_clusters, lab_network
 from standfast.lab.cluster_stacks import Standfast
 from standfast.lab.lab_network import CLIENT_IP, Lab
@@ -29,6 +31,9 @@ from standfast.openstack.neutron_api import Port
 from standfast.openstack.openstack_effects import HttpRequest, Service
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(900), pytest.mark.filterwarnings("ignore")]
+
+NEEDS_OVN = pytest.mark.skipif(not os.environ.get("OPENSTACK_OVN"), reason="needs OVN: ./run test --openstack --ovn")
+ROUTER = "172.16.0.1"
 
 
 @pytest.fixture
@@ -100,7 +105,51 @@ def test_a_failover_ip_is_reachable_once_the_cluster_knows_the_cloud_and_after_a
     assert rig.probe.wait_steady(PATIENCE_S, not_from=first), "clients reach it on the other node"
 
 
-@pytest.mark.skipif(not os.environ.get("OPENSTACK_OVN"), reason="needs OVN: ./run test --openstack --ovn")
+def pair_with_a_witness(rig: Rig) -> tuple[str, str]:
+    """(holder, standby) without a third vote. The holder knows the client, and the router, which answers on every hypervisor."""
+    rig.stack.boot()
+    rig.stack.configure()
+    next(iter(rig.lab.hosts.values())).type("crm configure property openstack-cloud=lab-owner")
+    holder = rig.probe.wait_steady(PATIENCE_S)
+    assert holder, "clients reach the address"
+    rig.lab.hosts[holder].run(["ip", "route", "add", "default", "via", ROUTER])
+    rig.lab.hosts[holder].run(["ping", "-c1", "-w20", ROUTER])
+    time.sleep(CENSUS_US / US_PER_S + 2)
+    return holder, next(name for name in rig.lab.hosts if name != holder)
+
+
+@NEEDS_OVN
+def test_a_holder_whose_hypervisor_is_cut_off_misses_the_echoes_and_lets_go(rig: Rig) -> None:
+    first, second = pair_with_a_witness(rig)
+    start_s = time.monotonic()
+    rig.lab.silence(first)
+    assert rig.probe.wait_steady(PATIENCE_S, not_from=first) == second
+    lab_network.wait_until("one node has the address", lambda: rig.watch.holders() == [second], 20)
+    rig.lab.hosts[first].run(["ping", "-c1", "-w5", ROUTER])
+    print(f"let go after {(rig.watch.lost_s(first, start_s) or 0) - start_s:.1f} s")
+    print(f"served again after {rig.probe.first_answer_s(start_s, first):.1f} s")
+    print(f"two holders for {rig.watch.two_holders_s(start_s):.1f} s")
+
+    rig.lab.hear(first)
+    until("the nodes have met", lambda: "OFFLINE" not in rig.lab.hosts[second].type("crm status"))
+    assert rig.probe.wait_steady(PATIENCE_S) == second
+    assert rig.watch.holders() == [second]
+
+
+@NEEDS_OVN
+def test_the_survivor_keeps_the_address_for_clients_that_answer_no_echo(rig: Rig) -> None:
+    holder, standby = pair_with_a_witness(rig)
+    start_s = time.monotonic()
+    rig.lab.client.run(["sh", "-c", "echo 1 > /proc/sys/net/ipv4/icmp_echo_ignore_all"])
+    rig.stack.kill_all(rig.lab.hosts[standby])
+    rig.lab.cut(standby)
+    time.sleep(6)
+    rig.lab.silence(rig.lab.client.name)  # an idle service
+    time.sleep(6)
+    assert rig.watch.lost_s(holder, start_s) is None
+
+
+@NEEDS_OVN
 def test_with_the_third_vote_a_holder_whose_hypervisor_is_cut_off_lets_go(rig: Rig, cloud: OpenStackLab) -> None:
     """Its virtual switch keeps answering ARP for the peer, the client and the gateway."""
     network = next(iter(cloud.ports().values())).network

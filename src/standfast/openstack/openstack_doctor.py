@@ -375,11 +375,14 @@ def _on_or_off(values: Iterable[bool]) -> str:
 def _consequences(kind: Json, desired: DesiredState, *, has_third_vote: bool) -> Iterator[str]:
     if kind["driver"] != "OVS" and len(desired.nodes) == 2:
         who = "OVN answers" if kind["driver"] == "OVN" else "If this is OVN, it answers"
-        blind = f"{who} ARP on each hypervisor, so a node whose hypervisor is cut off can't tell by its neighbours."
+        blind = (
+            f"{who} ARP on each hypervisor. A node notices that its hypervisor is cut off only if it has been talking to a third"
+            " server in the nodes' IPv4 subnet that answers ping, and to none on its own hypervisor."
+        )
         if has_third_vote:
-            yield f"{blind} The third vote makes it let go."
+            yield f"{blind} The third vote makes it let go in any case."
         else:
-            yield f"{blind} Without fencing or a third vote (quorum device, model openstack) both nodes hold the address then."
+            yield f"{blind} Without fencing or a third vote (quorum device, model openstack), both hold the address otherwise."
     if kind["port_security"] in ("on", "partly on"):
         where = "its holder's port" if desired.mode is Mode.EXCLUSIVE else "every node's port"
         yield f"Neutron drops packets from a failover IP unless the port allows it. Standfast allows it on {where}."

@@ -18,11 +18,15 @@ from standfast.runtime.keeper.arp_ndp import (
     arp_filter,
     arp_probe,
     arp_question,
+    destination,
+    echo_request,
+    is_mirrored,
     nd_advertisement,
     nd_filter,
     nd_question,
     nd_solicitation,
     read_frame,
+    served_filter,
     solicited_node,
     speaker,
 )
@@ -239,9 +243,9 @@ def test_requests_byte_by_byte() -> None:
 
 
 def test_questions_in_our_own_name_on_the_wire() -> None:
-    assert arp_question(MAC, None, "172.16.0.1") == arp_probe(MAC, "172.16.0.1")
-    assert arp_question(MAC, "172.16.0.10", "172.16.0.1").hex() == (
-        "ffffffffffff02000000000108060001080006040001020000000001ac10000a000000000000ac100001" + "00" * 18
+    assert arp_question(MAC, None, "172.16.0.1") == arp_probe(MAC, "172.16.0.1")[:42] + b"standfast question"
+    assert arp_question(MAC, "172.16.0.10", "172.16.0.1")[:42].hex() == (
+        "ffffffffffff02000000000108060001080006040001020000000001ac10000a000000000000ac100001"
     )
     assert nd_question(MAC, None, "fd00::1") == nd_solicitation(MAC, "fd00::1")
     frame = nd_question(MAC, "fe80::1", "fd00::1")
@@ -249,6 +253,29 @@ def test_questions_in_our_own_name_on_the_wire() -> None:
     assert frame[22:38].hex() == "fe80" + "00" * 13 + "01"
     assert frame[54] == 135
     assert frame[78:] == b"\x01\x01" + MAC, "our own link-layer address, for the answer"
+
+
+def test_a_question_that_a_switch_has_turned_into_the_answer_is_known_by_its_padding() -> None:
+    reply = bytearray(arp_question(MAC, "172.16.0.10", "172.16.0.1"))
+    reply[21] = 2
+    assert is_mirrored(bytes(reply))
+    assert not is_mirrored(bytes(reply[:42]))
+    assert not is_mirrored(bytes(reply[:42]) + bytes(18))
+    assert not is_mirrored(echo_request(MAC, MAC, "172.16.0.10", "172.16.0.1")), "every host returns an echo's data"
+
+
+def test_a_strict_survey_hears_packets_to_the_failover_ips_and_echo_replies() -> None:
+    served = ("172.16.0.100", "fd00::100", "172.16.0.101")
+    for ip in ("172.16.0.100", "172.16.0.101", "172.16.0.10"):
+        frame = echo_request(MAC, MAC, "172.16.0.200", ip)
+        assert destination(frame) == ip
+        assert run_filter(served_filter(served, 4), frame) == (ip in served)
+        assert run_filter(served_filter(served, 4), frame[:34] + b"\0" + frame[35:])
+    for ip in ("fd00::100", "fd00::10"):
+        frame = nd_solicitation(MAC, ip)
+        frame = frame[:38] + frame[62:78] + frame[54:]
+        assert destination(frame) == ip
+        assert run_filter(served_filter(served, 6), frame) == (ip in served)
 
 
 def test_who_speaks() -> None:
@@ -266,6 +293,7 @@ def test_who_speaks() -> None:
 def test_rubbish_never_speaks_out_of_turn(frame: bytes) -> None:
     for start in (b"", bytes(12) + b"\x08\x06", bytes(12) + b"\x86\xdd\x60" + bytes(5) + b"\x3a\xff"):
         speaker(start + frame)
+        destination(start + frame)
 
 
 def neighbour_message(family: int, state: int, ip: bytes, mac: bytes, confirmed_s: int, updated_s: int) -> bytes:

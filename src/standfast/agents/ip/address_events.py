@@ -77,6 +77,8 @@ RELEASED_US = 5 * US_PER_S
 PAUSE_US = US_PER_S
 """Pause before an address that another host holds is probed again."""
 
+ANNOUNCED_MIN = 5
+"""After so many announcements, which take 1.1 s, the network sends clients' packets here."""
 
 UNSEEN_WAITS_US = 100 * US_PER_MS
 SEEN_WAITS_US = 200 * US_PER_MS
@@ -102,7 +104,7 @@ def ask(one: FailoverIp, m: Moment, _event: IpInput | None = None) -> None:
         _ask_only(one, m)
     elif reason := trouble(one.place, one.wanted, m.network):
         _trouble(one, m, reason)
-    elif m.isolation.result(one.place.interface) is SurveyResult.CUT_OFF:
+    elif m.isolation.is_cut_off(one.place.interface, is_announced=False):
         one.suspend(m, m.isolation.why(one.place.interface))
     elif not m.is_entitled:
         one.asking = None  # silence that is too old when it is needed proves nothing
@@ -124,7 +126,8 @@ def _surveyed(one: FailoverIp, m: Moment, event: Surveyed) -> None:
     """The result for the interface of an address that is up, going up or probed."""
     if event.interface != one.place.interface or one.is_question:
         return
-    if m.isolation.result(one.place.interface) is SurveyResult.CUT_OFF:
+    is_announced = one.announcements is not None and one.announcements.sent >= ANNOUNCED_MIN
+    if m.isolation.is_cut_off(one.place.interface, is_announced=is_announced):
         one.suspend(m, m.isolation.why(one.place.interface))
 
 

@@ -205,7 +205,7 @@ class FailoverIps:
         self._collect()
         self._tell_of_copies(now_us)
         interfaces = self._surveyed_interfaces()
-        self._out += self._isolation.due(now_us, interfaces, self._network)
+        self._out += self._isolation.due(now_us, interfaces, self._network, self._ips())
         self._arm(now_us, interfaces)
         out, self._out = tuple(self._out), []
         return out
@@ -247,9 +247,9 @@ class FailoverIps:
                 self._isolation.split_suspected(now_us, is_alone=is_alone)
                 self._hand_on(now_us, event)
             case Surveyed():
-                self._isolation.surveyed(now_us, event, self._ips())
+                believed = self._isolation.surveyed(now_us, event, self._ips())
                 if self._isolation.is_split_possible:
-                    self._hand_on(now_us, event)
+                    self._hand_on(now_us, believed)
             case Denied():
                 self._denied(now_us, event)
             case _:

@@ -162,12 +162,15 @@ class SplitSuspected:
 class Surveyed:
     """The answer to a Survey. `known` is the kernel's table of neighbours on `interface` by then (those it has a MAC of),
     and the hosts that answered. `answered` names these, each once: of those that were probed, in the table, or seen sending
-    meanwhile. `was_silent`: one of them had been probed in vain for PROMPT_MS."""
+    meanwhile. `was_silent`: one of them had been probed in vain for PROMPT_MS. `mirrored` are those for which the question itself
+    came back, rewritten into an answer: that is how Open vSwitch answers for a port. `is_strict` is the Survey's."""
 
     interface: str
     known: tuple[Neighbour, ...]
     answered: tuple[str, ...]
     was_silent: bool = False
+    mirrored: tuple[str, ...] = ()
+    is_strict: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -278,11 +281,17 @@ class Ask:
 class Survey:
     """Probe `ips`, the kernel's known neighbours and the hosts seen sending meanwhile, NEIGHBOURS_MAX in all: `rounds`
     times within `window_ms`, by ARP or neighbour solicitation. Ends with a Surveyed at the first answer, or at the window's end.
-    A new one replaces the one that is under way on its interface."""
+    A new one replaces the one that is under way on its interface.
+
+    `is_strict`: only IPv4 is asked, and a mirrored answer does not end it. That host is asked for an echo instead, unless it is
+    a gateway: a cloud's router and metadata service run on every hypervisor. A packet to one of the failover IPs in `served`
+    counts as an answer of that address; without any, the survey is a census and lasts the whole window."""
 
     interface: str
     ips: tuple[str, ...]
     window_ms: int
+    is_strict: bool = False
+    served: tuple[str, ...] = ()
 
     @property
     def rounds(self) -> int:

@@ -1,4 +1,4 @@
-"""ARP and neighbour discovery: probes, announcements, surveys, and what other hosts send. No decision is made here.
+"""ARP and neighbour discovery: probes, announcements, and what other hosts send. No decision is made here.
 
 Each watched interface has one packet socket for ARP and one for ICMPv6. A filter in the kernel passes only frames about the
 watched addresses, so that a busy network does not wake the keeper. Whole Ethernet frames are sent, because the kernel would not
@@ -8,7 +8,6 @@ send a neighbour advertisement from an address that it is still adding.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import ctypes
 import errno
 import socket
@@ -16,20 +15,13 @@ import struct
 import time
 from collections.abc import Callable
 from dataclasses import field
-from ipaddress import IPv4Address, IPv6Address, ip_address, ip_interface
+from ipaddress import IPv4Address, IPv6Address, ip_address
 from pathlib import Path
 from typing import Literal
 
-from standfast.agents.ip.address_place import is_hosts_own
 from standfast.agents.ip.ip_effects import (
-    NEIGHBOURS_MAX,
-    PROMPT_MS,
-    AddressSeen,
     Interface,
-    Neighbour,
     NeighbourHeard,
-    Survey,
-    Surveyed,
 )
 from standfast.base.dataclass import dataclass
 from standfast.base.report import Report, warning
@@ -42,9 +34,10 @@ EXAMINED_S = 1.0
 """How long answers of one host are waited for after the last question to it."""
 
 ETH_IPV4, ETH_ARP, ETH_IPV6 = 0x0800, 0x0806, 0x86DD
-_ICMP, _ECHO_REQUEST = 1, 8
+_ICMP, _ECHO_REQUEST, _ECHO_ID = 1, 8, 0x5346
 _BROADCAST = b"\xff" * 6
 _NO_MAC = bytes(6)
+_PADDING = b"standfast question"  # fills ARP's 42 bytes up to Ethernet's 60
 _ARP_REQUEST, _ARP_REPLY = 1, 2
 _ICMPV6, _SOLICITATION, _ADVERTISEMENT = 58, 135, 136
 _ROUTER, _OVERRIDE = 0x8000_0000, 0x2000_0000
@@ -58,12 +51,18 @@ _SO_ATTACH_FILTER, _SOL_PACKET, _PACKET_ADD_MEMBERSHIP, _PACKET_MR_MULTICAST = 2
 
 def arp_probe(mac: bytes, ip: str) -> bytes:
     """RFC 5227 2.1.1: who has `ip`, asked from 0.0.0.0, so that nobody learns anything from the question."""
-    return arp_question(mac, None, ip)
+    return _arp(mac, _ARP_REQUEST, bytes(4), _NO_MAC, IPv4Address(ip).packed)
 
 
 def arp_question(mac: bytes, own: str | None, ip: str) -> bytes:
-    """Who has `ip`, asked in our own name (a probe where we have none in its network)."""
-    return _arp(mac, _ARP_REQUEST, bytes(4) if own is None else IPv4Address(own).packed, _NO_MAC, IPv4Address(ip).packed)
+    """Who has `ip`, asked in our own name (a probe where we have none in its network), with padding that we know again."""
+    sender = bytes(4) if own is None else IPv4Address(own).packed
+    return _arp(mac, _ARP_REQUEST, sender, _NO_MAC, IPv4Address(ip).packed)[:42] + _PADDING
+
+
+def is_mirrored(frame: bytes) -> bool:
+    """Whether this is our own ARP question, rewritten in place into the reply. A kernel makes a new frame, with other padding."""
+    return frame[12:14] == b"\x08\x06" and frame[42:60] == _PADDING
 
 
 def to_one(frame: bytes, mac: bytes) -> bytes:
@@ -128,13 +127,14 @@ def _checksum(data: bytes) -> int:
 
 
 def echo_request(mac: bytes, to: bytes, own: str, ip: str) -> bytes:
-    """RFC 792: an ICMP echo request to `ip`, as a client would send it to the host of that MAC."""
-    echo = struct.pack("!BBHHH", _ECHO_REQUEST, 0, 0, 0, 0)
+    """RFC 792: an ICMP echo request to `ip`, as a client would send it to the host of that MAC. It has an identifier and data:
+    through OVN's security groups, an empty one gets no reply."""
+    echo = struct.pack("!BBHHH", _ECHO_REQUEST, 0, 0, _ECHO_ID, 1) + _PADDING
     echo = echo[:2] + struct.pack("!H", _checksum(echo)) + echo[4:]
     addresses = IPv4Address(own).packed + IPv4Address(ip).packed
     head = struct.pack("!BBHHHBBH", 0x45, 0, 20 + len(echo), 0, 0, 64, _ICMP, 0)
     head = head[:10] + struct.pack("!H", _checksum(head + addresses)) + addresses
-    return (to + mac + struct.pack("!H", ETH_IPV4) + head + echo).ljust(60, b"\0")
+    return to + mac + struct.pack("!H", ETH_IPV4) + head + echo
 
 
 def read_frame(frame: bytes) -> tuple[str, bytes, str] | None:
@@ -149,12 +149,12 @@ def read_frame(frame: bytes) -> tuple[str, bytes, str] | None:
 
 
 def speaker(frame: bytes) -> tuple[str, bool] | None:
-    """(the sender, whether it is an answer) of ARP and neighbour discovery; None for other frames, and without a sender
-    address."""
+    """(the sender, whether it is an answer) of ARP, neighbour discovery and echo replies; None for other frames, and without a
+    sender address."""
     said = read_frame(frame)
     if said is not None:
         ip, _, kind = said
-        return None if kind in ("probe", "solicitation") else (ip, kind in ("reply", "advertisement"))
+        return None if kind in ("probe", "solicitation") else (ip, kind in ("reply", "advertisement", "echo"))
     is_solicitation = len(frame) >= 78 and frame[12:14] == b"\x86\xdd" and frame[20] == _ICMPV6 and frame[54] == _SOLICITATION
     return (str(IPv6Address(frame[22:38])), False) if is_solicitation and frame[21] == 255 else None
 
@@ -231,7 +231,23 @@ def echo_filter() -> tuple[Instruction, ...]:
     return ((_LD_B, 0, 0, 23), (_JEQ, 0, 3, _ICMP), (_LD_B, 0, 0, 34), (_JEQ, 0, 1, 0), (_RET, 0, 0, 0xFFFF), (_RET, 0, 0, 0))
 
 
-def _attach(sock: socket.socket, program: tuple[Instruction, ...]) -> None:
+def served_filter(ips: tuple[str, ...], version: int) -> tuple[Instruction, ...]:
+    """Pass the headers of packets to these addresses, by their last word, and with IPv4 also echo replies."""
+    words = [int(ip) & 0xFFFF_FFFF for ip in map(ip_address, ips) if ip.version == version][:FILTER_IPS_MAX]
+    program: list[Instruction] = [(_LD_W, 0, 0, 30 if version == 4 else 50)]
+    for word in words:
+        program += [(_JEQ, 0, 1, word), (_RET, 0, 0, 64)]
+    return (*program, *(echo_filter() if version == 4 else ((_RET, 0, 0, 0),)))
+
+
+def destination(frame: bytes) -> str:
+    """The address that an IP packet goes to; "" for other frames."""
+    if len(frame) >= 34 and frame[12:14] == b"\x08\x00":
+        return str(IPv4Address(frame[30:34]))
+    return str(IPv6Address(frame[38:54])) if len(frame) >= 54 and frame[12:14] == b"\x86\xdd" else ""
+
+
+def attach(sock: socket.socket, program: tuple[Instruction, ...]) -> None:
     code = b"".join(struct.pack("=HBBI", *instruction) for instruction in program)
     buffer = ctypes.create_string_buffer(code, len(code))
     sock.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, struct.pack("HL", len(program), ctypes.addressof(buffer)))
@@ -244,7 +260,7 @@ def packet_socket(interface: str, kind: int, program: tuple[Instruction, ...]) -
     """A socket for frames of one Ethernet type on one interface, as the filter lets them pass. Raises OSError."""
     sock = socket.socket(socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK, 0)  # 0: receives nothing without the filter
     try:
-        _attach(sock, program)
+        attach(sock, program)
         sock.bind((interface, kind))
     except OSError:
         sock.close()
@@ -304,7 +320,7 @@ class Neighbours:
         if not watching.ips:
             self._close(self._watched.pop(interface))
         elif ETH_ARP in watching.sockets:
-            _attach(watching.sockets[ETH_ARP], arp_filter(watching.arp_ips))
+            attach(watching.sockets[ETH_ARP], arp_filter(watching.arp_ips))
 
     def ask(self, interface: str, ip: str, to: bytes = b"", own: str | None = None) -> None:
         """One probe to all; or to one host, which is asked more: `own` is this host's address in the same network."""
@@ -337,7 +353,7 @@ class Neighbours:
             self._loop.remove_reader(echoes.fileno())
             echoes.close()
         if ETH_ARP in watched.sockets:
-            _attach(watched.sockets[ETH_ARP], arp_filter(watched.arp_ips))
+            attach(watched.sockets[ETH_ARP], arp_filter(watched.arp_ips))
 
     def announce(self, interface: str, ip: str, mac: bytes) -> None:
         """Gratuitous ARP in both forms, or one unsolicited neighbour advertisement."""
@@ -369,7 +385,7 @@ class Neighbours:
     def _listen(self, interface: str, watched: _Watched, ip: str) -> None:
         if ip_address(ip).version == 4:
             sock = self._socket(interface, watched, ETH_ARP)
-            _attach(sock, arp_filter(watched.arp_ips))
+            attach(sock, arp_filter(watched.arp_ips))
             return
         sock = self._socket(interface, watched, ETH_IPV6)
         group = b"\x33\x33" + solicited_node(ip).packed[12:]  # the kernel joins it only once it has the address
@@ -424,127 +440,6 @@ class Neighbours:
             self._loop.remove_reader(sock.fileno())
             sock.close()
         watched.sockets.clear()
-
-
-LATER_S = 0.02  # after the first answer: whoever else is there has answered by then
-
-
-def own_addresses(all_here: tuple[AddressSeen, ...], link: Interface) -> tuple[AddressSeen, ...]:
-    """This host's own on an interface: nothing is asked in the name of a failover IP."""
-    return tuple(a for a in all_here if a.interface == link.name and is_hosts_own(a))
-
-
-def own_address(own: tuple[AddressSeen, ...], ip: str) -> str | None:
-    """In whose name to ask: an address of ours in the same network, of IPv6 the link-local one before others."""
-    target = ip_address(ip)
-    ours = [a for a in own if ip_address(a.ip).version == target.version]
-    if target.version == 6:
-        ours.sort(key=lambda a: not IPv6Address(a.ip).is_link_local)
-        return ours[0].ip if ours else None
-    return next((a.ip for a in ours if target in ip_interface(f"{a.ip}/{a.prefix}").network), None)
-
-
-class Surveying:
-    """Which hosts answer on one interface? `known` reads the kernel's table; `on_end` is called once, unless closed before.
-
-    Its sockets live for a second at most. A frame that merely arrives proves that we can receive, not send, so its sender is
-    asked too, and only answers count. Known MACs are asked by unicast: a switch may answer other questions for hosts that are
-    gone.
-    """
-
-    def __init__(
-        self,
-        loop: asyncio.AbstractEventLoop,
-        survey: Survey,
-        link: Interface,
-        own: tuple[AddressSeen, ...],
-        known: Callable[[], tuple[Neighbour, ...]],
-        on_end: Callable[[Surveyed], None],
-    ) -> None:
-        """Opens the sockets and asks for the first time. Raises OSError (EPERM without CAP_NET_RAW)."""
-        self._loop, self._survey, self._link, self._known, self._on_end = loop, survey, link, known, on_end
-        self._own = own_addresses(own, link)
-        self._seen: tuple[Neighbour, ...] = ()
-        self._asked: dict[str, float] = {}  # when each was asked first
-        self._answered: dict[str, None] = {}
-        self._answerers: dict[bytes, Neighbour] = {}  # by MAC: the kernel learns nothing from the answer to a probe
-        self._was_silent = False
-        self._sockets: dict[int, socket.socket] = {}
-        self._timers: list[asyncio.TimerHandle] = []
-        try:
-            for kind, program in ((ETH_ARP, all_filter()), (ETH_IPV6, nd_filter())):
-                self._sockets[kind] = sock = packet_socket(link.name, kind, program)
-                loop.add_reader(sock.fileno(), self._readable, sock)
-        except OSError:
-            self.close()
-            raise
-
-        window_s = survey.window_ms / 1000
-        self._round()
-        self._timers += [loop.call_later(window_s * at / survey.rounds, self._round) for at in range(1, survey.rounds)]
-        self._timers.append(loop.call_later(window_s, self._end))
-
-    def close(self) -> None:
-        for timer in self._timers:
-            timer.cancel()
-        for sock in self._sockets.values():
-            self._loop.remove_reader(sock.fileno())
-            sock.close()
-        self._sockets.clear()
-
-    def _end(self) -> None:
-        self.close()
-        known = (*self._seen, *self._answerers.values())
-        self._on_end(Surveyed(self._link.name, known, tuple(self._answered), self._was_silent))
-
-    def _round(self) -> None:
-        """Ask everybody, also neighbours that are new to the kernel since the last round."""
-        self._seen = self._known()
-        recent = sorted(self._seen, key=lambda seen: seen.age_s)
-        for ip in (*self._survey.ips, *(seen.ip for seen in recent)):
-            if len(self._asked) < NEIGHBOURS_MAX:
-                self._asked.setdefault(ip, self._loop.time())
-        macs = {seen.ip: seen.mac for seen in self._seen}
-        for ip in self._asked:
-            self._ask(ip, macs.get(ip, b""))
-
-    def _ask(self, ip: str, to: bytes = b"") -> None:
-        kind, question = (ETH_ARP, arp_question) if ip_address(ip).version == 4 else (ETH_IPV6, nd_question)
-        with contextlib.suppress(OSError):  # the link is down: then nobody answers, which is what is to be found out
-            self._sockets[kind].send(to_one(question(self._link.mac, own_address(self._own, ip), ip), to))
-
-    def _readable(self, sock: socket.socket) -> None:
-        for _ in range(FRAMES_MAX):
-            if not self._sockets:
-                return
-            try:
-                frame = sock.recv(256)
-            except OSError:  # read empty, or the interface went down
-                return
-            if frame[6:12] != self._link.mac:
-                self._heard(frame)
-
-    def _heard(self, frame: bytes) -> None:
-        spoke = speaker(frame)
-        if spoke is None:
-            return
-        ip, is_answer = spoke
-        if is_answer and ip in self._asked and (frame[:6] == self._link.mac or own_address(self._own, ip) is None):
-            is_first = not self._answered
-            self._answered[ip] = None
-            if ip in self._survey.ips and len(self._answerers) < NEIGHBOURS_MAX:
-                self._answerers[frame[6:12]] = Neighbour(ip, frame[6:12], 0)
-            self._was_silent |= self._loop.time() - self._asked[ip] >= PROMPT_MS / 1000
-            if is_first:
-                self._timers.append(self._loop.call_later(LATER_S, self._end_early))
-                self._round()  # who was silent until now can answer, too
-        elif ip not in self._asked and len(self._asked) < NEIGHBOURS_MAX and own_address(self._own, ip) is not None:
-            self._asked[ip] = self._loop.time()
-            self._ask(ip)
-
-    def _end_early(self) -> None:
-        if self._sockets:
-            self._end()
 
 
 Family = Literal["ipv4", "ipv6"]

@@ -44,7 +44,8 @@ from standfast.agents.ip.ip_effects import (
 from standfast.base.byte_reader import Malformed
 from standfast.base.report import Report, notice, warning
 from standfast.runtime.keeper import netlink_messages as rtnl
-from standfast.runtime.keeper.arp_ndp import Neighbours, Surveying, own_address, own_addresses, setting_name, setting_path
+from standfast.runtime.keeper.arp_ndp import Neighbours, setting_name, setting_path
+from standfast.runtime.keeper.neighbour_survey import Surveying, own_address, own_addresses
 
 _GROUPS = 0x1 | 0x10 | 0x40 | 0x100 | 0x400  # RTMGRP_LINK, IPV4_IFADDR, IPV4_ROUTE, IPV6_IFADDR, IPV6_ROUTE
 _SO_RCVBUFFORCE, _SOL_NETLINK, _NETLINK_GET_STRICT_CHK = 33, 270, 12

@@ -23,17 +23,20 @@ STRANGER = 99
 OLD_S = 60
 STRANGER_MAC = b"\xaa\x00\x00\x00\x00\x01"
 GATEWAY_MAC = b"\xaa\x00\x00\x00\x00\x02"
-SWITCHES = ("plain", "suppress", "stale", "proxy")
-"""Who answers ARP besides the hosts: nobody; the switch for whom it saw last (EVPN), unicast, too (OVN); a gateway, always."""
+SWITCHES = ("plain", "suppress", "stale", "proxy", "ovn")
+"""Who answers ARP besides the hosts: nobody; the switch for whom it saw last (EVPN), unicast, too; a gateway, always; a switch on
+each node's hypervisor, for every port and across every cut."""
 
 
 @dataclass(slots=True)
 class AddressClient:
-    """A client of the address. `cached` is the host whose MAC it knows, `silent_us` since when that has not answered."""
+    """A client of the address. `cached` is the host whose MAC it knows, `silent_us` since when that has not answered. With OVN, a
+    security group or a router may keep echoes from it."""
 
     id: int
     cached: int | None = None
     silent_us: int | None = None
+    answers_echo: bool = True
 
     @property
     def ip(self) -> str:
@@ -47,6 +50,7 @@ class RunningSurvey:
     effect: ip.Survey
     asked_us: dict[str, int] = field(default_factory=dict)
     answered: list[str] = field(default_factory=list)
+    mirrored: tuple[str, ...] = ()
     was_silent: bool = False
 
 
@@ -131,7 +135,7 @@ class NetworkSegment:
             self._later(node, ip.NeighbourHeard(NIC, address, GATEWAY_MAC, "reply"))
             if to:
                 self._later(node, ip.NeighbourHeard(NIC, address, to, "proxy"))
-        remembers = self.switch == "stale" or (self.switch == "suppress" and not to)
+        remembers = self.switch in ("stale", "ovn") or (self.switch == "suppress" and not to)
         if remembers and is_on and seen is not None and seen != node:
             self._later(node, ip.NeighbourHeard(NIC, address, mac_of(seen), "reply"))
             if not to:
@@ -152,7 +156,7 @@ class NetworkSegment:
     def _ask_one(self, node: NodeId, address: str, to: bytes) -> None:
         for other, kernel in self._kernels.items():
             if mac_of(other) == to and address in kernel.held and self.hear_each_other(node, other) and not self._lost():
-                if self.switch != "stale":
+                if self.switch not in ("stale", "ovn"):
                     self._later(node, ip.NeighbourHeard(NIC, address, to, "reply"))
                 self._later(node, ip.NeighbourHeard(NIC, address, to, "echo"))
         if to == STRANGER_MAC and address == self.stranger and self.passes(node, STRANGER):
@@ -174,7 +178,8 @@ class NetworkSegment:
         one = self._surveys[node] = RunningSurvey(effect)
         window_us = effect.window_ms * US_PER_MS
         for n in range(effect.rounds):
-            self._at(window_us * n // effect.rounds + self._delay_us(), lambda: self._round(node, one))
+            delay_us = US_PER_MS if effect.is_strict else self._delay_us()
+            self._at(window_us * n // effect.rounds + delay_us, lambda: self._round(node, one))
         self._at(window_us, lambda: self._end(node, one))
 
     def _round(self, node: NodeId, one: RunningSurvey) -> None:
@@ -182,22 +187,32 @@ class NetworkSegment:
             return
         first = not one.answered
         known = [n.ip for n in self.known(node)]
-        for address in dict.fromkeys((*one.effect.ips, *known)):
-            port = self._port(address)
-            if port is None or port == node or address in one.answered:
+        ports = {address: self._port(address) for address in (*one.effect.ips, *known)}
+        asked = {address: port for address, port in ports.items() if port is not None and port != node}
+        if self.switch == "ovn":
+            one.mirrored = tuple(address for address in asked if address.startswith("172.16."))
+            deaf = [client.id for client in self.clients.values() if not client.answers_echo]
+            asked = {address: port for address, port in asked.items() if one.effect.is_strict and port not in deaf}
+        for address, port in asked.items():
+            if address in one.answered:
                 continue
             asked_us = one.asked_us.setdefault(address, self._world.now_us)
-            if self.passes(node, port) and self.passes(port, node) and not self._lost():
+            if self.passes(node, port) and self.passes(port, node) and not self._is_answer_lost(one):
                 one.was_silent |= self._world.now_us - asked_us >= ip.PROMPT_MS * US_PER_MS
                 one.answered.append(address)
-        if first and one.answered:
+        if first and (one.answered or (one.mirrored and not one.effect.is_strict)):
             self._at(20 * US_PER_MS, lambda: self._end(node, one))
+
+    def _is_answer_lost(self, one: RunningSurvey) -> bool:
+        """A census on a sound network draws no random number: a seed's history does not depend on it."""
+        return bool(self.loss or not one.effect.is_strict) and self._lost()
 
     def _end(self, node: NodeId, one: RunningSurvey) -> None:
         if self._surveys.get(node) is one:
             del self._surveys[node]
-            answerers = (ip.Neighbour(address, mac_of(self._port(address) or 0), 0) for address in one.answered)
-            self._tell(node, ip.Surveyed(NIC, (*self.known(node), *answerers), tuple(one.answered), one.was_silent))
+            answerers = (ip.Neighbour(address, mac_of(self._port(address) or 0), 0) for address in (*one.answered, *one.mirrored))
+            known = (*self.known(node), *answerers)
+            self._tell(node, ip.Surveyed(NIC, known, tuple(one.answered), one.was_silent, one.mirrored, one.effect.is_strict))
 
     def known(self, node: NodeId) -> tuple[ip.Neighbour, ...]:
         """The kernel's table of neighbours."""
@@ -240,6 +255,10 @@ class NetworkSegment:
             there = self.answering_nodes(client.id, address)
             client.cached, client.silent_us = (self._chance.choice(there) if there else None), None
 
+        for node, one in self._surveys.items():
+            is_heard = node == client.cached and self.passes(client.id, node)
+            if is_heard and address in one.effect.served and address not in one.answered:
+                one.answered.append(address)
         if client.cached in self.answering_nodes(client.id, address) and not self._lost():
             client.silent_us = None
             self._kernels[NodeId(client.cached)].contacts[client.ip] = now_us

@@ -1,0 +1,197 @@
+"""A survey of one interface: which hosts answer there, and for which a switch does. agents/ip/isolation_check.py judges it."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import functools
+import socket
+import sys
+from collections.abc import Callable
+from ipaddress import IPv4Address, IPv6Address, ip_address, ip_interface
+from itertools import islice
+from pathlib import Path
+
+from standfast.agents.ip.address_place import is_hosts_own
+from standfast.agents.ip.ip_effects import NEIGHBOURS_MAX, PROMPT_MS, AddressSeen, Interface, Neighbour, Survey, Surveyed
+from standfast.runtime.keeper import arp_ndp
+from standfast.runtime.keeper.arp_ndp import ETH_ARP, ETH_IPV4, ETH_IPV6, FRAMES_MAX
+
+ROUTES_MAX = 256
+LATER_S = 0.02  # after the first answer: whoever else is there has answered by then
+
+
+def own_addresses(all_here: tuple[AddressSeen, ...], link: Interface) -> tuple[AddressSeen, ...]:
+    """This host's own on an interface: nothing is asked in the name of a failover IP."""
+    return tuple(a for a in all_here if a.interface == link.name and is_hosts_own(a))
+
+
+def own_address(own: tuple[AddressSeen, ...], ip: str) -> str | None:
+    """In whose name to ask: an address of ours in the same network, of IPv6 the link-local one before others."""
+    target = ip_address(ip)
+    ours = [a for a in own if ip_address(a.ip).version == target.version]
+    if target.version == 6:
+        ours.sort(key=lambda a: not IPv6Address(a.ip).is_link_local)
+        return ours[0].ip if ours else None
+    return next((a.ip for a in ours if target in ip_interface(f"{a.ip}/{a.prefix}").network), None)
+
+
+def gateways() -> frozenset[str]:
+    """The next hops of this host's IPv4 routes (proc_net(5))."""
+    try:
+        with Path("/proc/net/route").open(errors="replace") as table:
+            words = [int(line.split()[2], 16) for line in islice(table, 1, ROUTES_MAX)]
+    except OSError:
+        return frozenset()
+    return frozenset(str(IPv4Address(word.to_bytes(4, sys.byteorder))) for word in words if word)
+
+
+class Surveying:
+    """Which hosts answer on one interface? `known` reads the kernel's table; `on_end` is called once, unless closed before.
+
+    Its sockets live for a second at most. A frame that merely arrives proves that we can receive, not send, so its sender is
+    asked too, and only answers count. Known MACs are asked by unicast: a switch may answer other questions for hosts that are
+    gone. A strict survey asks all in every other round, because OVN from 24.09 on mirrors only those questions.
+    """
+
+    def __init__(
+        self,
+        loop: asyncio.AbstractEventLoop,
+        survey: Survey,
+        link: Interface,
+        own: tuple[AddressSeen, ...],
+        known: Callable[[], tuple[Neighbour, ...]],
+        on_end: Callable[[Surveyed], None],
+    ) -> None:
+        """Opens the sockets and asks for the first time. Raises OSError (EPERM without CAP_NET_RAW)."""
+        self._loop, self._survey, self._link, self._known, self._on_end = loop, survey, link, known, on_end
+        self._own = own_addresses(own, link)
+        self._seen: tuple[Neighbour, ...] = ()
+        self._asked: dict[str, float] = {}  # when each was asked first
+        self._answered: dict[str, None] = {}
+        self._mirrored: dict[str, None] = {}
+        self._answerers: dict[Neighbour, None] = {}  # the kernel learns nothing from the answer to a probe
+        self._echoed: set[str] = set()
+        self._is_ending = False
+        self._was_silent = False
+        self._sockets: dict[int, socket.socket] = {}
+        self._timers: list[asyncio.TimerHandle] = []
+        programs = {ETH_ARP: arp_ndp.all_filter()}
+        if not survey.is_strict:
+            programs[ETH_IPV6] = arp_ndp.nd_filter()
+        else:
+            programs[ETH_IPV4] = arp_ndp.served_filter(survey.served, 4)
+            if any(":" in ip for ip in survey.served):
+                programs[ETH_IPV6] = arp_ndp.served_filter(survey.served, 6)
+        try:
+            for kind, program in programs.items():
+                self._sockets[kind] = sock = arp_ndp.packet_socket(link.name, kind, program)
+                loop.add_reader(sock.fileno(), self._readable, sock)
+        except OSError:
+            self.close()
+            raise
+
+        window_s = survey.window_ms / 1000
+        self._round(0)
+        self._timers += [loop.call_later(window_s * at / survey.rounds, self._round, at) for at in range(1, survey.rounds)]
+        self._timers.append(loop.call_later(window_s, self._end))
+
+    def close(self) -> None:
+        for timer in self._timers:
+            timer.cancel()
+        for sock in self._sockets.values():
+            self._loop.remove_reader(sock.fileno())
+            sock.close()
+        self._sockets.clear()
+
+    def _end(self) -> None:
+        self.close()
+        known, answered, mirrored = (*self._seen, *self._answerers), self._believed(), tuple(self._mirrored)
+        self._on_end(Surveyed(self._link.name, known, answered, self._was_silent, mirrored, self._survey.is_strict))
+
+    def _believed(self) -> tuple[str, ...]:
+        """A switch that mirrors our questions answers the kernel's, too, and those have no padding to know them by."""
+        return tuple(ip for ip in self._answered if not self._survey.is_strict or ip in self._echoed or ip not in self._mirrored)
+
+    @functools.cached_property
+    def _gateways(self) -> frozenset[str]:
+        return gateways()
+
+    def _round(self, number: int) -> None:
+        """Ask everybody, also neighbours that are new to the kernel since the last round."""
+        self._seen = self._known()
+        recent = sorted(self._seen, key=lambda seen: seen.age_s)
+        for ip in (*self._survey.ips, *(seen.ip for seen in recent)):
+            if len(self._asked) < NEIGHBOURS_MAX and not (self._survey.is_strict and ":" in ip):
+                self._asked.setdefault(ip, self._loop.time())
+        macs = {} if self._survey.is_strict and number % 2 == 0 else {seen.ip: seen.mac for seen in self._seen}
+        done = self._believed() if self._survey.is_strict else ()
+        for ip in [ip for ip in self._asked if ip not in done]:
+            self._ask(ip, macs.get(ip, b""))
+
+    def _ask(self, ip: str, to: bytes = b"") -> None:
+        kind, question = (ETH_IPV6, arp_ndp.nd_question) if ":" in ip else (ETH_ARP, arp_ndp.arp_question)
+        self._send(kind, arp_ndp.to_one(question(self._link.mac, own_address(self._own, ip), ip), to))
+
+    def _send(self, kind: int, frame: bytes) -> None:
+        with contextlib.suppress(OSError):  # the link is down: then nobody answers, which is what is to be found out
+            self._sockets[kind].send(frame)
+
+    def _readable(self, sock: socket.socket) -> None:
+        for _ in range(FRAMES_MAX):
+            if not self._sockets:
+                return
+            try:
+                frame = sock.recv(256)
+            except OSError:  # read empty, or the interface went down
+                return
+            if frame[6:12] != self._link.mac:
+                self._heard(frame)
+
+    def _heard(self, frame: bytes) -> None:
+        is_to_us, target = frame[:6] == self._link.mac, arp_ndp.destination(frame)
+        if is_to_us and target in self._survey.served and target not in self._answered:
+            self._answered[target] = None
+            for kind, version in ((ETH_IPV4, 4), (ETH_IPV6, 6)):  # one packet is enough, and a busy service gets millions
+                if kind in self._sockets:
+                    arp_ndp.attach(self._sockets[kind], arp_ndp.served_filter((), version))
+            self._end_soon()
+        spoke = arp_ndp.speaker(frame)
+        if spoke is None or (self._survey.is_strict and ":" in spoke[0]):
+            return
+        ip, is_answer = spoke
+        own = own_address(self._own, ip)
+        if is_answer and ip in self._asked and (is_to_us or own is None):
+            self._answer(ip, own, frame)
+        elif ip not in self._asked and len(self._asked) < NEIGHBOURS_MAX and own is not None:
+            self._asked[ip] = self._loop.time()
+            self._ask(ip)
+
+    def _answer(self, ip: str, own: str | None, frame: bytes) -> None:
+        mac, is_strict = frame[6:12], self._survey.is_strict
+        if (is_strict or ip in self._survey.ips) and len(self._answerers) < 2 * NEIGHBOURS_MAX:
+            self._answerers[Neighbour(ip, mac, 0)] = None
+        if arp_ndp.is_mirrored(frame):
+            self._mirrored[ip] = None
+            if is_strict:
+                if own is not None and ip not in self._echoed and ip not in self._gateways:
+                    self._send(ETH_IPV4, arp_ndp.echo_request(self._link.mac, mac, own, ip))
+                return
+        else:
+            self._answered[ip] = None
+            if arp_ndp.destination(frame) and ip not in self._gateways:
+                self._echoed.add(ip)
+        self._was_silent |= self._loop.time() - self._asked[ip] >= PROMPT_MS / 1000
+        self._end_soon()
+
+    def _end_soon(self) -> None:
+        is_census = self._survey.is_strict and not self._survey.served
+        if not self._is_ending and not is_census and (self._believed() or not self._survey.is_strict):
+            self._is_ending = True
+            self._timers.append(self._loop.call_later(PROMPT_MS / 1000 if self._survey.is_strict else LATER_S, self._end_early))
+            self._round(1)  # who was silent until now can answer, too
+
+    def _end_early(self) -> None:
+        self._is_ending = False
+        if self._sockets and (self._believed() or not self._survey.is_strict):
+            self._end()

@@ -1,0 +1,89 @@
+"""Two nodes with neither fencing nor a third vote, on hypervisors whose switches answer ARP for everybody (OVN)."""
+
+from __future__ import annotations
+
+import pytest
+from tests.sim.runs.fault_commands import FaultCommands
+from tests.sim.world.checked_cluster import CheckedCluster, ClusterSettings
+
+from standfast.agents.ip.isolation_check import CENSUS_US
+from standfast.base.ids import US_PER_S, NodeId
+from standfast.sim.cluster.network_segment import FIRST_CLIENT, AddressClient
+from standfast.sim.cluster.simulated_kernel import ADDRESS
+
+
+class Pair:
+    """n1 serves one client, whom both nodes have met."""
+
+    def __init__(self, *, answers_echo: bool = True) -> None:
+        self.world = world = CheckedCluster(1, ClusterSettings(nodes=2, two_node=True, clients=1))
+        world.segment.switch = "ovn"
+        self.client: AddressClient = world.segment.clients[FIRST_CLIENT]
+        self.client.answers_echo = answers_echo
+        for node in world.hosts:
+            world.boot(node)
+        world.at(US_PER_S, world.people.configure)
+        world.run(3 * US_PER_S)
+        world.machines[NodeId(2)].kernel.contacts[self.client.ip] = world.now_us
+        world.run(CENSUS_US)
+        assert world.invariants.counts.holders == [1]
+
+    def holders_after(self, seconds: float, *commands: str) -> list[NodeId]:
+        for command in commands:
+            FaultCommands(self.world).do(command)
+        self.world.run(int(seconds * US_PER_S))
+        return self.world.invariants.counts.holders
+
+    def client_is(self, *, is_there: bool) -> None:
+        for node in self.world.hosts:
+            for way in ((node, self.client.id), (self.client.id, node)):
+                (self.world.segment.mend if is_there else self.world.segment.cut)(*way)
+
+    @property
+    def takeovers(self) -> int:
+        return self.world.invariants.counts.takeovers
+
+
+def test_a_holder_whose_hypervisor_is_cut_off_lets_go_before_the_other_takes_over() -> None:
+    pair = Pair()
+    assert pair.holders_after(2, "isolate 1") == []
+    assert pair.holders_after(8) == [2]
+    assert pair.holders_after(5, "rejoin 1") == [2]
+    assert pair.takeovers == 2
+
+
+def test_a_standby_whose_hypervisor_is_cut_off_lets_go_when_its_announcements_bring_no_client() -> None:
+    pair = Pair()
+    assert pair.holders_after(10, "isolate 2") == [1]
+    assert pair.holders_after(5, "rejoin 2") == [1]
+
+
+@pytest.mark.parametrize("dead", [1, 2])
+@pytest.mark.parametrize("client", ["answers", "never answered", "stops answering", "has left"])
+def test_the_survivor_keeps_the_address(dead: int, client: str) -> None:
+    pair = Pair(answers_echo=client != "never answered")
+    if client == "has left":
+        pair.client_is(is_there=False)
+        pair.holders_after(CENSUS_US / US_PER_S + 1)
+    pair.client.answers_echo = client == "answers"
+    assert pair.holders_after(15, f"power {dead}") == [3 - dead]
+    assert pair.takeovers == (2 if dead == 1 else 1), "it never let go"
+
+
+@pytest.mark.parametrize("dead", [1, 2])
+def test_if_every_witness_dies_with_the_peer_the_first_packet_brings_the_address_back_for_good(dead: int) -> None:
+    pair = Pair()
+    pair.client_is(is_there=False)
+    assert pair.holders_after(10, f"power {dead}") == []
+    assert (ADDRESS, 3 - dead) in pair.world.segment.announced
+    pair.client.answers_echo, pair.client.cached, pair.client.silent_us = False, 3 - dead, None  # another one, behind the router
+    pair.client_is(is_there=True)
+    assert pair.holders_after(1) == [3 - dead]
+    pair.client_is(is_there=False)
+    assert pair.holders_after(10) == [3 - dead]
+
+
+def test_without_a_witness_both_hold_the_address_until_they_meet() -> None:
+    pair = Pair(answers_echo=False)
+    assert pair.holders_after(10, "isolate 1") == [1, 2]
+    assert pair.holders_after(5, "rejoin 1") == [2]
