@@ -156,6 +156,15 @@ def test_bans_on_both_nodes() -> None:
     assert cures(found) == ["crm resource clear ha-vip -> ha-vip would start on node1"]
 
 
+def test_the_ban_of_a_member_is_cleared_on_the_member() -> None:
+    """`crm resource clear` of its group would find nothing to remove."""
+    world = World().add(
+        "configuration/resources", '<group id="shop"><primitive id="db" class="ocf" provider="heartbeat" type="Dummy"/></group>'
+    )
+    found = world.constraint(BAN.format("db", "node1")).constraint(BAN.format("db", "node2")).why("db")
+    assert cures(found) == ["crm resource clear db -> db would start on node1"]
+
+
 def test_no_fence_device() -> None:
     found = World().option("stonith-enabled", "true").primitive("ha-vip").why("ha-vip")
     assert found.sentence() == (

@@ -287,7 +287,7 @@ def _constraint(ask: Asking, rsc: Resource, node: Node, reason: Reason) -> Cause
     what = f"is {verb} by {name}{rule}" + (f" since {ask.clock(since)}" if since is not None else "")
     banned = holder.get("rsc") or rsc.xml_id
     if name.startswith(("cli-ban-", "cli-prefer-")):
-        remedy, brief = f"crm resource clear {rsc.top().xml_id}", f"{banned} is banned from {NODES}"
+        remedy, brief = f"crm resource clear {holder.get('rsc') or rsc.top().xml_id}", f"{banned} is banned from {NODES}"
     else:
         remedy, brief = f"crm configure delete {name}", f"constraint {name} bans {banned} from {NODES}"
     return Cause("why.banned", what, node.name, name, remedy, edit=suggested_changes.without(name), brief=brief)
