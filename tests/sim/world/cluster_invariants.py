@@ -129,6 +129,7 @@ class ClusterInvariants:
         self._known: dict[NodeId, AgreedDocument] = {}
         self._digests: dict[tuple[ViewId, Version], str] = {}
         self._read: dict[tuple[NodeId, int, int], bytes] = {}
+        self._read_without_disk: dict[NodeId, list[tuple[int, int]]] = {}
         self._read_to: dict[NodeId, Place] = {}
         self._acknowledged: dict[str, Place] = {}
         self.by_hand: dict[NodeId, None] = {}
@@ -262,6 +263,11 @@ class ClusterInvariants:
     def began(self, machine: CheckedHost) -> None:
         """A manager's process begins."""
         self._known[machine.id] = AgreedDocument()
+        assert machine.node is not None
+        recovered = machine.node.controller.cib.version
+        for numbers in self._read_without_disk.pop(machine.id, ()):  # the exception in can_be_read
+            if numbers > (recovered.admin_epoch, recovered.epoch):
+                self._read.pop((machine.id, *numbers), None)
 
     def ended(self, machine: CheckedHost) -> None:
         """It has ended."""
@@ -381,9 +387,15 @@ class ClusterInvariants:
     def can_be_read(self, machine: CheckedHost, cib: Cib) -> None:
         """S5: on one host an epoch never comes to mean another configuration, whatever happens to its processes: people's drafts
         are compared by it. (Hosts that were apart may each have one of that number: docs/adr/0007.) Since two majorities have a
-        host in common, it holds for the whole cluster once enough journals have it."""
+        host in common, it holds for the whole cluster once enough journals have it.
+
+        One exception: an epoch that was first read while the disk had failed is forgotten if the manager ends before its journal
+        has caught up. The next manager finds the same disk as if that epoch had never been, so it cannot avoid the number. Only
+        a node that applied no change without its disk could, and we want it to go on serving (docs/adr/0007)."""
         version = cib.version
         text = hashlib.sha256(compact_xml(cib.configuration)).digest()
+        if machine.disk.has_failed and (machine.id, version.admin_epoch, version.epoch) not in self._read:
+            self._read_without_disk.setdefault(machine.id, []).append((version.admin_epoch, version.epoch))
         first = self._read.setdefault((machine.id, version.admin_epoch, version.epoch), text)
         is_free = self.is_forgiving_disks or self._world.settings.mixed
         self._must(first == text or is_free, machine, f"S5: epoch {version.epoch} was another configuration on this host")
