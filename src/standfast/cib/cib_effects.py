@@ -73,7 +73,16 @@ class WriteDown(Struct, frozen=True):
     anew: bool = False
 
 
-ReplicaInput = ViewInstalled | ViewLost | QuorumChanged | MemberAbsent | MessageDelivered | ChangeDelivered | WriteDown
+class JournalHolds(Struct, frozen=True):
+    """A member reports that its journal holds the configuration up to this admin_epoch and epoch."""
+
+    node: NodeId
+    numbers: tuple[int, int]
+
+
+ReplicaInput = (
+    ViewInstalled | ViewLost | QuorumChanged | MemberAbsent | MessageDelivered | ChangeDelivered | WriteDown | JournalHolds
+)
 
 # ---- effects --------------------------------------------------------------------------------------------------------
 

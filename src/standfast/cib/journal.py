@@ -45,9 +45,18 @@ class Shared(msgspec.Struct, frozen=True, array_like=True):
     configuration: bytes = b""
 
 
+class OwnChange(msgspec.Struct, frozen=True):
+    """A change that this node asked for in its message `number`: the `numbers` that it made, and the state and text before it."""
+
+    number: int
+    numbers: Numbers
+    state: State
+    before: bytes
+
+
 OTHERS = NodeId(0)
 OWN_MAX = 8
-"""Of this node's last changes, the texts before them."""
+"""So many of this node's last changes are remembered."""
 
 
 class LastInCommon:
@@ -57,6 +66,9 @@ class LastInCommon:
     (controller/own_status.py). It may have restarted or been upgraded since, so the journal holds this too: `saved`, which is
     None if an earlier release wrote the record. Then the record counts as shared with everybody, and all later changes as this
     node's own.
+
+    A change of this node counts as shared only once the other's journal is known to hold it. If it counted earlier and the other
+    lacked it, the merge would take that for a deletion and drop the change without a report.
 
     Invariant (`check`): no text is kept for a node that is here, because it has the present one.
     """
@@ -70,8 +82,9 @@ class LastInCommon:
         self._beside_older = dict.fromkeys(self._shared)
         self._here: dict[NodeId, None] = {}
         self._present = present
-        self._own: tuple[tuple[int, bytes], ...] = ()
-        self._own_at_parting: dict[NodeId, tuple[tuple[int, bytes], ...]] = {}
+        self._own: tuple[OwnChange, ...] = ()
+        self._held: dict[NodeId, Numbers] = {}
+        self._at_parting: dict[NodeId, tuple[Shared, tuple[OwnChange, ...]]] = {}
 
     def numbers(self) -> dict[NodeId, Numbers]:
         """How far this node and each that is away had come when they lost each other."""
@@ -82,6 +95,7 @@ class LastInCommon:
         self._here = dict.fromkeys(others)
         for node in (*self._here, *((OTHERS,) if is_everybody else ())):
             self._shared.pop(node, None)
+            self._at_parting.pop(node, None)
             self._beside_older.pop(node, None)
         if is_beside_older:
             self._beside_older |= self._here
@@ -90,25 +104,34 @@ class LastInCommon:
         """From here on these nodes may have another one."""
         for node in others:
             self._here.pop(node, None)
-            self._shared[node] = Shared(int(node), numbers, state, configuration)
-            self._own_at_parting[node] = self._own
+            last = Shared(int(node), numbers, state, configuration)
+            unconfirmed = (own for own in self._own if own.numbers > self._held.get(node, (0, 0)))
+            self._shared[node] = next((Shared(int(node), numbers, own.state, own.before) for own in unconfirmed), last)
+            self._at_parting[node] = last, self._own
 
-    def changed(self, number: int, before: bytes) -> None:
-        """This node asked for a change, as its message of that number; `before` is the text that was changed."""
-        self._own = (*self._own, (number, before))[-OWN_MAX:]
-        while sum(len(text) for _, text in self._own) > FORK_BYTES_MAX:
+    def changed(self, change: OwnChange) -> None:
+        self._own = (*self._own, change)[-OWN_MAX:]
+        while sum(len(own.before) for own in self._own) > FORK_BYTES_MAX:
             self._own = self._own[1:]
+
+    def held(self, node: NodeId, numbers: Numbers) -> None:
+        """That node's journal holds the configuration up to these numbers."""
+        self._held[node] = max(numbers, self._held.get(node, numbers))
 
     def text(self, node: NodeId, hello: Hello, me: tuple[NodeId, int], past: Past) -> bytes:
         """What this node's configuration, with this past, and that node's were changed from. `me`: this node, and its session.
 
         The other one may lack what was changed in the moment in which they parted, while the cable was out and nobody knew. An
-        earlier release tells by the last change that it took from this node, until it restarts; a later one by its states."""
+        earlier release tells by the last change that it took from this node, until it restarts; a later one by its states.
+        Where neither tells, it is taken to have what its journal had confirmed."""
         noted, states = self._shared.get(node), hello.past or ()
         taken = [each.number for each in hello.taken if (each.node, each.session) == me and not states]
-        for number, before in self._own_at_parting.get(node, ()):
-            if taken and number > taken[0]:
-                return before
+        if node in self._at_parting:
+            last, changes = self._at_parting[node]
+            if taken:
+                return next((own.before for own in changes if own.number > taken[0]), last.configuration)
+            if has(states, last.state):
+                return last.configuration
         if noted is None or not has(states, noted.state):
             known = past.known_to(states)
             if known is not None:

@@ -40,6 +40,7 @@ from standfast.cib.cib_effects import (
     Broadcast,
     ChangeDelivered,
     Hello,
+    JournalHolds,
     KeepDropped,
     MachineEffect,
     MemberAbsent,
@@ -64,7 +65,7 @@ from standfast.cib.cib_effects import (
 )
 from standfast.cib.document_choice import configuration_of
 from standfast.cib.element_lookup import nodes
-from standfast.cib.journal import JournalPlan, LastInCommon, Recovered, Saved, block_of
+from standfast.cib.journal import JournalPlan, LastInCommon, OwnChange, Recovered, Saved, block_of
 from standfast.cib.merge_conflicts import KEEP
 from standfast.cib.merge_documents import Combined, Source, combine
 from standfast.cib.refusal import Exit
@@ -216,6 +217,8 @@ class ReplicatedCib:
                 effects += self._change_delivered(event)
             case WriteDown():
                 effects += self._write_down(event)
+            case JournalHolds(node, numbers) if self.is_synced:
+                self._in_common.held(node, numbers)
         self._highest = max(self._highest, self.cib.version)
         return tuple(effects)
 
@@ -531,9 +534,9 @@ class ReplicatedCib:
 
         self._raise_lineage()
         if outcome.changed_configuration:
-            self._past = self._past.changed(State(self._agreement, _numbers(outcome.after)), text)
             if change.sender == self._local:
-                self._in_common.changed(change.number, text)
+                self._in_common.changed(OwnChange(change.number, configuration_of(outcome.after), self._past.present, text))
+            self._past = self._past.changed(State(self._agreement, _numbers(outcome.after)), text)
         is_due = outcome.changed_configuration or block_of(outcome.before) != block_of(outcome.after)
         saved = self._save() if is_due else ()
         return (*saved, Applied(change.sender, change.number, outcome, sent_s=made.origin.now_s))

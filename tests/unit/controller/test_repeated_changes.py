@@ -99,13 +99,14 @@ def test_a_restart_before_they_meet_forgets_nothing(upgraded: str) -> None:
     assert values(rig, "n1") == values(rig, "n2")
 
 
-def test_a_restart_brings_nothing_back_that_was_deleted_meanwhile() -> None:
+@pytest.mark.parametrize("restarted", ["n1", "n2"])
+def test_a_restart_brings_nothing_back_that_was_deleted_meanwhile(restarted: str) -> None:
     rig = mixed()
     change(rig, "n1", "old")
     rig.install(1)
     rig.install(2)
     change(rig, "n1", "one")
-    rig.restart_manager("n1")
+    rig.restart_manager(restarted)
     pair = '<nvpair id="cib-bootstrap-options-old"/>'
     assert rig.configure("n2", "crm_config", pair, "delete")["ok"]
     for number in range(4):
@@ -114,6 +115,29 @@ def test_a_restart_brings_nothing_back_that_was_deleted_meanwhile() -> None:
     rig.run(2)
     assert "one" in values(rig, "n1")
     assert "old" not in values(rig, "n1")
+
+
+@pytest.mark.parametrize("restarted", [("n2",), ("n2", "n1")])
+def test_a_change_that_the_older_host_never_wrote_down_is_not_taken_for_deleted(
+    restarted: tuple[str, ...], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It was made just before they parted, and after its restart the older one cannot say what it had received."""
+    rig = mixed()
+    monkeypatch.setattr(rig, "quorum", lambda members: Quorum(True, len(members), 1, 2, "two_node"))
+    rig.host("n2").is_slow = True
+    rig.configure("n1", "crm_config", options(last="yes"))
+    rig.install(1)
+    rig.install(2)
+    change(rig, "n1", "one")
+    for name in restarted:
+        rig.restart_manager(name)
+    for number in range(4):
+        change(rig, "n2", f"two{number}")
+    assert "last" not in values(rig, "n2")
+    rig.install(1, 2)
+    rig.run(2)
+    assert {"last", "one", "two3"} <= set(values(rig, "n1"))
+    assert values(rig, "n1") == values(rig, "n2")
 
 
 def test_an_older_host_with_a_new_disk_takes_nothing_away(monkeypatch: pytest.MonkeyPatch) -> None:
