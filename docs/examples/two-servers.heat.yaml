@@ -13,8 +13,8 @@ resources:
   node1:
     type: OS::Nova::Server
     properties: {name: test-node-1, networks: [{port: {get_resource: port1}}], scheduler_hints: {group: {get_resource: apart}},
-                 image: {get_param: image}, flavor: {get_param: flavor}, key_name: {get_param: key}}
+                 image: {get_param: image}, flavor: {get_param: flavor}, key_name: {get_param: key}, user_data_format: RAW}
   node2:
     type: OS::Nova::Server
     properties: {name: test-node-2, networks: [{port: {get_resource: port2}}], scheduler_hints: {group: {get_resource: apart}},
-                 image: {get_param: image}, flavor: {get_param: flavor}, key_name: {get_param: key}}
+                 image: {get_param: image}, flavor: {get_param: flavor}, key_name: {get_param: key}, user_data_format: RAW}
