@@ -131,7 +131,7 @@ def pytest_exception_interact(node: pytest.Item | pytest.Collector, report: pyte
     given = getattr(node, "funcargs", {})
     hosts = given["cluster"].hosts.all() if "cluster" in given else given["pair"][1].all() if "pair" in given else []
     for host in hosts:
-        with contextlib.suppress(subprocess.TimeoutExpired):
+        with contextlib.suppress(subprocess.TimeoutExpired, FileNotFoundError):
             said = host.run("journalctl -o short-precise -n 400 | grep -v pam_unix | tail -120", check=False, patience_s=60)
             report.sections.append((f"log of {host.name}", said))
 

@@ -12,6 +12,8 @@ SOFTWARE = ("postgresql", "mariadb-server", "network-manager", "sbd")
 """One Debian for all tests that play these faults. `sbd` is not configured: it must not keep a cluster from starting."""
 BOTH_AFTER_A_PAUSE_S = 4.15
 """The rest of a confirmation and a lease, which a machine whose clock stood still may use up if it hears no other node."""
+BOTH_AFTER_A_CUT_S = 0.5
+"""Each host of a pair may start the address while they are apart. An emulated holder may miss the other's 80 ms of probes."""
 Step = Callable[[Machine, Machine], object]
 """Done to the holder, given with the other host."""
 
@@ -87,6 +89,7 @@ _FROZEN = f"systemctl kill -s STOP {_UNITS}; sleep 10; systemctl kill -s CONT {_
 _KILLED = f"systemctl kill -s STOP {_UNITS}; systemctl kill -s KILL {_UNITS}; systemctl stop {_UNITS}"
 _BUSY = "for each in 1 2 3 4; do timeout 15 sh -c 'while :; do :; done' & done; wait"
 _READ_ONLY = "echo u > /proc/sysrq-trigger; until grep -q ' / ext4 ro' /proc/mounts; do sleep 0.2; done"
+_WITHOUT_ADDRESS = "ip address del OWN/24 dev eth1; sleep 10; ip address add OWN/24 dev eth1"
 _WATCHDOG = typed(
     "busctl set-property org.freedesktop.systemd1 /org/freedesktop/systemd1 org.freedesktop.systemd1.Manager"
     " RuntimeWatchdogUSec t 20000000"
@@ -125,8 +128,8 @@ OF_STANDFAST = (
     Fault("busy", typed(_BUSY), moves=False),
     Fault("stalled for 1 s", pause(1), moves=False),
     Fault("all processes killed", typed(_KILLED, "sleep 10; crm cluster start"), moves=True),
-    Fault("own address lost", typed("ip address del OWN/24 dev eth1; sleep 10; ip address add OWN/24 dev eth1"), moves=True),
-    Fault("cable pulled", pull_the_cable, moves=True),
+    Fault("own address lost", typed(_WITHOUT_ADDRESS), moves=None, both_s=BOTH_AFTER_A_CUT_S),
+    Fault("cable pulled", pull_the_cable, moves=True, both_s=BOTH_AFTER_A_CUT_S),
 )  # fmt: skip
 OF_THE_MACHINE = (
     Fault("paused for 3 s", pause(3), moves=None, both_s=BOTH_AFTER_A_PAUSE_S),

@@ -53,6 +53,7 @@ def add_mariadb(hosts: Machines) -> None:
     for host in hosts.all():
         settings = databases.MARIADB_CNF.replace(b"NUMBER", str(host.number).encode())
         host.run("cat > /etc/mysql/mariadb.conf.d/90-replication.cnf; systemctl restart mariadb", stdin=settings)
+        host.run("sed -i /pam_systemd/s/^/#/ /etc/pam.d/runuser-l")
         host.run("mysql && mysqladmin shutdown", stdin=databases.MARIADB_SQL.encode())
     hosts[1].run(f"crm script run mariadb id=mariadb password=secret virtual-ip:ip={ADDRESS}")
     asks = "show status like 'Rpl_semi_sync_master_clients'"

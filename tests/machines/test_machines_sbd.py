@@ -66,7 +66,6 @@ def crash_each_host(hosts: Machines) -> list[float]:
             spans = sorted(span for spans in view.lives.since(since_s).values() for span in spans)
             down_s.append(max(later[0] - earlier[1] for earlier, later in itertools.pairwise(spans)))
             print(f"{lost.name} crashed: no service for {down_s[-1]:.1f} s, no address for {view.longest_gap_s(since_s):.1f} s")
-            print(other.run("journalctl -o short-precise -n 400 | grep -iE 'fenc|sbd|life|lost|silent' | tail -40 | cut -c1-220"))
     return down_s
 
 
