@@ -15,8 +15,8 @@ pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(1800)]
 SOFTWARE = holder_faults.SOFTWARE
 AFTERMATH_S = 8.0
 """A fault that should move nothing has this long to do so all the same."""
-STALL_S = 2.0
-"""An emulated host may be silent for so long without a fault."""
+STALL_S = 3.0
+"""An emulated host answers late while its daemons start at real-time priority. Its peer bears so much (conftest.PATIENT)."""
 
 
 @pytest.mark.parametrize("fault", [*holder_faults.OF_STANDFAST, *holder_faults.OF_THE_MACHINE], ids=lambda fault: fault.name)
