@@ -8,6 +8,7 @@ from tests.sim.runs.fault_commands import FaultCommands
 from tests.sim.runs.undisturbed_holder import AWAY, CUTS, STOOD_MS, STOOD_STILL, UPGRADED_MS, UndisturbedHolder
 from tests.sim.world.checked_cluster import CheckedCluster, ClusterSettings
 from tests.sim.world.faulty_agents import DATABASE, AgentBehaviour
+from tests.sim.world.simulated_people import SERVICE
 
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.sim.cluster.network_segment import SWITCHES
@@ -44,18 +45,35 @@ def test_a_holder_that_stood_still_gives_way(away: tuple[str, str], nodes: int, 
         judge.holder_returns(away, away_ms)
 
 
-def test_a_service_that_was_taken_over_while_an_engine_was_away_stays_on_the_new_host() -> None:
-    """No address decides it here, and the old copy has run for longer."""
-    world = CheckedCluster(1, ClusterSettings(nodes=2, two_node=True, resources=DATABASE))
+@pytest.mark.parametrize(
+    ("goes", "away_s", "returns"),
+    [("restart-engine {} 8000", 7, ""), ("pause {} manager", 36, "resume {}"), ("kill {}", 8, "start {}")],
+    ids=["engine", "manager", "all"],
+)
+def test_a_service_that_was_taken_over_while_a_daemon_was_away_stays_on_the_new_host(
+    goes: str, away_s: int, returns: str
+) -> None:
+    """No address decides it here, and the old copy has run for longer. Twice, so that each host is once the coordinator."""
+    world = CheckedCluster(1, ClusterSettings(nodes=2, two_node=True, resources=SERVICE))
     for node in world.hosts:
         world.boot(node)
     world.at(US_PER_S, world.people.configure)
-    world.run(12 * US_PER_S)
+    world.run(6 * US_PER_S)
+
+    def running() -> list[NodeId]:
+        return [node for node, machine in world.machines.items() if machine.agents.running.get(SERVICE)]
+
     for _ in range(2):
-        (away,) = [node for node, machine in world.machines.items() if machine.agents.promoted.get(DATABASE)]
-        FaultCommands(world).do(f"restart-engine {away} 6000")
-        world.run(18 * US_PER_S)
-        assert [node for node, machine in world.machines.items() if machine.agents.promoted.get(DATABASE)] == [3 - away]
+        (away,) = running()
+        FaultCommands(world).do(goes.format(away))
+        world.run(away_s * US_PER_S)
+        (heir,) = (node for node in running() if node != away)
+        stops = world.machines[heir].agents.stops.get(SERVICE, 0)
+        if returns:
+            FaultCommands(world).do(returns.format(away))
+        world.run(10 * US_PER_S)
+        assert running() == [heir]
+        assert world.machines[heir].agents.stops.get(SERVICE, 0) == stops
 
 
 @pytest.mark.parametrize(("cut", "nodes"), repeats([(cut, nodes) for cut in CUTS for nodes in (2, 3)], quick=3))

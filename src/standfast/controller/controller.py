@@ -229,9 +229,7 @@ class Controller:
             self._out.log(notice("controller.manager-awaited", f"the manager of {name} is not up yet"))
         self.managers.went(node)
         self._out.journals.went(node)
-        if node == self.managers.local:  # it was frozen, and the others went on without it
-            self._node.void_orders()
-            self._node.was_left()
+        self._node.manager_absent(node)
         self._step_cib(cib_effects.MemberAbsent(node))
         self._role.presence_changed()
 

@@ -285,8 +285,15 @@ class LocalNode:
             parted = {*view.left, *(set(last.members) - set(view.transitional or last.members) if view.came_from else ())}
             if not parted.isdisjoint(view.joined):
                 self._stood_still |= view.came_from is None or any(former > last.id for former in view.came_from)
-        self._came_with = 0 if self._stood_still else len(view.transitional or view.members)
+        self._came_with = 0 if self._stood_still or not self._has_announced else len(view.transitional or view.members)
         self._stood_still = self._stood_still and len(view.members) == 1
+
+    def manager_absent(self, node: NodeId) -> None:
+        """The members go on without that node's manager. If it is this one's, it has stood still."""
+        self._came_with = 0 if node == self.identity.id else max(1, self._came_with)
+        if node == self.identity.id:
+            self.void_orders()
+            self.was_left()
 
     def was_left(self, *, coordinated: bool = False) -> None:
         """The others may have acted without this node. Fencing that was requested here goes on only if it `coordinated`."""
@@ -323,8 +330,7 @@ class LocalNode:
             self._came_back, self._returned_us = False, now.us
             records += (self._attribute(CALM_FROM, calm_text(now.wall_s + calm_s(whole_s), cib.version.epoch)),)
         fenced, jobs = self._fencing.history.fenced_starts(), self._fencing.own_jobs
-        came_with = 0 if is_new_start else self._came_with
-        present = ManagerPresent(own.name, own.level, __version__, own.at_a_time, own.boot, fenced, jobs, came_with)
+        present = ManagerPresent(own.name, own.level, __version__, own.at_a_time, own.boot, fenced, jobs, self._came_with)
         self._out.propose(records, event=present, expected=True)
         if self._is_stopping:  # its request may be void, or not be in this document
             self._ask_to_leave()

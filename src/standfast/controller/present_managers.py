@@ -113,7 +113,7 @@ class PresentManagers:
     """What each manager last said of itself, also before this view."""
     clocks: HostClocks = field(default_factory=HostClocks)
     is_meeting: bool = False
-    """Whether members came from different views, and nothing has been settled since."""
+    """Whether members came from different views or a manager was away, and nothing has been settled since."""
 
     def install(self, now_us: int, view: View, quorum: Quorum) -> None:
         """A new view: nobody is present yet."""
@@ -142,6 +142,7 @@ class PresentManagers:
             self._present[node] = release
             self.names[node] = name
             self.came_with[name] = came_with
+            self.is_meeting |= came_with == 0
             if at_a_time > 0:
                 self.at_a_time[name] = at_a_time
             self._last_told[node] = release
