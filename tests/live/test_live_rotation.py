@@ -29,7 +29,7 @@ def test_a_key_is_changed_and_nobody_notices(cluster: Rig) -> None:
     assert "not seen with the next key yet: 172.16.0.20" in refused
 
     two.write(KEY_PATH + ".next", new, 0o400)
-    two.type("crm cluster rotate-key begin")
+    assert "All nodes have" in two.type("crm cluster rotate-key begin"), "it must not ask for a copy to where the key came from"
     for host in (two, one):
         wait_until("all have it", lambda: "All nodes have" in host.type("crm cluster rotate-key"), 20)  # noqa: B023
     for host in (two, one):

@@ -27,6 +27,7 @@ if TYPE_CHECKING:
 
 
 WAIT_S_MAX = 86_400
+NEXT_KEY_SEEN_S = 3.0
 LEAST_WITHOUT_DISK = 3
 """So many nodes it takes before a majority is left when one is lost."""
 _JOIN = "join [--replace] [FILE]\njoin [--replace] -c MEMBER"
@@ -351,7 +352,11 @@ class ClusterLevel(Level):
         if step not in ("begin", "finish", "status") or len(call.words) > 1:
             remedy = "usage: rotate-key [begin|finish|status]"
             raise Refused(error("shell.usage", f"{' '.join(call.words)!r} is not a step", "", remedy))
-        answer = Connection("engine").call("engine.rekey", step=step)
+        engine = Connection("engine")
+        answer, until_s = engine.call("engine.rekey", step=step), time.monotonic() + NEXT_KEY_SEEN_S
+        while step == "begin" and not answer["made"] and answer["lacking"] and time.monotonic() < until_s:
+            time.sleep(0.1)  # the key was copied from a node that has it, and the engine has yet to hear that
+            answer = engine.call("engine.rekey", step="status")
         write, file = self.output.write, answer["file"]
         lacking = ", ".join(map(str, answer["lacking"]))
         if step == "finish":
