@@ -1,0 +1,101 @@
+"""The commands of docs/operations.md that no other live test types, in the order in which a cluster's life needs them."""
+
+from __future__ import annotations
+
+import re
+import signal
+from collections.abc import Iterator
+from typing import TYPE_CHECKING
+
+import pytest
+
+from standfast.lab.cluster_stacks import online
+from standfast.lab.lab_network import VIP, Host, Lab, is_possible, path_of_commands, wait_until
+
+if TYPE_CHECKING:
+    from tests.live.test_live_add_hosts import reachable_by_ssh
+else:
+    from test_live_add_hosts import reachable_by_ssh
+
+pytestmark = [
+    pytest.mark.live,
+    pytest.mark.thorough,
+    pytest.mark.timeout(300),
+    pytest.mark.skipif(not is_possible(), reason="network namespaces need root"),
+]
+
+WAIT_S = 40.0
+VALUE = "crm resource param web show fake"
+
+
+@pytest.fixture
+def lab() -> Iterator[Lab]:
+    """A pair with an address and the service `web`, and a third host that is still bare."""
+    with Lab(["node1", "node2", "node3"]) as made, reachable_by_ssh(made):
+        for host in made.hosts.values():
+            host.path = f"{made.folder}:{path_of_commands()}"
+        one, two, _ = made.hosts.values()
+        one.type(f"crm cluster init --vip {VIP}/24 --yes")
+        two.type("crm cluster join -c node1")
+        one.type("crm -w configure primitive web Dummy params fake=80")
+        yield made
+
+
+def see(count: int, *hosts: Host) -> None:
+    wait_until(f"{count} nodes are online", lambda: all(len(online(host)) == count for host in hosts), WAIT_S)
+
+
+def test_a_backup_undoes_a_bad_change_and_the_loss_of_all_hosts(lab: Lab) -> None:
+    one, two, _ = lab.hosts.values()
+    restore = "crm configure load replace /tmp/cluster.crm"
+    one.type("crm configure save /tmp/cluster.crm; crm -w resource param web set fake 81")
+    plan = one.type(r"printf 'load replace /tmp/cluster.crm\ncommit --plan\n' | crm configure", check=False)
+    assert ("web is reloaded" in plan, one.type(VALUE)) == (True, "81\n"), plan
+    one.type("crm -w configure primitive extra Dummy")
+    assert "crm resource stop extra" in one.type(restore, check=False)
+    one.type(f"crm -w resource stop extra && {restore}")
+    assert one.type(VALUE) == "80\n"
+
+    inputs = re.findall(r"/var/lib/standfast/pengine/\S+", one.type("crm history transitions"))
+    saved = [one.type(f"CIB_file={path} crm configure save /tmp/before.crm && cat /tmp/before.crm") for path in inputs]
+    assert any("fake=81" in text for text in saved)
+
+    for host in (two, one):
+        host.type("crm cluster stop && rm -r /var/lib/standfast/*")
+    for host in (one, two):
+        host.type("crm cluster start")
+    see(2, one, two)
+    one.type(restore)
+    wait_until("the address is served", lab.holders, WAIT_S)
+    assert two.type(VALUE) == "80\n"
+
+
+def test_a_conflict_after_a_split_is_previewed_and_resolved(lab: Lab) -> None:
+    one, two, _ = lab.hosts.values()
+    lab.part()
+    see(1, one, two)
+    one.type("crm resource param web set fake 443")
+    two.type("crm resource param web set fake 8080")
+    lab.part(healed=True)
+    see(2, one, two)
+    wait_until("the conflict is listed", lambda: "is in force" in one.type("crm configure conflicts", check=False), WAIT_S)
+    conflict, before = one.type("crm configure conflicts").split()[0], one.type(VALUE)
+    assert "web is reloaded" in one.type(f"crm configure conflicts take {conflict} --plan", check=False)
+    one.type(f"crm configure conflicts keep {conflict}")
+    assert one.type(VALUE) == before
+    assert conflict not in one.type("crm configure conflicts")
+
+
+def test_one_node_goes_on_after_two_of_three_are_lost_for_good(lab: Lab) -> None:
+    one, two, three = lab.hosts.values()
+    three.type("crm cluster join -c node1")
+    see(3, one, two, three)
+    for host in (two, three):
+        host.signal_all(signal.SIGKILL)
+    see(1, one)
+    wait_until("the address is given up", lambda: not one.holds(), WAIT_S)
+    one.type("corosync-quorumtool -e 1")
+    for host in (two, three):
+        one.type(f"crm cluster remove {host.name}")
+    wait_until("the address is served", one.holds, WAIT_S)
+    assert one.type("crm corosync get nodelist.node.name") == "node1\n"
