@@ -54,6 +54,7 @@ from standfast.engine.membership_lease import Acknowledgements, StallRecovery
 from standfast.engine.operator_requests import OperatorRequests
 from standfast.engine.packet_format import (
     ENTRY_OVERHEAD_BYTES,
+    LINK_OVERHEAD_BYTES,
     NO_VIEW,
     Ack,
     Entry,
@@ -74,9 +75,6 @@ from standfast.engine.third_vote import ThirdVote
 from standfast.engine.total_order import Ordering
 from standfast.engine.view_numbers import SEQ_FILE
 from standfast.engine.votequorum import VoteQuorum, leaving
-
-LINK_OVERHEAD_BYTES = 64
-"""What links/ puts around a packet, rounded up: a full segment is one datagram."""
 
 
 class Engine:
@@ -203,8 +201,6 @@ class Engine:
         return tuple(effects)
 
     def _next_us(self) -> int:
-        if self._stall.stays_out:
-            return self._stall.stays_out[0]
         next_us = self._detector.next_us
         for wait_us in (
             self._membership.next_us,
@@ -232,11 +228,8 @@ class Engine:
         self._lost.suspend(late_us)
         self._client.suspend(late_us)
         is_alone = self._view is not None and len(self._view.members) == 1 and not self._detector.hears
-        if late_us < self._times.suspect_us or (is_alone and late_us < self._times.lease_us // 2):
-            # Too short for a peer to have noticed; and a node alone in its view has no peer: a survivor short of CPU goes on
-            # confirming itself as long as it pauses for less than what it confirms.
-            return
-        self._stood_still(now_us, late_us)
+        if self._stall.may_be_noticed(late_us, is_alone=is_alone):
+            self._stood_still(now_us, late_us)
 
     def _stood_still(self, now_us: int, stood_us: int) -> None:
         self._stall.begin(now_us, stood_us, [life.node for life in self._detector.hears])
@@ -348,9 +341,7 @@ class Engine:
             self._membership.proposed(now_us, self._output, sender, propose)
 
     def _beat_came(self, now_us: int, sender: Incarnation, beat: Heartbeat) -> None:
-        # A peer that has not been in a view with this engine may still answer one from before the host's last boot.
-        is_current = sender in self._membership.members and beat.view >= self._membership.view
-        if is_current and (restored := self._stall.restored(now_us, beat)):
+        if self._membership.has_known(sender, beat) and (restored := self._stall.restored(now_us, beat)):
             self._output.tell(restored)
             self._output.left_behind()
             return
@@ -604,6 +595,6 @@ class Engine:
         for part in (*engine, self._client, self._claims, self._files, self._operator):
             part.check()
         assert self._table.mine == self._detector.hears
-        assert self._graceful_leave.is_done or self._timer_us == self._next_us()
+        assert self._graceful_leave.is_done or self._stall.stays_out or self._timer_us == self._next_us()
         assert (self._view is None) == (self._membership.view == NO_VIEW)
         assert self._view is None or self._view.id == self._membership.view

@@ -216,6 +216,10 @@ class Membership:
             # because the answer may have to wait for a proposal that is on its way now.
             self.consider(now_us, output)
 
+    def has_known(self, member: Incarnation, beat: Heartbeat) -> bool:
+        """Whether a heartbeat was sent in a view with this engine, or later. An earlier one may answer the host's last boot."""
+        return member in self.members and beat.view >= self.view
+
     def is_left_by(self, member: Incarnation, beat: Heartbeat) -> bool:
         """Whether a member of this node's view is in a later one that was not agreed with this node."""
         return member in self.members and beat.view > self.promised

@@ -123,7 +123,8 @@ class StallRecovery:
 
     def retime(self, times: Times) -> None:
         self.noticed_us = min(NOTICED_US, times.suspect_us)
-        self._suspect_us, self._least_us, self._most_us = times.suspect_us, times.bound_us_min, times.bound_us_max
+        self._suspect_us, self._lease_us = times.suspect_us, times.lease_us
+        self._least_us, self._most_us = times.bound_us_min, times.bound_us_max
 
     @property
     def is_waiting(self) -> bool:
@@ -144,6 +145,11 @@ class StallRecovery:
         else:
             self._pauses.append((now_us, paused_us - known_us))
         return paused_us
+
+    def may_be_noticed(self, late_us: int, *, is_alone: bool) -> bool:
+        """Whether a peer may have noticed such a stall. A node alone in its view has no peer: a survivor short of CPU keeps
+        confirming itself as long as it pauses for less than what it confirms."""
+        return late_us >= self._suspect_us and not (is_alone and late_us < self._lease_us // 2)
 
     def sent(self, now_us: int) -> None:
         """This node sends a heartbeat."""

@@ -269,6 +269,9 @@ _RANGE = struct.Struct("!QQ")
 _VIEW = struct.Struct("!QI")
 _LIFE = struct.Struct("!IQ")
 
+LINK_OVERHEAD_BYTES = 64
+"""What links/ puts around a packet, rounded up: a full segment is one datagram."""
+
 ENTRY_OVERHEAD_BYTES = HEAD.size + RECORD_HEAD.size + _ENTRY.size
 """What an entry of n bytes costs in a packet, above its n bytes."""
 

@@ -147,9 +147,9 @@ def test_a_host_restored_from_a_snapshot_stays_out_until_the_other_has_taken_ove
     ((halted_us, halt),) = [(at_us, effect) for at_us, effect in its if isinstance(effect, Halt)]
     assert halted_us - let_go_us == 30 * US_PER_S
     assert halt.report.severity is Severity.ERROR, "only then is the engine started again"
-    assert [(node, told.view.members) for _, node, told in ears.events(ViewInstalled)] == [
-        (A + B - restored, (A + B - restored,))
-    ]
+    ((_, other, told),) = ears.events(ViewInstalled)
+    assert isinstance(told, ViewInstalled)
+    assert told.view.members == (other,) != (restored,)
 
 
 def test_a_longer_pause_is_a_death_and_the_sleeper_has_no_confirmation_when_the_others_go_on() -> None:
