@@ -36,12 +36,6 @@ rsc_defaults resource-stickiness=1000
 """The disk's timeouts and the head start are those of `crm cluster init sbd`; all other times are the defaults."""
 
 
-def remove_debians_sbd(hosts: Machines) -> None:
-    """So that the watcher is Standfast's own."""
-    for host in hosts.all():
-        host.run("dpkg --purge sbd")
-
-
 def plug_in_a_disk(hosts: Machines) -> None:
     disk = hosts.folder / "messages"
     disk.write_bytes(bytes(1 << 20))
@@ -70,7 +64,7 @@ def crash_each_host(hosts: Machines) -> list[float]:
 
 
 def test_the_address_and_the_service_of_a_crashed_host_start_elsewhere() -> None:
-    with Machines(2, PACKAGES, holder_faults.SOFTWARE, (make_cluster, remove_debians_sbd, add_service)) as hosts:
+    with Machines(2, PACKAGES, ("fence-agents",), (make_cluster, add_service)) as hosts:
         plug_in_a_disk(hosts)
         for host in hosts.all():
             print(host.run("exec 2>&1; crm cluster init sbd -s /dev/vdb -y"))

@@ -22,7 +22,7 @@ from typing import NamedTuple
 
 from lxml import etree
 
-from standfast.base.agent_names import DISKS, PLUGIN_DISKS
+from standfast.base.agent_names import DISKS, PLUGIN_DISKS, SBD_AGENT
 from standfast.base.cib_values import is_true
 from standfast.base.report import Refused, Report, error, notice, warning
 from standfast.client import sbd_command
@@ -90,6 +90,7 @@ for _ in $(seq 100); do kill -0 "$((pid))" 2>/dev/null || exit 0; sleep 0.1; don
 echo "sbd has not ended" >&2; exit 1
 """
 """An orderly end disarms the watchdog."""
+HAS_AGENT = f"[ -x /usr/sbin/{SBD_AGENT} ]"
 RETIRE = f"""[ ! -d /run/systemd/system ] || systemctl --quiet disable sbd.service
 {_FILE}; [ ! -e $file ] || mv $file $file.bak
 """
@@ -114,6 +115,9 @@ MARKER = "sbd-change-unfinished"
 def set_up(session: CommandContext, disks: Sequence[str], watchdog: str, *, is_agreed: bool) -> bool:
     """Guard all hosts by these disks. `watchdog` is a device, a kernel module, or "" for what the file says."""
     check_disks(disks)
+    if lacking := [done.node for done in everywhere(all_hosts(session.cluster), HAS_AGENT) if done.code == 1]:
+        what, why = f"the fence agent {SBD_AGENT} is missing on {', '.join(lacking)}", "nobody could be fenced from there"
+        raise Refused(error("sbd.not-installed", what, why, "run there: apt-get install fence-agents"))
     if not prepare_disks(session, disks, is_agreed=is_agreed):
         return False
     _guard(session, disks, watchdog)
@@ -338,7 +342,7 @@ def configure(configuration: Configuration, msgwait_s: int, names: Sequence[str]
     fence each other after a cut."""
     if not devices_of(configuration.root):
         resources = configuration.section("resources")
-        primitive = etree.SubElement(resources, "primitive", {"id": DEVICE, "class": "stonith", "type": "fence_sbd"})
+        primitive = etree.SubElement(resources, "primitive", {"id": DEVICE, "class": "stonith", "type": SBD_AGENT})
         if len(names) <= 2:
             own = etree.SubElement(primitive, "instance_attributes", id=f"{DEVICE}-instance_attributes")
             ident = f"{DEVICE}-instance_attributes-pcmk_delay_base"
