@@ -92,7 +92,7 @@ def test_what_broke_off_anywhere_is_typed_again() -> None:
             token = first.type("crm cluster invite").split()[-1]
             dies(host, step, "cluster join", token)
             said = host.type("crm cluster join", stdin=token)
-            assert f"{host.name} takes part" in said, step
+            assert f"{host.name} has joined" in said, step
             assert ("split brain" in said) is (host is others[0]), "told when a pair comes into being"
             assert "belongs to a cluster" in host.type("crm cluster join", stdin=token, check=False)
         wait_until("all online", lambda: online(first) == sorted(lab.hosts), 20)

@@ -8,7 +8,6 @@ import json
 import os
 import re
 import select
-import shutil
 import socket
 import struct
 import subprocess
@@ -189,6 +188,8 @@ def _wire_socket() -> socket.socket:
 def _firewall_openings(port: int, ways: Collection[str], *, is_v6: bool) -> list[str]:
     """The commands that open a UDP port, each for the program that owns a table which may drop it. Any table can drop what
     another one has accepted."""
+    import shutil  # it loads the compressors, which no daemon needs
+
     try:
         done = subprocess.run(["nft", "-j", "list", "ruleset"], check=True, capture_output=True, timeout=PATIENCE_S)  # noqa: S607
         ruleset = json.loads(done.stdout)["nftables"]

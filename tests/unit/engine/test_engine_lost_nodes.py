@@ -86,7 +86,7 @@ def test_a_host_without_a_carrier_says_so_and_goes_on_saying_so_until_its_switch
     rig.lose(US_PER_S, P, Q)
     assert rig.told(4 * US_PER_S) == [LostNodes((P, Q), "eth0 has no carrier")]
     (said,) = rig.log
-    assert said.startswith("this host is cut off: eth0 has no carrier: it neither fences nor takes over services (look")
+    assert said.startswith("this host is cut off: eth0 has no carrier: it neither fences nor takes over services (check")
     rig.fault = ""
     assert rig.told(6 * US_PER_S) == [LostNodes((P, Q), "its carrier is back, and its switch may not forward yet")]
     assert rig.told(5 * US_PER_S + PORT_SETTLING_US) == [LostNodes((P, Q))]

@@ -89,7 +89,7 @@ def test_what_is_told_has_no_control_characters_and_is_bounded() -> None:
 def test_one_at_a_time() -> None:
     line = Line()
     line.rooms[ONE].ask(0, DRAFT)
-    with pytest.raises(Refused, match="under way"):
+    with pytest.raises(Refused, match="in progress"):
         line.rooms[ONE].ask(0, DRAFT)
 
 
