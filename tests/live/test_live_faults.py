@@ -387,7 +387,8 @@ def test_an_address_that_a_stranger_uses(rig: Rig) -> None:
     rig.stack.boot()
     rig.stack.configure()
     one = rig.lab.hosts[ONE]
-    wait_until("both nodes gave up", lambda: one.type("crm status").count(f"{VIP} is in use by {mac}") == 2, 30)
+    failure = f"returned 'error' ({VIP} is in use by {mac}"
+    wait_until("both nodes gave up", lambda: one.type("crm status").count(failure) == 2, 30)
     assert rig.watch.lost_s(ONE, start_s) is None
     assert rig.watch.lost_s(TWO, start_s) is None
     assert not rig.watch.holders(), "nobody took it from the stranger"
