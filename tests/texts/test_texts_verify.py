@@ -72,6 +72,7 @@ def _is_schema_matter(name: str, theirs: set[str]) -> bool:
 
 @pytest.mark.thorough
 @pytest.mark.skipif(not SUITE.is_dir(), reason="Pacemaker's suite is not here")
+@pytest.mark.timeout(400, method="signal")
 def test_the_same_verdicts_and_sentences_on_the_suite() -> None:
     silent = Answer(0, [])
     wrong = {}
