@@ -62,7 +62,7 @@ class KeeperRequests:
         yield ToKeeper(request)
 
     def step(self, now_us: int, event: Input) -> Iterator[Effect]:
-        """Take what the keeper says, or the timer. What is meant for the executor is passed on."""
+        """Handle a message from the keeper, or the timer. Results for the executor are passed on."""
         match event:
             case NativeDone():
                 yield from self._answered(now_us, event)

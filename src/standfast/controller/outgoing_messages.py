@@ -118,8 +118,8 @@ class OutgoingMessages:
         self._proposals.append(_Proposal(changes, Attachment(order, event, action), expected))
 
     def flush(self) -> None:
-        """Send what was proposed: events first, then orders. What is void in another view (Attachment.is_of_one_view) takes
-        nothing else with it."""
+        """Send the proposals: events first, then orders. A proposal that is valid in one view only (Attachment.is_of_one_view)
+        is kept apart, so that no other is dropped with it."""
         proposals, self._proposals, self._leaves_us = self._proposals, [], None
         for has_order in (False, True):
             row = [p for p in proposals if (p.entry.order is not None) is has_order]

@@ -76,8 +76,8 @@ def configure(connection: ManagerConnection, text: str) -> tuple[Committed | Non
 
 
 def undo(connection: ManagerConnection, committed: Committed) -> None:
-    """Take a commit back as one change. What it added goes, even if it was stopped or moved since; what else others have changed
-    stays. Raises Refused where they have changed the same objects as the commit."""
+    """Undo a commit in one change. Objects that it added are deleted, even if they were stopped or moved since. Other people's
+    changes stay. Raises Refused if they changed the same objects as the commit."""
     cluster = RunningCluster(lambda _timeout_s: connection)
     before = {item.ident for item in committed.before.objects()}
     whole = (*grammar_tables.RESOURCE_KEYWORDS, *grammar_tables.CONSTRAINT_KEYWORDS)  # and not a set, to which others add, too

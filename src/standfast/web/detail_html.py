@@ -230,7 +230,7 @@ def _reports_part(refused: Refused) -> Html:
 
 
 def form_page(visitor: Visitor, text: str = "", refused: Refused | None = None, last: Committed | None = None) -> Html:
-    """Where it is typed. After a refusal it is there again, to be corrected. `last` can be taken back."""
+    """The form for commands. It shows a refused command again for correction, and offers to undo `last`."""
     examples = [element("li", command(line)) for line in EXAMPLES]
     return element(
         "section",
