@@ -342,7 +342,7 @@ def test_another_authkey_disturbs_nobody_and_both_sides_say_why(cluster: Rig) ->
     other.run(["rm", "-rf", "/var/lib/standfast/journal"])
     cluster.stack.boot_host(other)
     for side, peer in ((host, other), (other, host)):
-        said(cluster, side, f"datagrams from {peer.address} cannot be opened", "authkey differs", "copy /etc/corosync/authkey")
+        said(cluster, side, f"datagrams from {peer.address} cannot be decrypted", "authkey differs", "copy /etc/corosync/authkey")
     wait_until("it is up, alone", lambda: online(other) == [other.name], 10)
     undisturbed(cluster, start_s)
 

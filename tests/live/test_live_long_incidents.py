@@ -71,7 +71,7 @@ INCIDENTS = (
     Incident(
         "the key was copied wrongly",
         "cd /etc/corosync; cp authkey k; echo >> k; rm authkey; mv k authkey; chown 1000:1000 authkey; chmod 644 authkey",
-        True, ("is open to other users", "the authkey of test-node-1 and test-node-3 differs"),
+        True, ("is accessible to other users", "the authkey of test-node-1 and test-node-3 differs"),
         "the cluster is not running on test-node-2",
     ),
     Incident(

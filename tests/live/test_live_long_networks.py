@@ -348,7 +348,7 @@ NETWORKS = {
     "firewalld": Network(
         "github.com/ClusterLabs/crmsh/pull/1405",
         lambda _play: None,
-        "firewalld does not let in UDP port 5407",
+        "firewalld blocks UDP port 5407",
         firewalld_starts,
         keepalived="two holders",
     ),

@@ -39,7 +39,7 @@ def test_a_new_token_is_followed_by_both_or_by_none(cluster: Rig) -> None:
     two.write(CONF_PATH, new.encode())
     said = two.type("corosync-cfgtool -R")
     assert said.startswith("Reloading corosync.conf...\n")
-    assert "followed by all members from now on: totem.token\n" in said
+    assert "applied on all members: totem.token\n" in said
     assert said.endswith("Done\n")
     for host in (one, two):
         wait_until("it goes by it", lambda: "= 2345" in host.type(TOKEN), 5)  # noqa: B023

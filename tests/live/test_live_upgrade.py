@@ -190,7 +190,7 @@ def test_release_0_1_0_is_refused(cluster: Upgrade, tmp_path: Path) -> None:
     said = stays.type("crm cluster upgrade; echo code $?", check=False)
     assert f"{away.name}: refused, because the release there does not know level {NEWEST}" in said
     assert "code 1" in said
-    assert "it runs 0.1.0, which works beside 0.2.0 and 0.3.0 only" in cluster.stack.log(stays).read_text()
+    assert "it runs 0.1.0, which is compatible only with 0.2.0 and 0.3.0" in cluster.stack.log(stays).read_text()
     assert "the peer runs another release" in cluster.stack.log(away).read_text()
     cluster.stop(away)
     cluster.install(away)

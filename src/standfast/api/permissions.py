@@ -65,7 +65,7 @@ def refusal(verb: str, uid: int, gid: int, admin_gid: int | None) -> Report | No
     """
     right = VERBS.get(verb)
     if right is None:
-        return error("api.unknown-verb", f"unknown verb {verb!r}", "", "this tool and the manager are of different releases")
+        return error("api.unknown-verb", f"unknown verb {verb!r}", "", "this tool and the manager are from different releases")
     if right is Right.READ or uid == 0 or gid == admin_gid:
         return None
     remedy = "run it as root, or as a member of haclient"

@@ -285,7 +285,7 @@ def _opened(serial: int, payload: bytes, size: int, lost: int, tail: int) -> Rec
         raise _unreadable(str(bad)) from None
     reports: list[Report] = []
     if lost > size - tail:
-        what = f"the CIB journal is damaged: {lost} of {size} bytes are no record"
+        what = f"the CIB journal is damaged: {lost} of {size} bytes are unreadable"
         reports.append(error("cib.journal-damaged", what, "the newest record is intact", "check this disk"))
     elif lost:
         what = f"the last {lost} bytes of the CIB journal are an incomplete record"

@@ -110,7 +110,7 @@ def closed_ports(rules: str, ports: Collection[int]) -> Iterator[Report]:
         if rules and not any(first <= port <= last for first, last in ranges):
             why = "the other nodes cannot reach this one, unless their zone is trusted"
             remedy = f"firewall-cmd --permanent --add-port={port}/udp; firewall-cmd --reload"
-            yield warning("network.firewalld", f"firewalld does not let in UDP port {port}", why, remedy)
+            yield warning("network.firewalld", f"firewalld blocks UDP port {port}", why, remedy)
 
 
 def _places(

@@ -21,7 +21,7 @@ SHOWN_MAX = 10
 """A switch that fails is behind as many faults as there are nodes and links."""
 APART_S = 60
 """Messages take seconds on a busy host; clocks that nobody sets are a minute apart within weeks."""
-SET_THEM = "date tells which clock is wrong; there: timedatectl set-ntp true, or chronyc makestep"
+SET_THEM = "date shows which clock is wrong; there: timedatectl set-ntp true, or chronyc makestep"
 LONG_S = 10
 PENDING = -1
 """The status of an operation that has not ended."""
@@ -161,7 +161,7 @@ def journal_reports(status: Mapping[str, Any]) -> tuple[Report, ...]:
             Severity.WARNING,
             f"the disk under {folder} on {node['name']} is full",
             "once its reserve is used up, that node can't save changes of the configuration",
-            f"free space on {node['name']} (du -xh -d2 /var | sort -h shows what takes it); the cluster notices it by itself",
+            f"free space on {node['name']} (du -xh -d2 /var | sort -h shows what takes it); the cluster detects it automatically",
         )
         for node in status.get("situation", {}).get("nodes", ())
         if (folder := dict(node["attributes"]).get(DISK_FULL))
@@ -172,7 +172,7 @@ def journal_reports(status: Mapping[str, Any]) -> tuple[Report, ...]:
             Severity.ERROR,
             f"{node} cannot write the configuration to its disk",
             f"{reason}: " * bool(reason) + "it will forget all further changes when it restarts",
-            f"repair the disk of {node} (dmesg, df /var/lib/standfast); writing resumes by itself",
+            f"repair the disk of {node} (dmesg, df /var/lib/standfast); writing resumes automatically",
         )
         for node, reason in status.get("without_journal", {}).items()
     )
@@ -231,5 +231,5 @@ def taking_long(status: Mapping[str, Any], situation: Situation) -> Iterator[str
         now_s = status["now_s"] + (status.get("clocks_ahead_s") or {}).get(each.node, 0)
         taken_s = now_s - each.last_rc_change_s
         if taken_s >= LONG_S:
-            what = f"{each.task} of {each.resource} on {each.node} takes long: {duration(1000 * taken_s)} so far"
+            what = f"{each.task} of {each.resource} on {each.node} is slow: {duration(1000 * taken_s)} so far"
             yield f"{what}; what depends on it waits until its timeout"

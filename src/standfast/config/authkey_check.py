@@ -28,7 +28,7 @@ def check_authkey(data: bytes, mode: int, owner: int, reader: int, file: str) ->
 
     if stat.S_IMODE(mode) & 0o077:
         why = f"its mode is {stat.S_IMODE(mode):04o}: anyone who reads it can forge every message of the cluster"
-        reports.append(error("authkey.mode", f"the key file {file} is open to other users", why, f"chmod 0400 {file}"))
+        reports.append(error("authkey.mode", f"the key file {file} is accessible to other users", why, f"chmod 0400 {file}"))
 
     if owner not in {0, reader}:
         why = f"its owner is user {owner}"

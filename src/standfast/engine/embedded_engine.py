@@ -496,7 +496,7 @@ class Engine:
         try:
             self._ordering.broadcast(now_us, self._output, EntryKind.ABSENT, b"")
         except Full as full:
-            self._output.tell(error("engine.congested", "the others do not learn that the manager is gone", str(full)))
+            self._output.tell(error("engine.congested", "the other nodes cannot be told that the manager is gone", str(full)))
 
     def members(self) -> tuple[NodeId, ...]:
         return () if self._view is None else self._view.members

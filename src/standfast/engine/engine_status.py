@@ -276,8 +276,8 @@ class NetworkFaults:
         good = ", ".join(str(each.link) for each in health if each not in silent)
         for each in silent:
             what = f"link: host: {node} link: {each.link} is down"
-            why = f"nothing comes from {name} at {each.address[0]}; link {good} is left"
-            remedy = f"look at that network's cables and switch, and at firewalls: UDP port {each.address[1]} must be open"
+            why = f"nothing is received from {name} at {each.address[0]}; link {good} still works"
+            remedy = f"check that network's cables, switch and firewalls: UDP port {each.address[1]} must be open"
             yield ("links.link-down", node, each.link), warning("links.link-down", what, why, remedy)
         for each in health:
             if each not in silent and each.is_unusable:
@@ -321,14 +321,14 @@ class NetworkFaults:
         recent_us = max(absence.since_us, now_us - 2 * PING_EVERY_US)
         if absence.refused_us >= recent_us:
             remedy = f"start the cluster there: crm cluster start. If it runs, {_PORT} there, or a firewall rejects it: {_RULES}"
-            return notice("links.port-closed", f"the host of {name} runs, but its UDP port {port} is closed", "", remedy)
+            return notice("links.port-closed", f"the host of {name} is up, but its UDP port {port} is closed", "", remedy)
         if absence.answered_us >= recent_us and not self._is_heard(now_us, node):
             what = f"the host of {name} answers ping, but nothing comes from its UDP port {port}"
             why = f"a firewall drops it on the way from {host} to here, {_PORT} there, or the cluster hangs"
             return error("links.port-silent", what, why, f"open UDP port {port} in both directions on both hosts: {_RULES}")
         if self._links.session(node) is None:
-            what = f"{name} ({host}) was not heard since this node started, and its host does not answer ping"
-            remedy = f"is the host on, and its cable in? Then open UDP port {port} on both hosts: {_RULES}"
+            what = f"{name} ({host}) has not been heard since this node started, and its host does not answer ping"
+            remedy = f"check its power and cable, then open UDP port {port} on both hosts: {_RULES}"
             return notice("links.never-heard", what, "", remedy)
 
         return None
@@ -340,7 +340,7 @@ class NetworkFaults:
 
 
 def _too_old(name: str, level: int) -> Report:
-    what = f"{name} runs a release that is too old for this cluster, and sees nobody"
+    what = f"{name} runs a release that is too old for this cluster, and sees no other node"
     why = f"it {'runs 0.1.0' if level == 1 else f'knows level {level}'}, and may run services a second time"
     remedy = "stop the cluster there at once, and install the other nodes' release: crm cluster upgrade shows it"
     return error(OLD_RELEASE, what, why, remedy)
@@ -348,23 +348,21 @@ def _too_old(name: str, level: int) -> Report:
 
 def _taken(address: str, mac: str) -> Report:
     what = f"another host, with the MAC {mac}, uses this node's address {address}"
-    why = "a copied virtual machine, or an address that was given twice; this node tells the network each time that it has it"
+    why = "a copied virtual machine, or a duplicate address; this node re-announces its address each time"
     remedy = f"switch that host off, or give it another address: {mac} in the switch's table"
     return error("links.address-taken", what, why, remedy)
 
 
 def _twin(name: str, health: tuple[LinkHealth, ...]) -> Report:
     where = ", ".join(each.address[0] for each in health)
-    why = "a copied virtual machine runs beside its original: it has the node's id and authkey. The first one is listened to"
-    remedy = (
-        f"switch the copy off, or end its cluster there: systemctl disable --now standfast-engine; arping {where} shows both MACs"
-    )
-    return error("links.twin", f"two hosts say that they are {name} ({where})", why, remedy)
+    why = "a cloned virtual machine is running with this node id and authkey. Only the first one is accepted"
+    remedy = f"power off the clone, or run there: systemctl disable --now standfast-engine; arping {where} shows both MACs"
+    return error("links.twin", f"two hosts claim to be {name} ({where})", why, remedy)
 
 
 def _unusable(name: str, link: LinkHealth) -> Report:
-    what = f"{name} cannot be a member by link {link.link}: only small datagrams reach {link.address[0]}"
-    why = f"heartbeats arrive there, and {link.carries_bytes} bytes do not"
+    what = f"{name} cannot join over link {link.link}: only small datagrams reach {link.address[0]}"
+    why = f"heartbeats arrive, but datagrams of {link.carries_bytes} bytes do not"
     remedy = (
         f"find what drops them: ping -M do -s {link.carries_bytes} {link.address[0]}; ip link shows the MTU of each interface"
     )
@@ -373,5 +371,5 @@ def _unusable(name: str, link: LinkHealth) -> Report:
 
 def _narrow(name: str, link: LinkHealth) -> Report:
     what = f"datagrams of more than {link.carries_bytes} bytes do not reach {name} at {link.address[0]}: smaller ones are sent"
-    why = "an interface there, here or between has a smaller MTU, such as that of a VPN or a tunnel"
+    why = "an interface on the path has a smaller MTU, for example a VPN or a tunnel"
     return notice("links.path-narrow", what, why)

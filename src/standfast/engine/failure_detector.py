@@ -135,7 +135,7 @@ class Detector:
             return
 
         self._tell_us[node] = now_us + TOLD_EVERY_US  # why a node that can be reached stays offline for a while
-        what = f"{name_of(node, self._names)} is heard again, and is a member in {p.probation.needed_us // US_PER_S} to 10 s"
+        what = f"{name_of(node, self._names)} is reachable again and will rejoin in {p.probation.needed_us // US_PER_S} to 10 s"
         self._tell(notice("engine.unsteady", what, f"it was lost {p.losses} times, each time soon after it had come back"))
 
     def beat(self, now_us: int, node: NodeId, beat: Heartbeat) -> None:
@@ -158,11 +158,11 @@ class Detector:
         lasted, borne = _length(silence.lasted_us), _length(silence.borne_us)
         what = f"{name_of(node, self._names)} was silent for {lasted} ({borne} were tolerated)"
         if silence.stood_us < self._times.suspect_us:
-            self._tell(notice("engine.silence-ended", what, "nothing that it sent came through"))
+            self._tell(notice("engine.silence-ended", what, "none of its packets arrived"))
             return
         self._expect(now_us, silence.lasted_us - self._times.heartbeat_us)
         why = f"it was not running for at least {_length(silence.stood_us)}: is its host overcommitted?"
-        remedy = "give its virtual machine a larger share of the processors"
+        remedy = "give its virtual machine more CPU time"
         if silence.lasted_us > self._times.learned_us_max:
             remedy += ", or raise token in corosync.conf"
         self._tell(warning("engine.peer-stalled", what, why, remedy))

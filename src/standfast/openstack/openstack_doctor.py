@@ -22,7 +22,10 @@ PAIRS_MAX = 10
 """Neutron's default of max_allowed_address_pair; the real limit is the cloud's own."""
 
 NEEDED = {
-    "allowed-address-pairs": (Severity.ERROR, "no address but its own may leave a port: failover IPs cannot work on this cloud"),
+    "allowed-address-pairs": (
+        Severity.ERROR,
+        "a port may send only from its own address: failover IPs cannot work on this cloud",
+    ),
     "port-security": (Severity.NOTICE, "nothing says whether anti-spoofing is on"),
     "standard-attr-revisions": (Severity.WARNING, "concurrent writers of a port cannot be told apart"),
     "revision-if-match": (Severity.WARNING, "another writer's change may be overwritten; it is only seen by reading again"),
@@ -85,7 +88,7 @@ def _ports(desired: DesiredState, found: Survey) -> Iterator[Finding]:
         for port in seen.ports_of(node.name):
             if port.has_port_security is False:
                 what = f"port security is off on port {port.id} of {node.name}"
-                why = "pairs are not needed there and are refused (409); any address may leave, and no security group holds"
+                why = "pairs are not needed there and are refused (409); any source address works, and no security group applies"
                 remedy = f"openstack port set --enable-port-security {port.id}"
                 yield Finding(notice("openstack.port-security-off", what, why, remedy))
                 continue
@@ -113,7 +116,7 @@ def _neighbours(desired: DesiredState, found: Survey) -> Iterator[Finding]:
     for network, subnet, has_node in allowed_neighbours(desired.addresses, found.outcome.seen):
         part = "takes in" if has_node else "is a part of"
         what = f"{ALLOW} has {network}, which {part} the nodes' own subnet {subnet}: each node may answer for its neighbours"
-        why = "Neutron's protection against forged addresses is off there"
+        why = "Neutron's anti-spoofing protection is off there"
         yield Finding(warning("openstack.allows-neighbours", what, why, f"crm openstack revoke {network}"))
 
 
@@ -152,7 +155,7 @@ def _addresses(desired: DesiredState, found: Survey) -> Iterator[Finding]:
     addresses = [item.address for item in desired.addresses]
     for port in (port for port in found.strangers if any(port.allows(ip) for ip in addresses)):
         allowed = ", ".join(ip for ip in addresses if port.allows(ip))
-        what = f"port {port.id}, which is no node's, allows {allowed}"
+        what = f"port {port.id}, which belongs to no node, allows {allowed}"
         why = f"the owner of that port ({port.owner or 'nobody'} {port.device}) may take the address over"
         yield Finding(warning("openstack.stranger", what, why, f"openstack port show {port.id}"))
     yield from _routers(desired, found)
@@ -167,7 +170,7 @@ def _dropped(desired: DesiredState, found: Survey, here: tuple[str, ...]) -> Ite
         for ip in here:
             is_let_through = ip in port.addresses or port.allows(ip) or port.covering(ip)
             if ip not in known and not is_let_through and any(ip_address(ip) in cidr for cidr in subnets):
-                what = f"{ip} is up on this host, and reachable by nobody"
+                what = f"{ip} is up on this host, but unreachable"
                 why = f"Neutron drops what port {port.id} sends from an address that is neither its own nor allowed"
                 yield Finding(error("openstack.dropped", what, why, f"crm openstack allow {ip}"))
 
@@ -186,7 +189,7 @@ def _no_port(item: DesiredAddress, network: str, found: Survey) -> Finding:
         for start, end in subnet.pools:
             low, high = ip_address(start), ip_address(end)
             if low.version == inner.version and int(low) <= int(inner) <= int(high):
-                why = f"it lies in the allocation pool {start}-{end}: Neutron will give it to the next machine; {why}"
+                why = f"it is in the allocation pool {start}-{end}: Neutron will give it to the next machine; {why}"
                 return Finding(error("openstack.pool", what, why, _allow(item)), "allow")
     return Finding(warning("openstack.no-own-port", what, why, _allow(item)), "allow")
 
@@ -211,7 +214,7 @@ def _stays_with_node(desired: DesiredState, found: Survey) -> Iterator[Finding]:
         return
     for one in found.floating:
         if node := seen.node_of(one.port) if one.port else "":
-            what = f"floating IP {one.ip} leads to the port of {node}, and none leads to a failover IP"
+            what = f"floating IP {one.ip} points to the port of {node}, and none points to a failover IP"
             why = "if it is meant for the service, it stays with that node when the address moves on"
             target = targets[items[0]]
             port = target.id if target is not None else "PORT"
@@ -267,7 +270,7 @@ def _fits(rule: Json, source: Port, udp: int) -> bool:
 
 def _blocked(node: str, port: Port, peer: str, source: Port, udp: int) -> Finding:
     what = f"no security group of {node}'s port lets the cluster's UDP port {udp} in from {peer}"
-    why = "the nodes do not hear each other, and each takes the other for dead"
+    why = "the nodes cannot reach each other, and each assumes that the other is dead"
     rule: Json = {"direction": "ingress", "protocol": "udp", "port_range_min": udp, "port_range_max": udp}
     shared = [group for group in port.security_groups if group in source.security_groups]
     group = (shared or list(port.security_groups) or [""])[0]
@@ -295,7 +298,7 @@ def _placement(desired: DesiredState, found: Survey) -> Iterator[Finding]:
     names = " and ".join(devices)
     hosts = {neutron_api.text(found.servers[device], "hostId") for device in devices.values()}
     if len(hosts) == 1 and "" not in hosts:
-        what = f"{names} run on the same hypervisor at present"
+        what = f"{names} currently run on the same hypervisor"
         why = "when that machine dies, all of them die"
         last = list(devices.values())[-1]
         remedy = f"have one migrated by the cloud's administrator: openstack server migrate --live-migration {last}"
@@ -380,7 +383,7 @@ def _consequences(kind: Json, desired: DesiredState, *, has_third_vote: bool) ->
             " server in the nodes' IPv4 subnet that answers ping, and to none on its own hypervisor."
         )
         if has_third_vote:
-            yield f"{blind} The third vote makes it let go in any case."
+            yield f"{blind} The third vote makes it release the address in any case."
         else:
             yield f"{blind} Without fencing or a third vote (quorum device, model openstack), both hold the address otherwise."
     if kind["port_security"] in ("on", "partly on"):

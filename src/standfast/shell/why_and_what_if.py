@@ -89,7 +89,7 @@ def _fencing(session: CommandContext, root: etree._Element) -> list[str]:
     wanted = [r for r in newest(records) if r["target"] in unclean and r["phase"] != "success"]
     lines = [f"  Nothing that may still run on {name} starts elsewhere before it is fenced." for name in unclean]
     lines += [f"  Fencing: {sentence(record, records, is_full=False)}" for record in wanted]
-    return lines + [f"  When you know that {name} is down: crm node clearstate {name}" for name in unclean]
+    return lines + [f"  If you know that {name} is down: crm node clearstate {name}" for name in unclean]
 
 
 def _cloud(found: Sequence[Explanation], root: etree._Element) -> list[str]:
@@ -100,7 +100,7 @@ def _cloud(found: Sequence[Explanation], root: etree._Element) -> list[str]:
     wanted = wanted_addresses.read(root)
     if wanted is None or not starting & {item.resource for item in wanted.addresses}:
         return []
-    return ["  If it stays so, it waits for OpenStack, where somebody else may have its address: crm openstack status"]
+    return ["  If this persists, it is waiting for OpenStack, where its address may be in use: crm openstack status"]
 
 
 def _cures(explanation: Explanation) -> list[str]:

@@ -229,7 +229,7 @@ def _apart(status: Json, situation: Situation, engine: Json | None) -> str:
     others = [node for node in situation.nodes if node.kind == "member" and node.name != here]
     back = [node.name for node in others if node.id in _heard(engine)]
     if back:
-        return f"{here} hears {listed(back)} again, and does not know yet what runs there."
+        return f"{here} can reach {listed(back)} again, but does not know yet what runs there."
     reason = str(status["quorum_reason"])
     reason = with_names(reason, {node.id: node.name for node in situation.nodes})
     why = f" ({reason})" if reason and not status["quorate"] else ""

@@ -95,7 +95,7 @@ class UserConnection:
         if self.ended.is_set():
             raise _hung_up()
         if len(self._calls) >= CALLS_MAX:
-            raise Refused(error("web.busy", f"{CALLS_MAX} requests are waiting already", "", "try again in a moment"))
+            raise Refused(error("web.busy", f"{CALLS_MAX} requests are already waiting", "", "try again in a moment"))
         number = next(self._numbers)
         answered = self._calls[number] = asyncio.get_running_loop().create_future()
         self._writer.write(json.dumps({"id": number, "verb": verb, **arguments}).encode() + b"\n")
@@ -184,7 +184,7 @@ class ClusterReader:
             view = view_of(Sources(status, cib, engine, entries if self._may_read_record else None), self.clock)
         except Malformed as bad:
             what = "the manager's answer cannot be parsed"
-            remedy = "standfast-web may be of another release: systemctl restart standfast-web"
+            remedy = "standfast-web may be from another release: systemctl restart standfast-web"
             raise Refused(error("web.status", what, str(bad), remedy)) from bad
         self.cluster = view.cluster
         return view

@@ -21,7 +21,7 @@ LOG_PATTERNS = {
     "a frozen node finds its lease over": r"lease ran out",
     "a node loses its address for want of evidence": r"has not confirmed this node's membership",
     "an address is kept by a keeper that was started again": r"was still up and is kept",
-    "an address that somebody deleted is put back": r"deleted from eth0 by somebody else",
+    "an address that somebody deleted is put back": r"deleted from eth0 by another program",
     "a foreign claim is noticed": r"is also claimed by",
     "a node that is cut off suspends its address": r"is suspended on this node: this node is cut off",
     "a suspended address comes back": r"is back on eth0",

@@ -75,8 +75,8 @@ def test_cut_off_the_address_goes_after_one_unanswered_second() -> None:
     rig.run(2 * MS)
     assert not rig.is_up
     why = (
-        "172.16.0.100 is suspended on this node: this node is cut off on eth0: nobody answers there any more, "
-        "neither 172.16.0.200 nor another node"
+        "172.16.0.100 is suspended on this node: this node is cut off on eth0: "
+        "neither 172.16.0.200 nor any other node answers there"
     )
     assert rig.log[-2:] == [f"{(begun + S) / MS:g}: drop 172.16.0.100/32 on eth0", f"{(begun + S) / MS:g}: changed 190 {why}"]
     assert rig.told == ["ip.suspended"]
@@ -300,7 +300,7 @@ def test_held_unseen_it_goes_when_the_views_meet_and_the_lower_mac_has_it() -> N
     rig.give(SplitSuspected(is_alone=False))
     rig.run(5 * MS)
     assert not rig.is_up
-    assert "goes first" in rig.changed[0].reason
+    assert "takes precedence" in rig.changed[0].reason
     assert rig.done[rig.operate("monitor", probe=True)].rc == 7
 
 
@@ -459,7 +459,7 @@ def test_silence_behind_a_port_that_does_not_forward_yet_proves_nothing() -> Non
     rig = plugged_in()
     run = rig.operate("start")
     assert rig.done[run].rc == 190
-    assert "the link of eth0 has just come up and nobody answers there yet" in rig.done[run].reason
+    assert "the link of eth0 has just come up and no host answers on it yet" in rig.done[run].reason
     rig.run(400 * MS)
     rig.stranger_until, rig.cut = rig.now + 60 * S, False
     rig.run(30 * S)
@@ -679,7 +679,9 @@ def test_witnesses_are_bounded_and_the_most_recent_come_first() -> None:
     assert isolation.result("eth0") is SurveyResult.CUT_OFF
     (again,) = isolation.due(S, ("eth0",), network)
     assert again == Survey("eth0", tuple(f"172.16.1.{n}" for n in range(199, 199 - NEIGHBOURS_MAX, -1)), 300)
-    assert isolation.why("eth0").endswith("neither 172.16.1.199, 172.16.1.198, 172.16.1.197, 172.16.1.196, ... nor another node")
+    assert isolation.why("eth0").endswith(
+        "neither 172.16.1.199, 172.16.1.198, 172.16.1.197, 172.16.1.196, ... nor any other node answers there"
+    )
 
 
 def test_an_answer_from_an_earlier_doubt_is_not_heard() -> None:

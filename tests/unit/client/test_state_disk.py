@@ -18,7 +18,7 @@ def test_only_a_full_disk_is_a_fault(tmp_path: Path, monkeypatch: pytest.MonkeyP
     assert state_disk_faults(str(tmp_path)) == ()
     monkeypatch.setattr(os, "statvfs", lambda _: SimpleNamespace(f_bavail=255, f_frsize=4096))
     (fault,) = state_disk_faults(str(tmp_path))
-    assert fault.sentence().startswith(f"the disk under {tmp_path} is full: some room is set aside")
+    assert fault.sentence().startswith(f"the disk under {tmp_path} is full: once the reserved space is used up")
     assert f"(free space: df {tmp_path})" in fault.sentence()
 
 

@@ -217,7 +217,7 @@ def test_an_operation_that_takes_long_is_named_by_the_clock_of_its_host() -> Non
     status["situation"]["operations"] = [pending, {**pending, "resource": "web", "status": 0, "rc": 0}, brief]
     status |= {"now_s": NOW_S, "clocks_ahead_s": {"node1": 3_600}}
     (told,) = taking_long(status, situation_from_json(status["situation"]))
-    assert told.startswith("stop of db on node1 takes long: 30 s so far")
+    assert told.startswith("stop of db on node1 is slow: 30 s so far")
 
     for node in status["situation"]["nodes"]:
         node["online"] = node["name"] != "node1"

@@ -174,7 +174,7 @@ def test_the_log_says_how_long_a_lost_peer_was_silent_and_whether_it_stood_still
     d.beat(back_us + 100 * MS, P, beat(back_us + 50 * MS))
     d.beat(back_us + 200 * MS, P, beat(back_us + 150 * MS))
     stood = "it was not running for at least 382 ms: is its host overcommitted?"
-    cause = stood if is_stall else "nothing that it sent came through"
+    cause = stood if is_stall else "none of its packets arrived"
     assert [report.what + ": " + report.why for report in told[1:]] == [
         f"p was silent for 412 ms (375 ms were tolerated): {cause}"
     ]
@@ -385,7 +385,7 @@ def test_a_node_that_comes_and_goes_is_told_of_and_not_all_the_time() -> None:
         now_us = heard_until_counted(d, now_us)
     unsteady = [(n, report.what, report.why) for n, report in enumerate(told, 1) if report is not None]
     assert [n for n, _, _ in unsteady] == [7, 13]
-    assert unsteady[0][1] == "p is heard again, and is a member in 4 to 10 s"
+    assert unsteady[0][1] == "p is reachable again and will rejoin in 4 to 10 s"
     assert unsteady[0][2] == "it was lost 7 times, each time soon after it had come back"
 
 

@@ -257,7 +257,7 @@ def test_another_authkey_is_said_on_both_sides_with_the_remedy() -> None:
     assert lab.codes(A) == ["links.other-key"]
     assert lab.codes(B) == ["links.other-key"]
     assert lab.reports[0][1].sentence() == (
-        "datagrams from 10.0.0.2 cannot be opened: its authkey differs from ours "
+        "datagrams from 10.0.0.2 cannot be decrypted: its authkey differs from ours "
         "(copy /etc/corosync/authkey from one node to all, and restart the nodes whose key changed)"
     )
 

@@ -265,12 +265,12 @@ def test_a_node_that_ends_at_once_says_its_error_and_not_what_it_said_last(
     monkeypatch.setattr(node_services, "RUN_DIR", str(tmp_path))
     lines = (
         "notice  [TOTEM ] totem.interface.bindnetaddr has no effect",
-        "error   [MAIN  ] the key file /etc/corosync/authkey is open to other users (chmod 0400 /etc/corosync/authkey)",
+        "error   [MAIN  ] the key file /etc/corosync/authkey is accessible to other users (chmod 0400 /etc/corosync/authkey)",
         "error   [LOG   ] cannot write to the syslog /dev/log: No such file or directory; the daemon keeps running",
         "notice  [MAIN  ] stopping: resources leave this node first, then the node leaves the cluster",
     )
     (tmp_path / "node.log").write_text("".join(f"Dec 23 08:22:09 {line}\n" for line in lines))
-    said = "the key file /etc/corosync/authkey is open to other users (chmod 0400 /etc/corosync/authkey)"
+    said = "the key file /etc/corosync/authkey is accessible to other users (chmod 0400 /etc/corosync/authkey)"
     assert node_services.last_words() == said
 
 

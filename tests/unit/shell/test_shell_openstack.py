@@ -458,7 +458,7 @@ def test_addresses_of_other_agents_and_of_nobody_are_seen(rig: Rig, monkeypatch:
     here = ("172.16.0.10", "172.16.0.150", "172.16.0.160", "172.17.0.1")
     monkeypatch.setattr("standfast.shell.hosts.openstack_commands.own_addresses", lambda: here)
     assert codes(rig) == ["openstack.dropped"]
-    assert "172.16.0.160 is up on this host, and reachable by nobody" in rig.run("doctor")[2]
+    assert "172.16.0.160 is up on this host, but unreachable" in rig.run("doctor")[2]
 
 
 def test_every_address_is_allowed_by_force_only(rig: Rig) -> None:

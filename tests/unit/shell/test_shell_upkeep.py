@@ -361,7 +361,7 @@ def test_another_name_for_the_cluster_needs_all_nodes_to_stop(
     assert commands[1:] == ["true", "crm cluster stop", "copy corosync.conf to test-node-2", "crm cluster start"]
     assert "cluster_name: berlin\n" in conf.read_text()
     assert shell.run("configure", "get-property", "cluster-name")[1] == "berlin\n"
-    assert "is called berlin already" in shell.run("cluster", "rename", "berlin")[2]
+    assert "is already called berlin" in shell.run("cluster", "rename", "berlin")[2]
     assert "there is no terminal to confirm this" in Shell().run("cluster", "rename", "paris")[2]
 
 

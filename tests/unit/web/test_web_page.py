@@ -116,7 +116,7 @@ def test_a_node_that_hears_no_other_says_so(page: PageRig) -> None:
     assert "cannot see what they are doing" in text
     page.cluster.silent = set()
     text = words(page.ask("GET", "/")[2])
-    assert "node-1 hears node-2 again, and does not know yet what runs there" in text
+    assert "node-1 can reach node-2 again, but does not know yet what runs there" in text
     assert "hears no other" not in text
 
 

@@ -109,11 +109,11 @@ def ask(one: FailoverIp, m: Moment, _event: IpInput | None = None) -> None:
     elif not m.is_entitled:
         one.asking = None  # silence that is too old when it is needed proves nothing
         if m.now_us >= one.wait_us:
-            one.fail("the cluster layer does not confirm this node's membership, so it may hold nothing")
+            one.fail("the cluster layer does not confirm this node's membership, so it may not hold addresses")
     elif one.is_sure or (one.is_here and copies(one.place.ip, m.network)):  # no other host can have it
         one.take(m)
     elif m.isolation.is_settling(one.place.interface):
-        one.suspend(m, f"the link of {one.place.interface} has just come up and nobody answers there yet")
+        one.suspend(m, f"the link of {one.place.interface} has just come up and no host answers on it yet")
     else:
         verdict = one.probe(m)
         if verdict is Verdict.CLEAR:
@@ -239,7 +239,7 @@ def _yields_to_peer(one: FailoverIp, m: Moment, event: NeighbourHeard) -> bool:
         return True
     if not is_unseen and announcer != event.mac:
         return False
-    one.suspend(m, f"another node of this cluster ({mac_text(event.mac)}) holds {one.place.ip} too and goes first")
+    one.suspend(m, f"another node of this cluster ({mac_text(event.mac)}) holds {one.place.ip} too and takes precedence")
     one.has_yielded = True
     return True
 
@@ -286,7 +286,7 @@ def _refuse_taken(one: FailoverIp, m: Moment) -> None:
     mac = mac_text(one.asking.mac)
     one.fail(
         f"{one.place.ip}{IN_USE}{mac}: another host on {one.place.interface} still answers for it after {held_s:.1f} s. It "
-        f"is started as soon as that host lets go (find it: ip neigh | grep {mac}, or that MAC in the switch's table)",
+        f"is started as soon as that host releases it (find it: ip neigh | grep {mac}, or that MAC in the switch's table)",
     )
 
 
@@ -304,7 +304,7 @@ def _taking_network_changed(one: FailoverIp, m: Moment, _event: IpInput) -> None
         return
     if "dadfailed" in copy.flags:
         what = f"{one.place.ip}{IN_USE}another host on {one.place.interface}"
-        one.lose(m, f"{what}: the kernel found that (duplicate address detection)")
+        one.lose(m, f"{what}: found by duplicate address detection")
         return
     one.confirmed(m)
     interface = interface_of(one.place.interface, m.network)
@@ -351,7 +351,7 @@ def _held_network_changed(one: FailoverIp, m: Moment, _event: IpInput) -> None:
         how_often = f"{times} times in {READDS_WINDOW_US // US_PER_S} s"
         one.lose(m, f"something keeps deleting {one.place.ip} from {one.place.interface}: {how_often}")
         return
-    what = f"{one.place.ip} was deleted from {one.place.interface} by somebody else; put back at once ({times} in 10 s)"
+    what = f"{one.place.ip} was deleted from {one.place.interface} by another program; restored at once ({times} in 10 s)"
     remedy = "ip monitor address shows it happen; look for a network manager that does not know the address"
     one.emit(Tell(warning("ip.deleted", what, "", remedy, one.resource)))
     one.put(m)
@@ -382,7 +382,7 @@ def _held_heard(one: FailoverIp, m: Moment, event: NeighbourHeard) -> None:
     if claim.is_first:
         one.emit(Tell(warning("ip.claimed", what, "defended by an announcement", remedy, one.resource)))
     elif claim.report:
-        one.emit(Tell(error("ip.conflict", what, "it continues after our defence", remedy, one.resource)))
+        one.emit(Tell(error("ip.conflict", what, "the conflict continues despite our announcement", remedy, one.resource)))
 
 
 def _held_unmanaged(one: FailoverIp, m: Moment, event: LeaveUp) -> None:
@@ -439,10 +439,10 @@ def _dropping_timer(one: FailoverIp, m: Moment, _event: TimerFired) -> None:
     if one.drops < DROPS_MAX:
         one.drop_again(m)
         return
-    where = _listed(one.left(m)) or "the kernel's picture did not come"
+    where = _listed(one.left(m)) or "the kernel did not report its addresses"
     one.gone(
         Rc.UNKNOWN_ERROR,
-        f"removed {one.drops} times and still there: {where}; somebody adds it again (ip monitor address shows when; look at "
+        f"removed {one.drops} times and still there: {where}; something re-adds it (ip monitor address shows when; check "
         "NetworkManager, systemd-networkd, keepalived and the host's own configuration)",
     )
 

@@ -69,7 +69,7 @@ ADOPTION_US_MAX = 5 * US_PER_S  # for an adopted address without a kernel lease
 
 def _start(one: FailoverIp, m: Moment, op: Operate, wanted: Parameters, place: Place) -> None:
     """Begin to take the address; answered at once when it is held already."""
-    one.begin_run(op.run, "another start came")
+    one.begin_run(op.run, "superseded by another start")
     one.orphan_us = None
     if one.phase is Phase.HELD and one.place == place and own_copy(place, m.network):
         one.go_on(op.parameters, wanted)
@@ -102,7 +102,7 @@ def _could_start(one: FailoverIp, m: Moment, op: Operate, wanted: Parameters, pl
     if one.phase is not Phase.STOPPED or not speaks_ethernet(interface):
         one.emit(NativeDone(op.run, Rc.OK, f"{place.ip}/{place.prefix} on {place.interface}"))
         return
-    one.begin_run(op.run, "another question came")
+    one.begin_run(op.run, "superseded by another query")
     one.settle(Phase.ASKING, one.raw, wanted, place)
     one.is_question, one.asking = True, None
     ask(one, m)
@@ -132,7 +132,7 @@ def _monitor(one: FailoverIp, m: Moment, op: Operate, wanted: Parameters) -> Non
         one.lease = None
         one.settle(Phase.TAKING, op.parameters, wanted, Place(copy.interface, copy.ip, copy.prefix, None, copy.label or None))
         one.take(m)
-        one.emit(NativeDone(op.run, Rc.OK, "the address was here already; it is leased and watched from now on"))
+        one.emit(NativeDone(op.run, Rc.OK, "the address was already up; it is now leased and monitored"))
     else:
         one.emit(NativeDone(op.run, Rc.NOT_RUNNING, one.reason or f"{wanted.ip} is not on this node"))
 
@@ -339,7 +339,7 @@ class FailoverIps:
         if not self._early.is_full:
             self._early.push(event)
         elif isinstance(event, Operate):
-            self._out.append(NativeDone(event.run, Rc.UNKNOWN_ERROR, "the kernel has not told about this host's network yet"))
+            self._out.append(NativeDone(event.run, Rc.UNKNOWN_ERROR, "the kernel has not reported this host's network yet"))
 
     # ---- operations -------------------------------------------------------------------------------------------------
 
@@ -423,7 +423,7 @@ class FailoverIps:
         if own is None or own.phase is Phase.STOPPED:
             self._pass(other, op.resource)
         else:  # it has another address as yet
-            other.revoke(m, f"{ip} belongs to {op.resource} by now")
+            other.revoke(m, f"{ip} now belongs to {op.resource}")
         return None
 
     def _pass(self, one: FailoverIp, resource: str) -> None:
@@ -436,7 +436,7 @@ class FailoverIps:
     def _validate(self, m: Moment, op: Operate, wanted: Parameters) -> None:
         place = find(wanted, m.network)
         if place.ip in self._ips():
-            self._out.append(NativeDone(op.run, Rc.OK, f"{place.ip} is managed here already"))
+            self._out.append(NativeDone(op.run, Rc.OK, f"{place.ip} is already managed here"))
             return
         _could_start(self._of(op.resource), m, op, wanted, place)
 

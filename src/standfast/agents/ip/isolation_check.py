@@ -309,7 +309,7 @@ class IsolationCheck:
     def why(self, interface: str) -> str:
         witnesses = self._by_interface[interface].witnesses
         names = ", ".join(witnesses[:NAMES_SHOWN_MAX]) + (", ..." if len(witnesses) > NAMES_SHOWN_MAX else "")
-        return f"this node is cut off on {interface}: nobody answers there any more, neither {names} nor another node"
+        return f"this node is cut off on {interface}: neither {names} nor any other node answers there"
 
     def check(self) -> None:
         assert self.is_split_possible or self._by_interface.keys() <= self._back_us.keys(), self._by_interface

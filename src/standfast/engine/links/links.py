@@ -372,11 +372,11 @@ class Links:
     @staticmethod
     def _stranger(head: Head, p: PeerLinks | None, link: int) -> str:
         if p is None:
-            return f"they say node {head.sender}, which the nodelist does not have"
+            return f"they claim to be from node {head.sender}, which the nodelist does not have"
         if head.link != link or link not in p.addresses:
-            return f"they say node {head.sender} on link {head.link}, and came on link {link}"
+            return f"they claim to be from node {head.sender} on link {head.link}, and came on link {link}"
         host, port = p.addresses[link]
-        return f"they say node {head.sender}, whose address on link {link} is {host} port {port}"
+        return f"they claim to be from node {head.sender}, whose address on link {link} is {host} port {port}"
 
     def _rejected(self, now_us: int, kind: RejectReason, source: Address, detail: str = "") -> Inbound:
         reports = self._rejections.about(now_us, kind, source[0], detail)
@@ -480,7 +480,7 @@ class Links:
         """One of the two releases is too old for what the other one's cluster speaks."""
         mine = self.levels
         if levels == FIRST_RELEASE:
-            return RejectReason.OLD_RELEASE, source, "it runs 0.1.0, which works beside 0.2.0 and 0.3.0 only"
+            return RejectReason.OLD_RELEASE, source, "it runs 0.1.0, which is compatible only with 0.2.0 and 0.3.0"
         if levels.newest < mine.needed:
             return RejectReason.OLD_RELEASE, source, f"it knows level {levels.newest}, and this cluster speaks {mine.needed}"
         return RejectReason.OWN_RELEASE, source, f"it speaks level {levels.needed}, and this release knows {mine.newest}"

@@ -52,13 +52,13 @@ _TEXTS: dict[RejectReason, tuple[Severity, str, str, str]] = {
     ),
     RejectReason.OTHER_KEY: (
         Severity.ERROR,
-        "datagrams from {source} cannot be opened",
+        "datagrams from {source} cannot be decrypted",
         "its authkey differs from ours",
         "copy /etc/corosync/authkey from one node to all, and restart the nodes whose key changed",
     ),
     RejectReason.FORGED: (
         Severity.WARNING,
-        "datagrams from {source} cannot be opened",
+        "datagrams from {source} cannot be decrypted",
         "they carry our key id, but were corrupted in transit or forged",
         "look for a faulty network device, or for a host outside this cluster",
     ),

@@ -338,7 +338,7 @@ class Reloading:
             return (notice("config.unchanged", "corosync.conf matches the running configuration"),)
         reports = list(config.notices)
         if live:
-            reports.append(notice("config.reloaded", f"followed by all members from now on: {_shown(live)}"))
+            reports.append(notice("config.reloaded", f"applied on all members: {_shown(live)}"))
         if later:
             remedy = "restart standfast-engine, one node at a time"
             if "standfast.engine" in later:  # the two would not know of each other, and both start everything

@@ -430,8 +430,10 @@ class Neighbours:
         if watched.heard <= EVENTS_PER_S_MAX:
             self._on_heard(NeighbourHeard(interface, ip, mac, kind))
         elif watched.heard == EVENTS_PER_S_MAX + 1:
-            what = f"more than {EVENTS_PER_S_MAX} claims a second on {interface}, the rest is not looked at"
-            self._on_report(warning("net.storm", what, f"last: {ip} by {mac.hex(':')}", "somebody floods the network with ARP"))
+            what = f"more than {EVENTS_PER_S_MAX} claims a second on {interface}, the rest are ignored"
+            self._on_report(
+                warning("net.storm", what, f"last: {ip} by {mac.hex(':')}", "something is flooding the network with ARP")
+            )
 
     def _close(self, watched: _Watched) -> None:
         if watched.examination is not None:

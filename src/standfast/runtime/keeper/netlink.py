@@ -259,7 +259,7 @@ class Network:
         request = rtnl.put_request(put, link.index, self._next())
         # The clock is read last: a freeze can only come in the system call itself then.
         if time.monotonic_ns() // 1000 >= put.before_us:
-            self._deny(put, f"too late to put {put.ip}: this node was paused between the decision and the deed")
+            self._deny(put, f"too late to put {put.ip}: this node was paused just before the system call")
             return
         self._request(put, request)
 
@@ -271,13 +271,13 @@ class Network:
     def _put_route(self, route: SourcedRoute) -> None:
         request = rtnl.route_request(route, self._next())
         code = self._errno_of(request)
-        what = f"the route to {route.network} went with a failover IP"
+        what = f"the route to {route.network} was deleted with a failover IP"
         if not code:
             if route.source and (found := rtnl.read_sourced_route(request)) is not None:
                 self._picture.sourced[found[0]] = route  # its message would not say that it is the host's own
-            self._on_report(notice("net.route", f"{what}, and was put back"))
+            self._on_report(notice("net.route", f"{what}, and was restored"))
         elif code != errno.EEXIST:
-            self._on_report(warning("net.route", f"{what}, and cannot be put back", os.strerror(code), "ip route shows the rest"))
+            self._on_report(warning("net.route", f"{what}, and cannot be restored", os.strerror(code), "ip route shows the rest"))
 
     def _request(self, effect: PutAddress | DropAddress, request: bytes) -> None:
         code = self._errno_of(request)
@@ -352,7 +352,7 @@ class Network:
 
     def _deny(self, effect: KernelEffect, reason: str, *, is_permission: bool = False) -> None:
         if is_permission:
-            reason += " (it takes root, or the capabilities CAP_NET_ADMIN and CAP_NET_RAW)"
+            reason += " (it requires root, or the capabilities CAP_NET_ADMIN and CAP_NET_RAW)"
         self._loop.call_soon(self._tell, Denied(effect, reason, is_permission))
 
     # ---- following --------------------------------------------------------------------------------------------------
@@ -442,7 +442,7 @@ class Network:
         self._picture = fresh
 
     def _say_unread(self, fault: Exception) -> None:
-        self._on_report(warning("net.dump", "the kernel's network could not be read", str(fault)))
+        self._on_report(warning("net.dump", "the network state could not be read from the kernel", str(fault)))
 
     def _dump_routes(self) -> Picture:
         dumped = self._dump(rtnl.GETROUTE, rtnl.INET)

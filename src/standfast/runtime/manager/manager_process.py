@@ -168,7 +168,7 @@ class ManagerHost:
             effects = self._node.step(fx.Now(time.monotonic_ns() // 1000, int(time.time())), event)
             self._perform(effects)
         except Exception as bug:
-            what = "the manager has an internal error and starts again"
+            what = "the manager hit an internal error and is restarting"
             self._tell(error("manager.bug", what, repr(bug), "report it, with the log"))
             raise SystemExit(1) from bug
         self._history.saw(event, effects)
@@ -313,7 +313,7 @@ class ManagerHost:
         """Serve a helper process. The manager cannot do without it."""
         with contextlib.suppress(asyncio.CancelledError):
             await serve(self._step)
-            self._tell(error(code, f"{helper} died", "", "the manager starts again with a new one"))
+            self._tell(error(code, f"{helper} died", "", "the manager restarts with a new one"))
             raise SystemExit(1)
 
     def _hung_up(self, caller: Caller) -> None:
@@ -472,7 +472,7 @@ class JournalWriter:
 
 def _cramped(path: Path) -> Report:
     what = f"the disk under {path.parent} is full"
-    why = "some room is set aside for changes of the configuration; when it is used up, this node writes down none"
+    why = "once the reserved space is used up, this node cannot save configuration changes"
     return warning("manager.disk-full", what, why, f"free space: df {path.parent}")
 
 

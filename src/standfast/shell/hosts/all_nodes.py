@@ -68,7 +68,7 @@ def _configured_names(session: CommandContext) -> tuple[Sequence[str], str]:
     if nameless and is_engine_running():
         return chosen_nodes(session.cluster, ())
     if nameless:
-        what = f"node {', '.join(nameless)} has no name in corosync.conf, so that it cannot be reached by it"
+        what = f"node {', '.join(nameless)} has no name in corosync.conf, so it cannot be reached by name"
         raise Refused(error("shell.no-name", what, "", "add name: to each node of the nodelist"))
     host = os.uname().nodename
     names = [node.name for node in nodes]
@@ -84,9 +84,9 @@ def rename(session: CommandContext, name: str) -> bool:
     is_up = is_engine_running()
     if is_up and parse_text(text).totem.cluster_name == name:
         remedy = "if a node is missing: crm cluster start --all"
-        raise Refused(error("cluster.renamed", f"the cluster is called {name} already", "", remedy))
+        raise Refused(error("cluster.renamed", f"the cluster is already called {name}", "", remedy))
     if config.quorum.device is not None:
-        remedy = "take quorum.device out first (crm corosync edit), and set it up anew for the new name"
+        remedy = "remove quorum.device first (crm corosync edit), and set it up again for the new name"
         what = "the quorum device knows the cluster by its name"
         raise Refused(error("cluster.renamed", what, "so does its certificate", remedy))
 
@@ -98,8 +98,8 @@ def rename(session: CommandContext, name: str) -> bool:
     if not session.options.is_forced and not session.output.agrees("Go on", "cluster", f"crm -F cluster rename {name}"):
         return False
     if not tell(session, run_everywhere(nodes, local, "crm cluster stop")):
-        remedy = "mend that, then crm cluster start --all, and try again"
-        raise Refused(error("cluster.renamed", "corosync.conf has the old name still", "not every node has stopped", remedy))
+        remedy = "fix that, then crm cluster start --all, and try again"
+        raise Refused(error("cluster.renamed", "corosync.conf still has the old name", "not every node has stopped", remedy))
 
     store(new)
     if not tell(session, copy_everywhere([node for node in nodes if node != local], CONFIG_FILE)):
@@ -150,16 +150,16 @@ def _reports(nodes: list[_NodeRelease], level: int) -> Iterator[Report]:
     if refused:
         what = f"{', '.join(refused)}: refused, because the release there does not know level {level}"
         why = "a cluster never goes back to a lower level"
-        yield warning("upgrade.refused", what, why, "install there the release of the others, and start it again")
+        yield warning("upgrade.refused", what, why, "install the other nodes' release there, and restart it")
     older = [f"{node.name} ({node.release or 'away'})" for node in nodes if node.level < NEWEST]
     speaks = f"the cluster speaks level {level}"
     if level >= NEWEST:
         yield notice("upgrade.done", f"{speaks}, the newest that this release knows")
     elif older:
-        remedy = "a node that is gone for good has to leave the nodelist"
+        remedy = "a node that is gone for good must be removed from the nodelist"
         yield notice("upgrade.waiting", f"{speaks} until these have release {__version__}", ", ".join(older), remedy)
     else:
-        yield notice("upgrade.soon", f"{speaks} until all nodes meet in one view", f"all know level {NEWEST}")
+        yield notice("upgrade.soon", f"{speaks} until all nodes are online together", f"all know level {NEWEST}")
 
 
 def health(session: CommandContext) -> bool:
@@ -239,7 +239,7 @@ def state_disk_faults(folder: str = STATE_DIR) -> tuple[Report, ...]:
     """A full disk, which the log may have no room to tell of. Nothing where no node has run."""
     if not is_full(folder):
         return ()
-    why = "some room is set aside for changes of the configuration; when it is used up, this node writes down none"
+    why = "once the reserved space is used up, this node cannot save configuration changes"
     return (error("health.disk-full", f"the disk under {folder} is full", why, f"free space: df {folder}"),)
 
 
@@ -257,5 +257,5 @@ def data_disk_faults(configuration: Element) -> Iterator[Report]:
         if found.f_bavail * found.f_frsize < DATABASE_BYTES_MIN and device not in told:
             told.add(device)
             why = f"{primitive.get('id')} cannot write on this host, and may not start"
-            remedy = f"make room: df {folder}; then start it again as docs/databases.md says"
+            remedy = f"free space: df {folder}; then start it again as docs/databases.md says"
             yield error("health.data-disk-full", f"the disk under {folder} is full", why, remedy)

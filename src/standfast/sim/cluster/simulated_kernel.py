@@ -73,7 +73,7 @@ class SimulatedKernel:
         if effect.ip in self.refused:
             return "the kernel refuses it (rehearsed)"
         if self.host.local_us(self._world.now_us) >= effect.before_us:
-            return f"too late to put {effect.ip}: this node was paused between the decision and the deed"
+            return f"too late to put {effect.ip}: this node was paused just before the system call"
         self._puts += 1
         ends_us = None
         if effect.valid_s is not None:
