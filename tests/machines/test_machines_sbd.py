@@ -77,6 +77,7 @@ def test_pacemaker_on_the_same_machines() -> None:
         settings = COROSYNC_CONF + "".join(NODE.format(host) for host in hosts.all()) + "}\n"
         hosts[1].run("sbd -d /dev/vdb -1 4 -4 8 create")
         for host in hosts.all():
+            host.run(f"sbd -d /dev/vdb allocate {host.name}")  # emulated, sbd has no time for that within a watchdog timeout
             host.run("systemctl stop pacemaker corosync sbd; rm -f /var/lib/pacemaker/cib/*")
             host.run("echo SBD_DEVICE=/dev/vdb >> /etc/default/sbd")
             host.run("cat > /etc/corosync/corosync.conf", stdin=settings.encode())
