@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import io
 import re
 import subprocess
 import sys
 import sysconfig
-import tarfile
 import tomllib
 from pathlib import Path
 
@@ -27,8 +25,8 @@ def install(commit: str, folder: Path) -> str:
     )
     if archive.returncode:
         pytest.skip(f"commit {commit} is not in this clone (a shallow one?): git fetch --unshallow")
-    with tarfile.open(fileobj=io.BytesIO(archive.stdout)) as files:
-        files.extractall(folder, filter="data")
+    folder.mkdir(parents=True, exist_ok=True)
+    subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
     subprocess.run([sys.executable, "-m", "venv", "--without-pip", str(folder / "venv")], check=True)
     commands = folder / "venv" / "bin"
     packages = sysconfig.get_path("purelib", vars={"base": str(folder / "venv")})
