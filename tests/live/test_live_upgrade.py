@@ -45,6 +45,8 @@ class Upgrade:
         self.old = dict(self.lab.hosts)
         self.confirmed: dict[str, str] = {}
         """The changes that were answered with success: by whom, and when."""
+        self.refused: Host | None = None
+        """Release 0.1.0 takes changes when it is alone, and does not warn that they give way to those of the others."""
         self._is_over = threading.Event()
         self._writer = threading.Thread(target=self._write, daemon=True)
 
@@ -70,7 +72,8 @@ class Upgrade:
             host, name = self.lab.hosts[NAMES[number % 3]], f"change-{number}"
             line = f"timeout 20 crm_attribute -t crm_config -n {name} -v yes >/dev/null && echo confirmed"
             said = host.type(line, check=False)  # refused where this host is away, or agrees with one that comes
-            if "confirmed" in said and "which has no quorum" not in said:  # a host that has just booted may be alone for a moment
+            is_alone = host is self.refused or "which has no quorum" in said  # as one that has just booted may be for a moment
+            if "confirmed" in said and not is_alone:
                 self.confirmed[name] = f"{host.name} at {time.strftime('%H:%M:%S')}"
 
     def stop(self, host: Host) -> None:
@@ -179,7 +182,7 @@ def test_release_0_1_0_is_refused(cluster: Upgrade, tmp_path: Path) -> None:
     serving = cluster.probe.wait_steady(30)
     away, stays = next(host for name, host in cluster.lab.hosts.items() if name != serving), cluster.lab.hosts[serving]
     cluster.stop(away)
-    away.path = release
+    away.path, cluster.refused = release, away
     cluster.stack.boot_host(away)
     wait_until("it does not start", lambda: "view-seq" in cluster.stack.log(away).read_text(), 30, 0.2)
 
