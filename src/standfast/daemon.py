@@ -45,7 +45,16 @@ from standfast.runtime.local_host import add_variables, for_agents, read_variabl
 from standfast.runtime.logs import Log
 from standfast.runtime.manager.cluster_layer_connection import ClusterLayerConnection, NodeNames
 from standfast.runtime.node_start import Paths, Start, first_start, link_warnings, on_the_network, prepare
-from standfast.runtime.supervisor import NO_RESTART, Child, Supervisor, call_process, share_memory, take_over
+from standfast.runtime.supervisor import (
+    KEEPER_STEADY_S,
+    NO_RESTART,
+    STEADY_S,
+    Child,
+    Supervisor,
+    call_process,
+    share_memory,
+    take_over,
+)
 
 if TYPE_CHECKING:
     from standfast.controller.node_effects import Stop
@@ -97,7 +106,8 @@ def _run_node(start: Start) -> int:
     between two forks copies pages that they would share (docs/adr/0006)."""
     log = Log(start.config.logging, "MAIN")
     children = [
-        Child("keeper", lambda: _life(_run_keeper, start) or 1, _import_manager),  # it never ends for good by itself
+        # A keeper never ends for good by itself.
+        Child("keeper", lambda: _life(_run_keeper, start) or 1, _import_manager, steady_s=KEEPER_STEADY_S),
         Child("manager", lambda: _life(_run_manager, start)),
     ]
     if start.config.own.engine == "embedded":
@@ -110,9 +120,9 @@ def _run_node(start: Start) -> int:
 def _run_supervised(name: str, run: Callable[[Start], int], start: Start) -> int:
     """The engine or the keeper as its unit has it: back within milliseconds when it dies, however long Python takes to start.
     When the unit is restarted, the former one works until this one is loaded."""
-    end, load = {
-        "engine": (signal.SIGKILL, _import_engine),  # told to end, it would leave the cluster
-        "keeper": (signal.SIGTERM, _import_keeper),
+    end, load, steady_s = {
+        "engine": (signal.SIGKILL, _import_engine, STEADY_S),  # told to end, it would leave the cluster
+        "keeper": (signal.SIGTERM, _import_keeper, KEEPER_STEADY_S),
     }[name]
 
     def follow(start: Start) -> int:
@@ -126,7 +136,7 @@ def _run_supervised(name: str, run: Callable[[Start], int], start: Start) -> int
         return _life(follow, start) or int(name == "keeper")  # an engine may leave for good, a keeper has no reason to
 
     log = Log(start.config.logging, "MAIN")
-    child = Child(name, live, load, outlives_s=OUTLIVES_S, last_codes=(0, KEEPER_IDLE, NO_RESTART))
+    child = Child(name, live, load, outlives_s=OUTLIVES_S, last_codes=(0, KEEPER_IDLE, NO_RESTART), steady_s=steady_s)
     code = Supervisor([child], log.report, log.reopen, grace_s=SUPERVISED_GRACE_S).run()
     log.close()
     return code

@@ -77,10 +77,13 @@ def test_an_address_keeper_that_hangs_is_replaced(engine: str) -> None:
     with Rig(ON_ENGINES[engine]) as cluster:
         assert cluster.cold() is not None
         holder = cluster.lab.hosts[cluster.settle()]
-        hung, since_s = holder.named("sf-keeper"), time.monotonic()
-        holder.signal_all(signal.SIGSTOP, "sf-keeper")
-        wait_until("another keeper", lambda: holder.named("sf-keeper") not in ([], hung), 10)
-        time.sleep(4)  # two lifetimes of an address that nobody renews
+        since_s = time.monotonic()
+        for _ in range(3):  # the pauses for a daemon that keeps crashing would be longer than the rest of the lease
+            hung = holder.named("sf-keeper")
+            holder.signal_all(signal.SIGSTOP, "sf-keeper")
+            wait_until("another keeper", lambda hung=hung: holder.named("sf-keeper") not in ([], hung), 10)
+            time.sleep(1)
+        time.sleep(2.5)  # the kernel has ended an address that nobody renews by now
         print(cluster.stack.log(holder).read_text()[-2000:])
         assert cluster.watch.lost_s(holder.name, since_s) is None
         assert cluster.probe.served_by(since_s) == [holder.name]

@@ -31,6 +31,8 @@ from standfast.base.report import Report, error, notice
 NO_RESTART = 78
 """Exit code of a child that starting again would not help (a bad configuration): the supervisor ends with it."""
 STEADY_S = 30.0
+KEEPER_STEADY_S = 1.0
+"""A keeper that has lived this long has renewed its addresses, and any pause before the next one would let their lease end."""
 PAUSES_S = (0.0, 0.0, 0.5, 1.0, 2.0, 5.0, 10.0)
 FORK_AGAIN_S = 0.5
 GRACE_S = 90.0
@@ -48,13 +50,15 @@ _WATCHED = {signal.SIGCHLD, signal.SIGTERM, signal.SIGINT, signal.SIGHUP}
 class Child:
     """One supervised process. `run` runs it to its end and returns its exit code; `prepare` is done in the supervisor before its
     first start (imports that every start of it needs). `outlives_s`: how long it goes on when the supervisor dies, for the next
-    one to take its place; 0: it is told to end. `last_codes`: it is not started again after these exit codes."""
+    one to take its place; 0: it is told to end. `last_codes`: it is not started again after these exit codes. `steady_s`: if it
+    dies sooner than this after its start, again and again, the pauses before its next start grow."""
 
     name: str
     run: Callable[[], int]
     prepare: Callable[[], None] = lambda: None
     outlives_s: int = 0
     last_codes: tuple[int, ...] = (0, NO_RESTART)
+    steady_s: float = STEADY_S
     pid: int = 0
     started_s: float = 0.0
     quick_deaths: int = 0
@@ -205,7 +209,7 @@ class Supervisor:
             self._stop()  # one of the two has ended for good: the other leaves in order, too
             return code
 
-        steady = now_s - child.started_s > STEADY_S
+        steady = now_s - child.started_s > child.steady_s
         child.quick_deaths = 0 if steady else min(child.quick_deaths + 1, len(PAUSES_S) - 1)
         pause_s = PAUSES_S[child.quick_deaths]
         child.start_at_s = now_s + pause_s

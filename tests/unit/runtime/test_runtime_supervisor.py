@@ -126,6 +126,11 @@ def test_a_child_that_keeps_dying_is_started_ever_more_slowly() -> None:
         assert "in 1 s" in waits[2]
 
 
+def test_a_child_that_has_lived_long_enough_is_always_started_again_at_once() -> None:
+    with Supervised("broken", program=PROGRAM.replace("lives[name])", "lives[name], steady_s=0)")) as it:
+        assert all("at once" in it.until("said supervisor.restart") for _ in range(4))
+
+
 NO_ROOM = """
 import errno, os
 fork, refused = os.fork, [True] * 3
