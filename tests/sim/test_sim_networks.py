@@ -1,4 +1,4 @@
-"""Reports from operation that virtual time can show: routes that go with the address, and people on both sides of a cut."""
+"""Reports from operation that virtual time can show: lost routes, closed firewalls, and people on both sides of a cut."""
 
 from __future__ import annotations
 
@@ -77,3 +77,20 @@ def test_each_side_of_a_cut_puts_the_other_into_standby_and_one_host_serves(node
     node = world.machines[FIRST].node
     assert node is not None
     assert merge_conflicts.read(node.controller.cib.root), "the standby that gave way is told"
+
+
+@pytest.mark.parametrize("holder", [1, 2], ids=["lower-mac", "higher-mac"])
+@pytest.mark.parametrize("closed", ["holder", "both"])
+def test_the_address_moves_once_when_firewalls_drop_all_input(holder: int, closed: str) -> None:
+    """The holder's kernel still answers ARP, and its keeper still hears the other node's."""
+    world, standby = served(lan="apart"), 3 - holder
+    play(world, f"move 1 {holder}", 2, "clear 1", 1)
+    counts = world.invariants.counts
+    before = counts.takeovers
+    world.segment.firewalled = {NodeId(holder)} if closed == "holder" else set(world.hosts)
+    play(world, f"cut {standby} -> {holder}" if closed == "holder" else "cut 1 2", 6)
+    assert counts.holders == [standby]
+    play(world, 40)
+    assert (counts.holders, counts.takeovers) == ([standby], before + 1)
+    play(world, f"power {standby}", 4)
+    assert counts.holders == [holder]

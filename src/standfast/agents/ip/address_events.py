@@ -16,7 +16,8 @@ answers for the address then, it lets go:
 | yes | lower | never; it answers each announcement of the other node |
 
 So the node that clients reached stays; if they reached both, the lower MAC. Both let go only if clients reached neither and are
-back by now; then one takes it again.
+back by now; then one takes it again. The table does not apply to a node that the other one has probed at length before taking the
+address: its firewall keeps the clients out, so it lets go at once (conflict_detection.py).
 
 Once the views have met, the cluster stops one copy (scheduler/surplus_copies.py), but it may be waiting for a slow operation. So
 the nodes still wait and let go, later, and in the order that the cluster is likely to choose: an unseen node, then by `Standing`,
@@ -31,7 +32,7 @@ from dataclasses import replace
 from typing import Any
 
 from standfast.agents.ip.address_place import copies, displaced, interface_of, is_routed, own_copy, speaks_ethernet, trouble
-from standfast.agents.ip.conflict_detection import ANNOUNCEMENTS, Dispute, Verdict, judge_rival, mac_text
+from standfast.agents.ip.conflict_detection import ANNOUNCEMENTS, QUESTIONS, Dispute, Verdict, judge_rival, mac_text
 from standfast.agents.ip.failover_ip import (
     DROPS_MAX,
     LOOK_AFTER_US,
@@ -228,6 +229,10 @@ def _yields_to_peer(one: FailoverIp, m: Moment, event: NeighbourHeard) -> bool:
             one.dispute = replace(dispute, ask_us=m.now_us + SEEN_WAITS_US)
         return False
 
+    other = f"another node of this cluster ({mac_text(event.mac)})"
+    if m.isolation.is_split_possible and event.kind in ANNOUNCEMENTS and one.probed.is_thorough(m.now_us):
+        one.give_way(m, f"{other} has taken it over, because this node answers neither heartbeats nor ping")
+        return True
     wait_us = _wait_us(one, m, goes_first=event.mac < interface.mac)
     if wait_us is None:
         return False
@@ -239,8 +244,7 @@ def _yields_to_peer(one: FailoverIp, m: Moment, event: NeighbourHeard) -> bool:
         return True
     if not is_unseen and announcer != event.mac:
         return False
-    one.suspend(m, f"another node of this cluster ({mac_text(event.mac)}) holds {one.place.ip} too and takes precedence")
-    one.has_yielded = True
+    one.give_way(m, f"{other} holds {one.place.ip} too and takes precedence")
     return True
 
 
@@ -369,6 +373,8 @@ def _held_confirmed(one: FailoverIp, m: Moment, _event: IpInput) -> None:
 
 def _held_heard(one: FailoverIp, m: Moment, event: NeighbourHeard) -> None:
     is_node = m.isolation.is_peer(event.mac)
+    if is_node and event.kind in QUESTIONS:
+        one.probed = one.probed.again(m.now_us)
     one.doubted, found = judge_rival(one.doubted, m.now_us, event.mac, event.kind, is_node=is_node)
     if found is Verdict.ASK:
         one.emit(Ask(one.place.interface, one.place.ip, event.mac))

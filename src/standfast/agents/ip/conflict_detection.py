@@ -15,6 +15,10 @@ Replies of such a host are ignored from then on, until it speaks by itself. If a
 be dead or frozen. Its lease will end, so probing continues, slowly, until eight probes in a row stay unanswered again. If answers
 outlive every lease, another host renews the address: then it is never taken.
 
+A living node that sends no echo has a firewall that drops the heartbeats and ping, and most likely its clients' packets, too. It
+hears the probes all the same (`Probed`), and gives way to the node that sent them. It does not turn the same evidence against
+that node, which may have the same firewall: the two would take the address from each other every few seconds.
+
 Eight, because networks lose frames and probing goes on for seconds: where every tenth is lost, one probe in five has no answer.
 Two in a row come within a second or two then (the simulator's seed 413), four within a minute, eight within hours.
 
@@ -40,6 +44,9 @@ CLAIMS = (REPLY, "request", "announcement", "advertisement")
 
 ANNOUNCEMENTS = ("announcement", "advertisement")
 """Of these, the kinds that a program sends. A kernel that merely has an IPv4 address sends none."""
+
+QUESTIONS = ("probe", "solicitation")
+"""Kinds that a host sends before it takes the address."""
 
 ANSWERS = ("echo", "proxy")
 """Kinds that answer what one host alone was asked."""
@@ -102,6 +109,26 @@ class Dispute:
     mac: bytes
     ask_us: int | None = None
     announcer: bytes = b""
+
+
+PROBED_US = US_PER_S
+"""A node that hears no answer to its probes takes the address after a tenth of this, unless it has let go of it before."""
+PROBED_GAP_US = 500 * US_PER_MS
+
+
+@dataclass(frozen=True, slots=True)
+class Probed:
+    """Another node has probed the held address without a pause from `since_us` to `last_us`."""
+
+    since_us: int = 0
+    last_us: int = -PROBED_GAP_US
+
+    def again(self, now_us: int) -> Probed:
+        return Probed(self.since_us if now_us - self.last_us < PROBED_GAP_US else now_us, now_us)
+
+    def is_thorough(self, now_us: int) -> bool:
+        """Whether a node that announces the address now has tried this one at length, and has found that it does not serve."""
+        return self.last_us - self.since_us >= PROBED_US and now_us - self.last_us < PROBED_GAP_US
 
 
 def mac_text(mac: bytes) -> str:
@@ -247,6 +274,8 @@ def judge_rival(doubted: Asking | None, now_us: int, mac: bytes, kind: str, *, i
 
 OFFSETS_US = tuple(ms * US_PER_MS for ms in (0, 50, 150, 400, 1_100, 2_500, 5_000, 11_000))
 PERIOD_US = 15 * US_PER_S
+ALIVE_US = 2 * PERIOD_US + US_PER_S
+"""A living holder announces its address twice within this time, and one announcement may be lost."""
 SPACING_US = 20 * US_PER_MS  # after a late timer, the burst must still be spaced
 
 

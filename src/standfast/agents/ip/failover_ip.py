@@ -13,7 +13,17 @@ from dataclasses import replace
 from enum import Enum, IntEnum, auto
 
 from standfast.agents.ip.address_place import Place, copies, interface_of, other_copies, shares_prefix_route, speaks_ethernet
-from standfast.agents.ip.conflict_detection import Announcements, Asking, Conflicts, Dispute, Verdict, speaks_against_taking
+from standfast.agents.ip.conflict_detection import (
+    ALIVE_US,
+    ANNOUNCEMENTS,
+    Announcements,
+    Asking,
+    Conflicts,
+    Dispute,
+    Probed,
+    Verdict,
+    speaks_against_taking,
+)
 from standfast.agents.ip.ip_effects import (
     NEIGHBOURS_MAX,
     PROMPT_MS,
@@ -134,6 +144,8 @@ class FailoverIp:
         self.dispute: Dispute | None = None  # with another node that holds it too: see address_events.py
         self.standing = Standing.MAJORITY
         self.has_yielded = False  # it is suspended because that node goes first
+        self.excused_us = 0  # until then that node lives although it sends no echo: it has announced the address without one
+        self.probed = Probed()  # by other nodes, while it is held here
         self.conflicts = Conflicts()
         self.announcements: Announcements | None = None
         self.announced_mac = b""
@@ -288,7 +300,8 @@ class FailoverIp:
             self.asking = Asking.begin(m.now_us, self.wanted.lease_s, is_patient=self.has_yielded)
         verdict = self.asking.verdict(m.now_us)
         if verdict is Verdict.ASK:
-            self.asking = self.asking.asked(m.now_us, is_node=m.isolation.is_peer(self.asking.to))
+            is_excused = self.has_yielded and m.now_us < self.excused_us
+            self.asking = self.asking.asked(m.now_us, is_node=m.isolation.is_peer(self.asking.to) and not is_excused)
             self._out.append(Ask(self.place.interface, self.place.ip, self.asking.to))
         return verdict
 
@@ -298,6 +311,8 @@ class FailoverIp:
         link = None if self.is_question else interface_of(self.place.interface, m.network)
         if not speaks_against_taking(event.kind, event.mac, b"" if link is None else link.mac):
             return False
+        if event.kind in (*ANNOUNCEMENTS, "echo"):
+            self.excused_us = 0 if event.kind == "echo" else m.now_us + ALIVE_US
         if self.asking is not None:
             was_asked, self.asking = self.asking.to, self.asking.answered(m.now_us, event.mac, event.kind)
             if self.asking.to and not was_asked and not m.isolation.is_split_possible:  # else that is surveyed anyway
@@ -308,7 +323,7 @@ class FailoverIp:
 
     def take(self, m: Moment) -> None:
         """Put the address up: recorded first, so that no crash leaves an unknown one."""
-        self.asking, self._has_looked, self.has_yielded = None, False, False
+        self.asking, self._has_looked, self.has_yielded, self.probed = None, False, False, Probed()
         self.phase, self.wait_us = Phase.TAKING, m.now_us + LOOK_AFTER_US
         self._out.append(Remember(self.resource, self.raw))
         if self.wanted.ip.version == 4 and self.place.prefix < 32:
@@ -451,6 +466,11 @@ class FailoverIp:
             self.answer(Rc.DEGRADED, f"{what}: {reason}")
         else:
             self._out.append(NativeChanged(self.resource, Rc.DEGRADED, f"{what}: {reason}"))
+
+    def give_way(self, m: Moment, reason: str) -> None:
+        """Suspend the address for another node that holds it too."""
+        self.suspend(m, reason)
+        self.has_yielded, self.excused_us = True, m.now_us + ALIVE_US
 
     def pause(self, until_us: int, reason: str = "") -> None:
         """SUSPENDED: send no probe until then (0: no pause)."""

@@ -70,6 +70,7 @@ class NetworkSegment:
         self.loss = 0
         self.stranger = ""
         self.switch = SWITCHES[0]
+        self.firewalled: set[NodeId] = set()  # these drop all input but ARP: they answer neither a client nor a ping
         self._seen: dict[str, NodeId] = {}
         self.changed: Callable[[], None] = lambda: None
         self.announced: dict[tuple[str, int], int] = {}
@@ -114,7 +115,7 @@ class NetworkSegment:
         return tuple(
             node
             for node, kernel in self._kernels.items()
-            if address in kernel.held and self.passes(client, node) and self.passes(node, client)
+            if address in kernel.held and node not in self.firewalled and self.passes(client, node) and self.passes(node, client)
         )
 
     def hear_each_other(self, a: NodeId, b: NodeId) -> bool:
@@ -158,7 +159,10 @@ class NetworkSegment:
             if mac_of(other) == to and address in kernel.held and self.hear_each_other(node, other) and not self._lost():
                 if self.switch not in ("stale", "ovn"):
                     self._later(node, ip.NeighbourHeard(NIC, address, to, "reply"))
-                self._later(node, ip.NeighbourHeard(NIC, address, to, "echo"))
+                if other not in self.firewalled:
+                    self._later(node, ip.NeighbourHeard(NIC, address, to, "echo"))
+                elif address in kernel.watched:
+                    self._later(other, ip.NeighbourHeard(NIC, address, mac_of(node), "probe"))
         if to == STRANGER_MAC and address == self.stranger and self.passes(node, STRANGER):
             self._later(node, ip.NeighbourHeard(NIC, address, STRANGER_MAC, "reply"))
 
