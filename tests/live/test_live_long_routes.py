@@ -1,5 +1,5 @@
 """What the kernel, other programs and people do around a failover IP: routes that have it as their source, a copy on the standby,
-a network manager, a host that cannot fork, standby on both sides of a cut."""
+a network manager, a host that cannot fork, a read-only disk, standby on both sides of a cut."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 import pytest
+from tests.live.live_faults import DISK
 
 from standfast.lab.cluster_stacks import Standfast, online
 from standfast.lab.lab_network import CLIENT_IP, VIP, Host, Lab, is_possible, wait_until
@@ -157,6 +158,28 @@ def test_the_daemons_outlast_six_seconds_without_fork_and_the_service_runs_once(
     assert daemons() == before
     wait_until("one host has both", lambda: len(running()) == 1 and stack.lab.holders() == [running()[0].name], 60, 0.5)
     assert stack.is_settled()
+
+
+def test_a_standby_that_boots_with_a_read_only_disk_names_it_and_joins_after_the_repair(stack: Standfast) -> None:
+    holder, standby = pair(stack)
+    standby.signal_all(signal.SIGSTOP)
+    standby.signal_all(signal.SIGKILL)
+    wait_until("its processes have ended", lambda: not standby.named("sf-manager") + standby.named("sf-engine"), 10)
+    standby.type(f"mount --bind -o ro {DISK} {DISK}")
+    stack.boot_host(standby)
+    named = f"{standby.name} cannot write to its disk, so it cannot join the cluster"
+    wait_until("it is named", lambda: named in standby.type("crm status", check=False), 20, 0.5)
+    for command in ("crm cluster health", "crm doctor"):
+        said = standby.type(command, check=False)
+        assert named in said.splitlines()[0]
+        assert "offline" not in said, "the other node is fine"
+    assert f"crm cluster start {standby.name}" in holder.type("crm doctor", check=False)
+    assert f"the disk under {DISK} is read-only" in standby.type("crm cluster start", check=False)
+    assert "Traceback" not in stack.log(standby).read_text()
+    assert stack.lab.holders() == [holder.name]
+
+    standby.type(f"mount -o remount,bind,rw {DISK}")
+    wait_until("both are online", stack.is_settled, 30, 0.5)
 
 
 def test_each_side_of_a_cut_puts_the_other_into_standby_and_one_host_serves(stack: Standfast) -> None:

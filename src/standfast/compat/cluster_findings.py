@@ -25,6 +25,7 @@ from standfast.compat.fault_reports import (
     fault_reports,
     faults_of,
     journal_reports,
+    kept_out_by_disk,
     missing_hosts,
     separations,
 )
@@ -173,7 +174,7 @@ def lacking(
     status: Mapping[str, Any], situation: Situation, cib: Callable[[], etree._Element] | None = None
 ) -> tuple[Finding, ...]:
     """The same with causes, which the scheduler finds in the CIB. It is asked for only where something is wrong."""
-    return _lacking(situation, _adviser(status, cib))
+    return () if kept_out_by_disk(status) else _lacking(situation, _adviser(status, cib))
 
 
 def _lacking(situation: Situation, adviser: Adviser) -> tuple[Finding, ...]:
@@ -281,6 +282,9 @@ def findings(
 ) -> Iterator[Finding]:
     """What does not run, the network, quorum, nodes, failures, changes that gave way. `status` is the reply to that verb,
     `situation` a part of it; `cib` gets the CIB, for the causes."""
+    for disk in kept_out_by_disk(status):
+        yield Finding.of(disk.what, disk.why, Advice(disk.remedy))._replace(code=disk.code, is_outage=True)
+        return
     known = [*separations(status, engine)]
     if engine is not None and known:
         ids = {node for apart in known for node in apart.ids}

@@ -166,7 +166,7 @@ def journal_reports(status: Mapping[str, Any]) -> tuple[Report, ...]:
         for node in status.get("situation", {}).get("nodes", ())
         if (folder := dict(node["attributes"]).get(DISK_FULL))
     )
-    return full + tuple(
+    return kept_out_by_disk(status) or full + tuple(
         Report(
             "cib.no-journal",
             Severity.ERROR,
@@ -176,6 +176,17 @@ def journal_reports(status: Mapping[str, Any]) -> tuple[Report, ...]:
         )
         for node, reason in status.get("without_journal", {}).items()
     )
+
+
+def kept_out_by_disk(status: Mapping[str, Any]) -> tuple[Report, ...]:
+    """This node, if it has started on a disk that takes no writes. An engine that cannot save its view numbers forms no view, so
+    all else in this node's status is stale."""
+    node, without = status.get("local_node"), status.get("without_journal", {})
+    if node not in without or status["local_state"] != "disconnected":
+        return ()
+    what = f"{node} cannot write to its disk, so it cannot join the cluster"
+    remedy = f"repair the disk of {node} (dmesg, df /var/lib/standfast); the node then joins automatically"
+    return (Report("cib.no-journal", Severity.ERROR, what, without[node], remedy),)
 
 
 def _called(peer: Mapping[str, Any]) -> str:

@@ -12,14 +12,16 @@ from lxml import etree
 from standfast.shell.hosts.all_nodes import data_disk_faults, state_disk_faults
 
 
-def test_only_a_full_disk_is_a_fault(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_only_a_full_or_read_only_disk_is_a_fault(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     assert state_disk_faults(str(tmp_path / "none")) == ()
-    monkeypatch.setattr(os, "statvfs", lambda _: SimpleNamespace(f_bavail=256, f_frsize=4096))
+    monkeypatch.setattr(os, "statvfs", lambda _: SimpleNamespace(f_flag=0, f_bavail=256, f_frsize=4096))
     assert state_disk_faults(str(tmp_path)) == ()
-    monkeypatch.setattr(os, "statvfs", lambda _: SimpleNamespace(f_bavail=255, f_frsize=4096))
+    monkeypatch.setattr(os, "statvfs", lambda _: SimpleNamespace(f_flag=0, f_bavail=255, f_frsize=4096))
     (fault,) = state_disk_faults(str(tmp_path))
     assert fault.sentence().startswith(f"the disk under {tmp_path} is full: once the reserved space is used up")
     assert f"(free space: df {tmp_path})" in fault.sentence()
+    monkeypatch.setattr(os, "statvfs", lambda _: SimpleNamespace(f_flag=os.ST_RDONLY, f_bavail=256, f_frsize=4096))
+    assert [fault.what for fault in state_disk_faults(str(tmp_path))] == [f"the disk under {tmp_path} is read-only"]
 
 
 def test_a_full_disk_below_a_database_is_named_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

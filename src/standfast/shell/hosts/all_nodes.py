@@ -196,7 +196,7 @@ def health_faults(session: CommandContext) -> tuple[list[Finding], tuple[Report,
         *own_link_faults(),
         *network_reports(configuration.root, _link_ports()),
         *(each for each in (key_faults() if engine.get("port") else ()) if each.code in KEY_RIGHTS),
-        *state_disk_faults(),
+        *(() if status["local_node"] in status.get("without_journal", {}) else state_disk_faults()),
         *data_disk_faults(configuration.root),
         *check(configuration, agents, is_two_node=is_two_node, is_watched=is_watched),
         *sbd_faults(configuration.root, has_third_vote=has_third_vote()),
@@ -236,7 +236,10 @@ def _link_ports() -> set[int]:
 
 
 def state_disk_faults(folder: str = STATE_DIR) -> tuple[Report, ...]:
-    """A full disk, which the log may have no room to tell of. Nothing where no node has run."""
+    """A full or read-only disk, which the log may be unable to tell of. Nothing where no node has run."""
+    if os.path.isdir(folder) and os.statvfs(folder).f_flag & os.ST_RDONLY:
+        why = "a node that starts on it cannot join the cluster"
+        return (error("health.disk-read-only", f"the disk under {folder} is read-only", why, "repair it: dmesg shows why"),)
     if not is_full(folder):
         return ()
     why = "once the reserved space is used up, this node cannot save configuration changes"

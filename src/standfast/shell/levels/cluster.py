@@ -81,6 +81,7 @@ class ClusterLevel(Level):
         if call.words:
             return self._elsewhere("start", call)
         from standfast.client.host_interfaces import own_link_faults
+        from standfast.shell.hosts.all_nodes import state_disk_faults
 
         refuse_on_remote_host(Path(RUN_DIR))
         is_running = all(run_systemctl("is-active", unit, is_quiet=True)[0] == 0 for unit in _units())
@@ -88,7 +89,7 @@ class ClusterLevel(Level):
             self.output.info("The cluster stack already started on this node")
         else:
             self._act("start", _units())
-        self.output.say_all(own_link_faults())
+        self.output.say_all((*state_disk_faults(), *own_link_faults()))
         return True
 
     @command(
