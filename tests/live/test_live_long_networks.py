@@ -3,7 +3,7 @@
 A play builds the network, lets the reported thing happen, and then powers the holder off. After each step a client must be
 served and one host must have the address. The table of networks in docs/failover-ip.md is made of these results.
 
-The plays with a bond, a VLAN or a VRF are skipped on a kernel without them, and have not run anywhere yet.
+The plays with a bond, a VLAN or a VRF are skipped on a kernel without them. test_live_long_networks_uml.py runs those.
 """
 
 from __future__ import annotations
@@ -125,9 +125,10 @@ class Play:
             time.sleep(0.3)
 
     def power_off(self, host: Host) -> None:
-        host.signal_all(signal.SIGSTOP)  # first, or one process would see another end, and say goodbye
-        host.signal_all(signal.SIGKILL)
+        """The links go down before the processes end, or one of them would see another end, and say goodbye."""
+        host.signal_all(signal.SIGSTOP)
         host.type("for card in $(ls /proc/sys/net/ipv4/conf); do ip link set $card down; ip addr flush dev $card; done; true")
+        host.signal_all(signal.SIGKILL)
         self.hosts.remove(host)
 
 
@@ -211,6 +212,13 @@ def keeps_its_source(play: Play, holder: Host) -> None:
 def firewalld_starts(play: Play, _holder: Host) -> None:
     play.each(PUBLIC_ZONE)
     time.sleep(7)  # until the standby has given up its start
+
+
+def drops_all_input(play: Play, holder: Host) -> None:
+    """Its kernel still answers ARP. It gets the lower MAC, with which it would win an ordinary dispute."""
+    play.on(holder, "ip link set eth0 address 02:00:00:00:00:01; sleep 1")
+    play.on(holder, "nft 'table inet closed { chain input { type filter hook input priority 0; policy drop; iif lo accept; }; }'")
+    time.sleep(12)  # until the standby names the firewall
 
 
 def two_cards(play: Play) -> None:
@@ -309,6 +317,7 @@ NETWORKS = {
         vlans_made_anew,
         nic="eth0.91",
         address=FRONT,
+        keepalived="unserved",
         within_s=20,
         needs="vlan id 1",
     ),
@@ -351,6 +360,9 @@ NETWORKS = {
         "firewalld blocks UDP port 5407",
         firewalld_starts,
         keepalived="two holders",
+    ),
+    "holder-drops-all-input": Network(
+        "", lambda _play: None, "a firewall on", drops_all_input, keepalived="unserved", within_s=1
     ),
     "two-cards-in-one-network": Network("github.com/metallb/metallb/issues/531", two_cards, "eth0 and eth1 are both in"),
     "routed-32": Network(

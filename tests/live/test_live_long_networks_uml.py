@@ -1,0 +1,60 @@
+"""The plays of test_live_long_networks.py with a bond, a VLAN or a VRF, unchanged, for a kernel that has none of these.
+
+User-mode Linux is Debian's kernel as a process. It sees this machine's files, read-only, and has no network to the outside. A
+process takes ten times as long to start there, so a play with both products takes about two minutes.
+"""
+
+from __future__ import annotations
+
+import os
+import shlex
+import shutil
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from tests.live import test_live_long_networks as plays
+
+pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(900)]
+
+INIT = """#!/bin/sh
+export PATH=/usr/sbin:/usr/bin:/sbin:/bin HOME=/root TMPDIR=/media HYPOTHESIS_STORAGE_DIRECTORY=/media/hypothesis
+mount -t proc proc /proc; mount -t sysfs sysfs /sys; mount -t tmpfs tmpfs /run; mount -t tmpfs tmpfs /media
+mkdir -p /dev/shm /run/lib; ln -s /proc/self/fd /dev/fd; ln -s /usr/lib/uml/modules /run/lib/modules
+modprobe -d /run -a overlay ipv6 veth bridge bonding 8021q vrf
+ip link set lo up
+cd {checkout} && {python} -m pytest -p no:cacheprovider --color=no --tb=short -vv -rP {plays} -k {name}
+busybox poweroff -f
+"""
+
+
+@pytest.mark.parametrize("name", [name for name, network in plays.NETWORKS.items() if network.needs])
+def test_standfast_and_keepalived_in_debians_kernel(name: str, tmp_path: Path) -> None:
+    if os.geteuid() or not all(map(shutil.which, ("linux.uml", "modprobe", "busybox", "keepalived"))):
+        pytest.skip("needs root, and: apt-get install user-mode-linux kmod busybox keepalived")
+    if plays.kernel_has(plays.NETWORKS[name].needs):
+        pytest.skip("this kernel runs the play itself")
+    words = {"checkout": Path(__file__).parents[2], "python": sys.executable, "plays": plays.__file__, "name": name}
+    init = tmp_path / "init"
+    init.write_text(INIT.format(**{key: shlex.quote(str(word)) for key, word in words.items()}))
+    init.chmod(0o755)
+
+    boot = ["linux.uml", "mem=1G", "rootfstype=hostfs", "ro", "quiet", "con=null", "con0=null,fd:1"]
+    with subprocess.Popen(
+        [*boot, f"uml_dir={tmp_path}", f"init={init}"],
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+        errors="replace",
+        start_new_session=True,  # it signals its whole process group when it halts
+    ) as kernel:
+        try:
+            said, _ = kernel.communicate(timeout=800)
+        finally:
+            if kernel.poll() is None:
+                os.killpg(kernel.pid, signal.SIGKILL)
+    print(said)
+    assert "= 2 passed, " in said, "one with each product, and none skipped"
