@@ -139,7 +139,7 @@ def test_seconds_of_an_address() -> None:
     ("field", "said"),
     [
         ("on_their_way", "not complete yet: still fetching the events of test-node-1; try again in a few seconds"),
-        ("out_of_reach", "without what test-node-1 may have recorded since this node lost contact"),
+        ("out_of_reach", "recent events of test-node-1 may be missing, because this node has lost contact"),
     ],
 )
 def test_a_record_that_may_lack_something_says_so(field: str, said: str) -> None:

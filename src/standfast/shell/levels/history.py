@@ -369,7 +369,7 @@ def _missing(record: Record) -> str:
         return f"not complete yet: still fetching the events of {names}; try again in a few seconds"
     if record.out_of_reach:
         names = " and ".join(record.out_of_reach)
-        return f"without what {names} may have recorded since this node lost contact"
+        return f"recent events of {names} may be missing, because this node has lost contact"
     return ""
 
 
