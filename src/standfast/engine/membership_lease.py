@@ -116,7 +116,7 @@ class StallRecovery:
         self._stood_us = 0
         self._pauses: deque[tuple[int, int]] = deque(maxlen=PAUSES_MAX)
         """When this node learned of a pause that its own clock does not show, and how long it was."""
-        self._sent_us = 0
+        self._first_sent_us = self._sent_us = 0
         self._silences: deque[tuple[int, int]] = deque(maxlen=PAUSES_MAX)
         """From when until when it sent no heartbeat."""
         self.retime(times)
@@ -134,8 +134,8 @@ class StallRecovery:
     def paused_us(self, now_us: int, beat: Heartbeat) -> int:
         """For how long this node has stood still with its clock since it sent what a peer's heartbeat names; 0 if that is known
         already, or may be drift. What came in during the pause is read in its order, and each heartbeat shows a little more."""
-        if not beat.echo_us:
-            return 0
+        if not 0 < beat.echo_us <= now_us or beat.echo_us < self._first_sent_us:
+            return 0  # it answers nothing, or the host's last boot, whose clock was another
         paused_us = beat.held_us - (now_us - beat.echo_us)
         known_us = sum(length_us for learned_us, length_us in self._pauses if learned_us >= beat.echo_us)
         if paused_us - known_us < self.noticed_us + beat.held_us // DRIFT:
@@ -155,7 +155,7 @@ class StallRecovery:
         """This node sends a heartbeat."""
         if now_us - self._sent_us >= self._suspect_us:
             self._silences.append((self._sent_us, now_us))
-        self._sent_us = now_us
+        self._first_sent_us, self._sent_us = self._first_sent_us or now_us, now_us
 
     def restored(self, now_us: int, beat: Heartbeat) -> Report | None:
         """What the log says if this heartbeat answers one that was never sent. From then on this node stays out."""

@@ -124,6 +124,14 @@ def test_a_pause_that_stopped_the_clock_too_shows_in_a_peers_heartbeat() -> None
     assert stall.paused_us(610 * MS, beat(100 * MS, held_us=11_510 * MS)) == 0, "who has heard nothing since shows both"
 
 
+def test_an_answer_to_the_last_boot_shows_no_pause() -> None:
+    stall = StallRecovery(Times())
+    stall.sent(40_000 * MS)
+    assert stall.paused_us(40_100 * MS, beat(280_000 * MS, held_us=60_000 * MS)) == 0, "that boot had lasted longer"
+    assert stall.paused_us(40_100 * MS, beat(35_000 * MS, held_us=60_000 * MS)) == 0, "or not as long"
+    assert stall.paused_us(40_100 * MS, beat(40_000 * MS, held_us=60_100 * MS)) == 60_000 * MS
+
+
 def test_what_waited_during_a_pause_shows_it_bit_by_bit() -> None:
     stall = StallRecovery(Times())
     shown = [stall.paused_us(150 * MS, beat(100 * MS, held_us=(50 + more) * MS)) for more in (10, 135, 260, 385)]
