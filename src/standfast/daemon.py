@@ -23,6 +23,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from standfast.base.agent_names import OWN_FENCE_AGENTS
 from standfast.base.exit_codes import EXIT_CONFIG
 from standfast.base.ids import NodeId
 from standfast.base.report import Refused, Report, Severity, notice
@@ -66,8 +67,6 @@ if TYPE_CHECKING:
     from standfast.runtime.engine.corosync_conf_reload import ConfigSource
     from standfast.runtime.engine.engine_process import EngineHost, ThirdVoteStart
     from standfast.runtime.engine.join_host import KeyFiles
-
-FENCE_OPENSTACK = "fence_openstack"
 
 UDP_HEADERS_BYTES = 48  # IPv6 and UDP; IPv4 needs 20 fewer
 ENGINE_STATE_BYTES_MAX = 1 << 20
@@ -419,12 +418,11 @@ def _agents(start: Start) -> Settings:
     commands = Path(sys.argv[0]).resolve().parent
     tools = str(tools_folder(commands))
     target = start.config.logging.target
-    own = commands / FENCE_OPENSTACK
     return Settings(
         start.name,
         path=f"{tools}:{commands}:{Settings(start.name).path}",
         sbin_dir=tools,
-        own_fence_agents=((FENCE_OPENSTACK, str(own)),) if own.exists() else (),
+        own_fence_agents=tuple((name, str(commands / name)) for name in OWN_FENCE_AGENTS if (commands / name).exists()),
         log_facility=target.syslog_facility if target.to_syslog else "none",
         log_file=target.logfile if target.to_logfile else "",
         debug=target.debug != "off",

@@ -64,7 +64,7 @@ def crash_each_host(hosts: Machines) -> list[float]:
 
 
 def test_the_address_and_the_service_of_a_crashed_host_start_elsewhere() -> None:
-    with Machines(2, PACKAGES, ("fence-agents",), (make_cluster, add_service)) as hosts:
+    with Machines(2, PACKAGES, (), (make_cluster, add_service)) as hosts:
         plug_in_a_disk(hosts)
         for host in hosts.all():
             print(host.run("exec 2>&1; crm cluster init sbd -s /dev/vdb -y"))

@@ -45,6 +45,8 @@ Pairs = tuple[tuple[str, str], ...]
 SBD_PLUGIN: Final = "external/sbd"
 """cluster-glue's plugin, which SUSE's and Azure's guides name. fence_sbd runs in its place, with other parameter names."""
 SBD_AGENT: Final = "fence_sbd"
+OWN_FENCE_AGENTS: Final = ("fence_openstack", SBD_AGENT)
+"""They come with Standfast, and have precedence over those of the same name in fence-agents."""
 FENCE_WATCHDOG: Final = "fence_watchdog"
 """The agent of fencing by watchdog alone, which does nothing itself: its resource only says for which nodes that is."""
 DISKS: Final = "devices"

@@ -12,11 +12,11 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import NamedTuple
 
+from standfast.base.agent_names import OWN_FENCE_AGENTS
 from standfast.base.exit_codes import EXIT_NOT_INSTALLED, EXIT_TIMEOUT
 from standfast.base.report import Refused, error
 
 SBIN = "/usr/sbin"
-OWN = "fence_openstack"
 TIMEOUT_S = 20.0
 TARGET = "node1"
 """Some agents check their parameters only for a target: any name does, as in Pacemaker's fencing library."""
@@ -35,7 +35,7 @@ def installed() -> list[str]:
         found = {name for name in os.listdir(SBIN) if name.startswith("fence_")}
     except OSError:
         found = set()
-    return sorted(found | {OWN} if os.access(_path(OWN), os.X_OK) else found)
+    return sorted(found | {name for name in OWN_FENCE_AGENTS if os.access(_path(name), os.X_OK)})
 
 
 def ask(agent: str, action: str, parameters: Mapping[str, str], timeout_s: float = TIMEOUT_S) -> AgentOutput:
@@ -63,6 +63,6 @@ def check(agent: str, parameters: Mapping[str, str], timeout_s: float = TIMEOUT_
 
 
 def _path(agent: str) -> str:
-    """The agent's file: the one that comes with Standfast lies beside its Python, and goes before another of the same name."""
+    """The agent's file: one that comes with Standfast lies beside its Python, and goes before another of the same name."""
     own = Path(sys.executable).parent / agent
-    return str(own) if agent == OWN and own.exists() else f"{SBIN}/{agent}"
+    return str(own) if agent in OWN_FENCE_AGENTS and own.exists() else f"{SBIN}/{agent}"

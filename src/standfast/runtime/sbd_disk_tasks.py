@@ -13,9 +13,12 @@ from collections.abc import Callable, Iterator, Sequence
 from standfast.base.byte_reader import Malformed
 from standfast.base.dataclass import dataclass
 from standfast.client.sbd_disk import SbdDisk
+from standfast.sbd.disk_format import FENCING, Mailbox, Message
 
 Work = Callable[[SbdDisk], str]
 TEXT_BYTES_MAX = 1 << 16
+READ_S = 10.0
+"""So long a disk may take to be read or written, all in all."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,6 +43,38 @@ def on_disks(paths: Sequence[str], work: Work, timeout_s: float) -> Iterator[Dis
             yield DiskOutcome(path, text, is_done=kind == b"+", is_open=kind != b"!")
     for path in pipes.values():
         yield DiskOutcome(path, f"it does not answer within {timeout_s:g} s")
+
+
+def deliver(paths: Sequence[str], node: str, message: Message, sender: str, failed: Callable[[DiskOutcome], None]) -> bool:
+    """Send a node a message. True once more than half of the disks have it, and the node has had its time to obey."""
+
+    def post(disk: SbdDisk) -> str:
+        slot, mine = slot_of(disk, node), disk.slot_of(sender)
+        if message in FENCING and mine is not None and mine != slot:
+            found = disk.mailbox(mine)
+            if found.message in FENCING:  # of two nodes that fence each other, one has to survive
+                raise OSError(0, f"{found.sender} was first: this node has to go down itself")
+        disk.post(slot, Mailbox(message, sender))
+        return str(disk.header().msgwait_s)
+
+    delivered = 0
+    for outcome in on_disks(paths, post, READ_S):
+        if not outcome.is_done:
+            failed(outcome)
+            continue
+        delivered += 1
+        if 2 * delivered > len(paths):
+            time.sleep(0 if message == Message.EXIT else int(outcome.text))
+            return True
+    return False
+
+
+def slot_of(disk: SbdDisk, node: str) -> int:
+    """Raises OSError if the node has none."""
+    slot = disk.slot_of(node)
+    if slot is None:
+        raise OSError(0, f"{node} has no slot there: its watcher has never run")
+    return slot
 
 
 def _start(path: str, work: Work) -> int:

@@ -18,14 +18,12 @@ from typing import Any
 from standfast.base.report import Refused, error
 from standfast.openstack.fence_server import NAME, Ask, FenceResult, FenceSettings, fence, metadata, settings
 from standfast.openstack.openstack_effects import HttpRequest, Reply, read_reply, request_fields
-from standfast.tools.tool_runner import run_tool, say
+from standfast.tools.tool_runner import fence_agent_input, run_tool, say
 
-INPUT_BYTES_MAX = 1 << 20
 RC_BYTES_MAX = 1 << 16
 SCRIPT_S = 20
 ASKED = "$OS_PASSWORD_INPUT"
 """The password in the openrc file that Horizon offers for a user: it is asked for when the file is run."""
-SHORT = {"-o": "action", "-n": "plug", "-l": "username", "-p": "password", "-S": "password_script"}
 SPOKEN = {
     ("status", 0): "Status: ON\n",
     ("status", 2): "Status: OFF\n",
@@ -48,7 +46,7 @@ def _work(argv: Sequence[str]) -> int:
     if {"-h", "--help"} & set(argv):
         say(USAGE)
         return 0
-    given = from_options(argv) if argv else from_lines(sys.stdin.read(INPUT_BYTES_MAX))
+    given = fence_agent_input(NAME, argv)
     if given.get("action") in ("metadata", "meta-data"):
         say(metadata())
         return 0
@@ -60,30 +58,6 @@ def _work(argv: Sequence[str]) -> int:
     remarks = result.remarks if result.rc == 0 else ("; ".join(result.remarks),)  # of a failure, clusters show the last line only
     sys.stderr.writelines(f"{remark}\n" for remark in remarks)
     return result.rc
-
-
-def from_lines(text: str) -> dict[str, str]:
-    """name=value lines; blank ones and comments are left out."""
-    pairs = (line.strip().partition("=") for line in text.splitlines() if line.strip() and not line.lstrip().startswith("#"))
-    return {name.strip(): value for name, found, value in pairs if found}
-
-
-def from_options(argv: Sequence[str]) -> dict[str, str]:
-    """--name=value, --name value, -o value. Raises Refused."""
-    given: dict[str, str] = {}
-    words = list(argv)
-    while words:
-        word = words.pop(0)
-        name, has_value, value = word.removeprefix("--").partition("=") if word.startswith("--") else (SHORT.get(word), "", "")
-        if name is None:
-            raise Refused(error("fence.usage", f"{word!r} is not understood", "", f"{NAME} --help"))
-        if name in ("", "ssl-insecure", "ssl_insecure", "verbose", "quiet"):
-            given[name or word] = value or "1"
-        elif has_value or words:
-            given[name] = value if has_value else words.pop(0)
-        else:
-            raise Refused(error("fence.usage", f"{word} needs a value", "", f"{NAME} --help"))
-    return given
 
 
 def carry_out(wanted: FenceSettings) -> FenceResult:

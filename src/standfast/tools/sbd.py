@@ -19,8 +19,8 @@ from standfast.client.sbd_disk import SbdDisk
 from standfast.config.service_defaults import FILES, OPTIONS, SbdSettings, settings_of, with_options
 from standfast.runtime.host_watchdog import FoundWatchdog, WatchdogDevice, find_watchdogs
 from standfast.runtime.local_host import own_node_name, read_variables
-from standfast.runtime.sbd_disk_tasks import DiskOutcome, on_disks
-from standfast.sbd.disk_format import FENCING, SLOTS, WORDS, Header, Mailbox, Message
+from standfast.runtime.sbd_disk_tasks import READ_S, DiskOutcome, deliver, on_disks, slot_of
+from standfast.sbd.disk_format import SLOTS, WORDS, Header, Mailbox, Message
 from standfast.tools.tool_runner import run_tool, say
 
 HELP = """\
@@ -62,8 +62,6 @@ with watch:
   -h        print this text
 """
 FAILED = "sbd failed; please check the logs.\n"
-READ_S = 10.0
-"""So long a disk may take to be read or written, all in all."""
 PING_S_MAX = 600.0
 AFTER_S = 5
 """How long test-watchdog waits beyond the timeout."""
@@ -246,48 +244,21 @@ def _allocate(call: Call) -> bool:
 
 
 def _message(call: Call) -> bool:
-    """Done when more than half of the disks have it, and the time is over in which the node has to obey."""
     node, word = call.word(0), call.word(1)
     if not node or word not in WORDS:
         sys.stderr.write(f"sbd: message needs the name of a node, and one of: {', '.join(WORDS)}\n")
         return False
 
-    sender = own_name(call.settings)
-    delivered = 0
-    for outcome in on_disks(call.settings.devices, _posting(node, Mailbox(WORDS[word], sender), sender), READ_S):
-        if not outcome.is_done:
-            _complain(outcome)
-            continue
-        delivered += 1
-        if 2 * delivered > len(call.settings.devices):
-            time.sleep(0 if word == Message.EXIT.word else int(outcome.text))
-            return True
-
-    disks = len(call.settings.devices)
-    sys.stderr.write(f"sbd: {word} for {node} is on {delivered} of {disks} disks: more than half are needed\n")
-    return False
-
-
-def _posting(node: str, mailbox: Mailbox, own: str) -> Callable[[SbdDisk], str]:
-    """Puts a message into the node's mailbox; the text is the disk's msgwait."""
-
-    def post(disk: SbdDisk) -> str:
-        slot, mine = _slot(disk, own if node == "LOCAL" else node), disk.slot_of(own)
-        if mailbox.message in FENCING and mine is not None and mine != slot:
-            found = disk.mailbox(mine)
-            if found.message in FENCING:  # of two nodes that fence each other, one has to survive
-                raise OSError(0, f"{found.sender} was first: this node has to go down itself")
-        disk.post(slot, mailbox)
-        return str(disk.header().msgwait_s)
-
-    return post
-
-
-def _slot(disk: SbdDisk, node: str) -> int:
-    slot = disk.slot_of(node)
-    if slot is None:
-        raise OSError(0, f"{node} has no slot there: its watcher has never run")
-    return slot
+    sender, disks = own_name(call.settings), call.settings.devices
+    failed: list[DiskOutcome] = []
+    is_done = deliver(disks, sender if node == "LOCAL" else node, WORDS[word], sender, failed.append)
+    for outcome in failed:
+        _complain(outcome)
+    if not is_done:
+        sys.stderr.write(
+            f"sbd: {word} for {node} is on {len(disks) - len(failed)} of {len(disks)} disks: more than half are needed\n"
+        )
+    return is_done
 
 
 def _ping(call: Call) -> bool:
@@ -296,7 +267,7 @@ def _ping(call: Call) -> bool:
     node = own if call.word(0) == "LOCAL" else call.word(0)
 
     def ping(disk: SbdDisk) -> str:
-        slot = _slot(disk, node)
+        slot = slot_of(disk, node)
         disk.post(slot, Mailbox(Message.TEST, own))
         for _ in range(disk.header().msgwait_s + 1):
             if disk.mailbox(slot).message != Message.TEST:

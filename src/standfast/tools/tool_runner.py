@@ -301,3 +301,33 @@ def _run(name: str, work: Work, argv: Sequence[str]) -> int:
 
 def say(text: str) -> None:
     sys.stdout.write(text)
+
+
+FENCE_INPUT_CHARS_MAX = 1 << 20
+_FENCE_OPTIONS = {"-o": "action", "-n": "plug", "-m": "method", "-l": "username", "-p": "password", "-S": "password_script"}
+
+
+def fence_agent_input(agent: str, argv: Sequence[str]) -> dict[str, str]:
+    """What a fence agent is given (FenceAgentAPI). Raises Refused.
+
+    A person gives options: --name=value, --name value, -o value. A cluster gives none, and writes name=value lines to standard
+    input, where blank lines and comments do not count.
+    """
+    if not argv:
+        lines = (line.strip() for line in sys.stdin.read(FENCE_INPUT_CHARS_MAX).splitlines())
+        pairs = (line.partition("=") for line in lines if not line.startswith("#"))
+        return {name.strip(): value for name, found, value in pairs if found}
+    given: dict[str, str] = {}
+    words = list(argv)
+    while words:
+        word = words.pop(0)
+        name, has_value, value = word[2:].partition("=") if word.startswith("--") else (_FENCE_OPTIONS.get(word), "", "")
+        if name is None:
+            raise refusal("fence.usage", f"{word!r} is not understood", "", f"{agent} --help", exit_code=EXIT_ERROR)
+        if name in ("", "ssl-insecure", "ssl_insecure", "crashdump", "verbose", "quiet"):
+            given[name or word] = value or "1"
+        elif has_value or words:
+            given[name] = value if has_value else words.pop(0)
+        else:
+            raise refusal("fence.usage", f"{word} needs a value", "", f"{agent} --help", exit_code=EXIT_ERROR)
+    return given

@@ -172,3 +172,54 @@ def test_watch_refuses_without_a_disk_or_watchdog(disk: Path, tmp_path: Path) ->
     code, _, err = sbd(f"-Z -Z -R -d {disk} -n n1 -w /nonexistent -p {tmp_path}/pid watch")
     assert code == 1
     assert "the watchdog /nonexistent cannot be used" in err
+
+
+def fence(action: str, *disks: Path, **given: str) -> tuple[int, str, str]:
+    lines = "".join(
+        f"{name}={value}\n" for name, value in {"action": action, "devices": ",".join(map(str, disks)), **given}.items()
+    )
+    done = subprocess.run(
+        [sys.executable, "-m", "standfast.tools.fence_sbd"], input=lines, check=False, capture_output=True, text=True, timeout=60
+    )
+    return done.returncode, done.stdout, done.stderr
+
+
+@pytest.mark.parametrize(
+    ("action", "given", "word", "status"),
+    [("reboot", {}, "reset", 2), ("off", {}, "off", 2), ("reboot", {"crashdump": "1"}, "crashdump", 2), ("on", {}, "clear", 0)],
+)
+def test_the_fence_agent_writes_the_message_and_waits(
+    disk: Path, action: str, given: dict[str, str], word: str, status: int
+) -> None:
+    sbd(f"-d {disk} allocate n2")
+    assert fence("status", disk, plug="n2") == (0, "Status: ON\n", "")
+    began_s = time.monotonic()
+    assert fence(action, disk, plug="N2", **given) == (0, "", "")
+    assert time.monotonic() - began_s >= 1, "msgwait"
+    assert sbd(f"-d {disk} list")[1].split()[1:3] == ["n2", word]
+    assert fence("status", disk, plug="n2")[0] == status
+
+
+def test_the_fence_agent_needs_most_of_the_disks_and_its_monitor_all(disk: Path, tmp_path: Path) -> None:
+    sbd(f"-d {disk} allocate n2")
+    second, gone = tmp_path / "second", tmp_path / "gone"
+    second.write_bytes(disk.read_bytes())
+    assert fence("monitor", disk, second) == (0, "", "")
+    assert fence("monitor", disk, second, gone) == (
+        1,
+        "",
+        f"fence_sbd: 1 of 3 SBD disks cannot be read: {gone}: No such file or directory\n",
+    )
+    assert fence("list", disk, second, gone) == (0, "n2,n2\n", "")
+    assert fence("reboot", disk, second, gone, plug="n2")[0] == 0
+    assert fence("reboot", disk, gone, gone, plug="n2")[0] == 1
+    code, _, said = fence("reboot", disk, plug="n3")
+    assert code == 1
+    assert "n3 has no slot there" in said
+
+
+@pytest.mark.skipif(not Path("/usr/sbin/fence_sbd").exists(), reason="the package fence-agents is not installed")
+def test_the_fence_agent_takes_all_parameters_of_the_original() -> None:
+    theirs = subprocess.run(["/usr/sbin/fence_sbd", "-o", "metadata"], check=True, capture_output=True, text=True).stdout
+    names = re.compile(r'<(?:parameter|action) name="([^"]+)"')
+    assert set(names.findall(theirs)) - set(names.findall(fence("metadata")[1])) == {"manpage"}

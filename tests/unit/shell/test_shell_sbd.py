@@ -40,7 +40,7 @@ class World:
         self.file.write_text("# sbd\nSBD_DEVICE=\n")
         self.disks: dict[str, dict[str, int]] = {}
         self.done: list[str] = []
-        self.unreachable = self.without_agent = ""
+        self.unreachable = ""
         self.unstoppable = self.lacking = self.broken = ""
         self.starts_again = True
         self.is_interrupted = False
@@ -67,8 +67,6 @@ class World:
         self.disks[path] = dict(times)
 
     def run(self, nodes: Sequence[str], _local: str, script: str) -> list[NodeResult]:
-        if script == sbd_setup.HAS_AGENT:
-            return [NodeResult(node, {self.without_agent: 1, self.unreachable: 255}.get(node, 0), b"", "") for node in nodes]
         if script == sbd_setup.READ_FILE:
             files = [(node, self.other_file if node == "test-node-2" else self.file) for node in nodes]
             return [NodeResult(node, 0, f"{file}\n{file.read_text()}".encode(), "") for node, file in files]
@@ -122,15 +120,6 @@ def test_a_bare_disk_becomes_the_clusters_fencing(world: World) -> None:
     assert [pair.get("value") for pair in device.iterfind("instance_attributes/nvpair")] == ["test-node-1:3s"]
     assert world.option("stonith-enabled") == "true"
     assert world.option("stonith-timeout") is None
-
-
-def test_nothing_is_set_up_while_a_host_lacks_the_fence_agent(world: World) -> None:
-    world.without_agent = "test-node-2"
-    good, _, err = world.shell.run("cluster", "init", "sbd", "-s", A, "-y")
-    assert not good
-    assert "fence_sbd is missing on test-node-2" in err
-    assert "apt-get install fence-agents" in err
-    assert world.done == []
 
 
 def test_a_disk_that_others_use_stays_as_it_is_and_the_device_too(guarded: World) -> None:

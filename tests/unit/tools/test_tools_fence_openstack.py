@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import io
 import random
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
@@ -11,7 +13,18 @@ from standfast.base.report import Refused
 from standfast.fencing import device_actions
 from standfast.openstack.fence_server import FenceResult, settings
 from standfast.tools import fence_openstack
-from standfast.tools.fence_openstack import explicit, from_lines, from_openrc, from_options, main
+from standfast.tools.fence_openstack import explicit, from_openrc, main
+from standfast.tools.tool_runner import fence_agent_input
+
+
+def from_lines(text: str) -> dict[str, str]:
+    with mock.patch("sys.stdin", io.StringIO(text)):
+        return fence_agent_input("fence_openstack", [])
+
+
+def from_options(words: list[str]) -> dict[str, str]:
+    with mock.patch("sys.stdin", io.StringIO()):
+        return fence_agent_input("fence_openstack", words)
 
 
 def test_lines_and_options_mean_the_same() -> None:

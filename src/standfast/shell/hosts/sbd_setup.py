@@ -90,7 +90,6 @@ for _ in $(seq 100); do kill -0 "$((pid))" 2>/dev/null || exit 0; sleep 0.1; don
 echo "sbd has not ended" >&2; exit 1
 """
 """An orderly end disarms the watchdog."""
-HAS_AGENT = f"[ -x /usr/sbin/{SBD_AGENT} ]"
 RETIRE = f"""[ ! -d /run/systemd/system ] || systemctl --quiet disable sbd.service
 {_FILE}; [ ! -e $file ] || mv $file $file.bak
 """
@@ -115,9 +114,6 @@ MARKER = "sbd-change-unfinished"
 def set_up(session: CommandContext, disks: Sequence[str], watchdog: str, *, is_agreed: bool) -> bool:
     """Guard all hosts by these disks. `watchdog` is a device, a kernel module, or "" for what the file says."""
     check_disks(disks)
-    if lacking := [done.node for done in everywhere(all_hosts(session.cluster), HAS_AGENT) if done.code == 1]:
-        what, why = f"the fence agent {SBD_AGENT} is missing on {', '.join(lacking)}", "nobody could be fenced from there"
-        raise Refused(error("sbd.not-installed", what, why, "run there: apt-get install fence-agents"))
     if not prepare_disks(session, disks, is_agreed=is_agreed):
         return False
     _guard(session, disks, watchdog)

@@ -1,0 +1,154 @@
+"""fence_sbd: fences by a message on SBD's disks. It takes the parameters of the agent of that name in fence-agents.
+
+That agent starts `sbd` twice for each action, and services are down meanwhile. This one reads and writes the disks itself.
+"""
+
+from __future__ import annotations
+
+import sys
+import time
+from collections.abc import Sequence
+
+from standfast.base.agent_names import DISKS, SBD_AGENT
+from standfast.base.report import Refused, error
+from standfast.client.sbd_disk import SbdDisk
+from standfast.runtime.sbd_disk_tasks import READ_S, DiskOutcome, deliver, on_disks
+from standfast.sbd.disk_format import FENCING, Message, same_node
+from standfast.tools.tool_runner import fence_agent_input, run_tool, say
+
+STATUS_OFF = 2
+ACTIONS = ("on", "off", "reboot", "status", "list", "list-status", "monitor", "metadata", "validate-all")
+PARAMETERS = {
+    "action": "Fencing action",
+    DISKS: "One to three disks, separated by commas. Default: SBD_DEVICE in /etc/default/sbd",
+    "plug": "The node to fence",
+    "port": "The same as plug",
+    "method": "cycle resets the host; onoff turns it off, and then clears its mailbox",
+    "crashdump": "Crash the host's kernel instead of resetting it, so that it leaves a dump",
+    "delay": "Seconds to wait before fencing",
+} | dict.fromkeys(
+    (
+        "sbd_path", "power_timeout", "power_wait", "login_timeout", "shell_timeout", "disable_timeout", "retry_on", "separator",
+        "plug_separator", "stonith_status_sleep", "quiet", "verbose", "verbose_level", "debug", "debug_file", "version", "help",
+    ),
+    "Has no effect",
+)  # fmt: skip
+USAGE = f"""\
+usage: {SBD_AGENT} -o ACTION --devices DISK[,DISK...] [-n NODE], or name=value lines on standard input
+ACTIONS are {", ".join(ACTIONS)}; metadata lists the parameters.
+"""
+
+
+def main(argv: Sequence[str] | None = None) -> int:
+    return run_tool(SBD_AGENT, _work, argv)
+
+
+def _work(argv: Sequence[str]) -> int:
+    if {"-h", "--help"} & set(argv):
+        say(USAGE)
+        return 0
+    given = fence_agent_input(SBD_AGENT, argv)
+    action, node = given.get("action", "reboot").lower(), given.get("plug") or given.get("port", "")
+    disks = [disk.strip() for disk in given.get(DISKS, "").split(",") if disk.strip()]
+    if action in ("metadata", "meta-data"):
+        say(_metadata())
+    elif action not in ACTIONS:
+        raise Refused(error("fence.usage", f"there is no action {action!r}", f"the actions are {', '.join(ACTIONS)}"))
+    elif action == "validate-all":
+        _delay_s(given)
+    elif not disks:
+        raise Refused(error("fence.usage", "no disk is named", f"neither by {DISKS}= nor by SBD_DEVICE in /etc/default/sbd"))
+    elif action in ("monitor", "list", "list-status"):
+        nodes = _nodes(disks, needs_all=action == "monitor")
+        if action != "monitor":
+            for name, is_off in nodes.items():
+                say(f"{name},{name}\n" if action == "list" else f"{name},{name},{'OFF' if is_off else 'ON'}\n")
+    elif not node:
+        raise Refused(error("fence.usage", f"{action} needs the name of a node (plug=)"))
+    elif action == "status":
+        return _status(disks, node)
+    else:
+        _send(disks, node, _messages(action, given), 0 if action == "on" else _delay_s(given))
+    return 0
+
+
+def _messages(action: str, given: dict[str, str]) -> tuple[Message, ...]:
+    if action == "on":
+        return (Message.CLEAR,)
+    if given.get("crashdump", "").lower() in ("1", "yes", "on", "true"):
+        return (Message.CRASHDUMP,)
+    if action == "off":
+        return (Message.OFF,)
+    return (Message.OFF, Message.CLEAR) if given.get("method", "").lower() == "onoff" else (Message.RESET,)
+
+
+def _delay_s(given: dict[str, str]) -> int:
+    text = given.get("delay") or "0"
+    if not text.isdecimal():
+        raise Refused(error("fence.usage", f"delay={text} is not a number of seconds"))
+    return int(text)
+
+
+def _send(disks: list[str], node: str, messages: tuple[Message, ...], delay_s: int) -> None:
+    from standfast.runtime.local_host import own_node_name  # late: the other actions start in half the time without it
+
+    time.sleep(delay_s)
+    for message in messages:
+        failed: list[DiskOutcome] = []
+        if not deliver(disks, node, message, own_node_name(), failed.append):
+            raise _refusal(f"{message.word} for {node} could not be written to more than half of the disks", failed)
+
+
+def _status(disks: list[str], node: str) -> int:
+    found = [is_off for name, is_off in _nodes(disks, needs_all=False).items() if same_node(name, node)]
+    if not found:
+        raise Refused(error("fence.no-slot", f"{node} has no slot on the disks", "its watcher has never run"))
+    say("Status: OFF\n" if any(found) else "Status: ON\n")
+    return STATUS_OFF if any(found) else 0
+
+
+def _nodes(disks: list[str], *, needs_all: bool) -> dict[str, bool]:
+    """The nodes that have a slot, and whether a disk tells them to go down. Raises Refused if too few disks can be read.
+
+    A majority of the disks is enough for a message, so a list does not wait for one that hangs.
+    """
+    nodes: dict[str, bool] = {}
+    failed: list[DiskOutcome] = []
+    missing = len(disks) if needs_all else len(disks) // 2 + 1
+    for outcome in on_disks(disks, _slots, READ_S):
+        if not outcome.is_done:
+            failed.append(outcome)
+            continue
+        for line in outcome.text.splitlines():
+            nodes[line[1:]] = nodes.get(line[1:], False) or line[0] == "-"
+        missing -= 1
+        if not missing:
+            return nodes
+    raise _refusal(f"{len(failed)} of {len(disks)} SBD disks cannot be read", failed)
+
+
+def _slots(disk: SbdDisk) -> str:
+    return "".join(f"{'-' if disk.mailbox(slot).message in FENCING else '+'}{name}\n" for slot, name in disk.slots())
+
+
+def _refusal(what: str, failed: list[DiskOutcome]) -> Refused:
+    """In one line, since a cluster shows only the last one."""
+    return Refused(error("fence.disks", what, "; ".join(f"{outcome.path}: {outcome.text}" for outcome in failed)))
+
+
+def _metadata() -> str:
+    parameters = "".join(
+        f'  <parameter name="{name}" unique="0" required="0"><content type="string"/>'
+        f'<shortdesc lang="en">{text}</shortdesc></parameter>\n'
+        for name, text in PARAMETERS.items()
+    )
+    actions = "".join(f'  <action name="{name}"/>\n' for name in ACTIONS)
+    return (
+        f'<?xml version="1.0"?>\n<resource-agent name="{SBD_AGENT}" shortdesc="Fencing by a shared disk (SBD)">\n'
+        "<longdesc>Writes a message into the node's mailbox on the disks, and waits until the node must be down.</longdesc>\n"
+        f"<parameters>\n{parameters}</parameters>\n<actions>\n{actions}</actions>\n</resource-agent>\n"
+    )
+
+
+if __name__ == "__main__":
+    sys.exit(main())
