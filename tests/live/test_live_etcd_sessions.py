@@ -183,7 +183,8 @@ def test_compacted_changes_of_others_and_a_restart_leave_a_node_its_session(etcd
     asyncio.run(story())
 
 
-def test_leases_that_are_revoked_before_their_time_cost_no_node_its_view(etcd: Etcd, tmp_path: Path) -> None:
+@pytest.mark.parametrize("revoked", [2, 1])
+def test_leases_that_are_revoked_before_their_time_cost_no_node_its_view(etcd: Etcd, tmp_path: Path, revoked: int) -> None:
     """The requests of a deposed leader, which a frozen one sends only now and then."""
     names = {NodeId(1): "n1", NodeId(2): "n2"}
     said: list[ClientEvent] = []
@@ -204,11 +205,19 @@ def test_leases_that_are_revoked_before_their_time_cost_no_node_its_view(etcd: E
             serving = [asyncio.create_task(node.serve(said.append, lost.append)) for node in nodes]
             await until(lambda: views().count(tuple(names)) == 2)
             before = views()
+            warning = outdated((await leader.call("/v3/maintenance/status", {}, 5))["version"])
+            await until(lambda: warning is None or warning in reports)
+            if revoked < len(names):
+                if warning is None:
+                    pytest.skip("this etcd revokes no leases early, so nobody waits for a node that has lost one")
+                etcd.start_again()  # an election
+                await asyncio.sleep(3)
+                leader.close()
             leases = (await leader.call("/v3/lease/leases", {}, 5))["leases"]
-            for lease in leases:  # at one stroke, as far as the nodes can see: this loop stands still meanwhile
+            for lease in leases[:revoked]:  # at one stroke, as far as the nodes can see: this loop stands still meanwhile
                 request = Request(f"{etcd.url}/v3/lease/revoke", json.dumps(lease).encode())
                 build_opener(ProxyHandler({})).open(request, timeout=5).close()
-            await until(lambda: sum(report.code == "etcd.revoked" for report in reports) == 2)
+            await until(lambda: sum(report.code == "etcd.revoked" for report in reports) == revoked)
             said.clear()
             await asyncio.sleep(2)
             nodes[0].say(Broadcast(b"after all that"))
@@ -216,8 +225,6 @@ def test_leases_that_are_revoked_before_their_time_cost_no_node_its_view(etcd: E
             keys = await leader.call("/v3/kv/range", {"key": b64(f"{PREFIX}/nodes/"), "range_end": b64(f"{PREFIX}/nodes0")}, 5)
             assert sorted(key["lease"] for key in keys["kvs"]) == sorted(lease["ID"] for lease in leases)
             assert (lost, views()) == ([], []), before
-            version = (await leader.call("/v3/maintenance/status", {}, 5))["version"]
-            assert (outdated(version) in reports) == (outdated(version) is not None)
             for node, task in zip(nodes, serving, strict=True):
                 task.cancel()
                 await node.close()

@@ -40,9 +40,11 @@ class SessionOpened:
 
 @dataclass(frozen=True, slots=True)
 class KeysChanged:
-    """What happened, in the order of revisions, nothing left out."""
+    """What happened, in the order of revisions, nothing left out. `may_revoke`: etcd may have a deposed leader that revokes
+    leases early, so a node whose key has gone may be alive."""
 
     entries: tuple[KeyChange, ...]
+    may_revoke: bool = False
 
 
 @dataclass(frozen=True, slots=True)

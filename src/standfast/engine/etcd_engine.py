@@ -17,7 +17,8 @@ was renewed for a whole ttl, this node ends the session, perhaps before etcd doe
 
 *Leases that end early.* A deposed leader of an old etcd revokes leases that its successor has renewed, mostly those of all nodes
 at once (etcd issue 15247). A node whose key goes while it is confirmed writes the key again, unless the view has changed. It
-leaves no member out of a view for one ttl, so that the others can do the same, or else run out of their confirmation.
+leaves no member out of a view for one ttl, so that the others can do the same, or else run out of their confirmation. A node
+that has kept its key can't tell an early end from an expiry. If etcd may have such a leader, it waits for RESTORE_US.
 
 What etcd cannot do is in `engine_contract.ETCD`: no transitional views; a manager that ends takes its node out of the view.
 """
@@ -74,6 +75,8 @@ REACH_US = 2_000 * US_PER_MS
 """How far one confirmation reaches at the most: a manager that hangs for longer loses its addresses."""
 RANK_US = 300 * US_PER_MS
 """Who writes the next view: the lowest living node at once, each other so much later than the one before it."""
+RESTORE_US = 1_000 * US_PER_MS
+"""Time for a living node to hear that its key has gone, and to write it again: three messages to and from etcd."""
 
 
 class _BatchOutbox(MessageQueue):
@@ -165,7 +168,9 @@ class EtcdEngine(OtherEngine[EtcdInput, EtcdEffect]):
         match event:
             case SessionOpened():
                 self._opened(now_us, event)
-            case KeysChanged(entries) if self._is_open:
+            case KeysChanged(entries, may_revoke) if self._is_open:
+                if may_revoke and any(entry.value is None for entry in entries):
+                    self._spared_until_us = max(self._spared_until_us, now_us + RESTORE_US)
                 for entry in entries:
                     if self._is_open:
                         self._entry(now_us, entry, is_news=True)
@@ -241,7 +246,9 @@ class EtcdEngine(OtherEngine[EtcdInput, EtcdEffect]):
                 self._out.append(KeepAlive() if self._local in self._nodes else RestoreKey(self._view_revision))
         if self._propose_at_us is not None and now_us >= self._propose_at_us:
             self._propose_at_us = now_us + RANK_US * (len(self._nodes) + 1)  # in case that fails without an answer
-            if self._local in self._nodes and (now_us >= self._spared_until_us or self._lives.keys() <= self._nodes.keys()):
+            if now_us < self._spared_until_us and not self._lives.keys() <= self._nodes.keys():
+                self._propose_at_us = min(self._propose_at_us, self._spared_until_us)
+            elif self._local in self._nodes:
                 self._propose()
         if self.view is not None and not self._is_leaving and (batch := self._outbox.next_batch(self.view.id.seq)):
             self._out.append(Put(encode(batch), self._view_revision))

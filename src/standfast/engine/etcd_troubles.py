@@ -78,7 +78,7 @@ def outdated(version: str) -> Report | None:
     if found is None or int(found[3]) >= fixed:
         return None
     what = f"etcd {version} may revoke the nodes' leases after its leader stalls"
-    why = "the nodes acquire new ones; if only some lose theirs, their services restart elsewhere"
+    why = "the nodes acquire new ones; to give them time, failover takes 1 s longer once etcd has changed its leader"
     return warning("etcd.outdated", what, why, f"upgrade etcd to {found[1]}.{found[2]}.{fixed} or later")
 
 

@@ -84,6 +84,7 @@ class SimulatedEtcd:
         self.store = Store()
         self.now_us = 0
         self.version = "3.5.13"
+        self.term = 2
         self.is_full = False
         self.user_is_root = True
         self.file_bytes, self.history_bytes = USED_BYTES, 0
@@ -107,7 +108,7 @@ class SimulatedEtcd:
         if path not in self._calls:
             raise EtcdRefusal(f"{path} is not played", NO_SUCH_CALL)
         answer = self._calls[path](body)
-        return {"header": {"revision": str(self.store.revision)}, **answer}
+        return {"header": self._header(), **answer}
 
     def watch(self, body: Json) -> Watch:
         """A watch from a revision on."""
@@ -125,9 +126,10 @@ class SimulatedEtcd:
         for lease in [lease for lease, (_, end_us) in self.store.leases.items() if end_us <= self.now_us]:
             self._revoke({"ID": lease})
 
-    def revoke_all(self) -> None:
-        """A deposed leader of an old etcd wakes up, and takes every lease for expired."""
-        for lease in list(self.store.leases):
+    def depose_leader(self, revoked: slice = slice(None)) -> None:
+        """A deposed leader of an old etcd wakes up, and takes leases for expired: all, unless it stalled for just about a ttl."""
+        self.term += 1
+        for lease in list(self.store.leases)[revoked]:
             self._revoke({"ID": lease})
 
     def backup(self) -> Store:
@@ -241,11 +243,13 @@ class SimulatedEtcd:
                 self._tell(watch, change)
         self._news()
 
-    @staticmethod
-    def _tell(watch: Watch, change: Written) -> None:
+    def _header(self) -> Json:
+        return {"revision": str(self.store.revision), "raft_term": str(self.term)}
+
+    def _tell(self, watch: Watch, change: Written) -> None:
         if _is_in(change.key, watch.begin, watch.end):
             kind = {"type": "DELETE"} if change.value is None else {}
-            watch.pending.append({"events": [{**kind, "kv": _shown(change, is_whole=True)}]})
+            watch.pending.append({"header": self._header(), "events": [{**kind, "kv": _shown(change, is_whole=True)}]})
 
 
 def _shown(written: Written, *, is_whole: bool) -> Json:

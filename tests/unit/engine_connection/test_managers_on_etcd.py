@@ -43,7 +43,7 @@ def test_a_deposed_leader_that_revokes_every_lease_stops_nothing(tmp_path: Path,
         await cluster.serve()
         served, views = cluster.where(), [list(host.views) for host in cluster.hosts.values()]
         for _ in range(2):
-            cluster.etcd.revoke_all()
+            cluster.etcd.depose_leader()
             await asyncio.sleep(2 * TTL_S)
         assert [host.views for host in cluster.hosts.values()] == views
         assert cluster.where() == served
@@ -54,13 +54,46 @@ def test_a_deposed_leader_that_revokes_every_lease_stops_nothing(tmp_path: Path,
     play(story)
 
 
+@pytest.mark.parametrize("revoked", [slice(0, 1), slice(1, 2), slice(1, 3)], ids=str)
+def test_a_deposed_leader_that_revokes_some_leases_stops_nothing(tmp_path: Path, revoked: slice) -> None:
+    async def story() -> None:
+        cluster = EtcdCluster(tmp_path, delay_ms=40)
+        cluster.etcd.version = "3.4.23"
+        await cluster.serve()
+        served, views = cluster.where(), [list(host.views) for host in cluster.hosts.values()]
+        cluster.etcd.depose_leader(revoked)
+        await asyncio.sleep(2 * TTL_S)
+        assert [host.views for host in cluster.hosts.values()] == views
+        assert (cluster.where(), cluster.twice) == (served, [])
+        assert any("lease early" in text for host in cluster.hosts.values() for text in host.told)
+
+    play(story)
+
+
+@pytest.mark.parametrize(("version", "elections", "waits_s"), [("3.4.23", 0, 0), ("3.4.23", 1, 1), ("3.4.31", 1, 0)])
+def test_a_dead_host_is_waited_for_only_if_an_old_etcd_has_changed_its_leader(
+    tmp_path: Path, version: str, elections: int, waits_s: int
+) -> None:
+    async def story() -> None:
+        cluster = EtcdCluster(tmp_path)
+        cluster.etcd.version = version
+        await cluster.serve()
+        cluster.etcd.term += elections
+        cluster.hosts["n3"].end()
+        views, before = cluster.hosts["n1"].views, len(cluster.hosts["n1"].views)
+        await cluster.until("its lease ends", lambda: len(cluster.etcd.store.leases) == 2)
+        assert waits_s - 0.1 <= await cluster.until("a view without it", lambda: len(views) > before) < waits_s + 0.4
+
+    play(story)
+
+
 def test_a_host_that_loses_etcd_just_after_that_stops_its_services_before_another_starts_them(tmp_path: Path) -> None:
     async def story() -> None:
         cluster = EtcdCluster(tmp_path)
         await cluster.serve()
         (holder,) = cluster.where()
         cluster.hosts[holder].wire.is_cut = True
-        cluster.etcd.revoke_all()
+        cluster.etcd.depose_leader()
         await cluster.until("another host runs it", lambda: bool(set(cluster.where()) - {holder}), 2 * TTL_S)
         assert cluster.twice == []
 

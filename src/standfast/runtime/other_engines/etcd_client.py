@@ -362,6 +362,11 @@ class EtcdMaintenance:
         self._versions: dict[str, str] = {}  # by endpoint
         self.room = EtcdRoom()
 
+    @property
+    def is_outdated(self) -> bool:
+        """Whether a server that was looked at revokes leases after it is deposed."""
+        return any(outdated(version) for version in self._versions.values())
+
     async def look(self, endpoint: EtcdServer, *, is_ours_to_do: bool) -> None:
         """How much room is there? Make some, where that is wanted and allowed."""
         if self._is_looking:

@@ -91,6 +91,7 @@ class EtcdConnection(OtherEngineConnection[EtcdInput, EtcdEffect]):
         self._keeping: asyncio.Task[None] | None = None
         self._watching: asyncio.Task[None] | None = None
         self._lease = ""
+        self._first_term = ""  # of etcd's raft: while it lasts, no leader has been deposed
         self._own_key: Json = {}  # the request that wrote it
         self._reading = EtcdReading(0, ())
         self._told: dict[str, None] = {}  # each trouble once, until all is well
@@ -163,6 +164,7 @@ class EtcdConnection(OtherEngineConnection[EtcdInput, EtcdEffect]):
             raise Unreachable(f"{key} in etcd was just written by someone else")
 
         revision = int(done["header"]["revision"])
+        self._first_term = self._first_term or done["header"].get("raft_term", "")
         found = await endpoint.call("/v3/kv/range", {**self._range(), "revision": str(revision)}, OPEN_S)
         try:
             self._refuse_strangers(mine, found)
@@ -243,7 +245,8 @@ class EtcdConnection(OtherEngineConnection[EtcdInput, EtcdEffect]):
                 return str(answer.get("cancel_reason", "it cancelled the watch"))
             if entries := tuple(_entry(event["kv"], is_put=event.get("type") != "DELETE") for event in answer.get("events", ())):
                 self._reading.changed(entries)
-                self._step(KeysChanged(entries))
+                has_elected = answer.get("header", {}).get("raft_term") != self._first_term
+                self._step(KeysChanged(entries, may_revoke=has_elected and self._maintenance.is_outdated))
         return "it closed the watch"
 
     async def _list_keys(self, deadline_s: float, channel: str = "", revision: int = 0) -> tuple[int, dict[str, int]]:
