@@ -17,6 +17,13 @@ USERS = {"services": ("services", ("admin", "service")), "other": ("other", ("me
 """name: (project, its roles there)"""
 MEMBERS = {"owner": ("member",), "reader": ("reader",)}
 """Users of each project that has servers, and their roles."""
+CATALOGUE = {
+    "network": ("neutron", ""),
+    "compute": ("nova", "/v2.1"),
+    "placement": ("placement", ""),
+    "image": ("image", "/v2"),
+}
+"""service type: (name of its port, path)"""
 
 
 def own_name(name: str, number: int) -> str:
@@ -40,7 +47,7 @@ def make_users_and_catalogue(ports: Mapping[str, int], projects: int) -> None:
         for user, granted in MEMBERS.items()
     }
     _make_users(identity, USERS | users)
-    for kind, service, path in (("network", "neutron", ""), ("compute", "nova", "/v2.1"), ("placement", "placement", "")):
+    for kind, (service, path) in CATALOGUE.items():
         made = identity.create_service(type=kind, name=service)
         url = f"http://127.0.0.1:{ports[service]}{path}"
         for interface in ("public", "internal"):

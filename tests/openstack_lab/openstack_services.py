@@ -6,6 +6,9 @@
 Runs in the services' virtual environment, with OPENSTACK_LAB_RUN naming the folder that holds etc/ and databases/. All of
 Nova (API, conductor, scheduler, a host whose hypervisor is Nova's own fake one) and Placement are one process: messages go by
 `fake://`, which stays in a process.
+
+Neutron and Nova also answer below a prefix (/networking, /compute), as they do if a cloud has one web server for all services.
+Below /pike, Nova has no later microversion than that release.
 """
 
 # mypy: disable-error-code="import-not-found, import-untyped"
@@ -25,11 +28,13 @@ from typing import Any
 RUN = Path(os.environ["OPENSTACK_LAB_RUN"])
 ETC = RUN / "etc"
 IMAGE_ID = "11111111-1111-4111-8111-111111111111"
+PIKE = "2.53"
 
 
-def serve(application: Any, port: int) -> None:
+def serve(application: Any, port: int, by_prefix: dict[str, Any] | None = None) -> None:
     """Until the process ends."""
     from werkzeug import serving
+    from werkzeug.middleware.dispatcher import DispatcherMiddleware
 
     class Handler(serving.WSGIRequestHandler):  # type: ignore[misc]
         protocol_version = "HTTP/1.1"
@@ -37,7 +42,8 @@ def serve(application: Any, port: int) -> None:
         def log_request(self, code: object = "-", size: object = "-") -> None:
             pass
 
-    server = serving.make_server("127.0.0.1", port, application, threaded=True, request_handler=Handler)
+    mounted = DispatcherMiddleware(application, by_prefix)
+    server = serving.make_server("127.0.0.1", port, mounted, threaded=True, request_handler=Handler)
     server.daemon_threads = True
     server.serve_forever()
 
@@ -89,7 +95,7 @@ def neutron(port: int) -> None:
     from sqlalchemy.orm import configure_mappers
 
     configure_mappers()  # else a list of ports, as the very first request, fails: its model lacks what others add to it
-    serve(application, port)
+    serve(application, port, {"/networking": application})
 
 
 def nova(port: int, placement_port: int, image_port: int) -> None:
@@ -117,7 +123,25 @@ def nova(port: int, placement_port: int, image_port: int) -> None:
             recall_guests(part.manager.driver)
         part.start()
     host_mapping.discover_hosts(context.get_admin_context())
-    serve(wsgi_app.init_application("osapi_compute", "nova-api"), port)
+    application = wsgi_app.init_application("osapi_compute", "nova-api")
+    serve(application, port, {"/compute": application, "/pike": as_pike(application)})
+
+
+def as_pike(application: Any) -> Any:
+    """Nova itself refuses what is above its highest microversion, and answers as it did then for those below."""
+    from nova.api.openstack import api_version_request
+
+    request, newest = threading.local(), api_version_request.max_api_version()
+    api_version_request.max_api_version = lambda: getattr(request, "highest", newest)
+
+    def answer(environ: dict[str, Any], start_response: Callable[..., object]) -> Any:
+        request.highest = api_version_request.APIVersionRequest(PIKE)
+        try:
+            return application(environ, start_response)
+        finally:
+            del request.highest
+
+    return answer
 
 
 def recall_guests(driver: Any) -> None:
@@ -130,7 +154,7 @@ def recall_guests(driver: Any) -> None:
 
 
 def images(environ: dict[str, Any], start_response: Callable[..., object]) -> list[bytes]:
-    """As much of an image service as Nova asks before it builds a server: one image, which is the answer to everything."""
+    """As much of an image service as Nova, Heat and Terraform ask before they build a server: one image."""
     image = {
         "id": IMAGE_ID,
         "name": "lab-image",
@@ -146,7 +170,8 @@ def images(environ: dict[str, Any], start_response: Callable[..., object]) -> li
         "updated_at": "2020-01-01T00:00:00Z",
     }
     schema = {"name": "image", "properties": {key: {} for key in image}}
-    body = json.dumps(schema if "schemas" in environ["PATH_INFO"] else image).encode()
+    path = environ["PATH_INFO"]
+    body = json.dumps(schema if "schemas" in path else {"images": [image]} if path.endswith("/images") else image).encode()
     start_response("200 OK", [("Content-Type", "application/json"), ("Content-Length", str(len(body)))])
     return [body]
 

@@ -92,6 +92,16 @@ def test_a_lagging_reading_shows_what_was_before_the_last_write() -> None:
     assert asker.asks(asker.reads())[2]["ports"][0]["allowed_address_pairs"][0]["ip_address"] == ADDRESS
 
 
+def test_a_call_that_the_manuals_access_rules_do_not_list_is_refused() -> None:
+    asker = Asker()
+    assert asker.asks(HttpRequest(Service.NETWORK, "DELETE", f"/v2.0/networks/{NET}"))[0] == 401
+    cloud = asker.neutron.cloud
+    cloud.access_rules = [{"service": "network", "method": "GET", "path": PORTS}]
+    for prefix, status in (("", 200), ("/networking", 401)):
+        cloud.paths[Service.NETWORK] = prefix
+        assert asker.asks(asker.reads())[0] == status
+
+
 def test_a_server_that_uses_the_address_is_found_on_the_last_page() -> None:
     player = ClusterRun(read("> cluster seed=4 nodes=2 cloud=pairs resources=vip\n> core 1 2\n> safety 20s\n"))
     neutron = player.world.neutron

@@ -21,6 +21,7 @@ import importlib.util
 import json
 import logging
 import os
+import re
 import socket
 import ssl
 import struct
@@ -157,6 +158,17 @@ def all_pages(send: Callable[[Json], Json], given: Json) -> Json:
     return _no_answer(HttpFault.TIMEOUT, f"a list of over {PAGES_MAX} pages")
 
 
+def request_url(endpoint: str, service: str, path: str) -> str:
+    """Catalogues name a service with or without its version, and Nova with or without the project's id after that."""
+    if service == "network":
+        return endpoint.removesuffix("/v2.0") + path
+    if "/v2" not in endpoint:
+        endpoint += "/v2.1"
+    if path == "/":  # Nova describes its version above the projects
+        endpoint = re.sub(r"(/v2(\.1)?)/[^/]+$", r"\1", endpoint)
+    return endpoint + path
+
+
 def _send(adapter: Any, given: Json) -> Any:
     timeout_s = given["timeout_ms"] / 1000
     adapter.session.timeout = timeout_s  # for the token's own request
@@ -166,16 +178,12 @@ def _send(adapter: Any, given: Json) -> Any:
 
         raise EndpointNotFound(f"the catalogue has no {given['service']} endpoint for this region and interface")
     headers = {"Accept": "application/json"}
-    if given["service"] == "network":
-        endpoint = endpoint.removesuffix("/v2.0")
-        if given.get("revision") is not None:
-            headers["If-Match"] = f"revision_number={given['revision']}"
-    else:
-        if "/v2" not in endpoint:
-            endpoint += "/v2.1"
+    if given["service"] != "network":
         headers["OpenStack-API-Version"] = f"compute {COMPUTE_MICROVERSION}"
+    elif given.get("revision") is not None:
+        headers["If-Match"] = f"revision_number={given['revision']}"
     return adapter.session.request(
-        endpoint + given["path"],
+        request_url(endpoint, given["service"], given["path"]),
         given["method"],
         params=[tuple(pair) for pair in given.get("query", ())],
         json=given.get("body"),

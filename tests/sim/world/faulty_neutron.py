@@ -32,7 +32,17 @@ from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.openstack import wanted_addresses
 from standfast.openstack.cloud_survey import Done, until_right
 from standfast.openstack.neutron_api import is_single
-from standfast.openstack.openstack_effects import CALL_TIMEOUT_MS, Call, HttpFault, HttpRequest, Identity, Nic, Replied, Reply
+from standfast.openstack.openstack_effects import (
+    CALL_TIMEOUT_MS,
+    Call,
+    HttpFault,
+    HttpRequest,
+    Identity,
+    Nic,
+    Replied,
+    Reply,
+    Service,
+)
 from standfast.openstack.openstack_node import Identified, Identify
 from standfast.openstack.wanted_addresses import DesiredAddress
 from standfast.sim.cluster.simulated_kernel import ADDRESS, NETWORK, NIC, address_of, mac_of
@@ -82,6 +92,8 @@ class FaultyNeutron:
         self.cloud.page_size = (None, 1, 2)[seed % 3]
         self.cloud.driver = "ovn" if seed % 2 else "ovs"
         self.cloud.subnets[0]["enable_dhcp"] = seed % 5 in (1, 2)
+        if seed % 7 < 3:  # Pike, with a port for each service
+            self.cloud.microversion, self.cloud.paths = "2.53", {Service.NETWORK: "", Service.COMPUTE: "/v2.1"}
         self.api_fault = ApiFault.WORKS
         self.ports: dict[NodeId, str] = {}
         self._servers: dict[NodeId, str] = {}

@@ -12,17 +12,22 @@ Owns: whose each part of a port is.
 from __future__ import annotations
 
 import copy
+import json
 import re
 from collections.abc import Callable, Iterable
 from ipaddress import ip_address, ip_network
+from pathlib import Path
 
 from tests.sim.world.engine_invariants import InvariantViolated
 
 from standfast.openstack.neutron_api import VIP_OWNER
-from standfast.openstack.openstack_effects import CALL_TIMEOUT_MS, HttpRequest, Json, Reply
-from standfast.runtime.cloud_worker import all_pages
+from standfast.openstack.openstack_effects import CALL_TIMEOUT_MS, HttpRequest, Json, Reply, Service
+from standfast.runtime.cloud_worker import COMPUTE_MICROVERSION, all_pages, request_url
 
 PAIRS_MAX = 10
+_MANUAL = (Path(__file__).parents[3] / "docs" / "openstack.md").read_text(encoding="utf-8")
+ACCESS_RULES: list[Json] = json.loads(_MANUAL.partition("```json")[2].partition("```")[0])
+"""The ones that the manual recommends. Every simulated cloud enforces them, so a call that they don't cover fails a test."""
 
 
 class FakeCloud:
@@ -46,6 +51,10 @@ class FakeCloud:
         self.driver = "ovs"
         """Or ovn, as Neutron from Yoga to 2023.1 sets it up."""
         self.microversion = "2.95"
+        """Nova's highest; empty if it does not say."""
+        self.access_rules = ACCESS_RULES
+        self.paths = {Service.NETWORK: "/networking", Service.COMPUTE: f"/compute/v2.1/{project}"}
+        """What follows the host in each endpoint: a prefix, Nova's version, the project's id."""
         self.page_size: int | None = None
         """Neutron's pagination_max_limit. The product's own code puts the pages together, as it does in the worker."""
         self.pages = 0
@@ -147,6 +156,8 @@ class FakeCloud:
 
     def carry_out(self, request: HttpRequest) -> Reply:
         """The same without faults: what a fault does that lets the write through and loses the answer."""
+        if refusal := self.refusal(request):
+            return refusal
         what = request.path.strip("/").split("/")
         if request.path == "/":
             return self._ok({"version": {"id": "v2.1", "version": self.microversion}})
@@ -168,6 +179,18 @@ class FakeCloud:
         if what[1] == "floatingips" and request.method == "PUT":
             return self._lead(request, what[2])
         return _error(404, "NotFound", "no such resource")
+
+    def refusal(self, request: HttpRequest) -> Reply | None:
+        """What keystonemiddleware and Nova's choice of microversion answer before the service looks at a request."""
+        path = request_url(self.paths[request.service], request.service, request.path)
+        rules = [rule for rule in self.access_rules if (rule["service"], rule["method"]) == (request.service, request.method)]
+        patterns = (re.escape(rule["path"]).replace(r"\*\*", ".*").replace(r"\*", "[^/]+") for rule in rules)
+        if not any(re.fullmatch(pattern, path) for pattern in patterns):
+            return Reply(401, {"error": {"message": "The request you have made requires authentication."}})
+        asked, highest = (int(text.removeprefix("2.")) for text in (COMPUTE_MICROVERSION, self.microversion or "2.999"))
+        if request.service is Service.COMPUTE and asked > highest:
+            return Reply(406, {"computeFault": {"message": f"Version {COMPUTE_MICROVERSION} is not supported by the API."}})
+        return None
 
     def _page(self, kind: str, query: Iterable[tuple[str, str]]) -> Json:
         """As neutron/api/api_common.py: a page begins after the item `marker`, and a full one has a link to the next."""

@@ -41,6 +41,8 @@ class Nova:
             return Reply(fault=HttpFault.TIMEOUT)
         if request.service == "network":
             return self.neutron.call(request)
+        if refusal := self.neutron.refusal(request):
+            return refusal
         what = request.path.split("/")
         if request.method == "POST":
             return self.order(next(iter(request.body or {})))
@@ -98,6 +100,13 @@ def run(nova: Nova, order: ServerAction, cut_after: int = 10**6) -> FenceResult:
             result: FenceResult = end.value
             return result
     raise AssertionError("it does not end")
+
+
+@pytest.mark.parametrize(("microversion", "rc", "done"), [("2.53", 0, ["reboot"]), ("2.42", 1, [])], ids=["Pike", "Ocata"])
+def test_the_oldest_nova_that_fences_is_pikes(microversion: str, rc: int, done: list[str]) -> None:
+    nova = Nova("reboot")
+    nova.neutron.microversion = microversion
+    assert (run(nova, ServerAction("reboot", NODE)).rc, nova.done) == (rc, done)
 
 
 def test_a_reboot_is_done_when_nova_has_written_it_down() -> None:
