@@ -368,14 +368,14 @@ def cloud_kind(desired: DesiredState, found: Survey, *, has_third_vote: bool) ->
         "port_security": _on_or_off(port.has_port_security is not False for port in seen.ports.values()),
         "dhcp": _on_or_off([home.has_dhcp for home in homes] or [subnet.has_dhcp for subnet in seen.subnets]),
     }
-    return kind | {"consequences": list(_consequences(kind, desired, has_third_vote=has_third_vote))}
+    return kind | {"consequences": list(_consequences(kind, desired, found, has_third_vote=has_third_vote))}
 
 
 def _on_or_off(values: Iterable[bool]) -> str:
     return {(True,): "on", (False,): "off", (): "unknown"}.get(tuple(set(values)), "partly on")
 
 
-def _consequences(kind: Json, desired: DesiredState, *, has_third_vote: bool) -> Iterator[str]:
+def _consequences(kind: Json, desired: DesiredState, found: Survey, *, has_third_vote: bool) -> Iterator[str]:
     if kind["driver"] != "OVS" and len(desired.nodes) == 2:
         who = "OVN answers" if kind["driver"] == "OVN" else "If this is OVN, it answers"
         blind = (
@@ -386,6 +386,11 @@ def _consequences(kind: Json, desired: DesiredState, *, has_third_vote: bool) ->
             yield f"{blind} The third vote makes it release the address in any case."
         else:
             yield f"{blind} Without fencing or a third vote (quorum device, model openstack), both hold the address otherwise."
+    elif found.is_dvr and len(desired.nodes) == 2 and not has_third_vote:  # DVR implies the agent's option arp_responder
+        yield (
+            "With distributed routers, Open vSwitch answers ARP on each hypervisor, so a node may not notice that it is cut off."
+            " Use fencing or a third vote (quorum device, model openstack)."
+        )
     if kind["port_security"] in ("on", "partly on"):
         where = "its holder's port" if desired.mode is Mode.EXCLUSIVE else "every node's port"
         yield f"Neutron drops packets from a failover IP unless the port allows it. Standfast allows it on {where}."

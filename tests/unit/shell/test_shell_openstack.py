@@ -284,6 +284,14 @@ def test_the_doctor_names_the_kind_of_cloud(rig: Rig, owner: str, device: str, m
     assert ("Without fencing or a third vote" in out) == ("OVS" not in named)
 
 
+def test_the_doctor_says_that_ovs_answers_arp_with_distributed_routers(rig: Rig) -> None:
+    rig.cloud.add_port(NET, "172.16.0.1", "router", "network:router_interface_distributed")
+    kind = json.loads(rig.run("doctor -o json")[1])["cloud"]
+    assert kind["driver"] == "OVS"
+    assert "answers ARP on each hypervisor" in kind["consequences"][0]
+    assert "third vote" in kind["consequences"][0]
+
+
 def test_the_doctor_says_what_follows_from_dhcp_in_mode_exclusive(rig: Rig) -> None:
     rig.cloud.subnets[0]["enable_dhcp"] = True
     assert rig.shell.run("configure", "property", "openstack-mode=exclusive")[0]
@@ -521,7 +529,7 @@ def test_a_port_of_somebody_else_is_not_shown_as_the_addresss_own(rig: Rig) -> N
 @pytest.mark.parametrize(
     ("answer", "helps"),
     [
-        (Reply(fault=HttpFault.TIMEOUT, detail="ReadTimeout"), "mend: openstack server list, with the same credentials"),
+        (Reply(fault=HttpFault.TIMEOUT, detail="ReadTimeout"), "fix: openstack server list, with the same credentials"),
         (Reply(fault=HttpFault.NO_ENDPOINT, detail="no compute endpoint"), "region_name"),
         (Reply(fault=HttpFault.TLS, detail="unable to get local issuer certificate"), "cacert: FILE"),
         (Reply(401, {"error": {"message": "not you"}}), "with access rules"),

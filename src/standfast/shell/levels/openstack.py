@@ -198,6 +198,6 @@ class OpenStackLevel(Level):
             if report.why:
                 output.progress(f"    why: {report.why}")
             if report.remedy:
-                output.progress(f"    mend: {report.remedy}" + ("   (or: crm openstack doctor --fix)" if finding.mend else ""))
+                output.progress(f"    fix: {report.remedy}" + ("   (or: crm openstack doctor --fix)" if finding.mend else ""))
         if not listed:
             output.info("nothing is wrong on OpenStack's side")
