@@ -168,8 +168,9 @@ class ClusterReader:
         self._engine = engine
         self._entries: dict[tuple[str, int], Entry] = {}
         self._may_read_record = True
-        self._configuration: tuple[str, etree._Element] | None = None
+        self._cib: tuple[str, etree._Element] | None = None
         self._now_s = 0
+        self._has_troubles = False
         self.is_complete = True
         """Whether the record has all entries, as far as the manager knows: after a cut they come within seconds."""
         self.cluster = ""
@@ -179,14 +180,22 @@ class ClusterReader:
         """The state now. Raises Refused."""
         status, entries, engine = await asyncio.gather(self.manager.call("status"), self.entries(), self.engine_status())
         self._now_s = int(status["now_s"])
-        cib = await self.configuration(str(status["version"]))
+        had_troubles = self._has_troubles
+        view = await self._view_of(status, entries, engine)
+        if self._has_troubles and not had_troubles:
+            view = await self._view_of(status, entries, engine)
+        self.cluster = view.cluster
+        return view
+
+    async def _view_of(self, status: Json, entries: tuple[Entry, ...], engine: Json | None) -> ClusterView:
+        cib = await self._cib_at(str(status["version"]))
         try:
             view = view_of(Sources(status, cib, engine, entries if self._may_read_record else None), self.clock)
         except Malformed as bad:
             what = "the manager's answer cannot be parsed"
             remedy = "standfast-web may be from another release: systemctl restart standfast-web"
             raise Refused(error("web.status", what, str(bad), remedy)) from bad
-        self.cluster = view.cluster
+        self._has_troubles = bool(view.troubles)
         return view
 
     def clock(self, at_us: int) -> str:
@@ -231,15 +240,15 @@ class ClusterReader:
                 status["wire"] = (await self.manager.call("network.look", hosts=[*hosts], port=status["port"]))["wire"]
         return status
 
-    async def configuration(self, version: str) -> etree._Element:
-        """The CIB, asked for again when the configuration is another one than before."""
-        epochs = version.rpartition(".")[0]
-        if self._configuration is None or self._configuration[0] != epochs:
+    async def _cib_at(self, version: str) -> etree._Element:
+        """The CIB. While all is well, only its configuration has to be current. The cause of a problem is found in its status."""
+        parts = 3 if self._has_troubles else 2  # admin_epoch.epoch.num_updates
+        if self._cib is None or self._cib[0].split(".")[:parts] != version.split(".")[:parts]:
             reply = await self.manager.call("cib.query")
             parser = etree.XMLParser(resolve_entities=False, no_network=True, huge_tree=True)
             root = etree.fromstring(str(reply["xml"]).encode(), parser)
-            self._configuration = str(reply["version"]).rpartition(".")[0], root
-        return self._configuration[1]
+            self._cib = str(reply["version"]), root
+        return self._cib[1]
 
 
 def links_of(engine: Json | None) -> tuple[object, ...]:

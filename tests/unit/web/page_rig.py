@@ -111,6 +111,7 @@ class StoredCluster:
         root = self.draft.root()
         for _ in range(3):
             root = execute(root, schedule(root, int(time.time())).graph, int(time.time())).cib
+        root.set("num_updates", str(int(self.draft.root().get("num_updates", "0")) + 1))
         self.draft.replace(etree.tostring(root))
         self.tell("cib")
 

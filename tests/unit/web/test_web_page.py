@@ -107,6 +107,16 @@ def test_an_address_that_is_suspended_is_not_shown_as_served(page: PageRig) -> N
     assert "check cable, switch port, VLAN and firewall of node-1" in text
 
 
+def test_the_cause_of_an_outage_is_found_in_the_current_status(page: PageRig) -> None:
+    """The configuration is the same as when the page was last shown."""
+    page.call(page.cluster.change, "//constraints", '<rsc_location id="no-2" rsc="ha-vip" node="node-2" score="-INFINITY"/>')
+    assert "All services are running" in words(page.ask("GET", "/")[2])
+    page.call(page.cluster.lose, "node-1")
+    text = words(page.ask("GET", "/")[2])
+    assert "constraint no-2 bans ha-vip from node-2; node-1 is offline" in text
+    assert "crm cluster start node-1" in text
+
+
 def test_a_node_that_hears_no_other_says_so(page: PageRig) -> None:
     page.cluster.status_fields |= {"quorate": False, "quorum_reason": "1 of 2 votes: quorate only with node 2"}
     page.cluster.silent = {2}
