@@ -58,6 +58,9 @@ LOST, FAILED, MOVED, CHECKED, PARTED, HEALED = "node-lost", "failed", "moved", "
 """Causes of an outage. CHECKED: it was moved because a check failed. The last two are no outages, and seen only when the entries
 of all members are there (failover_list.py)."""
 
+NO_MANAGER = "its manager did not answer"
+"""The reason of a loss in which the node stayed a member. Its keeper gave up the addresses, and nothing stopped the rest."""
+
 GIVEN_UP = ("ip.lost", "ip.suspended")
 """Reports with which the address keeper lets go of an address."""
 
@@ -201,7 +204,11 @@ class Takeover:
         if self.outage.reason:
             facts["reason"] = self.outage.reason
         basis = BASIS[self.outage.cause].format(node=self.outage.node)
-        if self.outage.cause == LOST and not is_known:
+        if self.outage.reason == NO_MANAGER and not self.address:
+            return facts | {"unserved_ms": 0.0, "basis": f"assuming that it kept running on {self.outage.node} without a manager"}
+        if self.outage.reason == NO_MANAGER:
+            basis = f"from the moment when the manager of {self.outage.node} was declared lost to the service here"
+        elif self.outage.cause == LOST and not is_known:
             basis = f"from the view without {self.outage.node}, whose last heartbeat is not known, to the service here"
         facts |= {"unserved_ms": _ms(self.served_us - began_us), "basis": basis}
         facts["phases"] = [[name, _ms(us)] for name, us in self._phases(began_us, known.lost_us if is_known else 0)]

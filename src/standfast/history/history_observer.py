@@ -17,7 +17,18 @@ from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_S
 from standfast.base.primitive_settings import agent_of, parameters_of
 from standfast.base.report import Report, Severity
-from standfast.history.history_entries import CHECKED, FAILED, GIVEN_UP, LOST, MOVED, Outage, Signs, Takeover, shortened
+from standfast.history.history_entries import (
+    CHECKED,
+    FAILED,
+    GIVEN_UP,
+    LOST,
+    MOVED,
+    NO_MANAGER,
+    Outage,
+    Signs,
+    Takeover,
+    shortened,
+)
 
 if TYPE_CHECKING:
     from lxml import etree
@@ -58,11 +69,13 @@ _NUMBERS = re.compile(r"\d+")
 @dataclass(frozen=True, slots=True)
 class ResourceFacts:
     """`address` is that of a failover IP, otherwise ""; `active_on` are nodes where the last finished operation left it running.
-    `against` has (node, why) for those where a check that it follows does not succeed."""
+    `against` has (node, why) for those where a check that it follows does not succeed. `unmanaged_on` are members without
+    a manager."""
 
     address: str = ""
     active_on: tuple[str, ...] = ()
     against: tuple[tuple[str, str], ...] = ()
+    unmanaged_on: tuple[str, ...] = ()
 
 
 def service_of(root: etree._Element, resource: str) -> ResourceFacts:
@@ -71,7 +84,8 @@ def service_of(root: etree._Element, resource: str) -> ResourceFacts:
     active_on = tuple(next(record.iterancestors("node_state")).get("uname", "") for record in records if _is_running(record))
     primitives = _found(root, "configuration/resources//primitive[@id=$id]", resource)
     address = next((_address_in(primitive) for primitive in primitives if agent_of(primitive)[2] in ADDRESS_AGENTS), "")
-    return ResourceFacts(address, active_on, tuple(node_attributes.checks_against(root, resource).items()))
+    unmanaged_on = tuple(state.get("uname", "") for state in root.iterfind("status/node_state[@in_ccm='true'][@crmd='offline']"))
+    return ResourceFacts(address, active_on, tuple(node_attributes.checks_against(root, resource).items()), unmanaged_on)
 
 
 def addresses_of(root: etree._Element) -> dict[str, str]:
@@ -136,6 +150,7 @@ class HistoryObserver:
         self._told: dict[str, int] = {}
         self._recoveries: dict[str, tuple[int, str, str]] = {}  # by node: when a step of one was last, what had failed, and why
         self._view_us = self._decided_us = 0
+        self._manager_lost_us = -LOST_US_MAX
 
     @property
     def is_first(self) -> bool:
@@ -176,6 +191,8 @@ class HistoryObserver:
 
     def reported(self, now_us: int, report: Report) -> tuple[NewEntry, ...]:
         """A line of this node's log."""
+        if report.code == "controller.manager-absent":
+            self._manager_lost_us = now_us
         if (report.severity not in LOUD and report.code not in TOLD) or report.code in TOLD_OTHERWISE:
             return ()
         if report.code in TOLD_BY_ALL and not self.is_first:
@@ -255,7 +272,7 @@ class HistoryObserver:
 
     def _is_served(self, service: ResourceFacts, node: str) -> bool:
         """Whether another member has the resource. A node that stood still finds that out late."""
-        return any(other != node and other in self._members for other in service.active_on)
+        return any(other != node and other in self._members for other in {*service.active_on} - {*service.unmanaged_on})
 
     def _is_ours(self, event: Json) -> bool:
         """Whether this node writes it down: for a remote node, the one with the connection does."""
@@ -269,14 +286,17 @@ class HistoryObserver:
             return ()
         others = [other for other in service.active_on if other != node]
         gone = [other for other in others if now_us - self._lost.get(other, -LOST_US_MAX) < LOST_US_MAX]
-        if [other for other in others if other not in gone and (outage is None or other != outage.node)]:
+        unmanaged = [other for other in others if other in service.unmanaged_on]
+        if [other for other in others if other not in (*gone, *unmanaged) and (outage is None or other != outage.node)]:
             outage = None  # it is served elsewhere, too: an instance of a clone
         elif gone and (outage is None or outage.began_us > self._lost[gone[0]]):
             outage = Outage(self._lost[gone[0]], LOST, gone[0])
+        elif unmanaged and outage is None and now_us - self._manager_lost_us < LOST_US_MAX:
+            outage = Outage(self._manager_lost_us, LOST, unmanaged[0], NO_MANAGER)
         elif outage is not None and outage.cause == MOVED:
             outage = _checked(outage, node, service)
         takeover = Takeover(resource, service.address, outage, self._view_us, self._decided_us, asked_us, now_us)
-        about = (outage.node,) if outage is not None and outage.cause == LOST else ()
+        about = (outage.node,) if outage is not None and outage.cause == LOST and not outage.reason else ()
         return (NewEntry("taken", _place(event), about, takeover),)
 
     def _arrived(self, now_us: int, event: Json) -> tuple[NewEntry, ...]:

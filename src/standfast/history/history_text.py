@@ -14,7 +14,7 @@ from typing import Any
 from standfast.base.agent_names import IN_USE, SUSPENDED, is_connected_again
 from standfast.base.durations import duration
 from standfast.history.failover_list import Failover, ServedWhere, Unserved
-from standfast.history.history_entries import CHECKED, FAILED, GIVEN_UP, HEALED, LOST, MOVED, PARTED, Entry
+from standfast.history.history_entries import CHECKED, FAILED, GIVEN_UP, HEALED, LOST, MOVED, NO_MANAGER, PARTED, Entry
 
 Clock = Callable[[int], str]
 """Microseconds since 1970 to a text."""
@@ -92,6 +92,9 @@ def _taken(node: str, facts: Facts) -> str:
             return (
                 f"{resource} is served by {node} alone again: {source} has released it, because both had it when the split healed"
             )
+        case "node-lost", _ if facts.get("reason") == NO_MANAGER:
+            how = f"not served for {gap}" if facts["unserved_ms"] else "it was not stopped there"
+            return f"{node} took over {resource} from {source}, whose manager did not answer: {how}"
         case "node-lost", _:
             return f"{node} took over {resource} from {source}, which was lost: not served for {gap}"
         case "failed", True:

@@ -20,7 +20,7 @@ from standfast.base.report import Refused, error
 from standfast.compat.failover_drill import PREFIX
 from standfast.compat.move_constraints import BAN, PREFER, Placement
 from standfast.history.failover_list import Failover, ServedWhere, story
-from standfast.history.history_entries import CHECKED, FAILED, HEALED, LOST, MOVED, PARTED, Entry
+from standfast.history.history_entries import CHECKED, FAILED, HEALED, LOST, MOVED, NO_MANAGER, PARTED, Entry
 from standfast.history.history_text import table
 from standfast.scheduler.explain.explanation import because, listed
 from standfast.sim.rehearsal_faults import (
@@ -389,6 +389,8 @@ def _fault_of(entries: Sequence[Entry], failover: Failover) -> tuple[Fault | Non
         if source != target:
             fault = Fault("start", (name,), f"{name} dies, and does not start again on {source}")
         return fault, "the record counts from when that was noticed, the replay from when it happened"
+    if failover.entry.facts.get("reason") == NO_MANAGER:
+        return None, "a manager that does not answer is not played"
     if failover.cause not in (LOST, PARTED):
         return None, "the time that the check took to fail is not played" if failover.cause == CHECKED else "it was planned"
 

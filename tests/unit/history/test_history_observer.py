@@ -22,6 +22,7 @@ class Watched:
         self.observer = HistoryObserver(local)
         self.said: list[Entry] = []
         self.signs: dict[str, Signs] = {}
+        self.unmanaged_on: tuple[str, ...] = ()
         self.view(0, members, joined=members)
         self.said.clear()
 
@@ -46,7 +47,7 @@ class Watched:
     ) -> None:
         event = {"kind": "action", "node": node, "resource": resource, "operation": operation, "interval_ms": 0, **more}
         asks = self.observer.asks_about(event)
-        service = ResourceFacts(VIP if resource == "vip" else "", active_on) if asks else ResourceFacts()
+        service = ResourceFacts(VIP if resource == "vip" else "", active_on, (), self.unmanaged_on) if asks else ResourceFacts()
         self.take(at_ms, self.observer.published(int(at_ms * MS), event, service))
 
     def decided(self, at_ms: float) -> None:
@@ -100,6 +101,25 @@ def test_a_lost_node_is_measured_from_its_last_sign_of_life() -> None:
     phases = {"noticed": 350.0, "agreed": 10.0, "decided": 20.0, "asked": 10.0, "served": 100.0}
     assert node.said[-1].facts["phases"] == [[name, ms] for name, ms in phases.items()]
     assert sum(phases.values()) == node.said[-1].facts["unserved_ms"] == 490.0
+
+
+def test_a_takeover_from_a_member_without_a_manager_is_a_failover() -> None:
+    """Its keeper gives the address up. Nothing stops the database."""
+    node = Watched("b", "a", "b")
+    node.take(0, (NewEntry("taken", {"resource": "vip", "address": VIP, "on": "a"}),))
+    node.said[0] = node.said[0].in_its_place()
+    node.unmanaged_on = ("a",)
+    node.take(30_000, node.observer.reported(30_000 * MS, error("controller.manager-absent", "no answer")))
+    for resource, at_ms in (("vip", 30_100), ("db", 30_400)):
+        node.begun(at_ms - 50, "b", "start", resource)
+        node.ended(at_ms, "b", "start", resource, active_on=("a",))
+    assert [sentence(each.entry) for each in failovers(node.said)] == [
+        "b took over vip (172.16.0.100) from a, whose manager did not answer: not served for 0.10 s",
+        "b took over db from a, whose manager did not answer: it was not stopped there",
+    ]
+    node.ended(40_000, "b", "monitor", "db", rc=7, interval_ms=10_000, active_on=("a", "b"))
+    node.ended(40_500, "b", "start", "db", active_on=("a",))
+    assert (node.said[-1].facts["cause"], node.said[-1].facts["unserved_ms"]) == ("failed", 500.0)
 
 
 def test_a_silence_that_is_not_known_is_not_made_up() -> None:
