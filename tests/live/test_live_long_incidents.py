@@ -1,4 +1,5 @@
-"""The incidents of tests/unit/controller/test_incidents.py that need real hosts: a disk, a key, a port, a firewall."""
+"""The incidents of tests/unit/controller/test_incidents.py that need real hosts: a disk, a key, a port, a firewall,
+a process that hangs."""
 
 from __future__ import annotations
 
@@ -12,6 +13,7 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 import pytest
+from tests.live.test_live_add_hosts import reachable_by_ssh
 
 from standfast.lab.cluster_stacks import online
 from standfast.lab.lab_network import Host, Lab, is_possible, wait_until
@@ -41,16 +43,17 @@ OUTBOUND = """nft add table inet filter; nft 'add chain inet filter output { typ
 nft add rule inet filter output udp dport 5407 drop"""
 READ_PAGE = """
 import html, sys, urllib.request as web
-address, ticket = sys.argv[1:]
-browser, root = web.build_opener(web.ProxyHandler({}), web.HTTPCookieProcessor()), "/".join(address.split("/")[:3])
-browser.open(f"{root}/login", f"ticket={ticket}".encode())
+root, ticket = sys.argv[1].split("#")
+browser = web.build_opener(web.ProxyHandler({}), web.HTTPCookieProcessor())
+browser.open(f"{root}login", f"ticket={ticket}".encode())
 print(html.unescape(browser.open(root).read().decode()))
 """
 
 
 class Incident(NamedTuple):
     """`fault` is typed on the second host, while it is down if it `reboots`. Its doctor names the `causes`, one after the other
-    as they are ended; `elsewhere` is what the first host says. The pages say the same."""
+    as they are ended; `elsewhere` is what the first host says. The pages say the same. The commands are typed on the second
+    host, or on the first if it `is_ended_elsewhere`."""
 
     name: str
     fault: str
@@ -58,6 +61,7 @@ class Incident(NamedTuple):
     causes: tuple[str, ...]
     elsewhere: str
     by_hand: str = ""
+    is_ended_elsewhere: bool = False
 
 
 # fmt: off
@@ -86,6 +90,12 @@ INCIDENTS = (
     Incident(
         "a firewall drops what one host sends", OUTBOUND,
         False, ("the firewall of test-node-2 drops UDP port 5407 (outbound)",), "a firewall on test-node-2 drops UDP port",
+    ),
+    Incident(
+        "another key is replaced from a healthy host",
+        "head -c 256 /dev/urandom > /etc/corosync/authkey",
+        True, ("the authkey of test-node-1 and test-node-3 differs",), "the authkey of test-node-2 differs",
+        is_ended_elsewhere=True,
     ),
 )
 # fmt: on
@@ -133,12 +143,24 @@ def assert_on_page(host: Host, words: str) -> None:
 
 
 def type_on(lab: Lab, host: Host, command: str) -> None:
-    """The lab's hosts have no ssh server, so the test carries a file that scp is to fetch."""
-    if fetched := re.fullmatch(r"scp -p \[?([\w.:]+?)\]?:(/\S+) (\S+)", " ".join(shlex.split(command))):
-        source = next(each for each in lab.hosts.values() if each.address == fetched[1])
-        host.write(fetched[3], source.read_bytes(fetched[2]), int(source.type(f"stat -c %a {fetched[2]}"), 8))
-    else:
-        host.type(command)
+    """The lab's hosts have no ssh server, so the test stands in for ssh and scp."""
+    hosts = {each.address: each for each in lab.hosts.values()} | {"": host}
+    match shlex.split(command):
+        case ["scp", "-p", *places]:
+            (source, _, file), (target, _, copy) = (place.rpartition(":") for place in places)
+            sender, receiver = hosts[source.strip("[]")], hosts[target.strip("[]")]
+            receiver.write(copy, sender.read_bytes(file), int(sender.type(f"stat -c %a {file}"), 8))
+        case ["ssh", address, *words]:
+            hosts[address].type(" ".join(words))
+        case _:
+            with reachable_by_ssh(lab):
+                host.type(f"PATH={lab.folder}:$PATH; {command}")
+
+
+def follow(lab: Lab, host: Host, found: dict[str, Any]) -> None:
+    """Type all that a diagnosis on that host has printed."""
+    for command in (command for problem in found["problems"] for command in problem["commands"]):
+        type_on(lab, host, command)
 
 
 @pytest.mark.parametrize(
@@ -153,6 +175,7 @@ def test_an_incident_is_named_and_ends_with_what_was_printed(lab: Lab, incident:
         pytest.skip("that takes nft (package nftables)")
     one, two, _ = lab.hosts.values()
     diagnosis(two, '"state": "ok"')
+    holders = lab.holders()
     if incident.reboots:
         two.signal_all(signal.SIGKILL)
     two.type(incident.fault, check=False)
@@ -168,9 +191,36 @@ def test_an_incident_is_named_and_ends_with_what_was_printed(lab: Lab, incident:
             assert_on_page(two, cause)
         if incident.by_hand:
             two.type(incident.by_hand)
-        for command in (command for problem in found["problems"] for command in problem["commands"]):
-            type_on(lab, two, command)
+        if incident.is_ended_elsewhere:
+            follow(lab, one, diagnosis(one, incident.elsewhere))
+        else:
+            follow(lab, two, found)
 
     wait_until("all nodes are online", lambda: len(online(two)) == len(NAMES), WITHIN_S, 1.0)
     diagnosis(one, '"state": "ok"')
-    assert len(lab.holders()) == 1
+    assert lab.holders() == holders, "an outage that was not announced"
+
+
+@pytest.mark.parametrize("lab", ["IPv4"], indirect=True)
+@pytest.mark.parametrize("typed_on", NAMES[:2])
+def test_a_manager_that_hangs_is_named_and_replaced_by_what_was_printed(lab: Lab, typed_on: str) -> None:
+    one, two, _ = lab.hosts.values()
+    name = f"mail-{typed_on[-1]}"
+    one.type(f"crm configure primitive {name} ocf:heartbeat:Dummy op monitor interval=10s meta resource-stickiness=1000")
+    one.type(f"crm resource move {name} {two.name}; crm wait; crm resource clear {name}; crm wait")
+    holders, engines = lab.holders(), two.named("sf-engine")
+    two.type("pkill -STOP -x sf-manager")
+
+    cause = "the manager of test-node-2 has stopped or hangs"
+    found = {one.name: diagnosis(one, cause), two.name: diagnosis(two, "the manager of this node hangs")}
+    assert_on_page(one, cause)
+    assert cause in one.type("crm status")
+    assert [len(each["problems"]) for each in found.values()] == [1, 1], found
+    taken = rf"{name} +node lost +served all along +test-node-2"
+    wait_until("the takeover is recorded", lambda: re.search(taken, one.type("crm history failovers")), WITHIN_S, 1.0)
+
+    follow(lab, lab.hosts[typed_on], found[typed_on])
+    one.type("crm wait")
+    diagnosis(one, '"state": "ok"')
+    assert two.type(f"ls /run/resource-agents | grep -c {name}", check=False).strip() == "0", "it runs twice"
+    assert (lab.holders(), two.named("sf-engine")) == (holders, engines)

@@ -42,7 +42,7 @@ Verbs of the engine (RUN_DIR/engine.sock)
 
 | verb | request | reply |
 |---|---|---|
-| engine.status | | EngineStatus (engine/engine_contract.py) as JSON |
+| engine.status | | EngineStatus (engine/engine_contract.py) as JSON, with hung_manager: its pid, or 0 |
 | engine.adjust | adjust: expected_votes / votes / cancel_wait_for_all / kill / leave / confirm, node, value | |
 | engine.reload | | corosync.conf read again by all members: reports, or why it is not applied |
 | engine.change | text, confirm_s | that text takes the place of every member's corosync.conf, or of none: reports |
@@ -89,6 +89,7 @@ STATUS_FIELDS = (
     "situation",
     "fencing",  # the history: id, target, action, client, origin, phase, delegate, began_s, completed_s, reason
     "without_journal",  # nodes whose disks take no writes, by name; why, of the one that answers
+    "without_manager",  # members whose managers hang or don't run, by name
     "conflicts",  # id, text, remedy: changes that gave way to others, made on the other side of a cut
     # What the next failure would do; null until the first proof, and for users whom ACLs restrict. text, at_s, is_current,
     # has_failed?, harms: [[kind, subject, effect, resources: how many]], costs_ms by host, left_out; the rest is internal

@@ -7,6 +7,9 @@ from __future__ import annotations
 
 from standfast.base.dataclass import dataclass
 
+RESTARTED_MANAGER = "restarted-manager"
+"""The `crm-debug-origin` of a node's history if its manager was started again while the node's services ran."""
+
 
 @dataclass(frozen=True, slots=True)
 class NodeStatus:

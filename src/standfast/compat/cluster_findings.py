@@ -174,7 +174,13 @@ def lacking(
     status: Mapping[str, Any], situation: Situation, cib: Callable[[], etree._Element] | None = None
 ) -> tuple[Finding, ...]:
     """The same with causes, which the scheduler finds in the CIB. It is asked for only where something is wrong."""
-    return () if kept_out_by_disk(status) else _lacking(situation, _adviser(status, cib))
+    if kept_out_by_disk(status):
+        return ()
+    adviser = _adviser(status, cib)
+    found = [*_lacking(situation, adviser)]
+    for apart in separations(status, None):
+        found = _explained_by(apart, found, status, adviser)
+    return tuple(found)
 
 
 def _lacking(situation: Situation, adviser: Adviser) -> tuple[Finding, ...]:
@@ -289,25 +295,33 @@ def findings(
     if engine is not None and known:
         ids = {node for apart in known for node in apart.ids}
         engine = {**engine, "faults": [fault for fault in faults_of(engine) if str(fault["node"]) not in ids]}
-    found = [*_findings(status, situation, engine, _adviser(status, cib))]
+    adviser = _adviser(status, cib)
+    found = [*_findings(status, situation, engine, adviser)]
     for apart in known:
-        found = _explained_by(apart, found, status)
+        found = _explained_by(apart, found, status, adviser)
     yield from found
 
 
-def _explained_by(apart: Separation, found: list[Finding], status: Mapping[str, Any]) -> list[Finding]:
+def _explained_by(apart: Separation, found: list[Finding], status: Mapping[str, Any], adviser: Adviser) -> list[Finding]:
     """A known cause comes first. It replaces the guesses about its nodes, and its advice that for the outages that follow."""
+    costs_quorum, advice = not (status["quorate"] or apart.are_members), _returning(adviser, apart.nodes, apart.advice)
+    guesses = {f"crm {verb} {node}" for verb in ("cluster start", "node clearstate") for node in apart.nodes}
 
     def follows(each: Finding) -> bool:
-        is_absence = each.node in apart.nodes and not each.resource
-        is_of_quorum = not status["quorate"] and (each.is_outage or each.code in ("quorum.none", "links.cut-off"))
+        is_absence = (each.node in apart.nodes and not each.resource) or not guesses.isdisjoint(each.steps.commands)
+        is_of_quorum = costs_quorum and (each.is_outage or each.code in ("quorum.none", "links.cut-off"))
         return each.code != "separation" and (is_absence or is_of_quorum)
 
-    outages = [Finding.of(each.headline, "", apart.advice) for each in found if follows(each) and each.is_outage]
+    outages = [Finding.of(each.headline, "", advice) for each in found if follows(each) and each.is_outage]
     offline = f"node {apart.nodes[0]} is offline" if len(apart.nodes) == 1 else f"{len(apart.nodes)} nodes are offline"
-    effect = offline if status["quorate"] else f"{status['local_node']} has no quorum"
-    first = Finding.caused(apart.cause, effect, apart.why, apart.advice, node=apart.nodes[0])._replace(code="separation")
+    effect = f"{status['local_node']} has no quorum" if costs_quorum else offline
+    first = Finding.caused(apart.cause, effect, apart.why, advice, node=apart.nodes[0])._replace(code="separation")
     return [*(each._replace(is_outage=bool(outages)) for each in (first, *outages)), *filterfalse(follows, found)]
+
+
+def _returning(adviser: Adviser, nodes: Sequence[str], advice: Advice) -> Advice:
+    """Advice that brings nodes back, with the services that then move."""
+    return advice._replace(interrupts=advisor.about_return(nodes)) if (advisor := adviser()) else advice
 
 
 def _findings(
@@ -342,15 +356,15 @@ def _nodes(situation: Situation, engine: Mapping[str, Any] | None, adviser: Advi
     hosts = {node: host for host, node in missing_hosts(engine).items()}
     for node in situation.nodes:
         absence = absences.get(node.id, {})
+        held = [leaf.id for leaf in leaves(situation.resources) if node.name in leaf.nodes] if node.unclean else []
         if node.unclean and not node.online and (advisor := adviser()):
             why, advice = advisor.about_lost_nodes()
-            held = [leaf.id for leaf in leaves(situation.resources) if node.name in leaf.nodes]
             waits = f"what ran there ({_few(held)}) starts nowhere else until then" if held else ""
             what = f"the lost node {node.name} cannot be fenced" if why else f"node {node.name} is lost and not fenced yet"
             yield Finding.caused(why, what, waits, advice, node=node.name)._replace(is_outage=bool(held))
         elif node.unclean:
             remedy = "check the host; once you are sure that it is off: crm node clearstate"
-            yield Finding(f"node {node.name} is lost and not fenced yet", remedy, node=node.name)
+            yield Finding(f"node {node.name} is lost and not fenced yet", remedy, node=node.name, is_outage=bool(held))
         elif not node.online and node.id in back_in_s:
             remedy = f"wait; if it keeps flapping, check cable and switch port, and see crm history node {node.name}"
             yield Finding(_returning_sentence(node.name, back_in_s[node.id]), remedy, node=node.name)
@@ -358,7 +372,8 @@ def _nodes(situation: Situation, engine: Mapping[str, Any] | None, adviser: Advi
             remedy = "install the other nodes' release there, and start it again"
             yield Finding(f"node {node.name} is offline: its release is too old", remedy, node=node.name)
         elif not node.online and node.kind != "remote":
-            yield _offline(node.name, absence, hosts.get(node.id, node.name), has_looked=bool((engine or {}).get("wire")))
+            host, has_looked = hosts.get(node.id, node.name), bool((engine or {}).get("wire"))
+            yield _offline(node.name, absence, host, adviser, has_looked=has_looked)
         elif not node.online:
             remedy = "check that the host is on and plugged in, then start pacemaker_remote (or standfast-remote) there"
             if node.launcher:
@@ -371,11 +386,11 @@ def _nodes(situation: Situation, engine: Mapping[str, Any] | None, adviser: Advi
             yield Finding.of(f"node {node.name} is in {state}", why, advice, node=node.name)
 
 
-def _offline(name: str, absence: Mapping[str, Any], host: str, *, has_looked: bool) -> Finding:
+def _offline(name: str, absence: Mapping[str, Any], host: str, adviser: Adviser, *, has_looked: bool) -> Finding:
     """A member that is away. `has_looked`: the wire shows that it does not send to another port."""
     what, code = f"node {name} is offline", absence.get("code")
     outcome = f"{name} rejoins, or the command says what keeps it from starting, such as the mode of its key"
-    start = Advice(commands=(f"crm cluster start {name}",), outcome=outcome)
+    start = _returning(adviser, [name], Advice(commands=(f"crm cluster start {name}",), outcome=outcome))
     if code == "links.left":
         return Finding.caused(f"the cluster was stopped on {name}", what, "", start, node=name)
     if code == "links.port-closed" and has_looked:
@@ -470,7 +485,9 @@ def _unnoticed(situation: Situation, adviser: Adviser) -> Iterator[Finding]:
                     cause = f"the agent {agents[name]}, or a program that it needs, is not installed on {node}"
                     yield Finding.caused(cause, f"{name} cannot run there", reason, advisor.about_failure(name), name, node)
             elif not op.interval_ms and op.rc == 0 and _was_surplus(op, operations):
-                yield _started_outside(name, agents[name], node)
+                is_own_start = (advisor := adviser()) and advisor.has_restarted_manager(node)
+                if not is_own_start:
+                    yield _started_outside(name, agents[name], node)
 
 
 def _was_surplus(probe: OperationStatus, on_its_node: Sequence[OperationStatus]) -> bool:

@@ -27,6 +27,8 @@ PENDING = -1
 """The status of an operation that has not ended."""
 
 WITHOUT_QUORUM = "services keep running without quorum, because no-quorum-policy is ignore"
+UNSUPERVISED = "it has released its failover IPs, but its other services are not stopped and may run twice"
+REJOINS = "rejoins; if a service runs twice, the surplus copy is stopped"
 CONF_FILE, KEY_FILE = "/etc/corosync/corosync.conf", "/etc/corosync/authkey"
 
 Engine = Mapping[str, Any] | None
@@ -58,17 +60,23 @@ def missing_hosts(engine: Engine) -> dict[str, str]:
 
 
 class Separation(NamedTuple):
-    """What keeps `nodes`, whose clusters run, apart from this one."""
+    """What keeps `nodes`, whose hosts are up, apart from this one. If they `are_members`, their votes still count."""
 
     ids: tuple[str, ...]
     nodes: tuple[str, ...]
     cause: str
     why: str
     advice: Advice
+    are_members: bool = False
 
 
 def separations(status: Mapping[str, Any], engine: Engine) -> Iterator[Separation]:
-    """A key, a port or a firewall, by the engine's verdicts and its key `wire`: the manager's answer to `network.look`."""
+    """A manager that is gone. A key, a port or a firewall, by the engine's verdicts and its key `wire`: the manager's answer to
+    `network.look`."""
+    for name in status.get("without_manager") or ():
+        why = f"its host is up and still votes; {UNSUPERVISED}"
+        advice = Advice(commands=(f"crm cluster start {name}",), outcome=f"a new manager starts, and {name} {REJOINS}")
+        yield Separation((), (name,), f"the manager of {name} has stopped or hangs", why, advice, are_members=True)
     if not missing_hosts(engine):
         return
     names, absences, wire = node_names(status), absences_of(engine), (engine or {}).get("wire") or {}

@@ -12,6 +12,7 @@ from __future__ import annotations
 from standfast import __version__
 from standfast.agents.check.health_checks import SetAttribute
 from standfast.agents.ip.ip_effects import GoOnWithoutQuorum, LeaveUp, Revoked
+from standfast.base.cluster_status import RESTARTED_MANAGER
 from standfast.base.exit_codes import EXIT_CONFIG
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.base.node_attributes import CALM_FROM, calm_text
@@ -353,8 +354,15 @@ class LocalNode:
 
     def _state(self, *, is_new_start: bool = False, forgets_failures: bool = False) -> tuple[Operation, ...]:
         own, history = self.identity, self._operations.xml()
+        origin = RESTARTED_MANAGER if own.is_node_started else ""
         return status_records.announce(
-            own.id, own.name, history, is_new_start=is_new_start, forgets_failures=forgets_failures, standby=own.standby_at_start
+            own.id,
+            own.name,
+            history,
+            is_new_start=is_new_start,
+            forgets_failures=forgets_failures,
+            standby=own.standby_at_start,
+            origin=origin,
         )
 
     # ---- the end -------------------------------------------------------------------------------------------------

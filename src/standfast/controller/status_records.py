@@ -82,13 +82,13 @@ def forget_node(node: NodeKey) -> tuple[Operation, ...]:
 
 
 def announce(
-    node: NodeKey, name: str, resources: str, *, is_new_start: bool, forgets_failures: bool, standby: str = ""
+    node: NodeKey, name: str, resources: str, *, is_new_start: bool, forgets_failures: bool, standby: str = "", origin: str = ""
 ) -> tuple[Operation, ...]:
     """A node writes its own state and history: its lrm becomes `resources` (lrm_resource elements), whatever was there before.
 
     A node that starts has no transient attributes. One whose manager was started again, or that was cut off and comes back,
     forgets the failures that it counted; the scores of what is promoted stay, else it would be demoted. `standby` (on, off) is
-    what a node that starts sets the attribute of that name to.
+    what a node that starts sets the attribute of that name to. `origin` says who has gathered the history, if that matters.
     """
     where = _state_path(node)
     drop = [f"{where}/lrm"]
@@ -97,7 +97,8 @@ def announce(
     elif forgets_failures:
         drop += [f"{where}//nvpair[starts-with(@name,'{prefix}-')]" for prefix in ("fail-count", "last-failure")]
 
-    lrm = element_text("lrm", element_text("lrm_resources", resources) if resources else "<lrm_resources/>", id=node)
+    history = element_text("lrm_resources", resources) if resources else "<lrm_resources/>"
+    lrm = element_text("lrm", history, id=node, **({"crm_debug_origin": origin} if origin else {}))
     return (
         _modify("nodes", element_text("node", id=node, uname=name)),
         *(node_attributes(node, name, {"standby": standby}) if is_new_start and standby else ()),

@@ -201,6 +201,7 @@ class ApiRequest:
                 "situation": msgspec.Raw(situation),
                 "fencing": [asdict(record) for record in self.fencing.history.records()],
                 "without_journal": {managers.name(node): reason for node, reason in managers.without_journal.items()},
+                "without_manager": [managers.name(node) for node in self._tools.replica.absent],
                 "proof": None if self._is_restricted else self._tools.proof,
             }
         )

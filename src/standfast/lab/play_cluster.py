@@ -116,8 +116,8 @@ class PlayCluster:
         self._type(word, "kill -STOP -1")
 
     def kill(self, word: str) -> None:
-        """Every process on it dies at once."""
-        self._type(word, "kill -KILL -1")
+        """Every process on it dies at once. As after a power failure, what they had noted in /run is gone."""
+        self._type(word, "kill -KILL -1; rm -rf /run/standfast/node-started /run/resource-agents/*")
 
     def heal(self, word: str = "") -> None:
         """Plug it in, thaw it, restart its cluster; all hosts when none is named."""

@@ -18,15 +18,18 @@ from standfast.client.host_interfaces import own_link_faults
 from standfast.client.local_files import CONFIG_FILE
 from standfast.client.own_links import NOT_RUNNING, explained
 from standfast.compat.cluster_findings import Finding, held_back
-from standfast.scheduler.explain.explanation import Advice
+from standfast.compat.fault_reports import REJOINS, UNSUPERVISED
+from standfast.scheduler.explain.explanation import WITHOUT_FENCING, Advice
 from standfast.shell.command_context import CommandContext
 from standfast.shell.hosts.all_nodes import KEY_RIGHTS, health_faults, key_faults, state_disk_faults
+from standfast.shell.hosts.node_services import hung_manager
 from standfast.shell.levels.corosync import configured_cluster
 
 OK, WARNING, CRITICAL, UNKNOWN = range(4)
 """The exit codes of a monitoring plugin (Nagios, Icinga, Checkmk)."""
 _STATES = ("OK", "WARNING", "CRITICAL", "UNKNOWN")
 WIDTH = 110
+NO_FENCING = "crm.no-fencing"
 
 
 class Diagnosis(NamedTuple):
@@ -50,11 +53,15 @@ def doctor(session: CommandContext, *, is_json: bool) -> int:
 
 
 def _diagnose(session: CommandContext) -> Diagnosis:
+    if hung_manager():
+        return _hung()
     try:
         status = session.cluster.status()
         found, reports = health_faults(session)
     except Refused as refused:
         report = refused.reports[0]
+        if hung_manager():  # it had only just stopped answering
+            return _hung()
         if report.code != NOT_RUNNING:
             return Diagnosis(UNKNOWN, "the cluster can't be asked", [_of_report(each) for each in refused.reports])
         found = _why_not_running(report)
@@ -62,9 +69,10 @@ def _diagnose(session: CommandContext) -> Diagnosis:
 
     situation = situation_from_json(status["situation"])
     is_told = any(DISK_FULL in dict(node.attributes) for node in situation.nodes if node.name == status["local_node"])
-    errors = [each for each in reports if each.severity is Severity.ERROR or each.code == "crm.no-fencing"]
+    errors = [each for each in reports if each.severity is Severity.ERROR or each.code == NO_FENCING]
     errors = [each for each in errors if not (is_told and each.code == "health.disk-full")]
-    found += map(_of_report, errors)
+    typed = {command for finding in found for command in finding.steps.commands}
+    found += [each for each in map(_of_report, errors) if typed.isdisjoint(each.steps.commands)]
     notes = [report for report in reports if report.severity is Severity.WARNING and report not in errors]
     online = sum(node.online for node in situation.nodes)
     code = CRITICAL if any(finding.is_outage for finding in found) else WARNING if found else OK
@@ -72,6 +80,13 @@ def _diagnose(session: CommandContext) -> Diagnosis:
     runs = "all services are running" + " except those that an administrator has stopped" * bool(stopped)
     summary = _summary(found) if found else f"{runs}, and {online} nodes are online"
     return Diagnosis(code, summary, found, stopped, notes)
+
+
+def _hung() -> Diagnosis:
+    why = f"the other nodes continue without this one; {UNSUPERVISED}"
+    advice = Advice(commands=("crm cluster start",), outcome=f"it is replaced, and this node {REJOINS}")
+    found = Finding.of("the manager of this node hangs", why, advice)._replace(is_outage=True)
+    return Diagnosis(CRITICAL, found.headline, [found])
 
 
 def _summary(found: Sequence[Finding]) -> str:
@@ -83,6 +98,8 @@ def _summary(found: Sequence[Finding]) -> str:
 
 def _of_report(report: Report) -> Finding:
     advice = Advice(commands=(report.remedy,)) if report.code in KEY_RIGHTS else Advice(report.remedy)
+    if report.code == NO_FENCING:
+        advice = WITHOUT_FENCING
     return Finding.of(f"{report.where}: {report.what}" if report.where else report.what, report.why, advice)
 
 

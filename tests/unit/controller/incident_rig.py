@@ -13,7 +13,7 @@ from node_rig import Host, Rig
 from standfast.base.ids import NodeId
 from standfast.base.operations import AgentExited, RunAgent
 from standfast.client.daemon_connection import refusal
-from standfast.controller.node_effects import PreparePlans
+from standfast.controller.node_effects import NodeInput, PreparePlans
 from standfast.shell.command_files import run_text
 from standfast.shell.running_cluster import RunningCluster
 from standfast.shell.shell_output import Output
@@ -53,6 +53,7 @@ class Site(Rig):
         self.faults: dict[tuple[str, str, str], tuple[int, str]] = {}
         self.promoted: set[tuple[str, str]] = set()
         self.names: dict[int, str] = {}
+        self.hung: set[str] = set()
         self.ended: list[str] = []
         self.typed_there: list[str] = []
         super().__init__(3)
@@ -64,6 +65,10 @@ class Site(Rig):
 
     def name_of(self, node: NodeId) -> str:
         return self.names.get(node, f"n{node}")
+
+    def step(self, host: Host, event: NodeInput) -> None:
+        if host.name not in self.hung:
+            super().step(host, event)
 
     def touch(self, host: Host, effect: Any) -> None:
         if isinstance(effect, PreparePlans):
@@ -81,7 +86,8 @@ class Site(Rig):
         if action == "monitor":
             return 7 if instance not in self.running else 8 if instance in self.promoted else 0
         if instance in {"stop": self.running, "demote": self.promoted}.get(action, ()):
-            self.ended.append(resource)
+            is_surplus = action == "stop" and any(other != node and each == resource for other, each in self.running)
+            self.ended += [resource] * (resource == "drbd" or not is_surplus)
         if action in ("start", "stop"):
             (self.running.add if action == "start" else self.running.discard)(instance)
         (self.promoted.add if action == "promote" else self.promoted.discard)(instance)
@@ -111,6 +117,12 @@ class Site(Rig):
         self.begin(self.hosts[node])
         self._meet()
 
+    def stop_manager(self, name: str) -> None:
+        """Its manager answers no more. The host is up, and what it ran keeps running."""
+        self.hung.add(name)
+        self.happen(("absent", self.host(name).id))
+        self.run(2)
+
     def _meet(self) -> None:
         self.install(*(node for node, host in self.hosts.items() if host.is_up))
         self.run(2)
@@ -119,7 +131,7 @@ class Site(Rig):
 
     @property
     def members(self) -> list[str]:
-        return [host.name for host in self.hosts.values() if host.is_up]
+        return [host.name for host in self.hosts.values() if host.is_up and host.name not in self.hung]
 
     def crm(self, node: str, *words: str) -> tuple[bool, int, str]:
         """Whether it went well, the exit code that a command has of its own, and all that it printed."""
@@ -132,6 +144,10 @@ class Site(Rig):
         """On the first node that is up. The rig stands in for ssh."""
         for line in lines:
             match shlex.split(line):
+                case ["crm", "cluster", "start", node] if node in self.hung:
+                    self.hung.remove(node)
+                    self.host(node).membership.manager_is(absent=False)
+                    self.restart_manager(node)
                 case ["crm", "cluster", "start", node]:
                     self.power_on(int(node[1:]))
                 case ["crm", "cluster", "run", command, node]:

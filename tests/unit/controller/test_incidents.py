@@ -17,7 +17,7 @@ from incident_rig import ADDRESS, HANGS, NODES, Site
 from standfast.base.report import Refused, error
 from standfast.executor.agent_metadata import AgentMetadata, Parameter
 from standfast.shell import agent_lookup, why_and_what_if
-from standfast.shell.hosts import all_nodes
+from standfast.shell.hosts import all_nodes, node_services
 
 WARNING, CRITICAL = 1, 2
 SYNTAX = 'nginx: [emerg] invalid parameter "location" in /etc/nginx/nginx.conf:4'
@@ -171,6 +171,16 @@ INCIDENTS = (
         WARNING, "stop of mail failed on n1", ("crm resource cleanup mail",), Site.repair, detail="target is busy",
     ),
     Incident(
+        "a manager hangs",
+        (lambda site: site.stop_manager("n3"),),
+        WARNING, "the manager of n3 has stopped or hangs, so node n3 is offline", ("crm cluster start n3",), detail="run twice",
+    ),
+    Incident(
+        "a manager hangs on the only node for a service",
+        (defined("location report-home report rule -inf: #uname ne n2"), lambda site: site.stop_manager("n2")),
+        CRITICAL, "the manager of n2 has stopped or hangs", ("crm cluster start n2",),
+    ),
+    Incident(
         "each move without a node left a ban",
         ("crm resource move report",) * 3,
         CRITICAL, "report is banned from every node", ("crm resource clear report",), detail="cli-ban-report-on-n1",
@@ -259,7 +269,7 @@ def only_the_rig(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     parameters = tuple(map(Parameter, ("ip", "nic")))
     agent_lookup.agents.cache_clear()
     monkeypatch.setattr(agent_lookup, "installed", lambda _class, _provider, name: AgentMetadata(name, parameters=parameters))
-    for module in (why_and_what_if, all_nodes):
+    for module in (why_and_what_if, all_nodes, node_services):
         monkeypatch.setattr(module, "engine_status", dict)
     yield
     agent_lookup.agents.cache_clear()
@@ -331,6 +341,33 @@ def test_the_diagnosis_as_people_and_programs_get_it() -> None:
     assert problem["outcome"] == "shop-files and shop move from n1 to n2"
     assert "Outage:  this interrupts shop-files and shop, for longer if the cause is still there" in site.crm("n3", "doctor")[2]
     assert "this interrupts shop-files and shop" in site.crm("n3", "cluster", "health")[2]
+
+
+def test_the_start_of_a_node_announces_what_moves_back_and_nothing_else() -> None:
+    site = Site()
+    site.define("location report-home report 5000: n1")
+    site.kill(1)
+    (problem,) = site.doctor("n2")["problems"]
+    assert (problem["commands"], "report" in problem["interrupts"]) == (["crm cluster start n1"], True)
+    site.ended.clear()
+    site.type(*problem["commands"])
+    site.run(120)
+    assert {*site.ended} - {"drbd"} == {*problem["interrupts"]} - {"drbd"} == {"report"}
+
+
+def test_a_manager_hangs_while_fencing_is_on_without_a_device() -> None:
+    """Nobody takes over the address that it has released. A host that is up is not declared dead."""
+    site = Site()
+    site.define("property stonith-enabled=true")
+    site.stop_manager("n3")
+    for command in ("crm cluster start n3", "crm configure property stonith-enabled=false"):
+        found = site.doctor("n1")
+        assert (found["state"], found["problems"][0]["commands"], site.holders()) == ("critical", [command], [])
+        site.ended.clear()
+        site.type(command)
+        site.run(5)
+        assert site.ended == found["problems"][0]["interrupts"]
+    assert (site.doctor("n1")["state"], site.holders()) == ("ok", ["n3"])
 
 
 def compared() -> list[list[str]]:

@@ -67,7 +67,7 @@ from standfast.runtime.engine.join_host import JoinHost, KeyFiles
 from standfast.runtime.engine.own_address_conflicts import AddressWatch
 from standfast.runtime.engine.reachable_hosts import COOKIE_BYTES, Echo, allow_lacking_address, cut_off
 from standfast.runtime.journal_file import write_file
-from standfast.runtime.manager.engine_connection import KeeperLine
+from standfast.runtime.manager.engine_connection import KeeperLine, peer_pid
 from standfast.runtime.supervisor import is_restart_announced
 
 
@@ -462,7 +462,8 @@ class EngineHost:
         status = self._engine.status(now_us())
         if self._third_vote is not None and "Qdevice" in status.quorum.flags:
             status = replace(status, device=self._third_vote.status())
-        return success(request, status=msgspec.to_builtins(status))
+        hung = self._client if self._membership.is_manager_absent else None
+        return success(request, status=msgspec.to_builtins(status) | {"hung_manager": peer_pid(hung) if hung else 0})
 
     def _adjust(self, caller: Caller, request: Json) -> Json:
         if caller.uid != 0:

@@ -102,6 +102,12 @@ async def follow_engine(
         await asyncio.sleep(ENGINE_RETRY_S)
 
 
+def peer_pid(writer: asyncio.StreamWriter) -> int:
+    """The process at the other end of a Unix socket."""
+    credentials = writer.get_extra_info("socket").getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12)
+    return int(struct.unpack("3i", credentials)[0])
+
+
 HUNG_S = 0.7
 """A keeper that has read nothing for so long is killed: two confirmations, which are up to 0.4 s apart. Its last renewal was one
 confirmation earlier, so the next keeper has 0.8 s of a 2 s lease to start in. On a busy host that takes 0.2 s."""
@@ -137,8 +143,7 @@ class KeeperLine:
         return int.from_bytes(fcntl.ioctl(line, termios.TIOCOUTQ, bytes(4)), sys.byteorder)
 
     def _end_listener(self) -> None:
-        credentials = self._writer.get_extra_info("socket").getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12)
-        pid = struct.unpack("3i", credentials)[0]
+        pid = peer_pid(self._writer)
         with contextlib.suppress(OSError):  # it has ended just now
             if Path(f"/proc/{pid}/comm").read_text() == "sf-keeper\n":
                 os.kill(pid, signal.SIGKILL)

@@ -120,6 +120,13 @@ class Advice(NamedTuple):
         return f"{steps}. Note that {self.warning}" if self.interrupts else steps
 
 
+WITHOUT_FENCING = Advice(
+    "add a fencing device (crm ra list stonith), or decide to do without",
+    ("crm configure property stonith-enabled=false",),
+    "the starts, stops and moves that were waiting take place",
+)
+
+
 @dataclass(frozen=True, slots=True)
 class Explanation:
     """One primitive (or one instance). `verdict` is the first clause ("ha-vip runs on node2"); `causes` count everywhere,

@@ -16,12 +16,22 @@ from typing import NamedTuple
 from lxml import etree
 
 from standfast.base.agent_names import IN_USE
+from standfast.base.cluster_status import RESTARTED_MANAGER
 from standfast.base.primitive_settings import parameters_of
 from standfast.scheduler import injected_events
 from standfast.scheduler.actions.operation_settings import find_config
 from standfast.scheduler.explain import suggested_changes
 from standfast.scheduler.explain.explain_resource import FAILURES, LARGE, Question, answer, explain_of, names_of
-from standfast.scheduler.explain.explanation import STRANGER, UNPROMOTED, Advice, Cause, Edit, Explanation, listed
+from standfast.scheduler.explain.explanation import (
+    STRANGER,
+    UNPROMOTED,
+    WITHOUT_FENCING,
+    Advice,
+    Cause,
+    Edit,
+    Explanation,
+    listed,
+)
 from standfast.scheduler.explain.what_if import ResourceForecast, Supposition, forecast
 from standfast.scheduler.memory import Failure, Resource, primitives, walk
 from standfast.scheduler.unpack.history_entries import NOT_INSTALLED, RC_NOT_INSTALLED, TIMEOUT
@@ -102,6 +112,16 @@ class Advisor:
         why = "fencing is on (stonith-enabled=true) and no fencing device is configured"
         return why, self._try([self._without_fencing(suggested_changes.option("stonith-enabled", "false"))])[0]
 
+    def about_return(self, names: Sequence[str]) -> tuple[str, ...]:
+        """The services that are interrupted when these nodes come back, because they move there."""
+        steps = [self._starting(name) for name in names if self._cluster.find_node(name) is not None]
+        return self._try(steps)[0].interrupts if steps else ()
+
+    def has_restarted_manager(self, node: str) -> bool:
+        """Whether what the probes found running on a node may have been started by its previous manager."""
+        path = "status/node_state[@uname=$node]/lrm[@crm-debug-origin=$origin]"
+        return bool(self._question.root.xpath(path, node=node, origin=RESTARTED_MANAGER))
+
     def is_kept_off(self, name: str, node: str) -> bool:
         """Whether the configuration keeps a resource off a node, so that it need not be installed there."""
         if name not in self._names:
@@ -145,8 +165,7 @@ class Advisor:
         if cause.code in ("why.no-fence-device", "why.unclean"):
             yield self._without_fencing(cause.edit)
         elif cause.code == "why.offline" and node is not None and not node.is_remote:
-            advice = Advice(f"make sure that {node.name} is up", (f"crm cluster start {node.name}",))
-            yield _Step(Effort.ANOTHER_HOST, advice, lambda root: self._bring_up(root, node.name))
+            yield self._starting(node.name)
         elif attributes := self._attributes_in(cause.source):  # such a rule protects the service, so it stays
             first = f"repair what sets the node attribute {listed(attributes)}; the service then starts by itself"
             advice = Advice(first, no_command=f"without {cause.source} it would start on a node that fails the check")
@@ -170,8 +189,8 @@ class Advisor:
         commands = [f"crm node clearstate {name}" for name in lost]
         edits = [suggested_changes.node_off(name) for name in lost]
         if switch_off is not None:
-            first.append("add a fencing device (crm ra list stonith), or decide to do without")
-            commands.append("crm configure property stonith-enabled=false")
+            first.append(WITHOUT_FENCING.first)
+            commands += WITHOUT_FENCING.commands
             edits.append(switch_off)
         return _Step(Effort.BY_HAND, Advice("; ".join(first), tuple(commands)), suggested_changes.both(*edits))
 
@@ -181,7 +200,13 @@ class Advisor:
         names = [] if element is None else [each.get("attribute") or "#" for each in element.iter("expression")]
         return sorted({name for name in names if not name.startswith("#")})
 
+    def _starting(self, name: str) -> _Step:
+        advice = Advice(f"make sure that {name} is up", (f"crm cluster start {name}",))
+        return _Step(Effort.ANOTHER_HOST, advice, lambda root: self._bring_up(root, name))
+
     def _bring_up(self, root: etree._Element, name: str) -> None:
+        if not any(node.name == name and node.unclean for node in self._cluster.nodes):
+            injected_events.take_down(root, name)  # what it ran has been taken over
         injected_events.node_up(root, name)
         members = [node for node in self._question.unpack(root).nodes if node.kind == "member"]
         if 2 * sum(node.online for node in members) > len(members):

@@ -12,6 +12,7 @@ from datetime import datetime, timedelta
 from pathlib import Path
 
 from standfast.base.report import Refused, error
+from standfast.client.daemon_connection import engine_status
 from standfast.client.local_files import RUN_DIR
 from standfast.compat.date_text import MONTHS
 from standfast.shell.hosts.other_nodes import is_engine_running
@@ -121,6 +122,28 @@ def stop_in_background() -> None:
             what = f"the node is still stopping after {STOP_S_MAX:g} s"
             remedy = "crm status shows what it is waiting for; run this again to keep waiting"
             raise Refused(error("shell.not-stopped", what, "", remedy))
+        time.sleep(0.1)
+
+
+def hung_manager() -> int:
+    """The pid of this node's manager if it has been silent for so long that the other nodes went on without it, otherwise 0."""
+    return int(engine_status().get("hung_manager", 0))
+
+
+def kill_hung_manager(pid: int) -> None:
+    """Its supervisor or systemd starts the next one. Services and the node's vote are not affected. Raises Refused."""
+    what = f"the manager of this node (process {pid}) hangs, and can't be killed"
+    try:
+        os.kill(pid, signal.SIGKILL)
+    except ProcessLookupError:
+        return
+    except OSError as fault:
+        raise Refused(error("shell.manager-hangs", what, fault.strerror or str(fault), "run this as root")) from fault
+    until_s = time.monotonic() + START_S_MAX
+    while hung_manager() == pid:
+        if time.monotonic() > until_s:
+            remedy = f"cat /proc/{pid}/stack and dmesg show for what; repair that, or reboot this host"
+            raise Refused(error("shell.manager-hangs", what, "it is waiting in the kernel", remedy))
         time.sleep(0.1)
 
 

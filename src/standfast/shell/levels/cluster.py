@@ -77,7 +77,7 @@ class ClusterLevel(Level):
 
     @command("start [--all|NODE...]", "start the services of this node, or of others", completes=("node",))
     def do_start(self, call: Call) -> bool:
-        """Does nothing when they run."""
+        """Replaces a manager that hangs. Otherwise does nothing when they run."""
         if call.words:
             return self._elsewhere("start", call)
         from standfast.client.host_interfaces import own_link_faults
@@ -85,7 +85,9 @@ class ClusterLevel(Level):
 
         refuse_on_remote_host(Path(RUN_DIR))
         is_running = all(run_systemctl("is-active", unit, is_quiet=True)[0] == 0 for unit in _units())
-        if is_running or (not node_services.has_systemd() and (is_engine_running() or is_node_running(Path(RUN_DIR)))):
+        if node_services.hung_manager():
+            self._replace_hung_manager()
+        elif is_running or (not node_services.has_systemd() and (is_engine_running() or is_node_running(Path(RUN_DIR)))):
             self.output.info("The cluster stack already started on this node")
         else:
             self._act("start", _units())
@@ -128,7 +130,14 @@ class ClusterLevel(Level):
             return self._elsewhere("disable", call)
         return self._act("disable", _units()) and (not call.words or self._stop())
 
+    def _replace_hung_manager(self) -> None:
+        if pid := node_services.hung_manager():
+            node_services.kill_hung_manager(pid)
+            self.do_wait_for_startup(Call("wait-for-startup", ()))
+            self.output.info(f"The manager (process {pid}) hung, and has been replaced")
+
     def _stop(self) -> bool:
+        self._replace_hung_manager()  # only a manager can stop this node's resources
         is_there = node_services.has_systemd() or node_services.runs_in_background()
         if not (is_there or is_engine_running() or is_node_running(Path(RUN_DIR))):
             self.output.info("The cluster stack already stopped on this node")
