@@ -78,7 +78,9 @@ def test_with_ipsrcaddr_each_host_is_back_on_its_network_after_a_pulled_cable(st
 def test_the_next_keeper_restores_the_routes_that_went_with_a_lease(stack: Standfast) -> None:
     holder, _ = grouped(stack, SOURCE, "default")
     time.sleep(1)
-    holder.signal_all(signal.SIGSTOP)  # first, or the keeper would see the others end, and tidy up
+    holder.signal_all(signal.SIGSTOP)
+    holder.signal_all(signal.SIGKILL, "sf-keeper")  # first: the supervisor's end wakes its children, and the keeper would tidy up
+    holder.signal_all(signal.SIGKILL, "sf-manager")
     holder.signal_all(signal.SIGKILL)
     wait_until("the lease ends", lambda: not holder.holds(), 10, 0.2)
     assert not holder.type("ip route")

@@ -22,7 +22,16 @@ from standfast.agents.ip.ip_effects import Interface, NeighbourHeard
 from standfast.base.byte_reader import Malformed
 from standfast.base.report import Report
 from standfast.runtime.keeper import netlink_messages
-from standfast.runtime.keeper.arp_ndp import ETH_ARP, Neighbours, arp_filter, arp_probe, packet_socket, read_frame
+from standfast.runtime.keeper.arp_ndp import (
+    ETH_ARP,
+    Neighbours,
+    address_change_filter,
+    arp_filter,
+    arp_probe,
+    attach,
+    packet_socket,
+    read_frame,
+)
 
 PATIENCE_S = 0.1
 """For answers; an engine gives them within a few milliseconds, also on a busy host."""
@@ -37,6 +46,7 @@ FRESH_S = 1.0
 
 FRAME_BYTES = 64
 DATAGRAM_BYTES_MAX = 1 << 16
+_RTMGRP_IPV4_IFADDR = 0x10
 
 
 def other_engine(own: str) -> str:
@@ -114,16 +124,38 @@ class AddressWatch:
         self._loop, self._claimed = loop, claimed
         self._network, self._read_s = OwnNetwork({}, frozenset()), -FRESH_S
         self._announced_s: dict[str, float] = {}
+        self._places: dict[str, Interface | None] = {}  # where each address is watched
+        self._changes: socket.socket | None = None
         self._neighbours = Neighbours(loop, self._interface, lambda: self._own().macs, self._heard, tell)
 
     def watch(self, addresses: Sequence[str]) -> None:
-        """Nothing is watched where the address is not there yet, or this process has no right to listen."""
+        """Each on the interface that has it, also after it has moved into a bridge or a bond. Nothing is watched if this process
+        has no right to listen."""
+        self._places = dict.fromkeys(ip for ip in addresses if ":" not in ip)
         with contextlib.suppress(OSError):
-            places = self._own().places
-            for ip in addresses:
-                place = places.get(ip)
-                if ":" not in ip and place is not None and len(place.mac) == 6 and any(place.mac):
-                    self._neighbours.watch(place.name, ip, on=True)
+            self._changes = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.NETLINK_ROUTE)
+            attach(self._changes, address_change_filter(tuple(self._places)))  # no failover IP's renewal wakes the engine
+            self._changes.bind((0, _RTMGRP_IPV4_IFADDR))
+            self._loop.add_reader(self._changes.fileno(), self._changed, self._changes)
+        self._follow()
+
+    def _changed(self, changes: socket.socket) -> None:
+        with contextlib.suppress(OSError):  # an overrun: the kernel is asked for everything anyway
+            changes.recv(1)
+        self._read_s = -FRESH_S
+        self._follow()
+
+    def _follow(self) -> None:
+        for ip, old in self._places.items():
+            new = self._own().places.get(ip)
+            if new is None or (old is not None and (old.name, old.index) == (new.name, new.index)):
+                continue
+            with contextlib.suppress(OSError):
+                if old is not None:
+                    self._neighbours.watch(old.name, ip, on=False)
+                if len(new.mac) == 6 and any(new.mac):
+                    self._neighbours.watch(new.name, ip, on=True)
+                self._places[ip] = new
 
     def _heard(self, heard: NeighbourHeard) -> None:
         place = self._own().places.get(heard.ip)
@@ -152,4 +184,7 @@ class AddressWatch:
         return next((each for each in self._own().places.values() if each.name == name), None)
 
     def close(self) -> None:
+        if self._changes is not None:
+            self._loop.remove_reader(self._changes.fileno())
+            self._changes.close()
         self._neighbours.close()

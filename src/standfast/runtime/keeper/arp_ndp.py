@@ -208,6 +208,14 @@ def arp_filter(ips: tuple[str, ...]) -> tuple[Instruction, ...]:
     return tuple(program)
 
 
+def address_change_filter(ips: tuple[str, ...]) -> tuple[Instruction, ...]:
+    """For a netlink socket: pass messages about these IPv4 addresses. IFA_ADDRESS is the first attribute (inet_fill_ifaddr)."""
+    program: list[Instruction] = [(_LD_W, 0, 0, 28)]
+    for ip in ips:
+        program += [(_JEQ, 0, 1, int(IPv4Address(ip))), (_RET, 0, 0, 0xFFFF)]
+    return (*program, (_RET, 0, 0, 0))
+
+
 def all_filter() -> tuple[Instruction, ...]:
     """Pass everything of the socket's Ethernet type."""
     return ((_RET, 0, 0, 0xFFFF),)
