@@ -280,14 +280,9 @@ class LocalNode:
             is_minority = 2 * len(view.transitional) <= len(view.members)
             self._came_back |= is_minority and any(former != last.id for former in view.came_from)
 
-        # It stood still if members went on without it, and it never saw them go: what it runs may run elsewhere. Its clock need
-        # not show that, because a hypervisor stops the clock, too. Nor need the view: its engine may be a new one.
-        if last is not None:
-            parted = {*view.left, *(set(last.members) - set(view.transitional or last.members) if view.came_from else ())}
-            if not parted.isdisjoint(view.joined):
-                self._stood_still |= view.came_from is None or any(former > last.id for former in view.came_from)
-        self._came_with = 0 if self._stood_still or not self._has_announced else len(view.transitional or view.members)
-        self._stood_still = self._stood_still and len(view.members) == 1
+        stood_still = self._stood_still or (last is not None and _was_left_unawares(last, view))
+        self._came_with = 0 if stood_still or not self._has_announced else len(view.transitional or view.members)
+        self._stood_still = stood_still and len(view.members) == 1  # alone, it has nobody to tell yet
 
     def manager_absent(self, node: NodeId) -> None:
         """The members go on without that node's manager. If it is this one's, it has stood still."""
@@ -428,3 +423,15 @@ class LocalNode:
         self._out.log(report)
         self._out.add(node_effects.Stop(code, report))
         self._is_stopping, self.is_over = False, True
+
+
+def _was_left_unawares(last: View, view: View) -> bool:
+    """Whether members went on without this node, which never saw them go. Then it stood still, and what it runs may run elsewhere.
+
+    Its clock need not show that, because a hypervisor stops the clock, too. Nor need `view.left`: its engine may be a new one.
+    """
+    parted = set(view.left)
+    if view.came_from:
+        parted |= set(last.members) - set(view.transitional or last.members)
+    had_later_view = view.came_from is None or any(former > last.id for former in view.came_from)
+    return had_later_view and not parted.isdisjoint(view.joined)
