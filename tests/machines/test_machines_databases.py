@@ -36,17 +36,14 @@ def add_postgresql(hosts: Machines) -> None:
         host.run(f"echo 'host all,replication postgres 172.16.0.0/24 trust' >> /etc/postgresql/{version}/main/pg_hba.conf")
     first.run(f"pg_ctlcluster {version} main start; cd /; runuser -u postgres -- psql -c 'create table t (number int)'")
     second.run(server.copy_from(first.name))
-    first.run(f"pg_ctlcluster {version} main stop")
+    first.run(f"pg_ctlcluster {version} main stop; crm maintenance on")
     first.run(
         f'crm script run postgresql id=postgresql nodes="test-node-1 test-node-2" version={version} virtual-ip:ip={ADDRESS}'
     )
+    # An emulated host needs longer for one monitor of this agent than the script's interval.
+    first.run(r"crm configure show postgresql | sed -E 's/interval=([34])s/interval=2\1s/' | crm -F configure load update -")
+    assert "interval=23s" in first.run("crm configure show postgresql; crm maintenance off")
     wait_until("the replica may take over", lambda: re.search(r"master-postgresql\s*: 100\s", first.run("crm_mon -1A")))
-
-
-def monitor_postgresql_seldom(hosts: Machines) -> None:
-    """An emulated host needs longer for one monitor of this agent than the script's interval."""
-    hosts[1].run(r"crm configure show postgresql | sed -E 's/interval=([34])s/interval=2\1s/' | crm -F configure load update -")
-    assert "interval=23s" in hosts[1].run("crm configure show postgresql")
 
 
 def add_mariadb(hosts: Machines) -> None:
@@ -64,7 +61,7 @@ def add_mariadb(hosts: Machines) -> None:
 class Server:
     """`client` reads statements from its input, and ends at the first error. `is_primary` prints 1 on a primary."""
 
-    steps: tuple[Callable[[Machines], None], ...]
+    add: Callable[[Machines], None]
     client: tuple[str, ...]
     is_primary: str
 
@@ -81,12 +78,12 @@ class Server:
 
 
 POSTGRESQL = Server(
-    (add_postgresql, monitor_postgresql_seldom),
+    add_postgresql,
     ("psql", "-wqAtX", "-Upostgres", "-vON_ERROR_STOP=1"),
     "select (not pg_is_in_recovery())::int",
 )
 MARIADB = Server(
-    (add_mariadb,),
+    add_mariadb,
     ("mariadb", "-NBn", "--skip-reconnect", "--connect-timeout=2", "-urepl", "-psecret", "-Dapp"),
     "select not @@read_only",
 )
@@ -147,7 +144,7 @@ def pair(request: pytest.FixtureRequest) -> Iterator[tuple[Server, Machines, Cli
     if why := machines.missing():
         pytest.skip(why)
     server: Server = request.param
-    steps = (make_cluster, be_patient, *server.steps)
+    steps = (make_cluster, be_patient, server.add)
     with Machines(2, PACKAGES, holder_faults.SOFTWARE, steps) as hosts, ClientView(hosts.folder, ADDRESS) as view:
         yield server, hosts, view
 
