@@ -426,7 +426,7 @@ class LocalNode:
 
 
 def _was_left_unawares(last: View, view: View) -> bool:
-    """Whether members went on without this node, which never saw them go. Then it stood still, and what it runs may run elsewhere.
+    """Whether members went on without this node, which never saw them go. Then it stood still: its services may run elsewhere.
 
     Its clock need not show that, because a hypervisor stops the clock, too. Nor need `view.left`: its engine may be a new one.
     """
