@@ -80,12 +80,21 @@ def test_faults_by_name_from_another_terminal(player: Player) -> None:
     assert (code, "standfast play" in text) == (102, True)
 
 
-def test_the_prompt_takes_the_terminal_back_from_a_shell(tmp_path: Path) -> None:
+WITHOUT_ROOT = ("unshare", "--user", "--map-user=1000", "--map-group=1000")
+"""An ordinary user who can still read this checkout, wherever it is."""
+
+
+@pytest.mark.parametrize("become", [(), pytest.param(WITHOUT_ROOT, marks=pytest.mark.thorough)], ids=["root", "user"])
+def test_the_prompt_takes_the_terminal_back_from_a_shell(tmp_path: Path, become: tuple[str, ...]) -> None:
     """Started by a shell with job control, as people do, and used twice in a row."""
+    if become and subprocess.run([*become, "true"], check=False).returncode:
+        pytest.skip("this machine allows no user namespaces")
     shell, terminal = pty.fork()
     if shell == 0:
         os.environ["STANDFAST_PLAY_DIR"] = str(tmp_path / "play")
-        os.execvp("bash", ["bash", "--norc", "-i"])
+        os.environ["PS1"] = "outside> "
+        command = [*become, "bash", "--norc", "-i"]
+        os.execvp(command[0], command)
     said = b""
 
     def typed(line: str, answer: bytes, within_s: float = 10.0) -> None:
@@ -103,7 +112,7 @@ def test_the_prompt_takes_the_terminal_back_from_a_shell(tmp_path: Path) -> None
             typed("exit", b"play> ")
         typed("on 2 tr a-z A-Z <<< token | rev", b"NEKOT")
         typed("on 2 'tr a-z A-Z <<< token; hostname'", b"TOKEN\r\ntest-node-2")
-        typed("quit", b"# ", 20.0)
+        typed("quit", b"outside> ", 20.0)
     finally:
         os.close(terminal)  # which hangs up on the shell and what it started
         os.waitpid(shell, 0)

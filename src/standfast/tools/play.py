@@ -9,7 +9,7 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from standfast.base.exit_codes import EXIT_ERROR, EXIT_USAGE
 from standfast.base.report import Refused, error
@@ -34,11 +34,13 @@ Type the other commands in any terminal of the same user, or without `standfast 
 INSIDE = "inside"
 """Behind the number of hosts when the command has started itself again in a user namespace."""
 BEGIN = """
-The failover IP 172.16.0.100 is on {holder}. Try here, or in another terminal with `standfast play` in front:
-  on 1 crm status     cut 1     freeze 2     kill 1     heal     on 2 ip addr     on client ping 172.16.0.100
-`on 1` alone is a shell on host 1; `quit` removes the hosts.
+The failover IP 172.16.0.100 is on {holder}. Try these commands:
+  on 1 crm status     on 2 ip addr     on client ping 172.16.0.100
+  cut 1     freeze 2     kill 1     heal
+`on 1` alone opens a shell on host 1, and `quit` removes the hosts.
+In another terminal, put `standfast play` before each command.
 In a browser: {page}
-(The link works once. `on 1 crm web open` prints another, `on 2 crm web open` that of host 2.)
+(The link works once. `on N crm web open` prints a new one for host N.)
 """
 
 
@@ -52,7 +54,7 @@ def _work(words: Sequence[str]) -> int:
         say(HELP)
         return 0
     if words and not words[0].isdigit():
-        return act(words)
+        return act(words, PlayCluster.find)
     nodes, is_inside = int(words[0]) if words else 2, words[1:] == [INSIDE]
     if (len(words) > 1 and not is_inside) or not 2 <= nodes <= NODES_MAX:
         raise Refused(
@@ -64,29 +66,29 @@ def _work(words: Sequence[str]) -> int:
     return _run(nodes)
 
 
-def act(words: Sequence[str]) -> int:
-    """`on`, or a fault."""
+def act(words: Sequence[str], cluster: Callable[[], PlayCluster]) -> int:
+    """`on`, or a fault. The cluster is asked for only when the words are a command."""
     match words:
         case ["on", host]:
-            return _on(host, ["sh", "-c", 'cd /root 2>/dev/null || cd /; PS1="$(hostname)# " exec bash --norc -i'])
+            return _on(cluster(), host, ["sh", "-c", 'cd /root 2>/dev/null || cd /; PS1="$(hostname)# " exec bash --norc -i'])
         case ["on", host, command]:
-            return _on(host, ["bash", "-c", command])  # one word may hold a whole line: on 1 'crm status; ip addr'
+            return _on(cluster(), host, ["bash", "-c", command])  # one word may hold a whole line: on 1 'crm status; ip addr'
         case ["on", host, *command]:
-            return _on(host, command)
+            return _on(cluster(), host, command)
         case ["end"]:
-            PlayCluster.find().end()
+            cluster().end()
         case ["heal"]:
-            PlayCluster.find().heal()
+            cluster().heal()
         case [fault, host] if fault in FAULTS:
-            FAULTS[fault](PlayCluster.find(), host)
+            FAULTS[fault](cluster(), host)
         case _:
             what = f"unknown command: {' '.join(words)}"
             raise Refused(error("play.usage", what, "", "standfast play --help"), exit_code=EXIT_USAGE)
     return 0
 
 
-def _on(host: str, command: Sequence[str]) -> int:
-    whole = PlayCluster.find().command(host, command)
+def _on(cluster: PlayCluster, host: str, command: Sequence[str]) -> int:
+    whole = cluster.command(host, command)
     before = signal.signal(signal.SIGINT, lambda *_: None)  # Ctrl-C is for the command, not for the cluster
     try:
         code = subprocess.run(whole, check=False).returncode
@@ -98,8 +100,10 @@ def _on(host: str, command: Sequence[str]) -> int:
 
 def _take_terminal() -> None:
     """A shell with job control leaves the terminal to its own process group: the next read would stop us (termios(3))."""
-    if not sys.stdin.isatty():
+    if not sys.stdin.isatty() or os.tcgetpgrp(sys.stdin.fileno()) == os.getpgrp():
         return
+    if not os.getpgrp():  # without root, our group is outside our PID namespace and has no number to give the terminal to
+        os.setpgid(0, 0)
     before = signal.signal(signal.SIGTTOU, signal.SIG_IGN)  # which taking it raises in the background
     try:
         os.tcsetpgrp(sys.stdin.fileno(), os.getpgrp())
@@ -146,8 +150,11 @@ def _run(nodes: int) -> int:
             wait_until("the failover IP is up", lab.holders, ONLINE_S)
             _greet(lab)
             (place / "cluster.json").write_text(describe(lab, path_of_commands()))
-            _say(BEGIN.format(holder=lab.holders()[0], page=_page()))
-            _prompt()
+            # not by find(): without root, the number under which other terminals know this process means nothing here
+            hosts = tuple((host.name, host.pid) for host in lab.hosts.values())
+            cluster = PlayCluster(os.getpid(), (), lab.switch.pid, lab.client.pid, hosts, path_of_commands())
+            _say(BEGIN.format(holder=lab.holders()[0], page=_page(cluster)))
+            _prompt(cluster)
     except KeyboardInterrupt:
         say("\n")
     except (RuntimeError, TimeoutError) as fault:
@@ -165,9 +172,8 @@ def _greet(lab: Lab) -> None:
         lab.client.run(["bash", "-c", f"echo >/dev/udp/{host.address}/9"])
 
 
-def _page() -> str:
+def _page(cluster: PlayCluster) -> str:
     """Every host's page is started; the link leads to that of the first."""
-    cluster = PlayCluster.find()
     for name, _ in cluster.hosts:
         cluster.serve_page(name)
     return cluster.page("1")
@@ -199,7 +205,7 @@ def _split(line: str) -> list[str]:
     return [*words[:-1], *quoted] if len(quoted) == 1 else words
 
 
-def _prompt() -> None:
+def _prompt(cluster: PlayCluster) -> None:
     """Lines of the terminal, until `quit` or its end; without a terminal only a signal ends it."""
     if not sys.stdin.isatty():
         while True:
@@ -215,7 +221,7 @@ def _prompt() -> None:
             say(HELP)
         elif words:
             try:
-                act(words)
+                act(words, lambda: cluster)
             except Refused as refused:
                 complain("play", refused.reports)
 
