@@ -152,7 +152,8 @@ def _with_engine(session: CommandContext, render: Render, *, has_headline: bool)
         text, is_good = render({**reply, "remarks": said, **({"device": device_sentence(device)} if device else {})})
         if has_headline:
             wrong = [*findings(reply, situation, engine, session.cluster.cib)]
-            text = f"{headline(reply, situation, wrong)}\n\n{text}"
+            details = " (for details: crm doctor)" if wrong else ""
+            text = f"{headline(reply, situation, wrong)}{details}\n\n{text}"
         return text, is_good
 
     return summary

@@ -260,6 +260,10 @@ def test_status_begins_with_the_headline_at_a_terminal_only(monkeypatch: pytest.
     assert shell.run("status", "simple")[1].startswith("CLUSTER OK")
     shell.run("resource", "stop", "ha-vip")
     assert shell.run("status")[1].startswith("ha-vip is stopped by an administrator\n")
+    shell.run("resource", "start", "ha-vip")
+    for node in ("test-node-1", "test-node-2"):
+        shell.run("node", "standby", node)
+    assert shell.run("status")[1].splitlines()[0].endswith("ha-vip is not running (for details: crm doctor)")
 
 
 def test_status_words() -> None:
