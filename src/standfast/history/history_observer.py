@@ -231,6 +231,8 @@ class HistoryObserver:
             _remember(self._asked, resource, now_us)
         elif event["operation"] == "migrate_to":
             _remember(self._sources, resource, node)
+        elif event["operation"] == "stop" and self._is_mended(resource, node) and self._is_served(service, node):
+            del self._outages[resource]  # a node that returns tells of its failure before the CIB shows who has taken over
         elif event["operation"] != "stop" or resource in self._outages or self._sources.get(resource) == node:
             return
         elif not self._is_served(service, node):

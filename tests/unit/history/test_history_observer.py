@@ -235,6 +235,19 @@ def test_a_node_that_wakes_up_without_its_address_begins_no_outage() -> None:
     assert node.sentences[-1] == "a took over vip (172.16.0.100) from b, which was lost: not served for 0.70 s"
 
 
+def test_a_failure_that_a_returning_node_brings_along_is_no_outage() -> None:
+    """Its cable was out. The failed monitor is told before the CIB is agreed, and so before it shows who has taken over."""
+    node = Watched("a", "a", "b")
+    node.ended(1000, "a", "monitor", rc=7, interval_ms=10_000, reason="eth0 has no carrier", active_on=("a",))
+    node.action(1100, "a", "stop", "vip", ("a", "b"), state="started")
+    node.ended(1110, "a", "stop")
+    node.action(140_000, "b", "stop", "vip", ("b",), state="started")
+    node.ended(140_010, "b", "stop")
+    node.begun(140_020, "a", "start")
+    node.ended(140_050, "a", "start")
+    assert node.sentences[-1] == f"vip ({VIP}) was moved from b to a: not served for 50 ms"
+
+
 def test_probes_and_degraded_services_are_no_failures() -> None:
     node = Watched("a", "a", "b")
     node.ended(10, "a", "monitor", rc=7)
