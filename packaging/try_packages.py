@@ -180,12 +180,16 @@ class Life:
         return ""
 
     def upgrade_released(self) -> str:
-        """apt-get install of what was built, over the released packages, node by node: the configuration is the same"""
-        for host in reversed(self.hosts):
+        """apt-get install of what was built, over the first release, with the cluster stopped: the configuration is the same"""
+        for host in self.hosts:  # that release cannot run beside this one (docs/operations.md, Rolling upgrades)
+            host.type("systemctl stop standfast standfast-engine")
+        for host in self.hosts:
             host.install(self.packages["dist"])
-            self._settled()
             if left := host.folders_without_source():
                 return f"{host.name}: left behind:\n" + "\n".join(left)
+        for host in self.hosts:
+            host.type("systemctl start standfast-engine standfast")
+        self._settled()
         before, after = self.configuration.splitlines(), self._configured().splitlines()
         return "\n".join(difflib.unified_diff(before, after, lineterm="", n=0))
 
