@@ -41,9 +41,9 @@ UNKNOWN = {"no_such_resource": unknown_names.RESOURCE, "no_such_node": unknown_n
 Names = dict[str, str]
 
 INTRODUCTION = """\
-Each report has a code that does not change when its wording does. The local API and `standfast config check --json` give it; the
-log has the text alone. "…" stands for what varies. Errors of corosync.conf and of crm are not listed: they say the place and the
-remedy."""
+Each report has a code that stays the same when its wording changes. The local API and `standfast config check --json` show the
+code; the log shows only the text. "…" stands for a name or a value. Errors in corosync.conf and errors from crm are not listed,
+because they already say where the problem is and how to fix it."""
 
 
 @dataclass(frozen=True, slots=True)

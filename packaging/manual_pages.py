@@ -55,7 +55,7 @@ def page(name: str) -> str:
 def messages_page() -> str:
     """Every report of the daemons by its code."""
     head = heading("standfast-messages", 7, "what the daemons report, by code")
-    about = f".SH DESCRIPTION\n{plain(report_codes.INTRODUCTION)}\nWhat to do stands behind an arrow.\n.SH REPORTS\n"
+    about = f".SH DESCRIPTION\n{plain(report_codes.INTRODUCTION)}\nAn arrow marks what to do.\n.SH REPORTS\n"
     return (
         f"{head}{about}{''.join(message(code, line) for code, line in report_codes.messages())}.SH SEE ALSO\n.BR standfast (8)\n"
     )
