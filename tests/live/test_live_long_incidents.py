@@ -41,6 +41,7 @@ table inet filter {
 X"""
 OUTBOUND = """nft add table inet filter; nft 'add chain inet filter output { type filter hook output priority 0; }'
 nft add rule inet filter output udp dport 5407 drop"""
+TO_IPV6 = r"/broadcast/d; /bindnetaddr/d; s/version: 2/&\n  ip_version: ipv6/; s/fd00::(.)/&\n    nodeid: \1/"
 READ_PAGE = """
 import html, sys, urllib.request as web
 root, ticket = sys.argv[1].split("#")
@@ -112,7 +113,7 @@ def lab(request: pytest.FixtureRequest) -> Iterator[Lab]:
                 host.type(f"ip addr add {host.address}/64 dev eth0 nodad")
         stack.prepare()
         for host in made.hosts.values() if request.param == "IPv6" else ():
-            host.type("sed -i '/broadcast/d; /bindnetaddr/d; s/version: 2/&\\n  ip_version: ipv6/' /etc/corosync/corosync.conf")
+            host.type(f"sed -i -E '{TO_IPV6}' /etc/corosync/corosync.conf")
         stack.boot_as_a_user()
         stack.configure()
         yield made
@@ -163,13 +164,8 @@ def follow(lab: Lab, host: Host, found: dict[str, Any]) -> None:
         type_on(lab, host, command)
 
 
-@pytest.mark.parametrize(
-    ("lab", "incident"),
-    [*(("IPv4", each) for each in INCIDENTS), *(("IPv6", each) for each in INCIDENTS[2:4])],
-    ids=lambda each: getattr(each, "name", each),
-    indirect=["lab"],
-    scope="module",
-)
+@pytest.mark.parametrize("incident", INCIDENTS, ids=lambda incident: incident.name)
+@pytest.mark.parametrize("lab", ["IPv4"], indirect=True)
 def test_an_incident_is_named_and_ends_with_what_was_printed(lab: Lab, incident: Incident) -> None:
     if "nft" in incident.fault and not shutil.which("nft"):
         pytest.skip("that takes nft (package nftables)")
@@ -177,6 +173,7 @@ def test_an_incident_is_named_and_ends_with_what_was_printed(lab: Lab, incident:
     diagnosis(two, '"state": "ok"')
     holders = lab.holders()
     if incident.reboots:
+        two.signal_all(signal.SIGSTOP)  # otherwise the engine may outlive its supervisor, and say goodbye
         two.signal_all(signal.SIGKILL)
     two.type(incident.fault, check=False)
     if incident.reboots:
@@ -224,3 +221,9 @@ def test_a_manager_that_hangs_is_named_and_replaced_by_what_was_printed(lab: Lab
     diagnosis(one, '"state": "ok"')
     assert two.type(f"ls /run/resource-agents | grep -c {name}", check=False).strip() == "0", "it runs twice"
     assert (lab.holders(), two.named("sf-engine")) == (holders, engines)
+
+
+@pytest.mark.parametrize("incident", INCIDENTS[2:], ids=lambda incident: incident.name)
+@pytest.mark.parametrize("lab", ["IPv6"], indirect=True)
+def test_the_same_over_ipv6(lab: Lab, incident: Incident) -> None:
+    test_an_incident_is_named_and_ends_with_what_was_printed(lab, incident)
