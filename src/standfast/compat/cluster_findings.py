@@ -383,7 +383,7 @@ def _nodes(situation: Situation, engine: Mapping[str, Any] | None, adviser: Advi
             state, verb = ("standby", "online") if node.standby else ("maintenance", "ready")
             why = "" if node.standby else "what runs there is neither monitored nor restarted, so it may be down"
             advice = _ending(adviser, node.name, state, f"crm node {verb} {node.name}")
-            yield Finding.of(f"node {node.name} is in {state}", why, advice, node=node.name)
+            yield Finding.of(f"node {node.name} is in {state}", why, advice, node=node.name)._replace(code=state)
 
 
 def _offline(name: str, absence: Mapping[str, Any], host: str, adviser: Adviser, *, has_looked: bool) -> Finding:

@@ -125,11 +125,11 @@ def _why_not_running(report: Report) -> list[Finding]:
 
 
 def _cases(found: Sequence[Finding]) -> list[list[Finding]]:
-    """Findings that have the same remedy are one problem. Outages come first."""
+    """Findings that have the same remedy are one problem. Outages come first; a standby, which somebody wanted, last."""
     cases: dict[object, list[Finding]] = {}
     for finding in found:
         cases.setdefault(finding.steps[:2], []).append(finding)
-    return sorted(cases.values(), key=lambda case: not any(finding.is_outage for finding in case))
+    return sorted(cases.values(), key=lambda case: (not any(each.is_outage for each in case), case[0].code == "standby"))
 
 
 def _lines(diagnosis: Diagnosis) -> Iterator[str]:

@@ -90,7 +90,7 @@ CLEAN_SHOP = ("crm resource cleanup shop",)
 INCIDENTS = (
     Incident(
         "a file is wrong on one host",
-        (fails("shop", "start", 1, SYNTAX, on=("n2",)), "crm configure location shop-home g-shop 5000: n2"),
+        (fails("shop", "start", 5, SYNTAX, on=("n2",)), "crm configure location shop-home g-shop 5000: n2"),
         WARNING, f"start of shop failed on n2: {SYNTAX}", CLEAN_SHOP, Site.repair,
     ),
     Incident(
@@ -167,7 +167,7 @@ INCIDENTS = (
     ),
     Incident(
         "a stop fails",
-        (fails("mail", "stop", 1, "umount: /srv/export: target is busy."), "crm resource move mail n2"),
+        (fails("mail", "stop", 1, "umount: /srv/export: target is busy."), "crm node standby n1"),
         WARNING, "stop of mail failed on n1", ("crm resource cleanup mail",), Site.repair, detail="target is busy",
     ),
     Incident(
@@ -338,6 +338,7 @@ def test_the_diagnosis_as_people_and_programs_get_it() -> None:
     for step in INCIDENTS[0].steps:
         take(site, step)
     (problem,) = site.doctor("n3")["problems"]
+    assert problem["first"] == "repair what made shop fail on n2", "nginx's agent calls a syntax error `not installed`"
     assert problem["outcome"] == "shop-files and shop move from n1 to n2"
     assert "Outage:  this interrupts shop-files and shop, for longer if the cause is still there" in site.crm("n3", "doctor")[2]
     assert "this interrupts shop-files and shop" in site.crm("n3", "cluster", "health")[2]

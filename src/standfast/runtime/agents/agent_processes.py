@@ -14,15 +14,16 @@ import asyncio
 import contextlib
 import errno
 import os
+import re
 import signal
 import subprocess
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from pathlib import Path
 
 from standfast.base.agent_names import DISKS, SBD_AGENT
 from standfast.base.dataclass import dataclass
-from standfast.base.operations import AgentExited, EndAgent, ProcessFault, RunAgent
+from standfast.base.operations import AgentExited, EndAgent, ProcessFault, Rc, RunAgent
 from standfast.base.report import Refused
 from standfast.client.sbd_host import read_settings
 from standfast.client.secret_files import FOLDER, MARK, SecretMissing, read_secret
@@ -38,6 +39,10 @@ UMASK = 0o026
 _READ_BYTES = 64 * 1024
 _LAST_READS_MAX = 16
 """Reads of what is still in a pipe when the main process has ended (the pipe itself holds 64 KiB)."""
+
+_NO_FAILURE = (Rc.OK, Rc.NOT_RUNNING, Rc.RUNNING_PROMOTED)
+_STAMPS = re.compile(rb"^\d{4}[/-]\d\d[/-]\d\d[ T][\d:.]+|(?<=\]) \d+#\d+:")
+"""The time and the process in a line of a service's own log. With them, one fault on three nodes would read as three."""
 
 _POLL_S_MIN, _POLL_S_MAX = 0.005, 0.5
 _LEFT_OUT = b"\n[... output left out ...]\n"
@@ -226,7 +231,10 @@ class AgentProcesses:
         code = child.process.wait()
         self._release(child)
         out, err = child.captured
-        self._exited(AgentExited(child.effect.run, code, out.value(), err.value(), load=os.getloadavg()[0]))
+        said = err.value()
+        if code not in _NO_FAILURE and not child.is_ending and not said.strip():
+            said = logged_error(dict(child.effect.environment), child.process.pid)
+        self._exited(AgentExited(child.effect.run, code, out.value(), said, load=os.getloadavg()[0]))
 
     def _release(self, child: _Child) -> None:
         for which in (0, 1):
@@ -239,6 +247,22 @@ class AgentProcesses:
                 child.process.wait(timeout=1)
             except subprocess.TimeoutExpired:
                 child.process.returncode = -signal.SIGKILL
+
+
+def logged_error(environment: Mapping[str, str], pid: int) -> bytes:
+    """The last error that an agent wrote to the log file; empty if there is none.
+
+    Many agents tell only `ocf_log` why they fail: nginx's, for one, what is wrong in nginx.conf. ocf-shellfuncs appends that to
+    HA_LOGFILE as `DATE AGENT(RESOURCE)[PID]:    ERROR: TEXT`.
+    """
+    tag = f"({environment.get('OCF_RESOURCE_INSTANCE')})[{pid}]:    ERROR: ".encode()
+    try:
+        with open(os.open(environment.get("HA_LOGFILE", ""), os.O_RDONLY | os.O_NONBLOCK), "rb") as log:
+            log.seek(max(0, log.seek(0, os.SEEK_END) - _READ_BYTES))
+            _, found, after = (log.read(_READ_BYTES) or b"").rpartition(tag)
+    except OSError:
+        return b""
+    return _STAMPS.sub(b"", after.partition(b"\n")[0]).strip() if found else b""
 
 
 def _members(session: int) -> list[int]:

@@ -242,10 +242,11 @@ class Advisor:
         elif nic and nic in reason and not any(each.active_nodes for each in well):
             first = f"create {nic} on {nodes}, or let the address find its interface by the routing table"
             advice = Advice(first, (f"crm resource param {rsc.xml_id} delete nic", cleanup))
-        elif entry.rc == RC_NOT_INSTALLED or entry.status == NOT_INSTALLED:
+        elif entry.status == NOT_INSTALLED or (entry.rc == RC_NOT_INSTALLED and entry.task == "monitor"):
             advice = Advice(f"install what {rsc.xml_id} needs on {nodes}", (cleanup,))
-        else:
-            advice = Advice(f"repair what made {rsc.xml_id} fail on {nodes}", (cleanup,))
+        else:  # a start also ends with "not installed" if a file of the service is wrong
+            log = "" if reason else f" (its agent gave no reason; journalctl -g {rsc.xml_id} there may show one)"
+            advice = Advice(f"repair what made {rsc.xml_id} fail on {nodes}{log}", (cleanup,))
         return _Step(Effort.BY_HAND, advice, edit)
 
     # ---- trials ------------------------------------------------------------------------------------------------------
