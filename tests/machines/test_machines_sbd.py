@@ -16,6 +16,8 @@ pytestmark = [
     pytest.mark.timeout(3600),
     pytest.mark.skipif(bool(machines.missing()), reason=machines.missing()),
 ]
+EMULATED_S = 35
+"""An emulated host adds 8 s for three starts of the fence agent, and 7 s for systemd. test_live_long_sbd.py has the 15 s."""
 PACEMAKER = ("pacemaker", "corosync", "crmsh", "sbd", "fence-agents")
 COROSYNC_CONF = """totem {
     version: 2
@@ -29,7 +31,7 @@ nodelist {
 """
 NODE = "    node {{\n        name: {0.name}\n        nodeid: {0.number}\n        ring0_addr: {0.address}\n    }}\n"
 LIKE_OURS = f"""primitive ha-vip IPaddr2 params ip={ADDRESS} cidr_netmask=24 op monitor interval=10s
-primitive stonith-sbd stonith:fence_sbd params devices=/dev/vdb pcmk_delay_base="test-node-1:3s"
+primitive stonith-sbd stonith:fence_sbd params devices=/dev/vdb pcmk_delay_base="test-node-1:2s"
 property stonith-enabled=true
 rsc_defaults resource-stickiness=1000
 """
@@ -68,7 +70,7 @@ def test_the_address_and_the_service_of_a_crashed_host_start_elsewhere() -> None
         plug_in_a_disk(hosts)
         for host in hosts.all():
             print(host.run("exec 2>&1; crm cluster init sbd -s /dev/vdb -y"))
-        assert max(crash_each_host(hosts)) < 15
+        assert max(crash_each_host(hosts)) < (15 if machines.is_accelerated() else EMULATED_S)
 
 
 def test_pacemaker_on_the_same_machines() -> None:

@@ -117,7 +117,7 @@ def test_a_bare_disk_becomes_the_clusters_fencing(world: World) -> None:
     assert world.other_file.read_text() == f'SBD_WATCHDOG_DEV=/dev/watchdog1\nSBD_DEVICE="{A};{B}"\n'
     (device,) = world.root.iterfind(".//primitive[@class='stonith']")
     assert (device.get("id"), device.get("type")) == ("stonith-sbd", "fence_sbd")
-    assert [pair.get("value") for pair in device.iterfind("instance_attributes/nvpair")] == ["test-node-1:3s"]
+    assert [pair.get("value") for pair in device.iterfind("instance_attributes/nvpair")] == ["test-node-1:2s"]
     assert world.option("stonith-enabled") == "true"
     assert world.option("stonith-timeout") is None
 

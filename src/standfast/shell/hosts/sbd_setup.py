@@ -53,8 +53,9 @@ from standfast.shell.running_cluster import RunningCluster
 
 DEVICE = "stonith-sbd"
 """What crmsh calls the cluster's device."""
-HEAD_START_S = 3
-"""Longer than the other node needs to notice the loss, to write its message (a second at most), and to be obeyed (another)."""
+HEAD_START_S = 2
+"""As long as the other node may need to notice the loss, and to write its message: a second each. It need not be obeyed by then,
+because a node with that message in its mailbox fences nobody (runtime/sbd_disk_tasks.py)."""
 TIMES = {"watchdog": 4, "allocate": 2, "loop": 1, "msgwait": 8}
 """Shorter than `sbd create` has them, so that services are back within 15 s."""
 KNOWN_S = 15.0

@@ -1,0 +1,40 @@
+"""How long a service is down with the times of `crm cluster init sbd`, on hosts that compute at full speed."""
+
+from __future__ import annotations
+
+import time
+
+import pytest
+from tests.live import debian_sbd_hosts
+from tests.live.debian_sbd_hosts import missing, sbd_hosts
+from tests.live.shared_disk import Verdict, judge
+
+from standfast.lab import lab_network
+from standfast.lab.lab_network import wait_until
+
+pytestmark = [
+    pytest.mark.live,
+    pytest.mark.thorough,
+    pytest.mark.timeout(300),
+    pytest.mark.skipif(not lab_network.is_possible(), reason="hosts are built out of namespaces: that needs root"),
+    pytest.mark.skipif(bool(missing()), reason=missing() or "all is there"),
+]
+DEVICE = 'primitive stonith-sbd stonith:fence_sbd params pcmk_delay_base="test-node-1:2s" op monitor interval=3600\n'
+
+
+@pytest.mark.parametrize(("lost", "other"), [("test-node-1", "test-node-2"), ("test-node-2", "test-node-1")])
+def test_the_service_of_a_crashed_host_is_back_within_15_s(monkeypatch: pytest.MonkeyPatch, lost: str, other: str) -> None:
+    monkeypatch.setattr(debian_sbd_hosts, "WATCHDOG_S", 4)
+    monkeypatch.setattr(debian_sbd_hosts, "MSGWAIT_S", 8)
+    with sbd_hosts(DEVICE) as disk:
+        if disk.writer() != lost:
+            disk.lab.hosts[other].type("crm --wait node standby; crm --wait node online")
+        wait_until(f"{lost} writes", lambda: disk.writer() == lost, 30, 0.2)
+        lost_s = time.time()
+        disk.power_off(lost)
+        assert disk.wait_for_writer(30, not_on=lost) == other
+        down_s = next(line.at_s for line in disk.lines(lost_s) if line.host == other) - lost_s
+        print(f"{lost} crashed: no service for {down_s:.1f} s")
+        assert down_s < 15
+        assert other not in [name for _, name in disk.resets]
+        assert judge(disk.lines()) == Verdict()
