@@ -14,10 +14,13 @@ from typing import NamedTuple
 import pytest
 from incident_rig import ADDRESS, HANGS, NODES, Site
 
+from standfast.agents.ip import ip_effects
+from standfast.base.ids import NodeId
 from standfast.base.report import Refused, error
 from standfast.executor.agent_metadata import AgentMetadata, Parameter
 from standfast.shell import agent_lookup, why_and_what_if
 from standfast.shell.hosts import all_nodes, node_services
+from standfast.sim.cluster.simulated_host import NetworkChange
 
 WARNING, CRITICAL = 1, 2
 SYNTAX = 'nginx: [emerg] invalid parameter "location" in /etc/nginx/nginx.conf:4'
@@ -404,3 +407,16 @@ def test_a_cluster_that_cannot_be_asked_is_unknown(monkeypatch: pytest.MonkeyPat
     monkeypatch.setattr(site, "ask", refuse)
     _, code, text = site.crm("n1", "doctor")
     assert (code, "no answer to status" in text) == (3, True)
+
+
+def test_an_interface_that_one_node_lacks_is_not_called_a_missing_program() -> None:
+    site = Site()
+    site.type("crm resource param db-ip set nic eth0")
+    site.run(2)
+    host = site.hosts[NodeId(3)]
+    host.kernel.state = lambda: ip_effects.NetworkState((), (), ())  # type: ignore[method-assign]
+    site.keep(host, NetworkChange())
+    site.run(15)
+    text = site.crm("n1", "doctor")[2]
+    assert "create eth0 on n3" in text, text
+    assert "delete nic" not in text, "that would restart the address where it runs"

@@ -242,6 +242,8 @@ class Advisor:
         elif nic and nic in reason and not any(each.active_nodes for each in well):
             first = f"create {nic} on {nodes}, or let the address find its interface by the routing table"
             advice = Advice(first, (f"crm resource param {rsc.xml_id} delete nic", cleanup))
+        elif nic and nic in reason:
+            advice = Advice(f"create {nic} on {nodes}", (cleanup,))
         elif entry.status == NOT_INSTALLED or (entry.rc == RC_NOT_INSTALLED and entry.task == "monitor"):
             advice = Advice(f"install what {rsc.xml_id} needs on {nodes}", (cleanup,))
         else:  # a start also ends with "not installed" if a file of the service is wrong
