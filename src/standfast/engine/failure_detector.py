@@ -156,7 +156,7 @@ class Detector:
     def _was_silent(self, now_us: int, node: NodeId, silence: _EndedSilence) -> None:
         """A peer that was lost is back, and it is known whether it stood still. If so, the others may do the same."""
         lasted, borne = _length(silence.lasted_us), _length(silence.borne_us)
-        what = f"{name_of(node, self._names)} was silent for {lasted} ({borne} were tolerated)"
+        what = f"{name_of(node, self._names)} was silent for {lasted} (limit: {borne})"
         if silence.stood_us < self._times.suspect_us:
             self._tell(notice("engine.silence-ended", what, "none of its packets arrived"))
             return
@@ -264,7 +264,7 @@ class Detector:
             was_counted = p.is_counted
             p.silence(now_us)
             if was_counted and p.state is PeerState.ABSENT and p.borne_us:
-                silent = f"silent for {_length(now_us - p.heard_us)} ({_length(p.borne_us)} are tolerated)"
+                silent = f"silent for {_length(now_us - p.heard_us)} (limit: {_length(p.borne_us)})"
                 self._tell(notice("engine.silent", f"{name_of(p.node, self._names)} is lost", silent))
             if p.probe_us is not None and now_us >= p.probe_us:
                 out.append((p.node, True))

@@ -88,7 +88,7 @@ class Demonstration:
         by_hand = [("Install the key and start both hosts", self._start), ("Configure the failover IP", self._configure)]
         return [
             *(by_token if self._is_bare else by_hand),
-            ("The active host falls silent", self._cut),
+            ("The active host's cable is pulled", self._cut),
             ("Its cable is plugged in again", self._heal),
             ("Move the address, as planned", self._move),
             ("The active host freezes", self._freeze),

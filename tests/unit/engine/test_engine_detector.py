@@ -164,7 +164,7 @@ def test_the_log_says_how_long_a_lost_peer_was_silent_and_whether_it_stood_still
     d = detector(told)
     last_us = alive_until(d, 1_000)
     assert lost_after(d, last_us) == 375
-    assert [report.sentence() for report in told] == ["p is lost: silent for 375 ms (375 ms are tolerated)"]
+    assert [report.sentence() for report in told] == ["p is lost: silent for 375 ms (limit: 375 ms)"]
     back_us = last_us + 412 * MS
     d.heard(back_us, P, 7)
     held_us = 0 if is_stall else 380 * MS  # what it answers has waited for its process, or came before the cut
@@ -175,9 +175,7 @@ def test_the_log_says_how_long_a_lost_peer_was_silent_and_whether_it_stood_still
     d.beat(back_us + 200 * MS, P, beat(back_us + 150 * MS))
     stood = "it was not running for at least 382 ms: is its host overcommitted?"
     cause = stood if is_stall else "none of its packets arrived"
-    assert [report.what + ": " + report.why for report in told[1:]] == [
-        f"p was silent for 412 ms (375 ms were tolerated): {cause}"
-    ]
+    assert [report.what + ": " + report.why for report in told[1:]] == [f"p was silent for 412 ms (limit: 375 ms): {cause}"]
 
 
 def test_a_token_below_the_floor_is_obeyed() -> None:

@@ -378,7 +378,7 @@ class ClusterLevel(Level):
             write(f"Not seen with the next key yet: {lacking}. On each of them: copy {file} there (mode 0400, by scp),")
             write("then `crm cluster rotate-key begin`. In any order; nothing stops meanwhile, and there is no hurry.")
         else:
-            write("All nodes have the next key. `crm cluster rotate-key finish` on each of them, in any order.")
+            write("All nodes have the next key. Run `crm cluster rotate-key finish` on each of them, in any order.")
         return True
 
     def _act(self, verb: str, units: tuple[str, ...]) -> bool:
