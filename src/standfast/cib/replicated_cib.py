@@ -196,6 +196,12 @@ class ReplicatedCib:
         """The sequence of the last quorate view in which enough managers agreed on the document, 0 for none."""
         return self._lineage
 
+    @property
+    def last_own_number(self) -> int:
+        """Of the last change that the members have taken from this manager, 0 for none."""
+        taken = self._taken.get(self._local)
+        return taken.number if taken is not None and taken.session == self._session else 0
+
     def step(self, event: ReplicaInput) -> Effects:
         effects: list[MachineEffect] = [Tell(report) for report in self._reports]
         self._reports = ()

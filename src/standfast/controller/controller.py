@@ -328,6 +328,7 @@ class Controller:
 
     def _synced(self, synced: cib_effects.Synced) -> None:
         self.managers.since_us = self._out.now.us
+        self._out.agreed()
         if synced.gave_way:
             self._out.answer(self._out.answers.replaced())
         self._out.add(LimitActions(*cib_queries.action_limits(self.cib.root)))

@@ -57,7 +57,7 @@ class _Proposal:
 class OutgoingMessages:
     """`now` is set at the beginning of each step. `answers` are those still owed to tools, and `journals` what they wait for.
 
-    Invariants: message numbers grow by one; nothing goes to the cluster while there is no view; what is sent at once goes after
+    Invariants: message numbers grow; nothing goes to the cluster while there is no view; what is sent at once goes after
     all that was proposed before it, except for empty messages.
     """
 
@@ -137,6 +137,11 @@ class OutgoingMessages:
         before = len(self._proposals)
         self._proposals = [each for each in self._proposals if not isinstance(each.entry.event, RemoteOperationEnded)]
         return len(self._proposals) < before
+
+    def agreed(self) -> None:
+        """Go on after the last number that the members know. A host that was restored from a snapshot has forgotten some, and
+        all that it sent would be taken for duplicates."""
+        self._number = max(self._number, self._replica.last_own_number)
 
     def taken(self, number: int) -> None:
         """The message of this number was taken by everybody: its change is made, or it had none."""

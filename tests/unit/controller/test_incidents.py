@@ -420,3 +420,17 @@ def test_an_interface_that_one_node_lacks_is_not_called_a_missing_program() -> N
     text = site.crm("n1", "doctor")[2]
     assert "create eth0 on n3" in text, text
     assert "delete nic" not in text, "that would restart the address where it runs"
+
+
+def test_a_manager_that_was_restored_from_a_snapshot_is_heard_again() -> None:
+    """It has forgotten its last messages, and would use their numbers a second time."""
+    site = Site()
+    out = site.hosts[NodeId(1)].node.controller._out
+    at_snapshot = out._number
+    for number in range(20):
+        assert site.crm("n1", "node", "attribute", "n1", "set", "row", str(number))[0]
+    out._number = at_snapshot
+    site.kill(3)
+    site.run(5)
+    assert site.crm("n1", "node", "attribute", "n1", "set", "row", "after")[0]
+    assert "after" in site.crm("n2", "node", "attribute", "n1", "show", "row")[2]
