@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(1800)]
 HOSTS = 3
-_NO_HEARTBEATS = "ipproto udp dport 5405 blackhole"
+_NO_HEARTBEATS = "ipproto 17 dport 5405 blackhole"  # UDP: these hosts have no /etc/protocols
 FAULTS = (
     Fault("split", typed(f"ip rule add {_NO_HEARTBEATS}; sleep 25; ip rule del {_NO_HEARTBEATS}"), moves=True),
     Fault("cable pulled", pull_the_cable, moves=True),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Callable
 
 import pytest
@@ -144,9 +145,9 @@ def ask(handler: Callable[[asyncio.StreamReader, asyncio.StreamWriter], object],
 
 def says(line: str) -> Callable[[asyncio.StreamReader, asyncio.StreamWriter], object]:
     async def handle(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        await reader.readuntil(b"\r\n\r\n")
-        writer.write(line.encode())
-        writer.close()
+        with contextlib.closing(writer), contextlib.suppress(asyncio.IncompleteReadError):  # a check of the port sends nothing
+            await reader.readuntil(b"\r\n\r\n")
+            writer.write(line.encode())
 
     return handle
 
