@@ -188,7 +188,7 @@ def journal_reports(status: Mapping[str, Any]) -> tuple[Report, ...]:
 
 def kept_out_by_disk(status: Mapping[str, Any]) -> tuple[Report, ...]:
     """This node, if it has started on a disk that takes no writes. An engine that cannot save its view numbers forms no view, so
-    all else in this node's status is stale."""
+    the rest of this node's status is stale."""
     node, without = status.get("local_node"), status.get("without_journal", {})
     if node not in without or status["local_state"] != "disconnected":
         return ()
