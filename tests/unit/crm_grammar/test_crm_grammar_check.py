@@ -8,7 +8,7 @@ import pytest
 from lxml import etree
 
 from standfast.compat.crm.configuration import Configuration
-from standfast.compat.crm.configuration_check import check, span_ms
+from standfast.compat.crm.configuration_check import check, span_ms, split_brain
 from standfast.compat.crm.configuration_edit import Method, load
 from standfast.compat.crm.statement_parser import parse_text
 from standfast.executor.agent_metadata import Action, AgentMetadata, Parameter
@@ -164,3 +164,12 @@ def test_two_nodes_that_may_shoot_each_other_are_told_to_give_one_a_head_start(t
         reports = check(configuration, lambda *agent: KNOWN.get(agent), is_two_node=lambda: is_two_node)  # noqa: B023
         told = [f"{report.severity.value} {report.sentence()}" for report in reports if report.code == "crm.fence-race"]
         assert told == ([RACE] if is_told and is_two_node else [])
+
+
+@pytest.mark.parametrize(("nodes", "policy", "is_told"), [(2, "ignore", True), (2, "stop", False), (1, "ignore", False)])
+def test_a_pair_that_ignores_quorum_risks_split_brain_without_two_node(nodes: int, policy: str, is_told: bool) -> None:
+    options = f'<nvpair id="a" name="stonith-enabled" value="false"/><nvpair id="b" name="no-quorum-policy" value="{policy}"/>'
+    members = "".join(f'<node id="{number}" uname="n{number}"/>' for number in range(nodes))
+    text = f'<crm_config><cluster_property_set id="o">{options}</cluster_property_set></crm_config><nodes>{members}</nodes>'
+    risk = split_brain(etree.fromstring(f"<cib><configuration>{text}</configuration></cib>"), is_two_node=False)
+    assert (risk is not None and "no-quorum-policy=stop" in risk.remedy) == is_told

@@ -398,15 +398,18 @@ def exposed_disk(agent: str, parameters: Mapping[str, str]) -> str:
     return device if agent == "Filesystem" and is_own_disk(parameters) and not device.startswith("/dev/drbd") else ""
 
 
-def split_brain(root: Element) -> Report | None:
-    """The report about the configuration of a cluster with two_node, and so without a third vote; None where it fences."""
-    if option_value(root, "fencing-enabled") == "true":
+def split_brain(root: Element, *, is_two_node: bool) -> Report | None:
+    """The report about a pair that does not fence, and whose nodes each run alone: by two_node, or because they ignore quorum."""
+    members = [node for node in root.iterfind("configuration/nodes/node") if node.get("type", "member") == "member"]
+    ignores_quorum = len(members) == 2 and option_value(root, "no-quorum-policy") == "ignore"
+    if not (is_two_node or ignores_quorum) or option_value(root, "fencing-enabled") == "true":
         return None
+    vote = "a third vote with no-quorum-policy=stop" if ignores_quorum else "a third vote"
     return warning(
         "cluster.split-brain",
         "split brain: when the two nodes can't see each other, both hold the failover IP and run all services",
-        "fencing is off, and there is no third vote",
-        "crm cluster init sbd -s DISK, with a disk of 1 MiB that both reach (docs/sbd.md); or a third vote (docs/third-vote.md)",
+        f"fencing is off, and {'no-quorum-policy is ignore' if ignores_quorum else 'there is no third vote'}",
+        f"crm cluster init sbd -s DISK, with a disk of 1 MiB that both reach (docs/sbd.md); or {vote} (docs/third-vote.md)",
     )
 
 

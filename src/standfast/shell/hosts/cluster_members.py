@@ -238,7 +238,7 @@ def _warn_of_missing_sbd(session: CommandContext, name: str) -> None:
 
 def _warn_of_split_brain(session: CommandContext) -> None:
     """Once, when a pair comes into being."""
-    if is_two_node() and (risk := split_brain(session.cluster.configuration().root)):
+    if is_two_node() and (risk := split_brain(session.cluster.configuration().root, is_two_node=True)):
         session.output.say(risk)
 
 

@@ -102,7 +102,7 @@ class RootLevel(Level):
             *sbd_faults(configuration.root, has_third_vote=has_third_vote()),
             *missing_protection(configuration),
         ]
-        if is_two_node() and (risk := split_brain(configuration.root)):
+        if risk := split_brain(configuration.root, is_two_node=is_two_node()):
             reports.append(risk)
         said = {report.what for report in reports}
         for notice in self.cluster.call("plan").get("notices", []):
