@@ -66,14 +66,15 @@ def test_a_host_that_loses_the_address_gets_its_own_routes_back_and_can_take_ove
 
 @pytest.mark.parametrize(
     ("nodes", "typed"),
-    [(2, ("1 2", "2 1")), (3, ("1 2", "1 3", "2 1"))],
-    ids=["pair", "minority-too"],
+    [(2, ("1 2", "2 1")), (3, ("1 2", "1 3", "2 1")), (3, ("1 2", "1 3"))],
+    ids=["pair", "minority-too", "minority-alone"],
 )
 def test_each_side_of_a_cut_puts_the_other_into_standby_and_one_host_serves(nodes: int, typed: tuple[str, ...]) -> None:
     world = served(nodes, lan="apart")
     cuts = [f"cut 1 {other}" for other in range(2, nodes + 1)]
     play(world, *cuts, 5, *(f"standby {who} on" for who in typed), 5, "mend", 15)
     assert len(world.invariants.counts.holders) == 1
+    assert nodes == 2 or world.invariants.counts.holders != [1], "the majority keeps the address"
     node = world.machines[FIRST].node
     assert node is not None
     assert merge_conflicts.read(node.controller.cib.root), "the standby that gave way is told"

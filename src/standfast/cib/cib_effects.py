@@ -306,7 +306,8 @@ class Hello(Struct, frozen=True, tag="hello"):
     admin_epoch and epoch that enough managers had come to with it. `is_live`: its
     status section is current; False for one from the disk. `absent` are the members whose managers are not there, as far as
     the sender knows; `taken` the last change from each node. `past` are the states of the configuration that the document has
-    everything of, the present one last (None from managers below level 3).
+    everything of, the present one last (None from managers below level 3). `merge_rules`: the newest that the sender knows
+    (merge_configurations.py).
     """
 
     view: int
@@ -321,6 +322,7 @@ class Hello(Struct, frozen=True, tag="hello"):
     taken: tuple[Taken, ...] = ()
     agreed: tuple[int, int] | None = None
     past: tuple[State, ...] | None = None
+    merge_rules: int = 1
 
     @property
     def numbers(self) -> Version:

@@ -1,7 +1,8 @@
 """Which documents survive when members meet, and under which version. All members get the same answer from the same Hellos.
 
 If every manager reports its ancestry (level 3), a document that has everything of another one wins, whatever their numbers. The
-remaining ones were changed apart and are merged; the first wins where they contradict each other.
+remaining ones were changed apart and are merged; the first wins where they contradict each other. What a minority has changed is
+merged even into a document that is only behind, if that is the majority's: the merge decides which of those changes stand.
 
 The ranking below decides among equal documents and among contradicting ones. It decides alone if a manager is older. Documents
 that were founded apart, each from nothing, are ranked by 2 and 3 only.
@@ -26,6 +27,7 @@ from standfast.base.report import Report, warning
 from standfast.cib.cib_document import Version
 from standfast.cib.cib_effects import Hello, State, has, may_be_related
 from standfast.cib.journal import after_block
+from standfast.cib.merge_configurations import PLACES_SINCE_RULES
 
 Configuration = tuple[int, int]
 """Of a version what counts configurations: admin_epoch and epoch."""
@@ -46,12 +48,26 @@ def sources(hellos: Hellos, unfit: Iterable[NodeId] = ()) -> tuple[NodeId, ...]:
     if not all(pasts.values()):
         return tuple(ranked[:1])
     found: list[NodeId] = []
-    different = {past[-1]: past for past in pasts.values()}  # mostly one, however many nodes there are
+    different = {pasts[node][-1]: node for node in reversed(ranked)}  # mostly one, however many nodes there are
     for node, past in pasts.items():
-        is_older = any(has(other, past[-1]) and not has(past, other[-1]) for other in different.values())
+        ahead = (other for other in different.values() if has(pasts[other], past[-1]) and not has(past, pasts[other][-1]))
+        is_older = any(node not in majority_against(other, hellos) for other in ahead)
         if not is_older and not any(has(pasts[each], past[-1]) for each in found):
             found.append(node)
     return _by_founding(found, left)
+
+
+def merge_rules(hellos: Hellos) -> int:
+    """The newest that all know."""
+    return min(hello.merge_rules for hello in hellos.values())
+
+
+def majority_against(node: NodeId, hellos: Hellos) -> tuple[NodeId, ...]:
+    """The nodes that kept running with quorum while this one's document was changed without it."""
+    hello, latest = hellos[node], max(each.lineage for each in hellos.values())
+    if merge_rules(hellos) < PLACES_SINCE_RULES or hello.lineage == latest or _agreed_in(hello) == hello.version[:2]:
+        return ()
+    return tuple(other for other, each in hellos.items() if each.is_live and each.lineage == latest)
 
 
 def _by_founding(ranked: list[NodeId], hellos: Hellos) -> tuple[NodeId, ...]:

@@ -16,7 +16,8 @@ What one side deleted and the other changed, or came to refer to, stays: one com
 away is an outage.
 
 While they were apart, each side may have put the other's hosts into standby, or banned a resource from them. Together that leaves
-it no host at all, which nobody wanted: the second side's wish gives way, as a Conflict.
+it no host at all, which nobody wanted: the second side's wish gives way, as a Conflict. So does a minority's wish to close a host
+of the majority: it was made about a host that looked dead, and that has been serving all the while.
 
 Resources are compared by their ids wherever they stand: for the merge each stands by itself, and a group or clone holds
 `member` elements in the places of what is in it (`_flat`, `_nested`). So one side may put a resource into a group while the
@@ -39,6 +40,11 @@ from standfast.base.cib_values import is_true
 from standfast.base.primitive_settings import SECRET
 from standfast.cib.element_lookup import name_of
 from standfast.cib.merge_conflicts import DELETED
+
+RULES = 2
+"""Every member merges by itself, so all use the newest rules that all of them know. 1: those of release 0.3.0. 2: standby and
+bans may give way. Any change that gives another result for the same input needs the next number."""
+PLACES_SINCE_RULES = 2
 
 RESOURCES = frozenset(("primitive", "group", "clone", "master", "bundle"))
 REFERRING = frozenset(("obj_ref", "resource_ref"))
@@ -72,9 +78,10 @@ class Merged(NamedTuple):
     conflicts: tuple[Conflict, ...]
 
 
-def merge(base: Element, first: Element, second: Element, turned: frozenset[str] = frozenset()) -> Merged:
+def merge(base: Element, first: Element, second: Element, turned: frozenset[str], rules: int, majority: frozenset[str]) -> Merged:
     """See the module. All are `configuration` elements, and stay as they are. Of the things in `turned` the other value is taken:
-    that is how a conflict is decided the other way. The result may still break a rule of the schema (schema_validation.py)."""
+    that is how a conflict is decided the other way. `majority`: the hosts that had quorum while `second` was changed without it.
+    The result may still break a rule of the schema (schema_validation.py)."""
     merging = _Merge(turned)
     before, ours, theirs = _flat(base), _flat(first), _flat(second)
     merging.settle_deletions(before, ours, theirs, is_by_first=False)
@@ -83,7 +90,9 @@ def merge(base: Element, first: Element, second: Element, turned: frozenset[str]
     result = merging.both(before, ours, theirs, "")
     assert result is not None
     merging.settle_members(before, ours, theirs, result)
-    merging.settle_places(ours, theirs, result)
+    if rules >= PLACES_SINCE_RULES:
+        merging.spare_majority(before, ours, result, majority)
+        merging.settle_places(ours, theirs, result)
     return Merged(_nested(result), tuple(merging.conflicts.values()))
 
 
@@ -256,6 +265,17 @@ class _Merge:
 
     # ---- a host for everything --------------------------------------------------------------------------------------
 
+    def spare_majority(self, base: Element, first: Element, result: Element, majority: frozenset[str]) -> None:
+        """Open the hosts of the majority that only the second side has closed."""
+        known = {*_closed(base), *_closed(first)}
+        for key, closing in _closed(result).items():
+            if key[1] in majority and key not in known and not self._is_kept_closed(key, closing):
+                _open(closing)
+
+    def _is_kept_closed(self, key: Key, closing: Element) -> bool:
+        """Note that a standby or a ban gives way. Whether that is decided the other way."""
+        return self._is_turned(_called(closing, key[1] if closing.tag == "nvpair" else ""), "off", "on")
+
     def settle_places(self, first: Element, second: Element, result: Element) -> None:
         """What has no host left, although each side had left it one."""
         here, there, merged = _closed(first), _closed(second), _closed(result)
@@ -266,11 +286,9 @@ class _Merge:
             )
             if any({node for _, node in side} >= nodes for side in (mine, theirs)) or not {node for _, node in both} >= nodes:
                 continue
-            wishes = {
-                key: _called(each, key[1] if each.tag == "nvpair" else "") for key, each in theirs.items() if key not in mine
-            }
-            turned = [self._is_turned(thing, "off", "on") for thing in wishes.values()]  # each is noted
-            for key in [key for key in mine if key not in theirs] if any(turned) else wishes:
+            wishes = [key for key in theirs if key not in mine and key in both]
+            turned = [self._is_kept_closed(key, theirs[key]) for key in wishes]  # each is noted
+            for key in [key for key in mine if key not in theirs and key in both] if any(turned) else wishes:
                 _open(merged[key])
 
 

@@ -8,8 +8,7 @@ What agents write down about a node (`postgresql-data-status`) is no person's to
 The other side says of every host that it lost that its data are old, and after that neither could be promoted. A remote
 node's own side is the one that has the connection to it.
 
-Every member computes this for itself, from the same bytes: a later release that merges differently has to ask for a level
-first.
+Every member computes this for itself, from the same bytes and by the same rules (`RULES` in merge_configurations.py).
 """
 
 from __future__ import annotations
@@ -22,8 +21,8 @@ from lxml.etree import _Element as Element
 
 from standfast.cib.cib_diff import element_patchset
 from standfast.cib.cib_document import Cib, compact_xml, parse_xml
-from standfast.cib.cib_effects import Past, common_ancestor
-from standfast.cib.merge_configurations import Conflict, merge
+from standfast.cib.cib_effects import Past, common_ancestor, has
+from standfast.cib.merge_configurations import RULES, Conflict, merge
 from standfast.cib.merge_conflicts import GaveWay, gave_way, write
 from standfast.cib.schema_table import VERSIONS
 from standfast.cib.schema_validation import shape_reports, version_named
@@ -38,11 +37,13 @@ REST = "everything else"
 
 
 class Source(NamedTuple):
-    """A document, what it comes from, and the node that it is from."""
+    """A document, what it comes from, and the node that it is from. `majority`: the nodes that had quorum while it was changed
+    without."""
 
     cib: Cib
     past: Past
     node: str
+    majority: frozenset[str] = frozenset()
 
 
 class Combined(NamedTuple):
@@ -54,16 +55,18 @@ class Combined(NamedTuple):
     is_merged: bool
 
 
-def combine(sources: list[Source]) -> Combined:
+def combine(sources: list[Source], rules: int = RULES) -> Combined:
     """Merge them. The sources stay as they are."""
     first = sources[0]
     cib, past = first.cib.copy(), first.past
     conflicts: list[GaveWay] = []
     for other in sources[1:]:
         text = common_ancestor(past, other.past)
+        if other.majority and past is first.past and has(other.past.states, past.present):
+            text = compact_xml(cib.configuration)  # the majority has changed nothing; a text this large may not have been kept
         if text is None:
             continue
-        conflicts += _merge_into(cib, first.node, parse_xml(text, "ancestor"), other)
+        conflicts += _merge_into(cib, first.node, parse_xml(text, "ancestor"), other, rules)
         past = past.joined(other.past)
     write(cib.configuration, conflicts)
     cib.touched(configuration=True)
@@ -73,19 +76,19 @@ def combine(sources: list[Source]) -> Combined:
 def repeated(cib: Cib, node: str, common: bytes, other: Source) -> Element | None:
     """The configuration of `cib`, which is from `node`, with what `other` made of the text `common`. None where it has that."""
     twin = cib.copy()
-    conflicts = _merge_into(twin, node, parse_xml(common, "ancestor"), other)
+    conflicts = _merge_into(twin, node, parse_xml(common, "ancestor"), other, RULES)
     write(twin.configuration, conflicts)
     return None if compact_xml(twin.configuration) == compact_xml(cib.configuration) else twin.configuration
 
 
-def _merge_into(cib: Cib, node: str, base: Element, other: Source) -> list[GaveWay]:
+def _merge_into(cib: Cib, node: str, base: Element, other: Source, rules: int) -> list[GaveWay]:
     """Give `cib`, which is from `node`, the merged configuration; what gave way."""
     before, theirs = _document(cib.root, cib.configuration), other.cib.configuration
     mine = before[0]
     by_agents = _by_agents(mine) | _by_agents(theirs)
     theirs_own = {other.node, *(_connected(other.cib.root) - _connected(cib.root))}
     own = frozenset(thing for thing, about in by_agents.items() if about in theirs_own)
-    merged = merge(base, mine, theirs, own)
+    merged = merge(base, mine, theirs, own, rules, other.majority)
     conflicts = tuple(conflict for conflict in merged.conflicts if conflict.thing not in by_agents)
     schema = _newer(cib.root.get("validate-with", ""), other.cib.root.get("validate-with", ""))
     after = _document(cib.root, merged.configuration)
@@ -101,7 +104,7 @@ def _merge_into(cib: Cib, node: str, base: Element, other: Source) -> list[GaveW
     told = []
     most = max(1, min(CONFLICTS_MAX, ELEMENTS_MAX // sum(1 for _ in after.iter())))
     for conflict, turned in _one_by_one(conflicts, most):
-        otherwise = _document(after, merge(base, mine, theirs, turned | own).configuration)
+        otherwise = _document(after, merge(base, mine, theirs, turned | own, rules, other.majority).configuration)
         if compact_xml(otherwise) != compact_xml(after):  # else another decision has settled this one, too
             told.append(_told(after, otherwise, conflict, (node, other.node)))
 

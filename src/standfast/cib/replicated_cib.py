@@ -66,6 +66,7 @@ from standfast.cib.cib_effects import (
 from standfast.cib.document_choice import configuration_of
 from standfast.cib.element_lookup import nodes
 from standfast.cib.journal import JournalPlan, LastInCommon, OwnChange, Recovered, Saved, block_of
+from standfast.cib.merge_configurations import RULES
 from standfast.cib.merge_conflicts import KEEP
 from standfast.cib.merge_documents import Combined, Source, combine
 from standfast.cib.refusal import Exit
@@ -308,6 +309,7 @@ class ReplicatedCib:
                 taken=tuple(self._taken[node] for node in sorted(self._taken)),
                 agreed=agreed,
                 past=self._past.states if self._level >= MERGING_LEVEL else None,
+                merge_rules=RULES if self._level >= MERGING_LEVEL else 1,
             )
         )
 
@@ -407,7 +409,12 @@ class ReplicatedCib:
         """Once all documents are in, they become one."""
         if any(node not in self._documents for node in self._sources):
             return ()
-        return self._agree(self._sources[0], combine([self._documents[node] for node in self._sources]))
+        names = nodes(self._documents[self._sources[0]].cib.root)
+        sources = []
+        for node in self._sources:
+            majority = frozenset(names.get(str(int(each)), "") for each in document_choice.majority_against(node, self._hellos))
+            sources.append(self._documents[node]._replace(majority=majority))
+        return self._agree(self._sources[0], combine(sources, document_choice.merge_rules(self._hellos)))
 
     def _agree(self, owner: NodeId, combined: Combined | None) -> Effects:
         """The result: `combined` is None where all have had the same document."""

@@ -9,6 +9,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
+from msgspec.structs import replace
+
 from standfast.base.ids import NodeId
 from standfast.base.releases import NEWEST
 from standfast.base.report import Report, Tell
@@ -20,6 +22,7 @@ from standfast.cib.cib_effects import (
     Applied,
     Broadcast,
     ChangeDelivered,
+    Hello,
     KeepDropped,
     MemberAbsent,
     MessageDelivered,
@@ -77,10 +80,11 @@ class Host:
 
 class World:
     """`hosts` by id; every host is in exactly one view. Majority of all hosts is quorate. `levels`: what each manager speaks from
-    its next start on."""
+    its next start on. `merge_rules`: what a manager announces, if not the newest."""
 
     def __init__(self, count: int, level: int = NEWEST) -> None:
         self.levels = dict.fromkeys(range(1, count + 1), level)
+        self.merge_rules: dict[int, int] = {}
         self.is_of_one_release = level == NEWEST
         self.hosts = {node: Host(node) for node in range(1, count + 1)}
         self.is_two_node = False
@@ -248,6 +252,8 @@ class World:
         for effect in host.machine.step(event):
             match effect:
                 case Broadcast(message):
+                    if isinstance(message, Hello) and node in self.merge_rules:
+                        message = replace(message, merge_rules=self.merge_rules[node])
                     host.outbox.append(Sent(node, encode_message(message), boot=host.boot))
                 case Append(data):
                     assert host.disk, "an append to a file that was never begun"

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import hashlib
+import itertools
 import random
 from copy import deepcopy
 from dataclasses import dataclass, field
@@ -87,11 +89,14 @@ def services(**values: str) -> Model:
     return Model({name: {"fake": value} for name, value in values.items()})
 
 
-def merged(base: Model, here: Model, there: Model) -> Combined:
+def apart(base: Cib, here: Cib, there: Cib) -> list[Source]:
     """`here` wins where the two contradict each other."""
-    text = compact_xml(base.cib().configuration)
-    past = Past().changed(BEFORE, b"<configuration/>")
-    return combine([Source(here.cib(), past.changed(HERE, text), "n1"), Source(there.cib(), past.changed(THERE, text), "n2")])
+    past, text = Past().changed(BEFORE, b"<configuration/>"), compact_xml(base.configuration)
+    return [Source(here, past.changed(HERE, text), "n1"), Source(there, past.changed(THERE, text), "n2")]
+
+
+def merged(base: Model, here: Model, there: Model) -> Combined:
+    return combine(apart(base.cib(), here.cib(), there.cib()))
 
 
 def things(configuration: Element) -> dict[str, bytes]:
@@ -265,13 +270,24 @@ def closed(*, standby: int = 0, banned: int = 0) -> Cib:
     ids=["standby", "ban", "both"],
 )
 def test_each_side_closes_the_others_host_and_one_stays_open(here: Cib, there: Cib, told: str) -> None:
-    past = Past().changed(BEFORE, b"<configuration/>")
-    base = compact_xml(closed().configuration)
-    found = combine([Source(here, past.changed(HERE, base), "n1"), Source(there, past.changed(THERE, base), "n2")])
+    found = combine(apart(closed(), here, there))
     (sentence,) = sentences(found.cib)
     assert told in sentence
     assert _same_places(found.cib, here)
     assert _same_places(taken(found.cib, 0), there)
+
+
+@pytest.mark.parametrize(
+    ("wish", "stands"),
+    [(closed(standby=1), False), (closed(banned=1), False), (closed(standby=2), True), (closed(banned=2), True)],
+    ids=["standby", "ban", "own-standby", "own-ban"],
+)
+def test_a_minority_can_close_its_own_host_but_not_one_of_the_majority(wish: Cib, *, stands: bool) -> None:
+    unchanged = Past((BEFORE,))
+    found = combine([Source(closed(), unchanged, "n1"), Source(wish, Past((BEFORE, THERE)), "n2", frozenset(["n1"]))])
+    assert _same_places(found.cib, wish if stands else closed())
+    assert len(found.conflicts) == (not stands)
+    assert stands or _same_places(taken(found.cib, 0), wish)
 
 
 def _same_places(one: Cib, other: Cib) -> bool:
@@ -311,6 +327,17 @@ def edited(model: Model, chance: random.Random, side: str) -> Model:
     for _ in range(chance.randrange(1, 7)):
         twin.edit(chance, side)
     return twin
+
+
+def test_the_first_rules_give_the_very_bytes_of_release_0_3_0() -> None:
+    """Each member merges by itself, and nothing compares the results. The digest was computed with commit 982d6828."""
+    places = [closed(standby=standby, banned=banned) for standby in range(3) for banned in range(3)]
+    cases = [(closed(), here, there) for here, there in itertools.product(places, places)]
+    for chance in map(random.Random, range(200)):
+        base = edited(services(a="1", b="1", c="1", d="1"), chance, "z")
+        cases.append((base.cib(), edited(base, chance, "x").cib(), edited(base, chance, "y").cib()))
+    digest = hashlib.sha256(b"".join(combine(apart(*case), rules=1).cib.compact() for case in cases))
+    assert digest.hexdigest()[:16] == "be1c73e830455ddb"
 
 
 def check_any(seed: int) -> None:

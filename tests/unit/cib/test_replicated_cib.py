@@ -151,6 +151,27 @@ def test_what_both_sides_of_a_cut_changed_is_there_afterwards() -> None:
     assert [host.synced[-1].gave_way for host in world.hosts.values()] == [False, False, True]
 
 
+@pytest.mark.parametrize(("announced", "stands"), [({}, False), ({2: 1}, True)], ids=["newest", "beside-0.3.0"])
+def test_a_minoritys_standby_gives_way_only_if_all_know_that_rule(announced: dict[int, int], *, stands: bool) -> None:
+    world = started(3)
+    world.merge_rules = announced
+    world.list_nodes(1)
+    world.run()
+    world.settle_views([[1, 2], [3]])
+    world.run()
+    world.write(3, "alone")
+    pair = '<instance_attributes id="i"><nvpair id="s" name="standby" value="on"/></instance_attributes>'
+    world.send(3, Change((Operation(OpKind.CREATE, xpath="//node[@id='1']", xml=pair),), Origin("u", "alone", "n3", 1)))
+    world.run()
+    world.settle_views([[1, 2, 3]])
+    world.run()
+    assert_agreed(world)
+    machine = world.hosts[1].machine
+    assert machine is not None
+    assert machine.cib.root.xpath("//nvpair[@name='standby']/@value") == ["on" if stands else "off"]
+    assert [host.kept for host in world.hosts.values()] == [[], [], []]
+
+
 def test_with_an_older_manager_the_quorate_side_wins_and_what_is_dropped_is_kept() -> None:
     world = parted(2)
     assert world.names(3) == ["common", "quorate"]
