@@ -342,7 +342,7 @@ def test_a_service_that_is_down_is_named_with_its_cause_and_the_cure() -> None:
     what, remedy = found["g-db"]
     assert what.startswith("g-db is banned from every node, so it is not running: ")
     assert "cli-ban-g-db-on-node1" in what
-    assert remedy == "crm resource clear g-db"
+    assert remedy == "crm resource clear g-db. Note that this interrupts report", "without stickiness, it makes room"
     assert found["dbs"][0] == "the agent of dbs has set no promotion score on node1 and node2, so dbs has no promoted instance"
     assert set(found) == {"g-db", "dbs"}
 

@@ -6,6 +6,7 @@ An incident with a `source` is modelled on that public question or report.
 
 from __future__ import annotations
 
+import re
 import subprocess
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -293,6 +294,13 @@ def is_about_services(problem: dict[str, list[dict[str, str]]]) -> bool:
     return not all(each["what"].endswith(("is offline", "is in standby")) for each in problem["findings"])
 
 
+def assert_as_foreseen(site: Site, outcome: str) -> None:
+    """What was to start on a node, or to move there, runs there."""
+    places = site.where(site.members[0])
+    for names, node in re.findall(r"([^;]+) (?:starts? on|moves? from n\d to) (n\d)(?=;|$)", outcome):
+        assert {places[name] for name in re.split(", | and ", names.strip()) if name in places} <= {node}, outcome
+
+
 @pytest.mark.thorough
 @pytest.mark.parametrize("incident", INCIDENTS, ids=lambda incident: incident.name)
 def test_an_incident_is_named_and_ends_with_what_was_printed(incident: Incident) -> None:
@@ -321,6 +329,7 @@ def test_an_incident_is_named_and_ends_with_what_was_printed(incident: Incident)
     site.type(*problem["commands"])
     site.run(15 if problem["commands"] else 75)
     assert set(site.ended) <= set(problem["interrupts"]), f"an outage that was not announced:\n{text}"
+    assert_as_foreseen(site, problem["outcome"])
 
     after = site.doctor(site.members[0])
     for left in filter(is_about_services, after["problems"]):  # the record of a failure outlasts it
@@ -345,6 +354,29 @@ def test_the_diagnosis_as_people_and_programs_get_it() -> None:
     assert problem["outcome"] == "shop-files and shop move from n1 to n2"
     assert "Outage:  this interrupts shop-files and shop, for longer if the cause is still there" in site.crm("n3", "doctor")[2]
     assert "this interrupts shop-files and shop" in site.crm("n3", "cluster", "health")[2]
+
+
+@pytest.mark.parametrize(
+    ("typed", "node"),
+    [
+        (("ban mail n1", "ban mail n2", "ban mail n3"), "n1"),
+        (("move mail n2", "ban mail n1", "ban mail n3", "ban mail n2"), "n1"),
+    ],
+)
+def test_the_forecast_for_clear_is_without_all_that_it_removes(typed: tuple[str, ...], node: str) -> None:
+    site = Site()
+    site.type(*(f"crm resource {words}" for words in typed))
+    (problem,) = site.doctor("n1")["problems"]
+    assert (problem["commands"], problem["outcome"]) == (["crm resource clear mail"], f"mail starts on {node}")
+    assert f"crm resource clear mail  -> mail would start on {node}" in site.crm("n1", "resource", "why", "mail")[2]
+    site.type(*problem["commands"])
+    assert site.where("n1")["mail"] == node
+
+
+def test_a_ban_that_clear_would_leave_is_deleted() -> None:
+    site = Site()
+    site.define("location cli-ban-by-hand mail rule -inf: defined #uname")
+    assert site.doctor("n1")["problems"][0]["commands"] == ["crm configure delete cli-ban-by-hand"]
 
 
 def test_the_start_of_a_node_announces_what_moves_back_and_nothing_else() -> None:

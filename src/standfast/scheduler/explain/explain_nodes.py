@@ -286,11 +286,13 @@ def _constraint(ask: Asking, rsc: Resource, node: Node, reason: Reason) -> Cause
     since = ask.since(name)
     what = f"is {verb} by {name}{rule}" + (f" since {ask.clock(since)}" if since is not None else "")
     banned = holder.get("rsc") or rsc.xml_id
-    if name.startswith(("cli-ban-", "cli-prefer-")):
-        remedy, brief = f"crm resource clear {holder.get('rsc') or rsc.top().xml_id}", f"{banned} is banned from {NODES}"
+    if suggested_changes.is_cleared(holder, banned):
+        remedy, edit = f"crm resource clear {banned}", suggested_changes.cleared(banned)
+        brief = f"{banned} is banned from {NODES}"
     else:
-        remedy, brief = f"crm configure delete {name}", f"constraint {name} bans {banned} from {NODES}"
-    return Cause("why.banned", what, node.name, name, remedy, edit=suggested_changes.without(name), brief=brief)
+        remedy, edit = f"crm configure delete {name}", suggested_changes.without(name)
+        brief = f"constraint {name} bans {banned} from {NODES}"
+    return Cause("why.banned", what, node.name, name, remedy, edit=edit, brief=brief)
 
 
 def _unknown_nodes(ask: Asking, rule: etree._Element) -> str:

@@ -31,6 +31,25 @@ def without(element_id: str) -> Edit:
     return apply
 
 
+def is_cleared(constraint: etree._Element, resource: str) -> bool:
+    """Whether a move or a ban of that resource has left it (compat/move_constraints.py)."""
+    name = constraint.get("id") or ""
+    return name == f"cli-prefer-{resource}" or (constraint.get("rsc") == resource and name.startswith(f"cli-ban-{resource}-on-"))
+
+
+def cleared(resource: str) -> Edit:
+    """`crm resource clear`: all moves and bans of a resource are gone, and those of the clone or bundle that it is in."""
+
+    def apply(root: etree._Element) -> None:
+        around = (outer for each in _with_id(root, resource) for outer in each.iterancestors("clone", "master", "bundle"))
+        names = {resource, *(outer.get("id", "") for outer in around)}
+        for constraint in root.findall("configuration/constraints/rsc_location"):
+            if any(is_cleared(constraint, name) for name in names):
+                _remove(constraint)
+
+    return apply
+
+
 def forgotten(resource: str, node: str = "", running: Collection[str] = ()) -> Edit:
     """`crm resource cleanup`: failures and the history of a resource are gone, on one node or on all. On the nodes where it is
     `running` well, the probe that follows finds it again, so only the failures go."""
