@@ -23,7 +23,7 @@ from lxml.etree import _Element as Element
 from standfast.base.primitive_settings import agent_of, parameters_of
 from standfast.base.report import Report, notice, warning
 from standfast.client.daemon_connection import engine_status
-from standfast.client.host_interfaces import PATIENCE_S
+from standfast.client.host_interfaces import PATIENCE_S, nft_output
 from standfast.client.local_files import RUN_DIR
 
 Link = Mapping[str, Any]
@@ -69,7 +69,7 @@ def network_reports(configuration: Element, ports: Collection[int]) -> tuple[Rep
         link["is_off_default"] = bool(defaults) and not defaults & {link["ifname"], None}  # None: a route with several hops
     primitives = (each for each in configuration.iterfind(".//primitive") if agent_of(each)[2] == "IPaddr2")
     addresses = {each.get("id", ""): parameters_of(each) for each in primitives}
-    firewall = closed_ports(_output("nft", "list", "table", "inet", "firewalld"), ports)
+    firewall = closed_ports(nft_output("list table inet firewalld"), ports)
     return (*recognise(addresses, links), *_ask_the_switch(addresses, links), *firewall)
 
 

@@ -11,6 +11,7 @@ import select
 import socket
 import struct
 import subprocess
+import sys
 import time
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
@@ -26,6 +27,15 @@ LISTEN_S = 1.5
 """An engine greets the nodes that it misses at least once a second."""
 _PASSING_S = 0.05
 """Ample for a datagram to get from the wire through the firewall."""
+_NFT_BY_LIBRARY = """
+import ctypes, sys
+nft = ctypes.CDLL("libnftables.so.1")
+nft.nft_ctx_new.restype = ctypes.c_void_p
+context = ctypes.c_void_p(nft.nft_ctx_new(0))
+nft.nft_ctx_output_set_flags(context, 1 << 4 if sys.argv[1] == "-j" else 0)  # NFT_CTX_OUTPUT_JSON
+sys.exit(nft.nft_run_cmd_from_buffer(context, sys.argv[-1].encode()))
+"""
+"""What `nft [-j] COMMAND` does (libnftables(3)). It runs in a process of its own, because the library exits on some errors."""
 _ETH_P_ALL, _SO_ATTACH_FILTER = 3, 26
 _ENGINE_DATAGRAMS = (
     (0x28, 0, 0, 0xFFFFF000),  # the Ethernet type (SKF_AD_PROTOCOL)
@@ -185,15 +195,26 @@ def _wire_socket() -> socket.socket:
     return sock
 
 
+def nft_output(*words: str) -> str:
+    """What `nft [-j] COMMAND` prints, "" if it fails. firewalld installs only the library of nftables, not that program."""
+    for program in (["nft"], [sys.executable, "-I", "-S", "-c", _NFT_BY_LIBRARY]):
+        try:
+            return subprocess.run([*program, *words], check=True, capture_output=True, text=True, timeout=PATIENCE_S).stdout
+        except FileNotFoundError:
+            continue
+        except (OSError, subprocess.SubprocessError):
+            break
+    return ""
+
+
 def _firewall_openings(port: int, ways: Collection[str], *, is_v6: bool) -> list[str]:
     """The commands that open a UDP port, each for the program that owns a table which may drop it. Any table can drop what
     another one has accepted."""
     import shutil  # it loads the compressors, which no daemon needs
 
     try:
-        done = subprocess.run(["nft", "-j", "list", "ruleset"], check=True, capture_output=True, timeout=PATIENCE_S)  # noqa: S607
-        ruleset = json.loads(done.stdout)["nftables"]
-    except (OSError, ValueError, LookupError, subprocess.SubprocessError):
+        ruleset = json.loads(nft_output("-j", "list ruleset"))["nftables"]
+    except (ValueError, LookupError):
         ruleset = []
     chains = [each["chain"] for each in ruleset if "chain" in each]
     rules = [each["rule"] for each in ruleset if "rule" in each]

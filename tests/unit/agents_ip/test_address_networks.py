@@ -2,7 +2,12 @@
 
 from __future__ import annotations
 
+import os
+import shutil
+import subprocess
+import sys
 from dataclasses import replace
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -115,3 +120,27 @@ def test_a_hundred_addresses_on_one_vlan_are_one_line() -> None:
 )
 def test_firewalld_has_the_port_open_or_not(rules: str, *, is_closed: bool) -> None:
     assert bool(list(closed_ports(rules, [5405]))) is is_closed
+
+
+PUBLIC_ZONE = """table inet firewalld {
+    chain filter_INPUT { type filter hook input priority 10; jump filter_IN_public_allow; reject; }
+    chain filter_IN_public_allow { udp dport 5406 accept; }
+}"""
+LOOK = """
+from lxml import etree
+from standfast.client import address_networks, host_interfaces
+print(*(each.what for each in address_networks.network_reports(etree.Element("configuration"), [5405, 5406])))
+print(host_interfaces._firewall_openings(5405, ["inbound"], is_v6=False)[:1])
+"""
+
+
+@pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("nft"), reason="loading rules needs root and nft (package nftables)")
+@pytest.mark.parametrize("programs", [("ip", "nft"), ("ip",)])
+def test_the_rules_of_firewalld_are_read_with_or_without_nft(programs: tuple[str, ...], tmp_path: Path) -> None:
+    """In a network namespace of its own."""
+    for name in programs:
+        (tmp_path / name).symlink_to(shutil.which(name) or name)
+    line = 'nft "$0" && PATH=$1 "$2" -c "$3"'
+    words = ["unshare", "--net", "sh", "-c", line, PUBLIC_ZONE, str(tmp_path), sys.executable, LOOK]
+    said = subprocess.run(words, check=True, capture_output=True, text=True).stdout
+    assert said.splitlines() == ["firewalld blocks UDP port 5405", "['firewall-cmd --zone=public --add-port=5405/udp']"]
