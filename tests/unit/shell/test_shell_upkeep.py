@@ -407,6 +407,15 @@ def test_upgrade_names_who_has_to_follow(monkeypatch: pytest.MonkeyPatch) -> Non
     assert json.loads(upgrade(monkeypatch, answer, {}, "json")[1])["nodes"][2]["state"] == "away"
 
 
+def test_the_columns_of_upgrade_grow_with_long_names_and_releases(monkeypatch: pytest.MonkeyPatch) -> None:
+    answer = releases(("one", 1, "0.3.0+git20261226.c1d859f5", 3), ("two.databases.example.test", 2, "0.2.0", 2), level=2)
+    assert upgrade(monkeypatch, answer, {})[1].splitlines()[:3] == [
+        "Node                       Release                    Level",
+        "one                        0.3.0+git20261226.c1d859f5 3",
+        "two.databases.example.test 0.2.0                      2",
+    ]
+
+
 def test_upgrade_says_who_is_refused_and_when_all_is_done(monkeypatch: pytest.MonkeyPatch) -> None:
     peers = [{"node": 1, "member": True, "level": 2}, {"node": 2, "member": False, "level": 1}]
     answer = releases(("one", 1, "0.2.0", 2), ("two", 2, "", 0), level=2)

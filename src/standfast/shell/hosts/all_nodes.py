@@ -31,7 +31,6 @@ from standfast.shell.levels.corosync import configured_cluster, corosync_conf, h
 ALL, NOW = "--all", "--now"
 
 Json = dict[str, Any]
-ROW = "{:<24} {:<10} {}"
 
 KEY_RIGHTS = ("authkey.mode", "authkey.owner")
 """Reports that matter while the node runs too, since it would not start again. Their remedy is a command."""
@@ -121,9 +120,11 @@ def show_releases(session: CommandContext) -> bool:
         said = [{**report._asdict(), "severity": report.severity.value} for report in reports]
         session.write_json({"level": level, "newest_level": NEWEST, "nodes": rows, "reports": said})
     else:
-        session.output.write(ROW.format("Node", "Release", "Level"))
-        for node in nodes:
-            session.output.write(ROW.format(node.name, node.release or "-", node.level or f"- ({node.state(level)})"))
+        table = [(node.name, node.release or "-", node.level or f"- ({node.state(level)})") for node in nodes]
+        name_width = max([24, *(len(node.name) for node in nodes)])
+        release_width = max([10, *(len(node.release) for node in nodes)])
+        for name, release, known in [("Node", "Release", "Level"), *table]:
+            session.output.write(f"{name:<{name_width}} {release:<{release_width}} {known}")
         for report in reports:
             session.output.write(report.sentence())
     return all(report.severity is not Severity.WARNING for report in reports)
