@@ -124,20 +124,31 @@ class ClusterView:
 @dataclass(frozen=True, slots=True)
 class Sources:
     """The replies that a view is made of. `engine` is None where the cluster layer does not answer tools, `entries` for a user
-    who may not read the record."""
+    who may not read the record. `is_stale`: only the configuration in `cib` is current, not its status section."""
 
     status: Json
     cib: etree._Element
     engine: Json | None
     entries: tuple[Entry, ...] | None
+    is_stale: bool = False
+
+    def current_cib(self) -> etree._Element:
+        """For the cause of a problem, which is found in the status section. Raises StaleCib."""
+        if self.is_stale:
+            raise StaleCib
+        return self.cib
+
+
+class StaleCib(Exception):
+    """The view needs a newer CIB."""
 
 
 def view_of(sources: Sources, clock: Clock) -> ClusterView:
-    """The view. Raises Malformed for a status that is none."""
+    """The view. Raises Malformed for a status that is none, and StaleCib before anything is built."""
     status = sources.status
     situation = situation_from_json(status["situation"])
+    found = [*findings(status, situation, sources.engine, sources.current_cib)]
     services = _services_in(situation, sources.cib)
-    found = [*findings(status, situation, sources.engine, lambda: sources.cib)]
     troubles = tuple(Trouble(finding, clock(finding.at_s * US_PER_S) if finding.at_s else "") for finding in found)
     entries = sources.entries or ()
     record, now_us = ServedWhere(entries), int(status["now_s"]) * US_PER_S

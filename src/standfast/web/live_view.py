@@ -23,7 +23,7 @@ from standfast.compat.fault_reports import absences_of, missing_hosts
 from standfast.history.history_entries import Entry, entry_of
 from standfast.shell.why_and_what_if import clock_of
 from standfast.web.cluster_html import sections, unknown_state
-from standfast.web.cluster_view import ClusterView, Sources, view_of
+from standfast.web.cluster_view import ClusterView, Sources, StaleCib, view_of
 from standfast.web.page_frame import Html
 
 CALL_S_MAX = 30.0
@@ -170,7 +170,6 @@ class ClusterReader:
         self._may_read_record = True
         self._cib: tuple[str, etree._Element] | None = None
         self._now_s = 0
-        self._has_troubles = False
         self.is_complete = True
         """Whether the record has all entries, as far as the manager knows: after a cut they come within seconds."""
         self.cluster = ""
@@ -180,23 +179,22 @@ class ClusterReader:
         """The state now. Raises Refused."""
         status, entries, engine = await asyncio.gather(self.manager.call("status"), self.entries(), self.engine_status())
         self._now_s = int(status["now_s"])
-        had_troubles = self._has_troubles
-        view = await self._view_of(status, entries, engine)
-        if self._has_troubles and not had_troubles:
-            view = await self._view_of(status, entries, engine)
+        cib, is_stale = await self._cib_at(str(status["version"]))
+        record = entries if self._may_read_record else None
+        try:
+            view = self._view_of(Sources(status, cib, engine, record, is_stale))
+        except StaleCib:
+            view = self._view_of(Sources(status, await self._fetch_cib(), engine, record))
         self.cluster = view.cluster
         return view
 
-    async def _view_of(self, status: Json, entries: tuple[Entry, ...], engine: Json | None) -> ClusterView:
-        cib = await self._cib_at(str(status["version"]))
+    def _view_of(self, sources: Sources) -> ClusterView:
         try:
-            view = view_of(Sources(status, cib, engine, entries if self._may_read_record else None), self.clock)
+            return view_of(sources, self.clock)
         except Malformed as bad:
             what = "the manager's answer cannot be parsed"
             remedy = "standfast-web may be from another release: systemctl restart standfast-web"
             raise Refused(error("web.status", what, str(bad), remedy)) from bad
-        self._has_troubles = bool(view.troubles)
-        return view
 
     def clock(self, at_us: int) -> str:
         """An instant for people: the time alone for today."""
@@ -240,14 +238,16 @@ class ClusterReader:
                 status["wire"] = (await self.manager.call("network.look", hosts=[*hosts], port=status["port"]))["wire"]
         return status
 
-    async def _cib_at(self, version: str) -> etree._Element:
-        """The CIB. While all is well, only its configuration has to be current. The cause of a problem is found in its status."""
-        parts = 3 if self._has_troubles else 2  # admin_epoch.epoch.num_updates
-        if self._cib is None or self._cib[0].split(".")[:parts] != version.split(".")[:parts]:
-            reply = await self.manager.call("cib.query")
-            parser = etree.XMLParser(resolve_entities=False, no_network=True, huge_tree=True)
-            root = etree.fromstring(str(reply["xml"]).encode(), parser)
-            self._cib = str(reply["version"]), root
+    async def _cib_at(self, version: str) -> tuple[etree._Element, bool]:
+        """A CIB with the configuration of that version, and whether its status section is stale: while all is well, it may be."""
+        if self._cib is None or self._cib[0].split(".")[:2] != version.split(".")[:2]:  # admin_epoch.epoch.num_updates
+            return await self._fetch_cib(), False
+        return self._cib[1], self._cib[0] != version
+
+    async def _fetch_cib(self) -> etree._Element:
+        reply = await self.manager.call("cib.query")
+        parser = etree.XMLParser(resolve_entities=False, no_network=True, huge_tree=True)
+        self._cib = str(reply["version"]), etree.fromstring(str(reply["xml"]).encode(), parser)
         return self._cib[1]
 
 

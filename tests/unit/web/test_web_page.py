@@ -14,6 +14,7 @@ from hashlib import sha256
 from html import unescape
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
+from unittest import mock
 
 import pytest
 from lxml import etree
@@ -22,6 +23,7 @@ from standfast.base.agent_names import SUSPENDED
 from standfast.base.report import Refused
 from standfast.client import web_page
 from standfast.client.web_page import make_certificate
+from standfast.scheduler.explain import remedies
 from standfast.web.live_view import SETTLE_S
 
 if TYPE_CHECKING:
@@ -112,9 +114,19 @@ def test_the_cause_of_an_outage_is_found_in_the_current_status(page: PageRig) ->
     page.call(page.cluster.change, "//constraints", '<rsc_location id="no-2" rsc="ha-vip" node="node-2" score="-INFINITY"/>')
     assert "All services are running" in words(page.ask("GET", "/")[2])
     page.call(page.cluster.lose, "node-1")
-    text = words(page.ask("GET", "/")[2])
+    with mock.patch.object(remedies, "Advisor", wraps=remedies.Advisor) as advisor:
+        text = words(page.ask("GET", "/")[2])
+    assert advisor.call_count == 1, "no forecast is made with the old status"
     assert "constraint no-2 bans ha-vip from node-2; node-1 is offline" in text
     assert "crm cluster start node-1" in text
+
+
+def test_while_all_is_well_a_new_status_does_not_fetch_the_cib(page: PageRig) -> None:
+    page.ask("GET", "/")
+    page.call(page.cluster.settle)
+    page.cluster.requests.clear()
+    assert "All services are running" in words(page.ask("GET", "/")[2])
+    assert "cib.query" not in [request["verb"] for request in page.cluster.requests]
 
 
 def test_a_node_that_hears_no_other_says_so(page: PageRig) -> None:
