@@ -18,7 +18,7 @@ from typing import Any
 from standfast.base.report import Refused, error
 from standfast.openstack.fence_server import NAME, Ask, FenceResult, FenceSettings, fence, metadata, settings
 from standfast.openstack.openstack_effects import HttpRequest, Reply, read_reply, request_fields
-from standfast.tools.tool_runner import fence_agent_input, run_tool, say
+from standfast.tools.tool_runner import run_fence_agent, say
 
 RC_BYTES_MAX = 1 << 16
 SCRIPT_S = 20
@@ -39,17 +39,10 @@ ACTIONS are on, off, reboot, status, list, list-status, monitor, metadata, valid
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    return run_tool(NAME, _work, argv)
+    return run_fence_agent(NAME, USAGE, metadata, _act, argv)
 
 
-def _work(argv: Sequence[str]) -> int:
-    if {"-h", "--help"} & set(argv):
-        say(USAGE)
-        return 0
-    given = fence_agent_input(NAME, argv)
-    if given.get("action") in ("metadata", "meta-data"):
-        say(metadata())
-        return 0
+def _act(given: dict[str, str], argv: Sequence[str]) -> int:
     wanted = settings(given)
     if wanted.order.action == "validate-all":
         return 0

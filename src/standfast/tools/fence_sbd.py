@@ -14,7 +14,7 @@ from standfast.base.report import Refused, error
 from standfast.client.sbd_disk import SbdDisk
 from standfast.runtime.sbd_disk_tasks import READ_S, DiskOutcome, deliver, on_disks
 from standfast.sbd.disk_format import FENCING, Message, same_node
-from standfast.tools.tool_runner import fence_agent_input, run_tool, say
+from standfast.tools.tool_runner import run_fence_agent, say
 
 STATUS_OFF = 2
 ACTIONS = ("on", "off", "reboot", "status", "list", "list-status", "monitor", "metadata", "validate-all")
@@ -40,21 +40,15 @@ ACTIONS are {", ".join(ACTIONS)}; metadata lists the parameters.
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    return run_tool(SBD_AGENT, _work, argv)
+    return run_fence_agent(SBD_AGENT, USAGE, _metadata, _act, argv)
 
 
-def _work(argv: Sequence[str]) -> int:
-    if {"-h", "--help"} & set(argv):
-        say(USAGE)
-        return 0
-    given = fence_agent_input(SBD_AGENT, argv)
-    action, node = given.get("action", "reboot").lower(), given.get("plug") or given.get("port", "")
+def _act(given: dict[str, str], _argv: Sequence[str]) -> int:
+    action, node = given.get("action", "reboot"), given.get("plug") or given.get("port", "")
     disks = [disk.strip() for disk in given.get(DISKS, "").split(",") if disk.strip()]
-    if action in ("metadata", "meta-data"):
-        say(_metadata())
-    elif action not in ACTIONS:
+    if action not in ACTIONS:
         raise Refused(error("fence.usage", f"there is no action {action!r}", f"the actions are {', '.join(ACTIONS)}"))
-    elif action == "validate-all":
+    if action == "validate-all":
         _delay_s(given)
     elif not disks:
         raise Refused(error("fence.usage", "no disk is named", f"neither by {DISKS}= nor by SBD_DEVICE in /etc/default/sbd"))

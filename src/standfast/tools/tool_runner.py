@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 
     Work = Callable[[Sequence[str]], int]
     CommandWork = Callable[[Options, "Output"], int]
+    FenceWork = Callable[[dict[str, str], Sequence[str]], int]
     PlainWork = Callable[[Options, Sequence[str]], int]
 
 OBJECTS_UNCOLLECTED = 100_000
@@ -305,6 +306,24 @@ def say(text: str) -> None:
 
 FENCE_INPUT_CHARS_MAX = 1 << 20
 _FENCE_OPTIONS = {"-o": "action", "-n": "plug", "-m": "method", "-l": "username", "-p": "password", "-S": "password_script"}
+
+
+def run_fence_agent(agent: str, usage: str, metadata: Callable[[], str], act: FenceWork, argv: Sequence[str] | None) -> int:
+    """`run_tool` for a fence agent: help and metadata are answered here, and `act` does all other actions."""
+
+    def work(words: Sequence[str]) -> int:
+        if {"-h", "--help"} & set(words):
+            say(usage)
+            return 0
+        given = fence_agent_input(agent, words)
+        if "action" in given:
+            given["action"] = given["action"].lower()
+        if given.get("action") in ("metadata", "meta-data"):
+            say(metadata())
+            return 0
+        return act(given, words)
+
+    return run_tool(agent, work, argv)
 
 
 def fence_agent_input(agent: str, argv: Sequence[str]) -> dict[str, str]:

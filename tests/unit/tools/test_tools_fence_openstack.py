@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import random
+from collections.abc import Callable
 from pathlib import Path
 from unittest import mock
 
@@ -12,7 +13,7 @@ import pytest
 from standfast.base.report import Refused
 from standfast.fencing import device_actions
 from standfast.openstack.fence_server import FenceResult, settings
-from standfast.tools import fence_openstack
+from standfast.tools import fence_openstack, fence_sbd
 from standfast.tools.fence_openstack import explicit, from_openrc, main
 from standfast.tools.tool_runner import fence_agent_input
 
@@ -57,6 +58,15 @@ def test_meta_data_without_a_cloud(capsys: pytest.CaptureFixture[str]) -> None:
     assert 'resource-agent name="fence_openstack"' in capsys.readouterr().out
     assert main(["-o", "off", "--cloud", "lab"]) != 0
     assert "pcmk_host_map" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("agent", [main, fence_sbd.main])
+@pytest.mark.parametrize(("words", "begins"), [("-h", "usage: "), ("-o meta-data", "<?xml"), ("--action=METADATA", "<?xml")])
+def test_both_agents_describe_themselves_alike(
+    agent: Callable[[list[str]], int], words: str, begins: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert agent(words.split()) == 0
+    assert capsys.readouterr().out.startswith(begins)
 
 
 def test_an_openrc_that_asks_for_the_password_is_refused_unless_a_script_has_it(tmp_path: Path) -> None:
