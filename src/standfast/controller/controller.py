@@ -175,7 +175,7 @@ class Controller:
                 if self._out.answers.waits_for_journals:
                     self._out.arm_answers()
             case MembershipConfirmed():
-                self._out.add(node_effects.ToEngine(Alive()))
+                self._out.add(node_effects.ToEngine(Alive(self._node.ignores_quorum)))
                 self._node.pass_on_quorum_policy()
             case ViewInstalled():
                 self._view_installed(said)

@@ -95,7 +95,7 @@ class LocalNode:
         self._outdated: frozenset[str] = frozenset()
         """What was under way when this node had been apart from the others: the keys of operations, and fencing jobs."""
 
-        self._goes_on_without_quorum = False
+        self._goes_on_without_quorum = self.ignores_quorum = False
         self._policy_of: tuple[Cib, int] | None = None
         self._is_stopping = self.is_over = False
         self._asked_to_stop_s = 0
@@ -191,6 +191,7 @@ class LocalNode:
         if self._policy_of == (cib, cib.configurations):
             return
         self._policy_of = (cib, cib.configurations)
+        self.ignores_quorum = cib_queries.starts_without_quorum(cib.root)
         goes_on = cib_queries.goes_on_without_quorum(cib.root)
         if goes_on != self._goes_on_without_quorum:
             self._goes_on_without_quorum = goes_on

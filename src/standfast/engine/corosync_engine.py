@@ -72,6 +72,7 @@ from standfast.engine.corosync_members import (
 from standfast.engine.engine_contract import (
     CONFIRMATION_STEP_US,
     PAYLOAD_BYTES_MAX,
+    Alive,
     ClientAbsent,
     Delivered,
     MembershipConfirmed,
@@ -144,6 +145,8 @@ class CorosyncEngine(OtherEngine[CorosyncInput, CorosyncEffect]):
             self._round_until_us += late_us
             self._members.woke(now_us, late_us)
             self._timer_us = None
+        if isinstance(event, Requested) and isinstance(event.request, Alive):
+            self.lack.policy_is(now_us, ignores_quorum=event.request.ignores_quorum)
         return super().step(now_us, event)
 
     def _take(self, now_us: int, event: CorosyncInput) -> None:

@@ -13,6 +13,7 @@ from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.report import Report, name_of, warning
 from standfast.engine.corosync_effects import NO_VIEW, Process, QuorumReported, RingId, State, ViewKey
 from standfast.engine.engine_contract import Quorum
+from standfast.engine.votequorum import as_logged
 
 RANK_US = 200 * US_PER_MS
 """Who announces an absence: the lowest id at once, each next one so much later, if it was not announced yet."""
@@ -332,13 +333,20 @@ class QuorumReports:
 
 
 class QuorumLack:
-    """Invariant: `report` is there exactly while the view in force lacks quorum; it is told once, when that has lasted."""
+    """Invariant: `report` is there exactly while the view in force lacks quorum; it is told when that has lasted, and
+    again if the policy changes."""
 
     def __init__(self, nodes: Iterable[NodeId], names: Mapping[NodeId, str]) -> None:
         """`nodes` are those configured."""
         self._nodes, self._names = sorted(nodes), names
         self.report: Report | None = None
         self.tell_at_us: int | None = None
+        self._ignores_quorum = False
+
+    def policy_is(self, now_us: int, *, ignores_quorum: bool) -> None:
+        if ignores_quorum != self._ignores_quorum and self.report is not None and self.tell_at_us is None:
+            self.tell_at_us = now_us
+        self._ignores_quorum = ignores_quorum
 
     def seen(self, now_us: int, quorum: Quorum, members: Sequence[NodeId]) -> None:
         """The view in force has these members, and this quorum."""
@@ -354,10 +362,10 @@ class QuorumLack:
         self.report = warning("quorum.none", "this node has no quorum", quorum.reason.removeprefix(f"{LACKS}: "), remedy)
 
     def due(self, now_us: int) -> Report | None:
-        if self.tell_at_us is None or now_us < self.tell_at_us:
+        if self.report is None or self.tell_at_us is None or now_us < self.tell_at_us:
             return None
         self.tell_at_us = None
-        return self.report
+        return as_logged(self.report, ignores_quorum=self._ignores_quorum)
 
 
 MOVING_US = 1_000 * US_PER_MS

@@ -472,8 +472,7 @@ class Engine:
                 self._output.manager_is(absent=False)
                 self._output.has_client = True
                 self._third_vote.attached()
-                if self._view is not None:
-                    v = self._view
+                if (v := self._view) is not None:
                     self._tell_view(View(v.id, v.members, v.members, (), v.transitional, v.came_from, v.level))
                     for node in [n for n in self._ordering.absent if n != self._me.node]:
                         self._output.client(ClientAbsent(v.id, 0, node))
@@ -486,7 +485,8 @@ class Engine:
                 else:
                     self._ordering.pump(now_us, self._output)
                 self._operator.run_commands(now_us)
-            case Alive():
+            case Alive(ignores_quorum):
+                self._faults.policy_is(ignores_quorum=ignores_quorum)
                 self._client.take(now_us, ManagerEvent.ANSWERED)
                 self._output.manager_is(absent=False)
             case Leave():

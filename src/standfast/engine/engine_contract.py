@@ -192,6 +192,9 @@ class Broadcast(Struct, frozen=True):
 class Alive(Struct, frozen=True):
     """The manager answers a confirmation: it is not hung."""
 
+    ignores_quorum: bool = False
+    """no-quorum-policy is ignore. Only the engine's log depends on it."""
+
 
 class Leave(Struct, frozen=True):
     """Leave in an orderly way: the others learn it at once. The engine then stops."""

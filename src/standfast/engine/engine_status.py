@@ -27,7 +27,7 @@ from standfast.engine.engine_settings import EngineConfig, ListedNodes
 from standfast.engine.failure_detector import Detector
 from standfast.engine.links.links import LinkHealth, Links
 from standfast.engine.links.rejected_datagrams import NO_MEMBER, RejectReason
-from standfast.engine.votequorum import VoteQuorum
+from standfast.engine.votequorum import VoteQuorum, as_logged
 
 LINK_FRESH_US = US_PER_S
 """A link that brought nothing for so long is shown as disconnected (a heartbeat goes over every link)."""
@@ -193,6 +193,15 @@ class NetworkFaults:
         self._absent: dict[NodeId, _Absence] = {}
         self._claims: dict[str, tuple[int, str]] = {}
         self._next_us: int | None = None
+        self._ignores_quorum = False
+
+    def policy_is(self, *, ignores_quorum: bool) -> None:
+        """A lack of quorum that is in the log already is logged again when the policy changes what it means."""
+        if ignores_quorum != self._ignores_quorum:
+            self._ignores_quorum = ignores_quorum
+            for report in self.current.values():
+                if report.code == "quorum.none":
+                    self._output.tell(as_logged(report, ignores_quorum=ignores_quorum))
 
     def shown(self, now_us: int) -> tuple[NetworkFault, ...]:
         """All that lasts, by peer and link."""
@@ -259,7 +268,7 @@ class NetworkFaults:
         for key, report in lasting.items():
             if key[0] not in LOGGED and key not in self.current and now_us - self._told_us.get(key, -REPEAT_US) >= REPEAT_US:
                 self._told_us[key] = now_us
-                self._output.tell(report)
+                self._output.tell(as_logged(report, ignores_quorum=self._ignores_quorum))
         for key in self.current:
             if key not in lasting and key in self._told_us and key[0] == "links.link-down":
                 self._output.tell(notice("links.link-up", f"link: host: {key[1]} link: {key[2]} is up"))

@@ -283,7 +283,7 @@ SharedEffect = ToClient | Tell | SetTimer | Persist
 class OtherEngine(ABC, Generic[Input, Effect]):
     """The frame of an engine on another cluster layer: the manager's requests, the timer, flow control and view numbers.
 
-    Such an engine runs in its manager's process and ends with it, so Attach and Alive mean nothing to it.
+    Such an engine runs in its manager's process and ends with it, so it needs neither Attach nor Alive to know that it is there.
     """
 
     view: View | None

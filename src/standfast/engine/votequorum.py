@@ -21,7 +21,7 @@ from dataclasses import replace
 from enum import Enum, auto
 
 from standfast.base.ids import US_PER_MS, NodeId
-from standfast.base.report import Refused, Report, error, name_of, warning
+from standfast.base.report import Refused, Report, error, name_of, notice, warning
 from standfast.engine.engine_contract import Quorum
 from standfast.engine.engine_protocols import ConfirmedMembership
 from standfast.engine.quorum_settings import VOTES_MAX, PeerVotes, QuorumSettings, Remembered, resolve
@@ -464,3 +464,10 @@ def lack_of_quorum(reason: str, absent: tuple[str, ...], votes: int, *, waits_fo
     danger = f"if {missing} is still running, both sides would serve the same addresses and change the same data"
     remedy = f"{start}. Only if you are sure that it is off, and will not come back soon: {override} here; {danger}"
     return warning("quorum.none", what, reason, remedy)
+
+
+def as_logged(report: Report, *, ignores_quorum: bool) -> Report:
+    """A lack of quorum that stops nothing is the normal state of a pair after a takeover: no alarm, and nothing to override."""
+    if ignores_quorum and report.code == "quorum.none":
+        return notice("quorum.ignored", "services keep running without quorum, because no-quorum-policy is ignore", report.why)
+    return report

@@ -46,6 +46,8 @@ class CheckedEngines(EngineWorld):
         self.checks = self.make_checks()
         self._is_checked = is_checked
         self.is_traced = is_traced
+        self.ignores_quorum = False
+        """What the stubs of managers say of no-quorum-policy."""
         self.listeners: list[Callable[[int, NodeId, EngineEffect], None]] = []
         self.power_fails_after: dict[NodeId, int] = {}
         self.upgrades: dict[NodeId, int] = {}
@@ -92,7 +94,7 @@ class CheckedEngines(EngineWorld):
         """A message to the manager: here a stub, which only shows that it is alive."""
         if isinstance(event, MembershipConfirmed) and not host.is_hung:
             life = host.life
-            self.at(100, lambda: self._give_now(host, life, Requested(Alive())))
+            self.at(100, lambda: self._give_now(host, life, Requested(Alive(self.ignores_quorum))))
         elif isinstance(event, Congested):
             host.congested = event.congested
 

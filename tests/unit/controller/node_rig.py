@@ -24,6 +24,7 @@ from standfast.base.report import Report
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import node_effects as fx
 from standfast.engine.engine_contract import (
+    Alive,
     Broadcast,
     ClientAbsent,
     ClientEvent,
@@ -87,6 +88,7 @@ class Host(SimulatedHost):
         self.told: list[str] = []
         self.stopped: fx.Stop | None = None
         self.left = False
+        self.alive = Alive()
         self.foreseen: tuple[bytes, ...] = ()
 
     @property
@@ -124,6 +126,8 @@ class Host(SimulatedHost):
         match effect:
             case fx.ToEngine(Broadcast(payload)):
                 self.rig.broadcast(self.id, payload)
+            case fx.ToEngine(Alive() as alive):
+                self.alive = alive
             case fx.ToEngine(Leave()):
                 self.left = True
             case fx.Answer(connection, message):

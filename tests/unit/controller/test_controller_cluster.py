@@ -634,3 +634,9 @@ def test_a_slow_member_is_waited_for_after_a_late_agreement() -> None:
         assert not rig.host("n3").node.controller.coordinates
     assert rig.host("n1").node.controller.coordinates
     assert rig.holders() == ["n1"]
+
+
+@pytest.mark.parametrize("policy", ["ignore", "freeze", "stop"])
+def test_the_engine_is_told_whether_quorum_is_ignored(policy: str) -> None:
+    rig = served(policy=policy)
+    assert [host.alive.ignores_quorum for host in rig.hosts.values()] == [policy == "ignore"] * 2

@@ -38,6 +38,7 @@ from standfast.engine.corosync_effects import (
 from standfast.engine.corosync_engine import SHUT_DOWN_US, CorosyncEngine
 from standfast.engine.engine_contract import (
     COROSYNC,
+    Alive,
     Broadcast,
     ClientAbsent,
     Congested,
@@ -68,6 +69,7 @@ class Host:
         self.ring: tuple[NodeId, ...] = (node,)
         self.ring_seq = 0
         self.pid = 0
+        self.logged: list[str] = []
         self.group: CorosyncEngine | None = None
         self.life: Life | None = None
         self.inbox: deque[CorosyncInput] = deque()
@@ -151,8 +153,8 @@ class Host:
                     self.casts.clear()
                     self.rejoin_us = self.world.now_us + REJOIN_US
                     return
-                case Tell():
-                    pass
+                case Tell(report):
+                    self.logged.append(report.code)
 
     def say(self, text: str = "") -> bytes:
         assert self.life is not None
@@ -568,6 +570,16 @@ def test_a_lasting_lack_of_quorum_is_named_with_what_to_type() -> None:
     world.part((A, B, C))
     world.run(2000 * MS)
     assert group.lack.report is None
+
+
+def test_a_lack_of_quorum_is_an_alarm_only_while_it_stops_services() -> None:
+    world = cluster()
+    host = world.hosts[A]
+    host.step(Requested(Alive(ignores_quorum=True)))
+    world.part((A,), (B, C))
+    world.run(4000 * MS)
+    host.step(Requested(Alive(ignores_quorum=False)))
+    assert [code for code in host.logged if code.startswith("quorum.")] == ["quorum.ignored", "quorum.none"]
 
 
 def test_without_a_quorum_provider_nobody_is_quorate() -> None:

@@ -6,7 +6,7 @@ import pytest
 from tests.sim.world.checked_engines import CheckedEngines
 
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
-from standfast.base.report import Report, Tell
+from standfast.base.report import Report, Severity, Tell
 from standfast.engine.engine_effects import AddressClaimed, EngineEffect
 from standfast.engine.links.encryption import AuthKey, KeyRing
 from standfast.engine.quorum_settings import QuorumSettings
@@ -93,6 +93,24 @@ def test_who_waits_for_all_says_for_whom_and_what_to_type() -> None:
     assert "not here: node2" in report.why
     assert "corosync-quorumtool -W" in report.remedy
     assert "both sides would serve" in report.remedy
+
+
+@pytest.mark.parametrize("is_ignored", [True, False])
+def test_a_lack_of_quorum_is_an_alarm_only_while_it_stops_services(is_ignored: bool) -> None:
+    world = World(2)
+    world.ignores_quorum = is_ignored
+    world.kill(B, power=True)
+    world.run(10 * US_PER_S)
+    world.ignores_quorum = not is_ignored
+    world.run(10 * US_PER_S)
+    logged = [report for node, report in world.said if node == A and report.code.startswith("quorum.")]
+    calm, alarm = logged if is_ignored else reversed(logged)
+    assert (alarm.code, alarm.severity, alarm.what) == ("quorum.none", Severity.WARNING, "this node has no quorum")
+    assert (calm.code, calm.severity) == ("quorum.ignored", Severity.NOTICE)
+    assert calm.sentence() == (
+        "services keep running without quorum, because no-quorum-policy is ignore: "
+        "1 of 2 votes, 2 needed: quorate only with node2"
+    )
 
 
 def test_a_narrow_path_and_an_unusable_one() -> None:
