@@ -142,7 +142,7 @@ def test_the_interface_is_gone(cluster: Rig) -> None:
     start_s = time.monotonic()
     lost.run(["ip", "link", "del", "eth0"])
     taken_over(cluster, lost, start_s, 3.0)
-    said(cluster, lost, "the address is given up", "eth0")
+    said(cluster, lost, "this node lost the failover IP", "eth0")
     wait_until("it knows", lambda: "ha-vip\t(ocf:heartbeat:IPaddr2):\t Stopped" in lost.type("crm status"), 10)
 
 

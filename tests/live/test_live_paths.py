@@ -93,9 +93,9 @@ def test_a_firewall_and_a_dead_link_are_named_with_the_port(make: Callable[..., 
     assert says(two, "corosync-cfgtool -s", "disconnected")
     assert says(two, "crm cluster health", down)
     two.type("nft add rule inet t c udp dport 5405 drop")
-    deaf = "test-node-2 is heard, but does not hear this node", "UDP port 5405"
+    deaf = "test-node-2 can reach this node, but this node cannot reach it", "UDP port 5405"
     wait_until("who is heard says so", partial(says, one, "crm status", *deaf), BOUND_S, 0.5)
-    silent = "the host of test-node-1 answers ping, but nothing comes from its UDP port 5405"
+    silent = "test-node-1 answers ping, but no cluster traffic arrives from its UDP port 5405"
     wait_until("who is deaf says so", partial(says, two, "crm status", silent), BOUND_S, 0.5)
 
 

@@ -108,7 +108,7 @@ def separations(status: Mapping[str, Any], engine: Engine) -> Iterator[Separatio
             yield Separation(ids, nodes, cause, why, ask_there(hosts))
         elif kind == "links.port-silent" and wire and not hosts.keys() & sent_to:
             cause = f"a firewall on {who} drops UDP port {port}, or the cluster hangs there"
-            yield Separation(ids, nodes, cause, "its host answers ping, but nothing comes from that port", ask_there(hosts))
+            yield Separation(ids, nodes, cause, "it answers ping, but no traffic arrives from that port", ask_there(hosts))
 
 
 def ask_there(hosts: Iterable[str]) -> Advice:

@@ -143,7 +143,7 @@ TOTEM: Mapping[str, Key] = {
     "hold": _idle(_number("u32"), _NO_TOKEN),
     "join": _idle(_number("u32", 50, TIMEOUT_MS_MIN), _NO_TOKEN),
     "send_join": _idle(_number("u32", 0), _NO_TOKEN),
-    "consensus": _idle(_number("u32", "1.2 x token", TIMEOUT_MS_MIN), "has no effect: a silent node is lost after token"),
+    "consensus": _idle(_number("u32", "1.2 x token", TIMEOUT_MS_MIN), "has no effect: token sets when a node is declared down"),
     "merge": _idle(_number("u32", 200, TIMEOUT_MS_MIN), _NO_TOKEN),
     "downcheck": _idle(_number("u32", 1000, TIMEOUT_MS_MIN), "has no effect: the kernel reports a lost interface at once"),
     "fail_recv_const": _idle(_number("u32", 2500), _NO_TOKEN),
@@ -174,15 +174,15 @@ INTERFACE: Mapping[str, Key] = {
     "mcastport": _number("u16", "5405 + linknumber", 1, note="the UDP port of this link"),
     "bindnetaddr": _text("", "the network to bind to, if there is no nodelist"),
     "knet_link_priority": _number("u8", 1, note="the working link with the highest priority is used"),
-    "mcastaddr": _idle(_text(), "has no effect: datagrams go to each node of the nodelist"),
-    "broadcast": _idle(_switch("no"), "has no effect: datagrams go to each node of the nodelist"),
+    "mcastaddr": _idle(_text(), "has no effect: Standfast sends unicast to each node in the nodelist"),
+    "broadcast": _idle(_switch("no"), "has no effect: Standfast sends unicast to each node in the nodelist"),
     "ttl": _idle(_number("u8", 1), "has no effect: it applied only to multicast"),
     "knet_ping_interval": _idle(_number("u32"), _NO_KNET),
     "knet_ping_timeout": _idle(_number("u32"), _NO_KNET),
     "knet_ping_precision": _idle(_number("u32", 2048), _NO_KNET),
     "knet_pong_count": _idle(_number("u32", 2), _NO_KNET),
     "knet_transport": _idle(_choice("udp", "sctp", default="udp"), "has no effect: links are UDP"),
-    "ringnumber": _old("is the old name of linknumber, and applies only to transport: udp or udpu"),
+    "ringnumber": _old("is the old name for linknumber, and works only with udp and udpu"),
 }
 
 NODE: Mapping[str, Key] = {
@@ -249,8 +249,8 @@ LOG_TARGET: Mapping[str, Key] = {
     "syslog_facility": _choice(*_FACILITIES, default="daemon", note="syslog's facility"),
     "syslog_priority": _choice(*_PRIORITIES, default="info", note="lines below it are not sent to syslog"),
     "debug": _choice("on", "off", "trace", default="off", note="debug messages, and trace messages too"),
-    "to_file": _old("is the old name of to_logfile"),
-    "syslog_level": _old("is the old name of syslog_priority"),
+    "to_file": _old("is the old name for to_logfile"),
+    "syslog_level": _old("is the old name for syslog_priority"),
 }
 
 LOGGING: Mapping[str, Key] = {
@@ -286,7 +286,7 @@ STANDFAST: Mapping[str, Key] = {
 ETCD: Mapping[str, Key] = {
     "endpoints": _text("", "https://HOST:2379, several separated by commas; required"),
     "prefix": _text("/standfast/CLUSTER_NAME", "where in etcd this cluster keeps its keys"),
-    "ttl": _number("u32", 5, 2, 600, "seconds after which a silent node is lost"),
+    "ttl": _number("u32", 5, 2, 600, "seconds until an unresponsive node is declared down"),
     "ca_file": _text("the host's authorities", "the CA of etcd's certificates"),
     "cert_file": _text("", "this node's certificate, if etcd requires one"),
     "key_file": _text("", "its private key"),
@@ -329,7 +329,7 @@ SECTIONS: Mapping[str, Mapping[str, Key]] = {
 }
 
 OLD_SECTIONS: Mapping[str, str] = {
-    "service": "has no effect: it loaded Pacemaker into Corosync 1",
+    "service": "has no effect: only Corosync 1 needed it, to load Pacemaker",
     "amf": "has no effect since Corosync 2",
     "aisexec": "has no effect: the unit file names the user",
     "pload": "has no effect: it generated load for tests",

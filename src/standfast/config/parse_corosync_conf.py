@@ -78,7 +78,7 @@ def _totem(conf: CheckedConf) -> cluster_config.TotemConfig:
     transport = conf.text("totem.transport", "knet")
     if transport != "knet":
         item, _ = conf.values["totem.transport"][-1]
-        what = f"transport: {transport} is accepted: nodes use UDP unicast, encrypted with the authkey"
+        what = f"transport: {transport} is accepted, but Standfast always uses its own encrypted UDP transport"
         conf.say("transport", what, item.place)
 
     default = cluster_config.TotemConfig()
@@ -119,7 +119,7 @@ def _links(
         bind = keys["bindnetaddr"].value if "bindnetaddr" in keys else link.bindnetaddr
         if "bindnetaddr" in keys and nodes:
             item = keys["bindnetaddr"]
-            what = "totem.interface.bindnetaddr has no effect: the address from the nodelist is used"
+            what = "totem.interface.bindnetaddr has no effect: each node binds to its address in the nodelist"
             conf.say("no-effect", what, item.place)
         port, priority = _plain(keys.get("mcastport"), link.port), _plain(keys.get("knet_link_priority"), link.priority)
         links[number] = cluster_config.LinkConfig(number, port, bind, priority)

@@ -318,8 +318,8 @@ class NetworkFaults:
         if (refused := self._links.why_refused(now_us, node)) or not (health and self._links.is_deaf(now_us, node)):
             return refused
         host, port = health[0].address
-        what = f"{name} is heard, but does not hear this node"
-        why = f"a firewall, most likely, drops what this host sends to UDP port {port} of {host}"
+        what = f"one-way connection: {name} can reach this node, but this node cannot reach it"
+        why = f"a firewall probably drops this host's packets to UDP port {port} on {host}"
         remedy = f"open UDP port {port} inbound on {name}, and outbound here: {_RULES}"
         return error("links.deaf-peer", what, why, remedy)
 
@@ -332,8 +332,8 @@ class NetworkFaults:
             remedy = f"start the cluster there: crm cluster start. If it runs, {_PORT} there, or a firewall rejects it: {_RULES}"
             return notice("links.port-closed", f"the host of {name} is up, but its UDP port {port} is closed", "", remedy)
         if absence.answered_us >= recent_us and not self._is_heard(now_us, node):
-            what = f"the host of {name} answers ping, but nothing comes from its UDP port {port}"
-            why = f"a firewall drops it on the way from {host} to here, {_PORT} there, or the cluster hangs"
+            what = f"{name} answers ping, but no cluster traffic arrives from its UDP port {port}"
+            why = f"a firewall drops the packets from {host}, {_PORT} there, or Standfast is hung there"
             return error("links.port-silent", what, why, f"open UDP port {port} in both directions on both hosts: {_RULES}")
         if self._links.session(node) is None:
             what = f"{name} ({host}) has not been heard since this node started, and its host does not answer ping"

@@ -84,17 +84,17 @@ class Demonstration:
         return all(step.is_ok for step in self.steps)
 
     def _chapters(self) -> list[Chapter]:
-        by_token = [("A bare host becomes a cluster with a failover IP", self._init), ("A second bare host joins it", self._join)]
+        by_token = [("Create a cluster with a failover IP", self._init), ("Join a second host", self._join)]
         by_hand = [("Install the key and start both hosts", self._start), ("Configure the failover IP", self._configure)]
         return [
             *(by_token if self._is_bare else by_hand),
-            ("The active host's cable is pulled", self._cut),
-            ("Its cable is plugged in again", self._heal),
-            ("Move the address, as planned", self._move),
-            ("The active host freezes", self._freeze),
-            ("It thaws", self._thaw),
-            ("Somebody deletes the address by hand", self._delete),
-            ("kill -9 of the manager", self._kill),
+            ("Pull the active host's cable", self._cut),
+            ("Plug the cable back in", self._heal),
+            ("Move the address (planned move)", self._move),
+            ("Freeze the active host", self._freeze),
+            ("Unfreeze it", self._thaw),
+            ("Delete the address by hand", self._delete),
+            ("Kill the resource manager (kill -9)", self._kill),
         ]
 
     def _init(self, step: DemoStep) -> None:
@@ -149,7 +149,7 @@ class Demonstration:
         wait_until("the lost host's kernel drops the address", lambda: host.name not in self.rig.watch.holders(), BACK_S)
         lost_s = self.rig.watch.lost_s(host.name, start_s)
         lost_ms = ((lost_s or start_s) - start_s) * 1000
-        step.detail = f"it dropped the address after {lost_ms:.0f} ms; the other host waited for heartbeats{step.detail}"
+        step.detail = f"it dropped the address after {lost_ms:.0f} ms; most of the gap is failure detection{step.detail}"
 
     def _heal(self, step: DemoStep) -> None:
         host = next(host for host in self._hosts() if self.states[host.name] == "cut off")
@@ -269,10 +269,10 @@ class OpenStackDemonstration(Demonstration):
             ("Configure the failover IP: the cluster has it, Neutron does not know it", self._configure),
             ("Allow it in OpenStack", self._allow),
             ("Have it kept so", self._keep),
-            ("The active host falls silent", self._cut),
-            ("Its cable is plugged in again", self._heal),
+            ("Cut the active host off from the network", self._cut),
+            ("Plug the cable back in", self._heal),
             ("Terraform writes its own list over the active host's pairs", self._overwrite),
-            ("Move the address, as planned", self._move),
+            ("Move the address (planned move)", self._move),
             ("Delete the resource", self._remove),
         ]
 

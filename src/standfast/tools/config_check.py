@@ -75,13 +75,13 @@ def summary(config: ClusterConfig) -> str:
     ]
     for node in config.nodelist:
         places = ", ".join(f"{address} port {config.port(link)}" for link, address in node.addresses)
-        lines.append(f"  node {node.id} {node.name or '(named by its uname -n)'}: {places}")
+        lines.append(f"  node {node.id} {node.name or '(name taken from uname -n)'}: {places}")
     if config.own.engine != "embedded":
-        return "\n".join([*lines, f"{config.own.engine} decides when a silent node is lost"]) + "\n"
+        return "\n".join([*lines, f"{config.own.engine} decides when an unresponsive node is declared down"]) + "\n"
     silence = f"{config.own.silence_floor_ms} to {config.silence_ms_max} ms"
-    given_up_s = config.own.lease_ms / 1000
-    lines.append(f"a silent node is lost after {silence}")
-    lines.append(f"a node that is cut off from the others gives up its addresses within {given_up_s:g} s")
+    dropped_s = config.own.lease_ms / 1000
+    lines.append(f"an unresponsive node is declared down after {silence}")
+    lines.append(f"an isolated node drops its failover IPs within {dropped_s:g} s")
     return "\n".join(lines) + "\n"
 
 

@@ -208,7 +208,7 @@ def summary(demonstration: Demonstration, details: Details = Details.ALL) -> Gro
             below.append(Text(step.detail.removeprefix("; "), "dim" if step.is_ok else "red"))
         rows += [Constrain(Padding(text, (0, 0, 0, 4), expand=False), COLUMNS) for text in below]
     seen = Text("yes", "red") if demonstration.saw_two_holders else "never"
-    return Group(*rows, Text.assemble("Did the client ever see two holders? ", seen))
+    return Group(*rows, Text.assemble("Both hosts answered the client at the same time: ", seen))
 
 
 def _row(mark: Text, title: Text, gap: Text, holder: Text) -> RenderableType:

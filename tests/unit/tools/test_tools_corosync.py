@@ -224,8 +224,8 @@ def test_config_check(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> Non
         f"warning: {good}:4:1: unknown key totem.tokn: kept, but ignored (did you mean token?)\n"
         "cluster c: 1 nodes, 1 votes, quorum not asked for\n"
         "  node 167772161 a: 10.0.0.1 port 5405\n"
-        "a silent node is lost after 375 to 1000 ms\n"
-        "a node that is cut off from the others gives up its addresses within 1.75 s\n"
+        "an unresponsive node is declared down after 375 to 1000 ms\n"
+        "an isolated node drops its failover IPs within 1.75 s\n"
     )
     bad = tmp_path / "bad.conf"
     bad.write_text(good.read_text().replace("version: 2", "version: 3"))
@@ -241,7 +241,7 @@ def test_with_a_real_corosync_it_promises_nothing_about_silent_nodes(tmp_path: P
     file.write_text("totem {\nversion: 2\n}\nnodelist {\nnode {\nring0_addr: 10.0.0.1\n}\n}\nstandfast {\nengine: corosync\n}\n")
     assert config_check.main([str(file)]) == 0
     printed = capsys.readouterr().out
-    assert "corosync decides when a silent node is lost" in printed
+    assert "corosync decides when an unresponsive node is declared down" in printed
     assert " ms" not in printed
 
 

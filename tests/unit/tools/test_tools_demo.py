@@ -15,7 +15,7 @@ ONE, TWO = "test-node-1", "test-node-2"
 DETAILS = (
     "both online after 0.5 s",
     "served 0.3 s after the command was typed",
-    "it dropped the address after 24 ms; the other host waited for heartbeats",
+    "it dropped the address after 24 ms; most of the gap is failure detection",
     "its kernel kept answering for 1.2 s, then dropped the address",
     "test-node-1 has 172.16.0.100; 0 answers in 3 s, the switch has dropped 1497 packets: the address is dead",
 )
@@ -49,7 +49,7 @@ def test_the_last_table_fits_the_terminal(kind: type[Demonstration], columns: in
     assert max(map(len, lines)) <= 80
     if kind is Demonstration:
         assert all(step.title in shown.get() and step.detail in shown.get() for step in demonstration.steps[:8]), "nothing wraps"
-    assert lines[-1].startswith("Did the client ever see two holders? never")
+    assert lines[-1].startswith("Both hosts answered the client at the same time: never")
     text = " ".join(shown.get().split())
     assert text.count("464 ms") == len(demonstration.steps)
     assert DETAILS[0] in text or kind is OpenStackDemonstration, "what came of each step is told in 24 rows"

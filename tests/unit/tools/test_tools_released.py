@@ -42,6 +42,7 @@ BETTER = {
         "cibadmin -R -x /no/such.xml": "ends as Pacemaker's",
         "crm_mon -1 -L -c": "a blank behind the ticket's name, as Pacemaker has it",
         "crm_simulate -L -s": "begins the lines of scores as Pacemaker 2.1.5 does",
+        "standfast config check corosync.conf": "its two sentences about timeouts are reworded for people",
     },
 }
 """Release -> command -> why it answers otherwise now."""

@@ -449,7 +449,7 @@ class FailoverIp:
             self.answer(rc, reason)
         else:
             self._out.append(NativeChanged(self.resource, Rc.NOT_RUNNING, reason))
-        self._out.append(Tell(error("ip.lost", "the address is given up", reason, where=self.resource)))
+        self._out.append(Tell(error("ip.lost", "this node lost the failover IP", reason, where=self.resource)))
         self.await_proof(m)
 
     def suspend(self, m: Moment, reason: str) -> None:
