@@ -101,31 +101,32 @@ def options_table() -> Iterator[str]:
         yield f"| `{tool}` | {', '.join(f'`{name}`' for name in options)} | {_cell(why)} |"
 
 
-ALERTS = (
-    "ip.lost",
-    "ip.conflict",
-    "ip.stuck",
-    "manager.disk-full",
-    "controller.disk-failed",
-    "engine.stalled",
-    "engine.peer-stalled",
-    "links.other-key",
-    "links.link-down",
-    "links.deaf-peer",
-    "links.port-silent",
-    "links.address-taken",
-    "quorum.none",
-    "supervisor.restart",
-    "cib.journal-damaged",
-)
+ALERTS = {
+    "ip.lost": "The address was removed unexpectedly. The rest of the line says why.",
+    "ip.conflict": "Another host is using a failover IP.",
+    "ip.stuck": "A failover IP is still on this host after an attempt to remove it.",
+    "manager.disk-full": "This node will soon be unable to save configuration changes.",
+    "controller.disk-failed": "This node keeps running, but cannot save configuration changes.",
+    "cib.journal-damaged": "Part of the saved configuration file is corrupt. Check the disk.",
+    "engine.stalled": "This host was frozen, paused or starved of CPU time.",
+    "engine.peer-stalled": "Another node's heartbeats were late.",
+    "links.other-key": "Another node has a different authkey.",
+    "links.link-down": "One redundant link has failed. The wording is Corosync's.",
+    "links.deaf-peer": "A firewall is probably dropping traffic in one direction.",
+    "links.port-silent": "The cluster port is blocked, or Standfast is hung on that node.",
+    "links.address-taken": "Another host, such as a cloned VM, has this node's own IP address.",
+    "quorum.none": "This node cannot start services. The line names the missing nodes and the commands to run.",
+    "supervisor.restart": "A Standfast process crashed, and is being restarted.",
+}
 
 
 def alerts_table() -> Iterator[str]:
     """What is worth an alert, as the log says it."""
-    yield "| the log says | code |"
-    yield "|---|---|"
-    for code in ALERTS:
-        yield f"| {' / '.join(dict.fromkeys(_cell(line.what) for line in report_codes.codes()[code]))} | `{code}` |"
+    yield "| message | meaning | code |"
+    yield "|---|---|---|"
+    for code, meaning in ALERTS.items():
+        said = " / ".join(dict.fromkeys(_cell(line.what) for line in report_codes.codes()[code]))
+        yield f"| `{said}` | {meaning} | `{code}` |"
 
 
 TABLES: dict[str, Callable[[], Iterator[str]]] = {
