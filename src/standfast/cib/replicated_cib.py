@@ -472,15 +472,11 @@ class ReplicatedCib:
             return ()
         if has(combined.past.states, self._past.present) and all(conflict.patch for conflict in combined.conflicts):
             return ()
-        # One from the disk with a lower number is most likely just old; if it was written to alone, nobody can tell.
-        is_old = not self._is_live and self.cib.version < combined.cib.version
+        common, numbers = self._common_with(owner, combined), configuration_of(self.cib.version)
+        is_unchanged = common == compact_xml(self.cib.configuration) and self._agreed == numbers
+        is_behind = is_unchanged and numbers < configuration_of(combined.cib.version)
         reason = f"node {owner} had version {combined.cib.version}, which wins"
-        report = Report(
-            "cib.dropped", Severity.NOTICE if is_old else Severity.WARNING,
-            f"this node's configuration {self.cib.version} was replaced", reason,
-            "changes made only on this side are in the saved file",
-        )  # fmt: skip
-        return (KeepDropped(self.cib.xml(), self.cib.version, reason, owner, self._common_with(owner, combined)), Tell(report))
+        return (KeepDropped(self.cib.xml(), self.cib.version, reason, owner, common, is_behind),)
 
     def _common_with(self, owner: NodeId, combined: Combined) -> bytes:
         """What our document and theirs were changed from, if an earlier release kept or keeps them from merging. A node that we

@@ -342,8 +342,12 @@ class RepeatedChanges:
     def gave_way(self, dropped: KeepDropped) -> None:
         name = f"cib-{dropped.version}-{self._out.now.wall_s}.xml"
         self._out.add(Keep(name, dropped.xml))
-        what = f"the configuration {dropped.version} of this node was replaced by the cluster's"
-        self._out.log(warning("controller.dropped", what, dropped.reason, f"it is kept as dropped/{name} in the state folder"))
+        own, kept = f"the configuration {dropped.version} of this node", f"it is kept as dropped/{name} in the state folder"
+        if dropped.is_behind:
+            self._out.log(notice("controller.behind", f"{own} was out of date, and has caught up", kept))
+        else:
+            report = warning("controller.dropped", f"{own} was replaced by the cluster's", dropped.reason, kept)
+            self._out.log(self._managers.named(report))
         if dropped.common:
             self._dropped, self._attempts = dropped, 0
 

@@ -59,8 +59,8 @@ TOLD = (
     "openstack.floating-ip-moved",
 )
 """Notices that get an entry, besides warnings and errors."""
-TOLD_OTHERWISE = ("cib.dropped", "executor.unwatched")
-"""What `controller.dropped`, or the address keeper, says with more about it."""
+TOLD_OTHERWISE = ("executor.unwatched",)
+"""What the address keeper says with more about it."""
 TOLD_BY_ALL = ("cib.conflict", "cib.older-gave-way", "config.confirmed", "config.restart-needed", "config.taken-back")
 """What every member's log says at the same time: the first one's entry is enough."""
 _NUMBERS = re.compile(r"\d+")

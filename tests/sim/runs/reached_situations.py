@@ -26,7 +26,7 @@ LOG_PATTERNS = {
     "a node that is cut off suspends its address": r"is suspended on this node: this node is cut off",
     "a suspended address comes back": r"is back on eth0",
     "a lost carrier takes the address": r"has no carrier",
-    "a document gives way to another": r"was replaced by the cluster's",
+    "a document gives way to another": r"was replaced by the cluster's|was out of date, and has caught up",
     "both sides of a cut were changed": r"changed separately and merged",
     "they contradict each other": r"changed on both sides while the nodes were apart",
     "a document is taken from another node": r"CIB .* taken from ",

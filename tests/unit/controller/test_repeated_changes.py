@@ -8,6 +8,7 @@ from node_rig import VIP, Rig, options, served
 
 from standfast.base.ids import NodeId
 from standfast.cib import merge_conflicts
+from standfast.cib.journal import Saved, encode_record, recover
 from standfast.engine.engine_contract import Quorum
 
 N2 = NodeId(2)
@@ -166,3 +167,55 @@ def test_hosts_of_one_release_have_nothing_to_repeat() -> None:
     rig.run(2)
     assert {"one", "two"} <= set(values(rig, "n1"))
     assert not [line for host in rig.hosts.values() for line in host.told if "while it was apart" in line]
+
+
+def warnings_of(rig: Rig, host: str) -> list[str]:
+    return [line for line in rig.host(host).told if "was replaced" in line]
+
+
+def upgrade(rig: Rig, node: NodeId) -> None:
+    """The host boots this release, with a journal that holds only what 0.2.0 wrote."""
+    known = recover(rig.hosts[node].disk.durable)
+    assert known is not None
+    del rig.levels[f"n{node}"], rig.view[node]
+    rig.hosts[node].is_up = False
+    rig.hosts[node] = rig.boot(node, encode_record(known.serial, Saved(known.lineage, known.cib.without_status(), known.agreed)))
+    rig.begin(rig.hosts[node])
+
+
+@pytest.mark.parametrize("boots_alone", [False, True])
+def test_a_rolling_upgrade_warns_nobody_that_was_only_behind(*, boots_alone: bool) -> None:
+    rig = Rig(3, n1=2, n2=2, n3=2)
+    rig.configure("n1", "resources", VIP, "create")
+    for node in rig.hosts:
+        name, others = f"n{node}", [each for each in rig.hosts if each != node]
+        rig.run(1)
+        rig.host(name).is_up = False
+        rig.install(*others)
+        change(rig, f"n{others[0]}", "meanwhile", name)
+        upgrade(rig, node)
+        if boots_alone:
+            rig.install(node)
+            rig.run(1)
+        rig.install(1, 2, 3)
+        rig.run(2)
+        assert values(rig, name)["meanwhile"] == name
+        assert warnings_of(rig, name) == []
+
+
+@pytest.mark.parametrize("is_upgraded_since", [False, True])
+def test_a_configuration_that_gives_way_is_told_once_with_names(*, is_upgraded_since: bool) -> None:
+    rig = Rig(3, n2=2, n3=2, **({"n1": 2} if is_upgraded_since else {}))
+    rig.configure("n1", "resources", VIP, "create")
+    rig.install(1)
+    rig.install(2, 3)
+    change(rig, "n1", "alone")
+    for number in range(3):
+        change(rig, "n2", f"two{number}")
+    if is_upgraded_since:
+        upgrade(rig, NodeId(1))
+    rig.install(1, 2, 3)
+    rig.run(2)
+    (line,) = warnings_of(rig, "n1")
+    assert "n2 had version" in line
+    assert "dropped/cib-" in line
