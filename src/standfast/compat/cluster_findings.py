@@ -399,7 +399,7 @@ def _offline(name: str, absence: Mapping[str, Any], host: str, adviser: Adviser,
     if code in ("links.port-closed", "links.port-silent"):
         why = "its host is up, but the cluster is stopped there, has another port (mcastport), or is behind a firewall"
         return Finding.of(what, why, ask_there([host]), node=name)
-    if absence.get("severity") == "error":  # the fault is a finding of its own
+    if absence.get("severity") in ("warning", "error"):  # the fault is a finding of its own
         return Finding(what, str(absence["remedy"]), node=name)
     return Finding.of(what, "", start._replace(first="check that the host is on and plugged in"), node=name)
 

@@ -27,6 +27,7 @@ from standfast.engine.engine_settings import EngineConfig, ListedNodes
 from standfast.engine.failure_detector import Detector
 from standfast.engine.links.links import LinkHealth, Links
 from standfast.engine.links.rejected_datagrams import NO_MEMBER, RejectReason
+from standfast.engine.membership_lease import STAYS_OUT_US
 from standfast.engine.votequorum import VoteQuorum, as_logged
 
 LINK_FRESH_US = US_PER_S
@@ -177,6 +178,12 @@ class _Absence:
     def __init__(self, now_us: int) -> None:
         self.since_us = self.pinged_us = now_us
         self.answered_us = self.refused_us = -1
+        self.answering_since_us = now_us
+
+    def answered(self, now_us: int) -> None:
+        if self.answered_us < max(0, now_us - 2 * PING_EVERY_US):
+            self.answering_since_us = now_us
+        self.answered_us = now_us
 
 
 class NetworkFaults:
@@ -221,7 +228,7 @@ class NetworkFaults:
         elif (node := listed.owners.get((event.link, event.address))) is not None:
             absence = self._absent.get(node) or _Absence(now_us)  # kept only for a peer that is away
             if isinstance(event, PingAnswered):
-                absence.answered_us = now_us
+                absence.answered(now_us)
                 detector.peers[node].ping_answered(event.asked_us)
             else:
                 absence.refused_us = now_us
@@ -333,6 +340,11 @@ class NetworkFaults:
             return notice("links.port-closed", f"the host of {name} is up, but its UDP port {port} is closed", "", remedy)
         if absence.answered_us >= recent_us and not self._is_heard(now_us, node):
             what = f"{name} answers ping, but no cluster traffic arrives from its UDP port {port}"
+            if self._links.session(node) is not None and absence.answered_us - absence.answering_since_us < STAYS_OUT_US:
+                # A restored host cannot say that it stays out: it would use a nonce twice (membership_lease.py).
+                wait = f"{STAYS_OUT_US // US_PER_S} s"
+                why = f"the cause is not known yet; a host that was restored from a snapshot stays out for {wait}"
+                return warning("links.fell-silent", what, why, f"wait {wait}, or run crm doctor there")
             why = f"a firewall drops the packets from {host}, {_PORT} there, or Standfast is hung there"
             return error("links.port-silent", what, why, f"open UDP port {port} in both directions on both hosts: {_RULES}")
         if self._links.session(node) is None:

@@ -33,7 +33,7 @@ PROOF_S_MAX = 60.0
 COMMIT_PROOF_S_MAX = 3.0
 """Of processor time. A person waits for the commit."""
 WORSE_MAX = 5
-_HOST_IS_UP = ("links.port-closed", "links.port-silent", "links.deaf-peer", "links.other-key")
+_HOST_IS_UP = ("links.port-closed", "links.port-silent", "links.fell-silent", "links.deaf-peer", "links.other-key")
 
 
 def clock_of(now_s: int) -> Callable[[int], str]:

@@ -65,6 +65,8 @@ def test_a_takeover_that_ignores_quorum_does_not_read_like_a_failure() -> None:
         ("links.deaf-peer", 5405, [], "a firewall on two, or on the way there", "ssh fd00::2 crm doctor"),
         ("links.port-closed", 5405, [], "", ""),  # it has just been started
         ("links.port-silent", 0, [], "a firewall on two drops UDP port 5405, or the cluster hangs", "ssh fd00::2 crm doctor"),
+        ("links.fell-silent", 0, [], "", ""),  # it may stay out on purpose
+        ("links.fell-silent", 5405, ["inbound"], "the firewall of one drops UDP port 5405 (inbound)", "ufw prepend"),
         ("links.never-heard", 0, [], "", ""),
     ],
 )

@@ -150,6 +150,9 @@ def test_a_host_restored_from_a_snapshot_stays_out_until_the_other_has_taken_ove
     ((_, other, told),) = ears.events(ViewInstalled)
     assert isinstance(told, ViewInstalled)
     assert told.view.members == (other,) != (restored,)
+    said = [effect.report.sentence() for _, node, effect in ears.heard if node == other and isinstance(effect, Tell)]
+    assert not [line for line in said if "firewall" in line]
+    assert [line for line in said if "restored from a snapshot" in line]
 
 
 def test_a_longer_pause_is_a_death_and_the_sleeper_has_no_confirmation_when_the_others_go_on() -> None:

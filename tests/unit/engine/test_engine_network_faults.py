@@ -82,6 +82,21 @@ def test_a_firewall_on_one_side_is_told_on_both() -> None:
     assert "quorum.none" in [code for code, _, _ in world.faults(B)]
 
 
+@pytest.mark.parametrize("off_s", [0, 60])
+def test_a_firewall_is_suspected_only_when_a_restored_host_would_be_back(off_s: int) -> None:
+    """The time counts from when its kernel answers: a host may be off for long before it is restored."""
+    world = World(2)
+    world.kill(B, power=True)
+    world.run(off_s * US_PER_S)
+    world.kernel_runs = lambda host: True  # type: ignore[method-assign]
+    world.run(30 * US_PER_S)
+    assert ("links.fell-silent", B, 0) in world.faults(A)
+    assert "links.port-silent" not in world.codes(A)
+    world.run(20 * US_PER_S)
+    assert [code for code, node, _ in world.faults(A) if node == B] == ["links.port-silent"]
+    assert [code for code in world.codes(A) if "silent" in code] == ["links.fell-silent", "links.port-silent"]
+
+
 def test_who_waits_for_all_says_for_whom_and_what_to_type() -> None:
     world = World(2, two_node=True)
     world.kill(A, power=True)
