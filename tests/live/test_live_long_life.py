@@ -1,0 +1,120 @@
+"""A cluster on live hosts that is changed all the time, and cut now and then, does not grow.
+
+LIFE_CHANGES=1440 LIFE_PAUSE_S=60 lets it live for a day with a change each minute. With `-s` it prints what it measures."""
+
+from __future__ import annotations
+
+import os
+import re
+import time
+from pathlib import Path
+from typing import NamedTuple
+
+import pytest
+
+from standfast.cib.journal import COMPACT_BYTES
+from standfast.lab.lab_network import Host, Lab, is_possible, wait_until
+from standfast.lab.play_cluster import PlayStack
+
+CHANGES = int(os.environ.get("LIFE_CHANGES", "240"))
+PAUSE_S = float(os.environ.get("LIFE_PAUSE_S", "0.5"))
+CUT_EVERY = 40
+"""Changes. They repeat with this period, so what is measured at its end sees the same state each time."""
+
+INPUTS_KEPT = 20
+GROWTH_KIB_MAX = 1024
+"""Of one daemon in the second half: an arena of Python's allocator."""
+
+pytestmark = [
+    pytest.mark.live,
+    pytest.mark.thorough,
+    pytest.mark.timeout(300 + CHANGES * (PAUSE_S + 5)),
+    pytest.mark.skipif(not is_possible(), reason="network namespaces need root"),
+]
+
+
+class Daemon(NamedTuple):
+    pid: int
+    anonymous_kib: int  # unlike PSS, this does not rise when a page that was shared with the parent is copied
+    descriptors: int
+    threads: int
+
+
+def daemons(host: Host) -> dict[str, Daemon]:
+    found = {}
+    for name in ("sf-engine", "sf-keeper", "sf-manager", "sf-planner", "sf-agents"):
+        (pid,) = host.named(name)
+        status = dict(re.findall(r"(\w+):\s+(\d+)", Path(f"/proc/{pid}/status").read_text()))
+        descriptors = sum(1 for _ in Path(f"/proc/{pid}/fd").iterdir())
+        found[name] = Daemon(pid, int(status["RssAnon"]), descriptors, int(status["Threads"]))
+    return found
+
+
+def file_bytes(host: Host) -> dict[str, int]:
+    rows = host.type("find /var/lib/standfast /run/standfast -ignore_readdir_race -type f -printf '%p %s\\n'").splitlines()
+    return {path: int(size) for path, size in map(str.split, rows)}
+
+
+def change(host: Host, number: int) -> None:
+    """Configuration, attributes, a move, and a failure with its cleanup."""
+    commands = (
+        f"crm configure property batch-limit={10 + number}",
+        f"crm resource param service set fake {number}",
+        f"crm_attribute -n colour -v {number} -N {host.name}",
+        f"attrd_updater -n load -U {number}",
+        "crm -F resource move ha-vip",
+        "crm resource clear ha-vip",
+        "rm -f /run/service.state",
+        "crm resource cleanup service",
+    )
+    host.type(commands[number % len(commands)])
+
+
+def cut(lab: Lab, stack: PlayStack, name: str, number: int) -> None:
+    """Both sides change the configuration meanwhile."""
+    lab.cut(name)
+    for host in lab.hosts.values():
+        wait_until(f"{host.name} is alone", lambda host=host: "OFFLINE" in host.type("crm_mon -1"), 30, 0.5)
+        host.type(f"crm configure rsc_defaults set-on-{host.name}={number}")
+    lab.heal(name)
+    wait_until("both are online", stack.is_settled, 60, 0.5)
+    for host in lab.hosts.values():
+        host.type("crm_resource --wait")
+
+
+def test_memory_descriptors_and_files_do_not_grow() -> None:
+    with Lab(["one", "two"]) as lab:
+        stack, hosts = PlayStack(lab), list(lab.hosts.values())
+        stack.prepare()
+        stack.boot()
+        stack.configure()
+        hosts[0].type(f"crm configure property pe-input-series-max={INPUTS_KEPT}")
+        hosts[0].type(
+            "crm configure primitive service ocf:pacemaker:Dummy params state=/run/service.state op monitor interval=10s"
+        )
+
+        seen: list[list[dict[str, Daemon]]] = []
+        begun_s = time.monotonic()
+        for number in range(1, CHANGES + 1):
+            time.sleep(max(0.0, begun_s + number * PAUSE_S - time.monotonic()))
+            change(hosts[number // 8 % 2], number)
+            if number % CUT_EVERY == 0:
+                cut(lab, stack, hosts[number // CUT_EVERY % 2].name, number)
+                seen.append([daemons(host) for host in hosts])
+                for host, now in zip(hosts, seen[-1], strict=True):
+                    files, memory_kib = file_bytes(host), {name: each.anonymous_kib for name, each in now.items()}
+                    when = f"{number} changes, {time.monotonic() - begun_s:.0f} s"
+                    print(f"{when}, {host.name}: {len(files)} files, {sum(files.values()) // 1024} KiB; {memory_kib}", flush=True)
+
+        assert len(lab.holders()) == 1
+        for index, host in enumerate(hosts):
+            early, late = ([each[index] for each in half] for half in (seen[: len(seen) // 2], seen[len(seen) // 2 :]))
+            for name, last in late[-1].items():
+                assert last.pid == early[0][name].pid, f"{name} was started again"
+                assert last.anonymous_kib <= early[-1][name].anonymous_kib + GROWTH_KIB_MAX, name
+                # The least of the later ones: an agent that is running has pipes open.
+                assert min(each[name].descriptors for each in late) <= max(each[name].descriptors for each in early), name
+                assert min(each[name].threads for each in late) <= max(each[name].threads for each in early), name
+            files = file_bytes(host)
+            assert len(files) < 2 * INPUTS_KEPT + 20, files
+            assert files["/var/lib/standfast/journal"] < 2 * COMPACT_BYTES
