@@ -27,7 +27,8 @@ from standfast.openstack.third_vote_lock import Arbiter, ArbiterInput, Lock, Pee
 pytestmark = [pytest.mark.live, pytest.mark.timeout(900), pytest.mark.filterwarnings("ignore")]
 LOCK_IP = "172.16.0.9"
 RACES, TAKE_OVERS = 27, 3
-HOLD_MS = 6_000
+HOLD_MS = 15_000
+"""The default. A call may take a fifth of it, and the Neutron that all tests share is slow."""
 LEASE_US = 1_500_000
 DEVICE = """\
 quorum {{
@@ -141,7 +142,7 @@ def test_the_lock_is_played_for_thirty_times_and_has_one_winner_each_time(own_ne
             winner, loser = (one, two) if one.wins() else (two, one)
             wait_until(f"race {number} has a loser", loser.loses, PATIENCE_S)
             settled.append(time.monotonic() - start_s)
-            assert winner.wins()
+            assert winner.wins(), (number, now_us(), winner.opinions)
             assert one.created + two.created - created == 1, "one 201, all others 409"
             assert [opinion for _, opinion in loser.opinions if opinion.until_us] == [], f"{loser.name} was told both"
             wait_us = winner.opinions[-1][1].from_us - winner.opinions[0][0]
