@@ -21,6 +21,7 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from standfast.base.ids import NodeId
 from standfast.base.report import Report
 from standfast.engine.engine_contract import Attach, Broadcast, ClientEvent, Delivered, Leave, ViewInstalled
+from standfast.engine.etcd_engine import KEEP_US
 from standfast.engine.etcd_troubles import outdated
 from standfast.lab.namespaces import ending_with_parent
 from standfast.runtime.call_with_deadline import Unreachable
@@ -191,13 +192,28 @@ def test_leases_that_are_revoked_before_their_time_cost_no_node_its_view(etcd: E
     lost: list[str] = []
     reports: list[Report] = []
 
+    stalled = asyncio.Event()
+
+    class BehindAStalledLeader(Endpoint):
+        """Renewals go to the leader, and get no answer while it stalls."""
+
+        async def call(self, path: str, body: Json, deadline_s: float, channel: str = "") -> Json:
+            if stalled.is_set() and path == "/v3/lease/keepalive":
+                await asyncio.sleep(deadline_s)
+            return await super().call(path, body, deadline_s, channel)
+
+    async def heard_by_both(sender: EtcdConnection) -> None:
+        sender.say(Broadcast(word := os.urandom(8)))
+        await until(lambda: sum(isinstance(event, Delivered) and event.payload == word for event in said) == 2)
+
     def views() -> list[tuple[NodeId, ...]]:
         return [event.view.members for event in said if isinstance(event, ViewInstalled)]
 
     def connect(local: NodeId) -> EtcdConnection:
         (folder := tmp_path / names[local]).mkdir()
         nodes, tools = NodeNames("test", local, "udpu", names, dict.fromkeys(names, 1)), ProviderTools(folder, lambda: None, None)
-        return EtcdConnection(nodes, [Endpoint(etcd.url, Access())], PREFIX, TTL_S, folder, os.urandom, tools, reports.append)
+        endpoints = [BehindAStalledLeader(etcd.url, Access())]
+        return EtcdConnection(nodes, endpoints, PREFIX, TTL_S, folder, os.urandom, tools, reports.append)
 
     async def story() -> None:
         async with administrator(etcd) as leader:
@@ -210,21 +226,23 @@ def test_leases_that_are_revoked_before_their_time_cost_no_node_its_view(etcd: E
             if revoked < len(names):
                 if warning is None:
                     pytest.skip("this etcd revokes no leases early, so nobody waits for a node that has lost one")
-                etcd.start_again()  # an election
-                await asyncio.sleep(3)
+                await asyncio.to_thread(etcd.start_again)  # an election
                 leader.close()
+                await asked(leader, "/v3/maintenance/status", {})
+                await heard_by_both(nodes[0])
+            stalled.set()
+            await asyncio.sleep(KEEP_US / 1e6)
             leases = (await leader.call("/v3/lease/leases", {}, 5))["leases"]
             for lease in leases[:revoked]:  # at one stroke, as far as the nodes can see: this loop stands still meanwhile
                 request = Request(f"{etcd.url}/v3/lease/revoke", json.dumps(lease).encode())
                 build_opener(ProxyHandler({})).open(request, timeout=5).close()
             await until(lambda: sum(report.code == "etcd.revoked" for report in reports) == revoked)
-            said.clear()
+            stalled.clear()
             await asyncio.sleep(2)
-            nodes[0].say(Broadcast(b"after all that"))
-            await until(lambda: sum(isinstance(event, Delivered) for event in said) == 2)
+            await heard_by_both(nodes[0])
             keys = await leader.call("/v3/kv/range", {"key": b64(f"{PREFIX}/nodes/"), "range_end": b64(f"{PREFIX}/nodes0")}, 5)
+            assert (lost, views()) == ([], before), [report.sentence() for report in reports]
             assert sorted(key["lease"] for key in keys["kvs"]) == sorted(lease["ID"] for lease in leases)
-            assert (lost, views()) == ([], []), before
             for node, task in zip(nodes, serving, strict=True):
                 task.cancel()
                 await node.close()

@@ -89,6 +89,7 @@ class EtcdConnection(OtherEngineConnection[EtcdInput, EtcdEffect]):
         self._at = 0
         self._tasks: set[asyncio.Task[None]] = set()
         self._keeping: asyncio.Task[None] | None = None
+        self._restoring: asyncio.Task[None] | None = None
         self._watching: asyncio.Task[None] | None = None
         self._lease = ""
         self._first_term = ""  # of etcd's raft: while it lasts, no leader has been deposed
@@ -398,8 +399,8 @@ class EtcdConnection(OtherEngineConnection[EtcdInput, EtcdEffect]):
         match effect:
             case KeepAlive() if self._keeping is None or self._keeping.done():
                 self._keeping = self._spawn(self._keep())
-            case RestoreKey() if self._keeping is None or self._keeping.done():
-                self._keeping = self._spawn(self._restore(effect))
+            case RestoreKey() if self._restoring is None or self._restoring.done():  # not behind a renewal: that may hang
+                self._restoring = self._spawn(self._restore(effect))
             case ProposeView():
                 self._spawn(self._propose(effect))
             case Put():
