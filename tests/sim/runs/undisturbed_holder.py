@@ -106,11 +106,12 @@ class UndisturbedHolder:
             raise InvariantViolated(f"{what}, and the address is on {counts.holders}")
 
     def holder_returns(self, away: tuple[str, str], away_ms: int) -> None:
-        """L11. Where nobody may take over, or the holder may be reset, there is nothing to judge."""
+        """L11. A host without quorum takes over only by the policy `ignore`: `freeze` keeps what runs, and starts nothing. If the
+        holder may be reset, or an operator's order may have given one of a pair quorum, there is nothing to judge."""
         world = self._world
         counts, settings = world.invariants.counts, world.settings
-        takes_over = settings.nodes > 2 or settings.qnetd or settings.goes_on_alone
-        if len(counts.holders) != 1 or settings.fencing or settings.watchdog or not takes_over:
+        takes_over = settings.nodes > 2 or settings.qnetd or settings.two_node or settings.policy == "ignore"
+        if len(counts.holders) != 1 or settings.fencing or settings.watchdog or (world.is_overridden and not takes_over):
             return
         stood = counts.holders[0]
         begin, end = away
@@ -118,8 +119,14 @@ class UndisturbedHolder:
         world.run(away_ms * 1000)
         heirs = [node for node in counts.holders if node != stood]
         what = f"L11: n{stood} stood still for {away_ms} ms ({end})"
+        if bool(heirs) != takes_over:
+            raise InvariantViolated(f"{what}, and {f'n{heirs[0]}, without quorum,' if heirs else 'nobody'} took over")
         if not heirs:
-            raise InvariantViolated(f"{what}, and nobody took over")
+            self._commands.do(end.format(stood))
+            world.run(MET_US)
+            if len(counts.holders) != 1:
+                raise InvariantViolated(f"{what}, and afterwards the address is on {counts.holders}")
+            return
         heir = heirs[0]
         stops = world.machines[heir].agents.stops.get(SERVICE, 0)
         self._commands.do(end.format(stood))
