@@ -27,7 +27,7 @@ from standfast.base.report import Report, warning
 from standfast.cib.cib_document import Version
 from standfast.cib.cib_effects import Hello, State, has, may_be_related
 from standfast.cib.journal import after_block
-from standfast.cib.merge_configurations import PLACES_SINCE_RULES
+from standfast.cib.merge_configurations import BEHIND_SINCE_RULES, PLACES_SINCE_RULES
 
 Configuration = tuple[int, int]
 """Of a version what counts configurations: admin_epoch and epoch."""
@@ -124,13 +124,15 @@ def _agreed_in(hello: Hello) -> Configuration:
     return hello.version[:2] if hello.agreed is None else min(hello.agreed, hello.version[:2])
 
 
-def next_version(best: Hello, hellos: list[Hello], included: tuple[Hello, ...], *, is_merged: bool) -> Version:
+def next_version(best: Hello, members: Hellos, included: tuple[Hello, ...], *, is_merged: bool) -> Version:
     """The winner's version, or one above everybody's when a number could mean two documents: always after a merge.
 
     A document from the disk may have used any num_updates of its block, in an earlier incarnation: the next block is above
-    them. Against a live rival the epoch rises, since its configuration may have been another; and so it does where a
-    configuration of the same epoch gives way as a whole, since people have read that one on its host.
+    them. Against a live rival the epoch rises, since its configuration may have been another; and so it does if any other
+    configuration of the same epoch is replaced, since people have read that one on its host. Even one that is only behind may
+    have the same epoch: an agreement raises it without a change.
     """
+    hellos = members.values()
     if best.numbers == Version() or is_merged:  # the owner has never had a document, or nobody has this one
         return max(hello.numbers for hello in hellos).after_configuration()
     floor = best.numbers
@@ -139,8 +141,10 @@ def next_version(best: Hello, hellos: list[Hello], included: tuple[Hello, ...], 
             floor = max(floor, after_block(hello.numbers))
     rivals = [h.numbers for h in hellos if h.digest != best.digest and (h.is_live or h.version[:2] > best.version[:2])]
     highest = max((numbers for numbers in rivals if numbers >= best.numbers), default=None)
-    gave_way = [hello for hello in hellos if hello not in included] if all(hello.past for hello in hellos) else []
-    if highest is None and all(hello.version[:2] != best.version[:2] for hello in gave_way):
+    replaced = [hello for hello in hellos if hello not in included] if all_know_their_past(members) else []
+    if merge_rules(members) >= BEHIND_SINCE_RULES:
+        replaced += (h for h in hellos if h.digest != best.digest and h.past and best.past and h.past[-1] != best.past[-1])
+    if highest is None and all(hello.version[:2] != best.version[:2] for hello in replaced):
         return floor
     return max(floor, highest or floor).after_configuration()
 

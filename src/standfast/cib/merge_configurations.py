@@ -43,8 +43,9 @@ from standfast.cib.merge_conflicts import DELETED
 
 RULES = 2
 """Every member merges by itself, so all use the newest rules that all of them know. 1: those of release 0.3.0. 2: standby and
-bans may give way. Any change that gives another result for the same input needs the next number."""
-PLACES_SINCE_RULES = 2
+bans may give way, and the epoch rises for a host that is behind under the same one (document_choice.py). Any change that gives
+another result for the same input needs the next number."""
+PLACES_SINCE_RULES = BEHIND_SINCE_RULES = 2
 
 RESOURCES = frozenset(("primitive", "group", "clone", "master", "bundle"))
 REFERRING = frozenset(("obj_ref", "resource_ref"))

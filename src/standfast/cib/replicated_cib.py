@@ -429,7 +429,7 @@ class ReplicatedCib:
             self.cib, self._past = combined.cib, combined.past
 
         included = document_choice.included(hellos, owner, combined.past.states if combined else best.past or ())
-        number = document_choice.next_version(best, list(hellos.values()), included, is_merged=is_merged)
+        number = document_choice.next_version(best, hellos, included, is_merged=is_merged)
         if number != self.cib.version:
             write_version(self.cib.root, Edit(self.cib.root), number)
             self.cib.touched(configuration=False)

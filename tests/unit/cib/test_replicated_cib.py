@@ -280,6 +280,33 @@ def test_a_draft_is_never_for_two_configurations() -> None:
     assert version(world, 2).rpartition(".")[0] != read.rpartition(".")[0]
 
 
+@pytest.mark.parametrize("restarts", [False, True], ids=["live", "from-its-disk"])
+@pytest.mark.parametrize(("announced", "rise"), [({}, 1), ({3: 1}, 0)], ids=["newest", "beside-0.3.0"])
+def test_a_host_that_is_behind_under_the_same_epoch_gets_a_new_one(
+    announced: dict[int, int], rise: int, *, restarts: bool
+) -> None:
+    """Nodes 1 and 2 raise the epoch without a change, because they had used one version for two statuses. Node 3 reaches the same
+    epoch by a change. Release 0.3.0 keeps that number, and all members have to count alike."""
+    world = started(7)
+    world.merge_rules, world.is_of_one_release = announced, not announced
+    world.settle_views([[node] for node in world.hosts])
+    world.run()
+    world.write(3, "three")
+    for node in (1, 2, 3):
+        world.write(node, "status", to_status=True)
+    world.run()
+    world.settle_views([[1, 2]])
+    world.run()
+    assert (version(world, 1), version(world, 3)) == ("0.2.0", "0.2.1")
+    if restarts:
+        world.crash(1)
+        world.start(1)
+    world.settle_views([[1, 3], [2]])
+    world.run()
+    assert world.names(1) == ["three"]
+    assert version(world, 1).startswith(f"0.{2 + rise}.")
+
+
 def went_on_alone(world: World, node: int, disk: bytes) -> None:
     """The host gets another disk, and boots again and again without the others, which have stayed in their view."""
     world.crash(node)
