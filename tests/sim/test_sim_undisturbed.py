@@ -14,9 +14,10 @@ from standfast.base.ids import US_PER_S, NodeId
 from standfast.sim.cluster.network_segment import SWITCHES
 
 
-def settled(nodes: int, seed: int = 1, clients: int = 1) -> UndisturbedHolder:
-    """An address and a service behind it, on the first node."""
-    settings = ClusterSettings(nodes=nodes, two_node=nodes == 2, resources="vip+svc", clients=clients)
+def settled(nodes: int, seed: int = 1, clients: int = 1, lan: str = "shared", policy: str = "stop") -> UndisturbedHolder:
+    """An address and a service behind it, on the first node. A pair has `two_node`, unless it has another policy."""
+    two_node = nodes == 2 and policy == "stop"
+    settings = ClusterSettings(nodes=nodes, two_node=two_node, resources="vip+svc", clients=clients, lan=lan, policy=policy)
     world = CheckedCluster(seed, settings)
     for node in world.hosts:
         world.boot(node)
@@ -43,6 +44,18 @@ def test_a_holder_that_stood_still_gives_way(away: tuple[str, str], nodes: int, 
     judge = settled(nodes, clients=clients)
     for away_ms in STOOD_MS:
         judge.holder_returns(away, away_ms)
+
+
+@pytest.mark.parametrize("lan", ["shared", "apart"])
+def test_a_host_takes_over_soon_after_its_link_came_back(lan: str) -> None:
+    judge = settled(2, lan=lan)
+    judge.host_returns(("carrier {} off", "carrier {} on"), 2_500)
+    judge.holder_returns(STOOD_STILL[1], STOOD_MS[0])
+
+
+@pytest.mark.parametrize("policy", ["freeze", "ignore"])
+def test_a_host_without_quorum_takes_over_only_if_the_policy_ignores_that(policy: str) -> None:
+    settled(2, policy=policy).holder_returns(STOOD_STILL[1], STOOD_MS[0])
 
 
 @pytest.mark.parametrize(

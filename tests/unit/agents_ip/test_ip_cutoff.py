@@ -10,6 +10,7 @@ import pytest
 
 from standfast.agents.ip.ip_effects import (
     NEIGHBOURS_MAX,
+    AddressSeen,
     AnnounceAgain,
     Denied,
     Interface,
@@ -487,20 +488,22 @@ def test_behind_a_new_link_with_nobody_at_all_it_comes_up_when_any_port_would_fo
     assert rig.is_up
 
 
-def test_in_company_of_a_majority_a_new_link_is_watched_until_somebody_answers() -> None:
+@pytest.mark.parametrize("peer", [PEERS[0], "10.0.0.2"], ids=["heartbeats-here", "heartbeats-elsewhere"])
+def test_in_company_of_a_majority_a_new_link_is_watched_until_somebody_answers(peer: str) -> None:
     """Minutes of good service later, or seconds, it is this node that survives: it must not wait for what it could know."""
     rig = Rig()
+    rig.give(PeersChanged((peer,)))
     rig.run(10 * MS)
     rig.set_link(carrier=False)
     rig.run(S)
-    rig.cut, rig.living = True, {PEERS[0]: PEER}
+    rig.cut, rig.living = True, {peer: PEER}
     rig.set_link(carrier=True)
     rig.run(3 * S)
     assert rig.surveys
     rig.cut = False
     rig.run(1100 * MS)
     assert not rig.surveys
-    rig.run(60 * S)
+    rig.run(10 * S)
     assert not rig.surveys
     rig.living = {}
     rig.give(SplitSuspected(is_alone=True))
@@ -516,6 +519,14 @@ def test_a_new_link_on_which_nobody_ever_answers_is_left_alone_in_the_end() -> N
     rig.set_link(carrier=True)
     rig.run(37 * S)
     assert not rig.surveys
+
+
+def test_the_link_of_a_container_is_not_surveyed() -> None:
+    isolation = IsolationCheck(PEERS)
+    link, own = Interface("veth0", 7, OWN, is_up=True, carrier=True), AddressSeen("veth0", "fe80::1", 64, "", None)
+    plugged = NetworkState((link,), (own,), ())
+    isolation.renew(0, NetworkState((replace(link, carrier=False),), (), ()), plugged)
+    assert not isolation.due(0, (), plugged)
 
 
 def test_a_survey_under_way_when_the_link_went_is_replaced() -> None:

@@ -97,6 +97,13 @@ class Census:
     was_empty: bool = False
 
 
+def _is_on_a_network(interface: str, network: NetworkState) -> bool:
+    """Whether this host has neighbours to probe there. Its end of the link to a container has a link-local address at most."""
+    link = interface_of(interface, network)
+    own = (ip_address(seen.ip) for seen in network.addresses if seen.interface == interface)
+    return link is not None and speaks_ethernet(link) and not all(ip.is_link_local for ip in own)
+
+
 @dataclass(slots=True)
 class IsolationCheck:
     """Which hosts are probed when, and what their answers mean. `peers` are the addresses of the cluster's other nodes.
@@ -184,8 +191,9 @@ class IsolationCheck:
         return {name: due_us for name, due_us in waiting if due_us is not None and not self.is_split_possible}
 
     def _wanted(self, interfaces: tuple[str, ...], network: NetworkState) -> tuple[str, ...]:
-        """Where surveys are needed: under an address while a split is possible; on a link that settles and has other nodes."""
-        settling = (name for name in self._back_us if self._peers_on(name, network))
+        """Where surveys are needed: under an address while a split is possible; on a link that settles and may get one, even if
+        the heartbeats run elsewhere."""
+        settling = (name for name in self._back_us if _is_on_a_network(name, network))
         return tuple(dict.fromkeys((*(interfaces if self.is_split_possible else ()), *settling)))
 
     def next_us(self, interfaces: tuple[str, ...], network: NetworkState) -> int | None:
