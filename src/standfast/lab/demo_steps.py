@@ -149,7 +149,7 @@ class Demonstration:
         wait_until("the lost host's kernel drops the address", lambda: host.name not in self.rig.watch.holders(), BACK_S)
         lost_s = self.rig.watch.lost_s(host.name, start_s)
         lost_ms = ((lost_s or start_s) - start_s) * 1000
-        step.detail = f"it dropped the address after {lost_ms:.0f} ms; most of the gap is failure detection{step.detail}"
+        step.detail = f"that host dropped the address in {lost_ms:.0f} ms; the gap is mostly detection time{step.detail}"
 
     def _heal(self, step: DemoStep) -> None:
         host = next(host for host in self._hosts() if self.states[host.name] == "cut off")

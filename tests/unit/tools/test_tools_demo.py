@@ -15,7 +15,7 @@ ONE, TWO = "test-node-1", "test-node-2"
 DETAILS = (
     "both online after 0.5 s",
     "served 0.3 s after the command was typed",
-    "it dropped the address after 24 ms; most of the gap is failure detection",
+    "that host dropped the address in 24 ms; the gap is mostly detection time",
     "its kernel kept answering for 1.2 s, then dropped the address",
     "test-node-1 has 172.16.0.100; 0 answers in 3 s, the switch has dropped 1497 packets: the address is dead",
 )
