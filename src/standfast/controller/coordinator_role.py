@@ -227,6 +227,8 @@ class CoordinatorRole:
                 self._perform(self._coordinator.elapsed(self._out.now.us))
             case "fence-requests":
                 self._take(self.fencing.elapsed())
+            case "fence-deadtime" if self._managers.is_coordinator:
+                self._take([planning_loop.PlanAgain("nodes that were never seen may now be fenced")])
             case "prepare-plans" if self._coordinator.is_settled:
                 self.scheduler.prepare_plans()
             case "node":

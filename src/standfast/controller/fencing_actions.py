@@ -170,7 +170,7 @@ class FencingActions:
         """The plan's action: it ends with the fencing."""
         is_unseen = action.node_id.isdecimal() and not cib_queries.expected(self._replica.cib.root, NodeId(int(action.node_id)))
         if self._deadtime_ends_us is not None and self._out.now.us < self._deadtime_ends_us and is_unseen:
-            self._out.add(SetTimer(self._deadtime_ends_us, "fence-requests"))
+            self._out.add(SetTimer(self._deadtime_ends_us, "fence-deadtime"))
             reason = f"{action.node} has not been seen yet, and may be starting: it is not fenced before {DEADTIME_US // 10**6} s"
             return (FencingFailed(action.id, reason, again=False),)
         if obstacle := self._patience.obstacle(action.node_id, action.node):
@@ -204,9 +204,6 @@ class FencingActions:
     def elapsed(self) -> tuple[Feedback, ...]:
         if self._managers.is_coordinator:
             self._step(TimerFired())
-            if self._deadtime_ends_us is not None and 0 <= self._out.now.us - self._deadtime_ends_us < DEADTIME_US:
-                self._deadtime_ends_us -= DEADTIME_US  # once
-                self._feedback.append(PlanAgain("nodes that were never seen may now be fenced"))
         return self._take_feedback()
 
     def _take_feedback(self) -> tuple[Feedback, ...]:
