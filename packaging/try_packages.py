@@ -26,7 +26,6 @@ RELEASED = "a252706"
 """The commit whose packages are the first release."""
 
 GAP_S_MAX = 0.05
-TRIES = 3
 
 UP_S = 90.0
 PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
@@ -148,7 +147,6 @@ class Life:
         self.hosts = [host for host in lab.hosts.values() if isinstance(host, SystemdHost)]
         self.packages = packages
         self.probe = lab.probe()
-        self.undisturbed = {host.name: lab.probe(host.address) for host in self.hosts}
         self.watch = lab.watch()
         self.configuration = ""
         self.files = {host.name: host.files() for host in self.hosts}
@@ -233,19 +231,15 @@ class Life:
         return "".join(self._disturbed(line, lambda holder, line=line: holder.type(line)) for line in lines)  # type: ignore[misc]
 
     def _disturbed(self, what: str, act: Callable[[SystemdHost], object]) -> str:
-        """Does something while the client asks; returns what it noticed, "" for nothing. Where the client waited as long for the
-        host's own address, it was this machine that stood still, and it is tried again."""
-        for _ in range(TRIES):
-            name, before, since_s = self._settled(), self._starts(), time.monotonic()
-            act(next(host for host in self.hosts if host.name == name))
-            time.sleep(3)  # a confirmation, and the lifetime of an address
-            self._settled()
-            gap_s, served_by, after = self.probe.outage_s(since_s) or 9.0, self.probe.served_by(since_s), self._starts()
-            own_gap_s = self.undisturbed[name].outage_s(since_s) or 9.0
-            say(f"     {what}: longest gap {gap_s * 1000:.0f} ms; of the host's own address {own_gap_s * 1000:.0f} ms")
-            has_moved = served_by != [name] or self.watch.lost_s(name, since_s) is not None or after != before
-            if has_moved or gap_s <= GAP_S_MAX or own_gap_s < GAP_S_MAX / 2:
-                break
+        """Does something while the client asks; returns what it noticed, "" for nothing. Only questions without an answer count:
+        a busy machine stops client and hosts alike now and then."""
+        name, before, since_s = self._settled(), self._starts(), time.monotonic()
+        act(next(host for host in self.hosts if host.name == name))
+        time.sleep(3)  # a confirmation, and the lifetime of an address
+        self._settled()
+        gap_s, served_by, after = self.probe.unanswered_s(since_s) or 9.0, self.probe.served_by(since_s), self._starts()
+        say(f"     {what}: unanswered for {gap_s * 1000:.0f} ms at most")
+        has_moved = served_by != [name] or self.watch.lost_s(name, since_s) is not None or after != before
         if gap_s <= GAP_S_MAX and not has_moved:
             return ""
         return f"{what}: gap {gap_s:.3f} s, served by {', '.join(served_by)}, the service's starts {before} -> {after}\n"
