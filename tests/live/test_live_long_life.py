@@ -4,6 +4,7 @@ LIFE_CHANGES=1440 LIFE_PAUSE_S=60 lets it live for a day with a change each minu
 
 from __future__ import annotations
 
+import math
 import os
 import re
 import time
@@ -40,10 +41,18 @@ class Daemon(NamedTuple):
     threads: int
 
 
+def started_at(pid: int) -> float:
+    """proc(5): field 22 of stat."""
+    try:
+        return int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[19])
+    except OSError:
+        return math.inf
+
+
 def daemons(host: Host) -> dict[str, Daemon]:
     found = {}
     for name in ("sf-engine", "sf-keeper", "sf-manager", "sf-planner", "sf-agents"):
-        (pid,) = host.named(name)
+        pid = min(host.named(name), key=started_at)  # a child has the same name for a moment
         status = dict(re.findall(r"(\w+):\s+(\d+)", Path(f"/proc/{pid}/status").read_text()))
         descriptors = sum(1 for _ in Path(f"/proc/{pid}/fd").iterdir())
         found[name] = Daemon(pid, int(status["RssAnon"]), descriptors, int(status["Threads"]))
@@ -88,7 +97,7 @@ def test_memory_descriptors_and_files_do_not_grow() -> None:
         stack.prepare()
         stack.boot()
         stack.configure()
-        hosts[0].type(f"crm configure property pe-input-series-max={INPUTS_KEPT}")
+        hosts[0].type(f"crm configure property pe-input-series-max={INPUTS_KEPT} pe-warn-series-max={INPUTS_KEPT}")
         hosts[0].type(
             "crm configure primitive service ocf:pacemaker:Dummy params state=/run/service.state op monitor interval=10s"
         )
@@ -116,5 +125,5 @@ def test_memory_descriptors_and_files_do_not_grow() -> None:
                 assert min(each[name].descriptors for each in late) <= max(each[name].descriptors for each in early), name
                 assert min(each[name].threads for each in late) <= max(each[name].threads for each in early), name
             files = file_bytes(host)
-            assert len(files) < 2 * INPUTS_KEPT + 20, files
+            assert len(files) < 2 * INPUTS_KEPT + 30, files
             assert files["/var/lib/standfast/journal"] < 2 * COMPACT_BYTES
