@@ -102,7 +102,7 @@ def test_a_failover_ip_is_reachable_once_the_cluster_knows_the_cloud_and_after_a
     holder = rig.lab.hosts[first]
     rig.stack.kill_all(holder)
     rig.lab.cut(holder.name)
-    assert rig.probe.wait_steady(PATIENCE_S, not_from=first), "clients reach it on the other node"
+    assert rig.probe.wait_steady(PATIENCE_S, not_from=first), [rig.stack.log(host).read_text() for host in (one, two)]
 
 
 def pair_with_a_witness(rig: Rig) -> tuple[str, str]:

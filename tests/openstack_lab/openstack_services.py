@@ -80,6 +80,16 @@ def let_writers_wait() -> None:
         raise DBDeadlock(error)
 
 
+def keep_ovn_events_from_writing() -> None:
+    """A request holds SQLite's only lock while it waits for the thread that talks to OVN. That thread would write a heartbeat
+    now and then, and both would stand still for half a minute. Neutron's periodic task writes the same heartbeat."""
+    from neutron.common.ovn.hash_ring_manager import HashRingManager
+    from oslo_utils import timeutils
+
+    get_node = HashRingManager.get_node
+    HashRingManager.get_node = lambda ring, key: (get_node(ring, key)[0], timeutils.utcnow())
+
+
 def keystone(port: int) -> None:
     os.environ["OS_KEYSTONE_CONFIG_DIR"] = str(ETC)
     let_writers_wait()
@@ -94,6 +104,7 @@ def neutron(port: int) -> None:
     from neutron.wsgi.api import application
     from sqlalchemy.orm import configure_mappers
 
+    keep_ovn_events_from_writing()
     configure_mappers()  # else a list of ports, as the very first request, fails: its model lacks what others add to it
     serve(application, port, {"/networking": application})
 
