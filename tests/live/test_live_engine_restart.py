@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import os
 import signal
+import sys
 import time
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 from tests.live.test_live_services_survive import CONFIGURE, SERVICE, is_told_running, starts
@@ -24,6 +26,19 @@ AFTER_S = 3.0
 """A confirmation and the lifetime of an address are over by then."""
 
 
+LOADED_ENGINE = """
+import pathlib, sys, time
+import standfast.daemon, standfast.runtime.engine.engine_process
+from standfast.tools.standfast import main
+(loaded := pathlib.Path("/run/engine-loaded")).touch()
+while loaded.exists():
+    time.sleep(0.005)
+sys.exit(main())
+"""
+"""An engine that starts when that file is removed. Its unit's supervisor has loaded everything, too; on a busy machine loading
+takes longer than an engine may be away."""
+
+
 class Daemons(Standfast):
     """Each daemon by itself, with the priority of its unit (packaging/systemd/); nothing starts one again."""
 
@@ -33,6 +48,17 @@ class Daemons(Standfast):
 
     def start(self, host: Host, daemon: str, nice: int) -> None:
         host.start(["nice", "-n", str(nice), "standfast", daemon], self.log(host))
+
+    def restart_engine(self, host: Host, sign: signal.Signals, away_s: float) -> None:
+        (engine,) = host.named("sf-engine")
+        host.start(["nice", "-n", "-15", sys.executable, "-c", LOADED_ENGINE, "engine"], self.log(host))
+        loaded = Path(f"/proc/{engine}/root/run/engine-loaded")
+        wait_until("the next engine is loaded", loaded.exists, 60)
+        folder = os.open(loaded.parent, os.O_PATH)  # the path goes with the process
+        os.kill(engine, sign)
+        time.sleep(away_s)
+        os.unlink(loaded.name, dir_fd=folder)
+        os.close(folder)
 
 
 class Units(Daemons):
@@ -66,7 +92,7 @@ def daemons(request: pytest.FixtureRequest) -> Iterator[tuple[Rig, Daemons]]:
         yield rig, rig.stack
 
 
-@pytest.mark.thorough  # it is no more than a second away only where Python starts within one
+@pytest.mark.thorough
 def test_an_engine_that_is_started_again_moves_nothing(daemons: tuple[Rig, Daemons]) -> None:
     rig, stack = daemons
     hosts = rig.lab.hosts.values()
@@ -79,25 +105,23 @@ def test_an_engine_that_is_started_again_moves_nothing(daemons: tuple[Rig, Daemo
 
     # `systemctl restart` (RestartKillSignal) starts it at once, Restart= after RestartSec; a host may be slow on top of that.
     other = next(host for host in hosts if host is not holder)
+    booted = len(stack.log(other).read_text())  # the host that starts first has a view of its own
     for host, sign, away_s in (
         (holder, signal.SIGUSR1, 0.0),
         (holder, signal.SIGKILL, 0.1),
         (other, signal.SIGKILL, 0.1),
-        (holder, signal.SIGKILL, 0.3),
+        (holder, signal.SIGKILL, 0.5),
     ):
         since_s = time.monotonic()
-        (engine,) = host.named("sf-engine")
-        os.kill(engine, sign)
-        time.sleep(away_s)
-        stack.start(host, "engine", -15)
+        stack.restart_engine(host, sign, away_s)
         time.sleep(AFTER_S)
         wait_until("all nodes online", stack.is_settled, 30)
-        case = f"{sign.name} on {host.name}, away for {away_s} s and its start"
+        case = f"{sign.name} on {host.name}, away for {away_s} s"
         assert rig.probe.served_by(since_s) == [holder.name], case
         assert rig.watch.lost_s(holder.name, since_s) is None, f"{case}: the address was taken down"
         assert (rig.probe.unanswered_s(since_s) or 9) < GAP_S_MAX, case
         assert [starts(each) for each in hosts] == before, f"{case}: the service was started again"
-        assert "1 of 2 votes" not in stack.log(other).read_text(), f"{case}: there was a view without the node"
+        assert "1 of 2 votes" not in stack.log(other).read_text()[booted:], f"{case}: there was a view without the node"
 
     assert "the manager is running" in holder.type("corosync-cfgtool -H", check=False)
     assert holder.named("sf-engine"), "it leaves only with the manager"
@@ -138,10 +162,7 @@ def test_the_last_of_two_nodes_keeps_its_quorum(daemons: tuple[Rig, Daemons]) ->
     wait_until("it is alone", lambda: "Online: [ " + holder.name + " ]" in holder.type("crm_mon -1", check=False), 30)
 
     since_s = time.monotonic()
-    (engine,) = holder.named("sf-engine")
-    os.kill(engine, signal.SIGKILL)
-    time.sleep(0.1)
-    stack.start(holder, "engine", -15)
+    stack.restart_engine(holder, signal.SIGKILL, 0.1)
     time.sleep(AFTER_S)
     assert rig.watch.lost_s(holder.name, since_s) is None
     assert "partition with quorum" in holder.type("crm_mon -1")
