@@ -20,11 +20,11 @@ def test_a_key_is_changed_and_nobody_notices(cluster: Rig) -> None:
     views = [cluster.stack.log(host).read_text().count(": view ") for host in (one, two)]
     assert "One key is in use" in one.type("crm cluster rotate-key")
 
-    assert "Made " in one.type("crm cluster rotate-key begin")
+    assert "Created " in one.type("crm cluster rotate-key begin")
     new = one.read_bytes(KEY_PATH + ".next")
     assert new != one.read_bytes(KEY_PATH)
     time.sleep(2)
-    assert "Not seen with the next key yet: 172.16.0.20" in one.type("crm cluster rotate-key status")
+    assert "The next key is still missing on: 172.16.0.20" in one.type("crm cluster rotate-key status")
     refused = one.type("crm cluster rotate-key finish", check=False)
     assert "not seen with the next key yet: 172.16.0.20" in refused
 

@@ -335,7 +335,7 @@ class Reloading:
         self.config = followed(self.config, config, is_relisted=ended.is_relisted)
         self._relog(config.logging)
         if not live and not later:
-            return (notice("config.unchanged", "corosync.conf matches the running configuration"),)
+            return (notice("config.unchanged", "the file matches the running configuration"),)
         reports = list(config.notices)
         if live:
             reports.append(notice("config.reloaded", f"applied on all members: {_shown(live)}"))

@@ -374,9 +374,9 @@ class ClusterLevel(Level):
         elif not answer["moving"]:
             write("One key is in use. `crm cluster rotate-key begin` creates the next one.")
         elif lacking:
-            write(f"{'Made ' if answer['made'] else ''}{file}: both keys are accepted here.")
-            write(f"Not seen with the next key yet: {lacking}. On each of them: copy {file} there (mode 0400, by scp),")
-            write("then `crm cluster rotate-key begin`. In any order; nothing stops meanwhile, and there is no hurry.")
+            write(f"{'Created' if answer['made'] else 'Loaded'} {file}. This node accepts both keys.")
+            write(f"The next key is still missing on: {lacking}. Copy that file to each of them (scp -p), and run")
+            write("`crm cluster rotate-key begin` there. Take your time: services keep running, and the order does not matter.")
         else:
             write("All nodes have the next key. Run `crm cluster rotate-key finish` on each of them, in any order.")
         return True
