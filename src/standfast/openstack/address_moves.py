@@ -9,8 +9,8 @@ mark stays, and the floating IP comes back with the address. `take_off` and `lea
 Mode fenced. The ports of a lost node are made to block its addresses, and this is confirmed before other nodes take them:
 
     a write for each port, always (it leaves a mark, and a later revision: an older write that is still on its way is refused
-        then): the pair is taken away; where that is not enough (a wider network is allowed, port security is off, the address is
-        the port's own) or not allowed (403), the port is set down
+        then): the pair is taken away; where that is not enough (a wider network is allowed, port security is or may be off, the
+        address is the port's own) or not allowed (403), the port is set down
     a read after it: what counts is what it shows (`is_closed`)
 
 The mark is a text in the port's description that names who wrote it: `[standfast fenced by node-b 17]`. A port with a mark of
@@ -234,6 +234,12 @@ def lets_through(port: Port, wanted: str) -> bool:
     inner = ip_interface(wanted).network
     allowed = [ip_interface(pair.ip).network for pair in port.pairs if pair.mac in ("", port.mac)]
     return any(network.version == inner.version and network.overlaps(inner) for network in allowed)
+
+
+def may_be_unguarded(port: Port, node: DesiredNode) -> bool:
+    """Whether port security may be off, in a cloud that does not say. Neutron allows pairs only with it, so a port that has any
+    is guarded. If it has none, either we have taken them (a mark), or its node has never been there, or somebody else has."""
+    return port.has_port_security is None and not port.pairs and mark_of(port) is None and bool(node.server or node.nics)
 
 
 def lost(desired: DesiredState) -> tuple[DesiredNode, ...]:

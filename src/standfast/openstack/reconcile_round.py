@@ -377,10 +377,11 @@ class Round:
             return
 
         addresses = tuple(neutron_api.address(item.address) for item in self.desired.addresses)
+        targets = [(node, port) for node in nodes for port in address_moves.targets(self.desired, seen, node)]
+        memory.no_pairs |= {port.id for node, port in targets if address_moves.may_be_unguarded(port, node)}
         due = [
             (node.name, port)
-            for node in nodes
-            for port in address_moves.targets(self.desired, seen, node)
+            for node, port in targets
             if port.id not in memory.closed or not address_moves.is_closed(port, addresses, self._local)
         ]
         if due:

@@ -97,6 +97,18 @@ def test_port_security_that_is_off_and_a_right_that_is_missing_set_the_port_down
     assert not other.is_up("b")
 
 
+@pytest.mark.parametrize("is_on", [True, False])
+def test_if_the_cloud_hides_port_security_only_a_pair_proves_it(*, is_on: bool) -> None:
+    rig = FencedRig()
+    rig.cloud.shows_port_security = False
+    if not is_on:
+        rig.cloud.change(rig.nodes["b"], {"port_security_enabled": False, "allowed_address_pairs": []})
+    rig.lose()
+    rig.run(120)
+    assert rig.closed[0] == rig.closed[-1] == DONE
+    assert rig.is_up("b") == is_on
+
+
 def test_nothing_is_known_while_the_cloud_is_away_and_it_says_why() -> None:
     rig = FencedRig()
     works = rig.cloud.call
