@@ -182,7 +182,7 @@ INTERFACE: Mapping[str, Key] = {
     "knet_ping_precision": _idle(_number("u32", 2048), _NO_KNET),
     "knet_pong_count": _idle(_number("u32", 2), _NO_KNET),
     "knet_transport": _idle(_choice("udp", "sctp", default="udp"), "has no effect: links are UDP"),
-    "ringnumber": _old("is the old name for linknumber; files with transport: knet must use the new one"),
+    "ringnumber": _old("is the old name for linknumber, which transport: knet would require"),
 }
 
 NODE: Mapping[str, Key] = {

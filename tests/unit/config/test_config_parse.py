@@ -130,8 +130,7 @@ def test_the_seed_file_is_read_as_it_stands() -> None:
 def test_what_the_seed_file_says_in_vain_is_said_once_in_a_line_each() -> None:
     assert [report.sentence() for report in parse_config(SEED).notices] == [
         "corosync.conf:4:3: transport: udpu is accepted, but Standfast always uses its own encrypted UDP transport",
-        "corosync.conf:6:5: totem.interface.ringnumber is the old name for linknumber; "
-        "files with transport: knet must use the new one",
+        "corosync.conf:6:5: totem.interface.ringnumber is the old name for linknumber, which transport: knet would require",
         "corosync.conf:7:5: totem.interface.bindnetaddr has no effect: each node binds to its address in the nodelist",
         "corosync.conf:8:5: totem.interface.broadcast has no effect: Standfast sends unicast to each node in the nodelist",
         "corosync.conf:29:1: service { } has no effect: only Corosync 1 needed it, to load Pacemaker",
