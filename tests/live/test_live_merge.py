@@ -6,8 +6,10 @@ import re
 import signal
 import time
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
+from tests.live import earlier_release
 
 from standfast.lab import engine_clusters, lab_network
 from standfast.lab.cluster_stacks import Standfast
@@ -68,6 +70,24 @@ def test_what_is_typed_while_the_active_host_is_frozen_stays(pair: Rig) -> None:
         returned(pair)
     for host in pair.lab.hosts.values():
         wait_until(f"{host.name} has both", lambda host=host: configured(host, "kept-1", "kept-2"), 10)
+
+
+@pytest.mark.thorough
+@pytest.mark.skipif(not lab_network.is_possible(), reason="network namespaces need root")
+def test_beside_release_0_3_0_both_hosts_merge_to_the_same_configuration(tmp_path: Path) -> None:
+    """That release lets no standby give way, and each host merges by itself."""
+    with Rig(Pair) as rig:
+        new, old = rig.lab.hosts.values()
+        old.path = earlier_release.install(earlier_release.THIRD, tmp_path)
+        assert rig.cold() is not None
+        rig.lab.cut(new.name)
+        for host, other in ((new, old), (old, new)):
+            wait_until(f"{host.name} is alone", lambda h=host: "OFFLINE" in h.type("crm_mon -1"), 20)
+            host.type(f"crm_standby -N {other.name} -v on")
+        rig.lab.heal(new.name)
+        wait_until("they have met", lambda: all("OFFLINE" not in h.type("crm_mon -1") for h in (new, old)), RETURNED_S)
+        assert new.type("cibadmin -Q -o nodes") == old.type("cibadmin -Q -o nodes")
+        assert new.type("cibadmin -Q -o nodes").count('value="on"') == 2
 
 
 def test_what_both_sides_of_a_cut_type_is_there_or_told(pair: Rig) -> None:
