@@ -247,7 +247,7 @@ def test_numbers_in_the_text_are_those_of_the_code() -> None:
     assert f"after {failover_ip.ORPHAN_US // 1_000_000} s if" in address
     bound_s = conflict_detection.Asking.begin(0, ipaddr2_parameters.LEASE_S_DEFAULT).bound_us / 1e6
     assert f"fails after {bound_s:g} s" in promised
-    assert failover_ip.READDS_MAX == 5
+    assert f"more than {failover_ip.READDS_MAX} deletions in 10 s" in promised
     assert conflict_detection.PERIOD_US == 15_000_000
     assert conflict_detection.OFFSETS_US[-1] == 11_000_000
     assert failover_ip.KERNEL_EARLY_US < 1_000_000

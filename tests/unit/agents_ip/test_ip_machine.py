@@ -499,15 +499,27 @@ def test_deleted_by_hand_is_put_back_at_once() -> None:
     assert rig.is_up
 
 
+def test_netplan_apply_each_second_fails_nothing() -> None:
+    rig = Rig().started()
+    for _ in range(20):
+        for _ in range(4):
+            rig.run(25 * MS)
+            rig.delete()
+        rig.run(900 * MS)
+    assert rig.is_up
+    assert not rig.changed
+    assert rig.told == ["ip.deleted"] * 5
+
+
 def test_deleted_again_and_again_is_given_up() -> None:
     rig = Rig().started()
-    for _ in range(6):
-        rig.run(300 * MS)
+    for _ in range(51):
+        rig.run(30 * MS)
         rig.delete()
     rig.run(100 * MS)
     assert not rig.is_up
     assert rig.changed[0].rc == 7
-    assert "something keeps deleting 172.16.0.100 from eth0: 6 times in 10 s" in rig.changed[0].reason
+    assert "something keeps deleting 172.16.0.100 from eth0: 51 times in 10 s" in rig.changed[0].reason
 
 
 @pytest.mark.parametrize(

@@ -38,6 +38,7 @@ from standfast.agents.ip.failover_ip import (
     LOOK_AFTER_US,
     ORPHAN_US,
     READDS_MAX,
+    READDS_TOLD_MAX,
     READDS_WINDOW_US,
     FailoverIp,
     Phase,
@@ -357,7 +358,8 @@ def _held_network_changed(one: FailoverIp, m: Moment, _event: IpInput) -> None:
         return
     what = f"{one.place.ip} was deleted from {one.place.interface} by another program; restored at once ({times} in 10 s)"
     remedy = "ip monitor address shows it happen; look for a network manager that does not know the address"
-    one.emit(Tell(warning("ip.deleted", what, "", remedy, one.resource)))
+    if times <= READDS_TOLD_MAX:
+        one.emit(Tell(warning("ip.deleted", what, "", remedy, one.resource)))
     one.put(m)
     one.begin_announcing(m)
 

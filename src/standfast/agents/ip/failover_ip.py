@@ -52,7 +52,9 @@ from standfast.base.report import Tell, error, notice
 LOOK_AFTER_US = 250 * US_PER_MS  # an address that was put shows within a millisecond; then look, then give up
 DROP_AGAIN_US = 100 * US_PER_MS
 DROPS_MAX = 5
-READDS_MAX = 5
+READDS_MAX = 50
+"""Ends a fight with another program. One `netplan apply` counts four times, and failing costs far more than putting it back."""
+READDS_TOLD_MAX = 5
 READDS_WINDOW_US = 10 * US_PER_S
 ORPHAN_US = 120 * US_PER_S
 
