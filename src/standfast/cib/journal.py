@@ -28,7 +28,7 @@ from standfast.base.ids import NodeId
 from standfast.base.report import Report, error, warning
 from standfast.cib.change_format import pack, unpack
 from standfast.cib.cib_document import COUNTER_MAX, XML_BYTES_MAX, Cib, Version
-from standfast.cib.cib_effects import FORK_BYTES_MAX, Append, Hello, Past, Rewrite, State, has
+from standfast.cib.cib_effects import FORK_BYTES_MAX, NOTHING, Append, Hello, Past, Rewrite, State, has, may_be_related
 from standfast.cib.refusal import Exit, refused
 
 Numbers = tuple[int, int]
@@ -89,6 +89,11 @@ class LastInCommon:
     def numbers(self) -> dict[NodeId, Numbers]:
         """How far this node and each that is away had come when they lost each other."""
         return {node: each.numbers for node, each in self._shared.items()}
+
+    def may_share_past(self, node: NodeId, theirs: tuple[State, ...], ours: tuple[State, ...]) -> bool:
+        """Whether that node's document, with these states, may come from one of ours. It loses its states when it takes a
+        document from an older release, so having met it is enough, unless it has begun with nothing since."""
+        return may_be_related(theirs, ours) or (node in self._shared and NOTHING not in theirs)
 
     def agreed(self, others: Iterable[NodeId], *, is_beside_older: bool, is_everybody: bool) -> None:
         """From now on these nodes have the same configuration as this one."""

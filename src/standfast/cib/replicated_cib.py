@@ -60,7 +60,6 @@ from standfast.cib.cib_effects import (
     decode_snapshot,
     encode_snapshot,
     has,
-    may_be_related,
     unknown,
 )
 from standfast.cib.document_choice import configuration_of
@@ -484,7 +483,7 @@ class ReplicatedCib:
         if self._level < MERGING_LEVEL or has(combined.past.states, self._past.present):
             return b""  # an earlier release does not ask; or there is nothing to ask for
         if document_choice.all_know_their_past(self._hellos):
-            if not may_be_related(self._hellos[owner].past or (), self._past.states):
+            if not self._in_common.may_share_past(owner, self._hellos[owner].past or (), self._past.states):
                 return b""
         elif str(int(owner)) in nodes(self.cib.root) and str(int(self._local)) not in nodes(combined.cib.root):
             return compact_xml(Cib.empty().configuration)

@@ -307,6 +307,33 @@ def test_a_host_that_is_behind_under_the_same_epoch_gets_a_new_one(
     assert version(world, 1).startswith(f"0.{2 + rise}.")
 
 
+@pytest.mark.parametrize("restarts", [False, True])
+def test_changes_can_be_repeated_if_the_winner_has_its_document_from_an_older_release(*, restarts: bool) -> None:
+    """Node 2 knows its ancestry from the very beginning, and node 1 has lost it. That does not make them strangers."""
+    world = started(3, {3: NEWEST - 1})
+    world.crash(2)
+    world.write(1, "common")
+    world.run()
+    world.start(2)  # beside an older release it gets the states, and no text to merge from
+    world.run()
+    world.crash(1)
+    world.settle_views([[1, 3], [2]])
+    world.run()
+    world.write(2, "alone")
+    world.write(3, "older")
+    world.run()
+    world.start(1)
+    if restarts:
+        world.crash(2)
+        world.start(2)
+    world.run()
+    world.settle_views([[1, 2], [3]])
+    world.run()
+    assert world.names(2) == ["common", "older"]
+    (dropped,) = world.hosts[2].kept
+    assert (b'id="common"' in dropped.common, b'id="alone"' in dropped.common) == (True, False)
+
+
 def went_on_alone(world: World, node: int, disk: bytes) -> None:
     """The host gets another disk, and boots again and again without the others, which have stayed in their view."""
     world.crash(node)
