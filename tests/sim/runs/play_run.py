@@ -18,6 +18,7 @@ from tests.sim.world.checked_cluster import CheckedCluster
 from tests.sim.world.engine_invariants import InvariantViolated
 from tests.sim.world.faulty_agents import SwitchBehaviour
 from tests.sim.world.faulty_neutron import ApiFault, FaultyNeutron
+from tests.sim.world.simulated_people import SERVICE
 
 from standfast.base.assumptions import PORT_SETTLING_US
 from standfast.base.dataclass import dataclass
@@ -332,6 +333,8 @@ class ClusterRun:
     def _crashed_engines(self) -> None:
         """L8: an engine crashes and is started again, where the address is and elsewhere: nothing moves, starts or is fenced."""
         world, chance = self.world, SeededRandom(self.world.seed, "crashed engines")
+        if SERVICE in world.settings.resources and self._no_service():  # it has crashed, and no monitor has noticed yet
+            self._until(SERVED_US, self._no_service)
         self._until_agents_rest()  # of a hundred resources on a busy host some are still being started
         for node in dict.fromkeys((*world.invariants.counts.holders, chance.choice(self.plan.core))):
             before = self._what_runs()
@@ -341,6 +344,10 @@ class ClusterRun:
             if (now := self._what_runs()) != before:
                 raise InvariantViolated(f"L8: n{node}'s engine was away for {after_ms} ms: {before} before, {now} after")
         self._until(CALM_US, self._not_served)
+
+    def _no_service(self) -> str:
+        runs = any(machine.agents.running.get(SERVICE) for machine in self.world.machines.values())
+        return "" if runs else f"L2: {SERVICE} runs nowhere"
 
     def _undisturbed(self) -> None:
         """L9 to L14, each in a part of the seeds."""
