@@ -264,7 +264,11 @@ class Membership:
         if self.table.changes != self._changes_seen:
             self._changes_seen, self._changed_us = self.table.changes, now_us
         target = self._target
-        if self.is_suspended or self._is_content(target):
+        if self._has_reused_id(target):  # else the merge would take the two views for one, and wait for entries that never come
+            target = tuple(life for life in target if life in self.members)
+        elif self._is_content(target):
+            return
+        if self.is_suspended:
             return
 
         proposal = self._proposal
@@ -279,6 +283,12 @@ class Membership:
             self._consider_us = wait_until_us
             return
         self._propose(now_us, output, target)
+
+    def _has_reused_id(self, target: tuple[Incarnation, ...]) -> bool:
+        """Whether a peer is still in another view with this one's id: this node, on a replaced disk, gave it out again."""
+        strangers = (life for life in target if life not in self.members and life.node in self._peers)
+        is_own = self.view != NO_VIEW and self.view.coordinator == self.me.node
+        return is_own and any(self._peers[life.node][:2] == (life.boot, self.view) for life in strangers)
 
     def _is_content(self, target: tuple[Incarnation, ...]) -> bool:
         if target != self.members or self.is_changing:
@@ -455,6 +465,8 @@ class Membership:
         if install.level > self._level.spoken:
             self._level.install(install.level)
             output.persist(SEQ_FILE, write_seq(self._reserved, install.level))
+        if self._has_reused_id(self._target):
+            self._consider_us = now_us  # with a new id the merge can follow
         installed = Installed(install.id, install.origins, self.view)
         self.view = install.id
         self.members = tuple(origin.life for origin in install.origins)

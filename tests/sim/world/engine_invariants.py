@@ -70,6 +70,7 @@ class EngineInvariants:
         self._world = world
         self.lives: dict[NodeId, EngineLife] = {}
         self._members: dict[ViewId, tuple[NodeId, ...]] = {}
+        self._former: set[tuple[ViewId, tuple[NodeId, ...]]] = set()  # views that their coordinator has lost with its disk
         self._commands: dict[ViewId, dict[int, tuple[NodeId, bytes]]] = {}
         self._newest_seq: dict[NodeId, int] = {}
         self._levels: dict[ViewId, int] = {}
@@ -95,6 +96,7 @@ class EngineInvariants:
         """Its engine has forgotten which views there were, and may give their numbers to new ones."""
         self._newest_seq.pop(node, None)
         self._level_of.pop(node, None)
+        self._former |= {(view, members) for view, members in self._members.items() if view.coordinator == node}
         self._forget(self._members, node)
         self._forget(self._commands, node)
         self._forget(self._levels, node)
@@ -168,7 +170,8 @@ class EngineInvariants:
     # ---- S3 -------------------------------------------------------------------------------------------------------
 
     def _installed(self, host: EngineHost, life: EngineLife, view: View) -> None:
-        known = self._members.setdefault(view.id, view.members)
+        is_told_late = (view.id, view.members) in self._former and host.id != view.id.coordinator
+        known = view.members if is_told_late else self._members.setdefault(view.id, view.members)
         self._must(known == view.members, host, f"view {view.id} has members {view.members}, elsewhere {known}")
         self._must(host.id in view.members, host, f"view {view.id} without its own node")
         newest = self._newest_seq.get(host.id, 0)
