@@ -86,7 +86,7 @@ def test_the_standby_is_cut_off(rig: Rig) -> None:
     wait_until("the views meet", rig.stack.is_settled, 60)
     time.sleep(2)
     print(f"measured two_holders_s: {rig.watch.two_holders_s(healed_s):.3f}")
-    assert rig.probe.served_by(healed_s) == [holder.name]
+    assert (served_by := rig.probe.served_by(healed_s)) == [holder.name], (served_by, rig.stack.log(other).read_text()[-2000:])
     assert rig.watch.holders() == [holder.name]
 
 

@@ -18,6 +18,7 @@ def test_corosync_is_not_shut_down_under_a_manager() -> None:
         pytest.skip(OnCorosync.missing())
     with Rig(OnCorosync) as rig:
         assert rig.cold() is not None
+        lab_network.wait_until("the watch has seen the address too", rig.watch.holders, 10)
         (holder,) = rig.watch.holders()
         host = rig.lab.hosts[holder]
         assert "manager runs on it" in host.type("corosync-cfgtool -H", check=False)
