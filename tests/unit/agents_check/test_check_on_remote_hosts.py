@@ -66,7 +66,9 @@ def test_both_come_to_the_same_verdicts(tmp_path: Path, fall: int, rise: int) ->
     ],
 )
 def test_it_says_what_is_wrong(tmp_path: Path, check: str, reason: str) -> None:
-    host = OnHost(tmp_path, check=check, timeout="300ms")
+    host = OnHost(
+        tmp_path, check=check, timeout="300ms" if "sleep" in check else "20s"
+    )  # on a busy machine, a shell starts slowly
     assert host.run("start") == (0, "", "-n web-ok -U 0")
     assert host.run("monitor") == (190, f"the check `{check}` fails: {reason}", "")
 
