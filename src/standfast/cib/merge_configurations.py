@@ -274,7 +274,7 @@ class _Merge:
                 _open(closing)
 
     def _is_kept_closed(self, key: Key, closing: Element) -> bool:
-        """Note that a standby or a ban gives way. Whether that is decided the other way."""
+        """Record a standby or ban as a conflict. Returns True if the caller has chosen to keep it."""
         return self._is_turned(_called(closing, key[1] if closing.tag == "nvpair" else ""), "off", "on")
 
     def settle_places(self, first: Element, second: Element, result: Element) -> None:
