@@ -80,9 +80,12 @@ class JournalHolds(Struct, frozen=True):
     numbers: tuple[int, int]
 
 
-ReplicaInput = (
-    ViewInstalled | ViewLost | QuorumChanged | MemberAbsent | MessageDelivered | ChangeDelivered | WriteDown | JournalHolds
-)
+class Reapplied(Struct, frozen=True):
+    """The oldest of this node's overwritten documents is dealt with: its changes are in the configuration, or cannot be."""
+
+
+_OfMembers = ViewInstalled | ViewLost | QuorumChanged | MemberAbsent | MessageDelivered | ChangeDelivered | JournalHolds
+ReplicaInput = _OfMembers | WriteDown | Reapplied
 
 # ---- effects --------------------------------------------------------------------------------------------------------
 
@@ -106,16 +109,13 @@ class Rewrite(Struct, frozen=True):
 
 
 class KeepDropped(Struct, frozen=True):
-    """Keep the text of a document that lost a merge in a file of its own, for people. `common` is the configuration that both
-    it and the one that goes on, of node `owner`, were changed from: where it is known, and an older manager kept the members from
-    merging them. `is_behind`: it is only older, as far as is known. It is kept even then, because the journal of an earlier
-    release does not show what was changed alone with quorum (`two_node`)."""
+    """Keep the text of a document that lost a merge in a file of its own, for people. `is_behind`: it is only older, as far
+    as is known. It is kept even then, because the journal of an earlier release does not show what was changed alone with quorum
+    (`two_node`)."""
 
     xml: bytes
     version: Version
     reason: str
-    owner: NodeId
-    common: bytes = b""
     is_behind: bool = False
 
 

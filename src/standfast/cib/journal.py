@@ -54,9 +54,17 @@ class OwnChange(msgspec.Struct, frozen=True):
     before: bytes
 
 
+class Overwritten(msgspec.Struct, frozen=True, array_like=True):
+    """A document of this node that gave way as a whole to that of `owner`, and the configuration that both were changed from."""
+
+    owner: int
+    common: bytes
+    xml: bytes
+
+
 OTHERS = NodeId(0)
 OWN_MAX = 8
-"""So many of this node's last changes are remembered."""
+"""So many of this node's last changes are remembered, and so many of its overwritten documents."""
 
 
 class LastInCommon:
@@ -70,10 +78,21 @@ class LastInCommon:
     A change of this node counts as shared only once the other's journal is known to hold it. If it counted earlier and the other
     lacked it, the merge would take that for a deletion and drop the change without a report.
 
+    A document that gave way stays in `overwritten` until its changes have been reapplied. The record that stores the winner holds
+    it too, so no crash falls between the two.
+
     Invariant (`check`): no text is kept for a node that is here, because it has the present one.
     """
 
-    def __init__(self, saved: Iterable[Shared] | None, numbers: Numbers, state: State, configuration: bytes) -> None:
+    def __init__(
+        self,
+        saved: Iterable[Shared] | None,
+        numbers: Numbers,
+        state: State,
+        configuration: bytes,
+        overwritten: tuple[Overwritten, ...] = (),
+    ) -> None:
+        self.overwritten = overwritten[-OWN_MAX:]
         present = Shared(int(OTHERS), numbers, state, configuration)
         self._shared: dict[NodeId, Shared] = {}
         for each in (present,) if saved is None else saved:
@@ -119,6 +138,9 @@ class LastInCommon:
         while sum(len(own.before) for own in self._own) > FORK_BYTES_MAX:
             self._own = self._own[1:]
 
+    def gave_way(self, document: Overwritten) -> None:
+        self.overwritten = (*self.overwritten, document)[-OWN_MAX:]
+
     def held(self, node: NodeId, numbers: Numbers) -> None:
         """That node's journal holds the configuration up to these numbers."""
         self._held[node] = max(numbers, self._held.get(node, numbers))
@@ -144,17 +166,22 @@ class LastInCommon:
         # Of a node that nothing was noted of: no change was written down since they met.
         return (noted or self._shared.get(OTHERS, self._present)).configuration
 
-    def saved(self, numbers: Numbers, state: State) -> tuple[Shared, ...]:
-        """What the journal says beside a configuration with this name. The newest texts, where they are too long together."""
+    def saved(self, numbers: Numbers, state: State) -> tuple[tuple[Shared, ...], tuple[Overwritten, ...]]:
+        """What the journal says beside a configuration with this name. Where the texts are too long together, overwritten
+        documents come first, then the newest others. Release 0.3.0 reads no longer record."""
+        left, overwritten = FORK_BYTES_MAX, []
+        for document in self.overwritten:
+            if (size := len(document.common) + len(document.xml)) <= left:
+                overwritten.append(document)
+                left -= size
         rows = [Shared(int(node), numbers, state) for node in self._beside_older if node in self._here]
-        left = FORK_BYTES_MAX
         away = [self._shared[node] for node in self._beside_older if node in self._shared]
         for each in sorted(away, key=lambda each: each.numbers, reverse=True):
             left -= len(each.configuration)
             if left < 0:
                 break
             rows.append(each)
-        return tuple(rows)
+        return tuple(rows), tuple(overwritten)
 
     def check(self) -> None:
         assert not any(node in self._shared for node in self._here)
@@ -170,13 +197,15 @@ HEAD = struct.Struct("!4sIQ")
 
 class Saved(msgspec.Struct, frozen=True):
     """The payload: `xml` is a CIB with an empty status section, `lineage` and `agreed` as in cib_effects.Hello, `past` what the
-    configuration comes from, `shared` as in Shared (None from releases before 0.3.0, which pass over both)."""
+    configuration comes from, `shared` as in Shared (None from releases before 0.3.0, which pass over both). Releases up to
+    0.3.0 pass over `overwritten`."""
 
     lineage: int
     xml: bytes
     agreed: tuple[int, int] | None = None
     past: Past | None = None
     shared: tuple[Shared, ...] | None = None
+    overwritten: tuple[Overwritten, ...] = ()
 
 
 def encode_record(serial: int, saved: Saved) -> bytes:
@@ -252,6 +281,7 @@ class Recovered:
     agreed: tuple[int, int] | None = None
     past: Past | None = None
     shared: tuple[Shared, ...] | None = None
+    overwritten: tuple[Overwritten, ...] = ()
 
 
 def recover(data: bytes) -> Recovered | None:
@@ -295,7 +325,8 @@ def _opened(serial: int, payload: bytes, size: int, lost: int, tail: int) -> Rec
     elif lost:
         what = f"the last {lost} bytes of the CIB journal are an incomplete record"
         reports.append(warning("cib.journal-cut", what, "a write was interrupted; no acknowledged change is lost"))
-    return Recovered(cib, saved.lineage, serial, size, lost, tuple(reports), saved.agreed, saved.past, saved.shared)
+    kept = saved.agreed, saved.past, saved.shared, saved.overwritten
+    return Recovered(cib, saved.lineage, serial, size, lost, tuple(reports), *kept)
 
 
 def _record_at(data: bytes, at: int) -> tuple[int, bytes, int] | None:

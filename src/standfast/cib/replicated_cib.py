@@ -47,6 +47,7 @@ from standfast.cib.cib_effects import (
     MessageDelivered,
     Past,
     QuorumChanged,
+    Reapplied,
     ReplicaInput,
     Snapshot,
     SnapshotPart,
@@ -64,7 +65,7 @@ from standfast.cib.cib_effects import (
 )
 from standfast.cib.document_choice import configuration_of
 from standfast.cib.element_lookup import nodes
-from standfast.cib.journal import JournalPlan, LastInCommon, OwnChange, Recovered, Saved, block_of
+from standfast.cib.journal import JournalPlan, LastInCommon, Overwritten, OwnChange, Recovered, Saved, block_of
 from standfast.cib.merge_configurations import RULES
 from standfast.cib.merge_conflicts import KEEP
 from standfast.cib.merge_documents import Combined, Source, combine
@@ -120,7 +121,7 @@ class ReplicatedCib:
             numbers, text = self._agreed, compact_xml(self.cib.configuration)
             self._lineage, self._past = recovered.lineage, recovered.past or unknown(text)
             self._agreed = min(recovered.agreed or numbers, numbers)
-            self._in_common = LastInCommon(recovered.shared, numbers, self._past.present, text)
+            self._in_common = LastInCommon(recovered.shared, numbers, self._past.present, text, recovered.overwritten)
         self._recorded = self._agreed
         self._agreement = 0
         self._level = level
@@ -202,6 +203,11 @@ class ReplicatedCib:
         taken = self._taken.get(self._local)
         return taken.number if taken is not None and taken.session == self._session else 0
 
+    @property
+    def overwritten(self) -> tuple[Overwritten, ...]:
+        """The documents whose changes this node still has to reapply, the oldest first."""
+        return self._in_common.overwritten if self._level >= MERGING_LEVEL else ()
+
     def step(self, event: ReplicaInput) -> Effects:
         effects: list[MachineEffect] = [Tell(report) for report in self._reports]
         self._reports = ()
@@ -223,6 +229,9 @@ class ReplicatedCib:
                 effects += self._change_delivered(event)
             case WriteDown():
                 effects += self._write_down(event)
+            case Reapplied():
+                self._in_common.overwritten, self._saved = self.overwritten[1:], None
+                effects += self._save()
             case JournalHolds(node, numbers) if self.is_synced:
                 self._in_common.held(node, numbers)
         self._highest = max(self._highest, self.cib.version)
@@ -474,8 +483,10 @@ class ReplicatedCib:
         common, numbers = self._common_with(owner, combined), configuration_of(self.cib.version)
         is_unchanged = common == compact_xml(self.cib.configuration) and self._agreed == numbers
         is_behind = is_unchanged and numbers < configuration_of(combined.cib.version)
+        if common and common != compact_xml(self.cib.configuration):
+            self._in_common.gave_way(Overwritten(int(owner), common, self.cib.xml()))
         reason = f"node {owner} had version {combined.cib.version}, which wins"
-        return (KeepDropped(self.cib.xml(), self.cib.version, reason, owner, common, is_behind),)
+        return (KeepDropped(self.cib.xml(), self.cib.version, reason, is_behind),)
 
     def _common_with(self, owner: NodeId, combined: Combined) -> bytes:
         """What our document and theirs were changed from, if an earlier release kept or keeps them from merging. A node that we
@@ -565,10 +576,9 @@ class ReplicatedCib:
             return ()
         self._saved = key
         self._record, self._recorded = (self._lineage, self.cib.version), self._agreed
-        past, shared = None, None
-        if self._level >= MERGING_LEVEL:
-            past, shared = self._past, self._in_common.saved(configuration_of(self.cib.version), self._past.present)
-        return (self._journal.write(Saved(self._lineage, self.cib.without_status(), self._agreed, past, shared)),)
+        kept = self._in_common.saved(configuration_of(self.cib.version), self._past.present)
+        ancestry = (self._past, *kept) if self._level >= MERGING_LEVEL else (None, None, ())
+        return (self._journal.write(Saved(self._lineage, self.cib.without_status(), self._agreed, *ancestry)),)
 
 
 def _numbers(version: Version) -> tuple[int, int, int]:

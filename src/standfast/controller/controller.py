@@ -73,7 +73,7 @@ class Controller:
         self._role = CoordinatorRole(identity, managers, replica, out)
         self._node = LocalNode(identity, managers, replica, out, self._role.fencing)
         self._tools = ToolRequests(self._node, self._role, replica, out, VERBS)
-        self._repeated = RepeatedChanges(identity.name, managers, replica, out)
+        self._repeated = RepeatedChanges(identity.name, managers, replica, out, self._step_cib)
         self._openstack = OpenstackUpdates(identity, managers)
         self._waiting: dict[tuple[NodeId, int], tuple[ManagerMessage, int]] = {}
         """Messages whose change has not had its turn yet, by sender and number, with their place in the view."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 
 from lxml.etree import _Element as Element
 
@@ -13,7 +13,7 @@ from standfast.base.operations import Rc, Request
 from standfast.base.report import Refused, notice, warning
 from standfast.cib.change_format import Change, Operation, OpKind
 from standfast.cib.cib_document import Cib, compact_xml, parse_xml
-from standfast.cib.cib_effects import KeepDropped, Past
+from standfast.cib.cib_effects import KeepDropped, Past, Reapplied
 from standfast.cib.document_choice import way_back
 from standfast.cib.merge_documents import Source, repeated
 from standfast.cib.replicated_cib import ReplicatedCib
@@ -326,16 +326,24 @@ class RepeatedChanges:
     """Keeps a configuration that gave way, and repeats its changes if only an older manager prevented the merge.
 
     Then one document survives whole (cib/document_choice.py). A node that gave way and knows the common ancestor merges by
-    itself, and asks for the result as a person would, which every release understands.
+    itself, and asks for the result as a person would, which every release understands. The journal holds what is still due.
     Invariant (`check`): at most one such change is on its way, and none without something to repeat.
     """
 
-    def __init__(self, name: str, managers: PresentManagers, replica: ReplicatedCib, out: OutgoingMessages) -> None:
+    def __init__(
+        self,
+        name: str,
+        managers: PresentManagers,
+        replica: ReplicatedCib,
+        out: OutgoingMessages,
+        step: Callable[[Reapplied], None],
+    ) -> None:
+        """`step` steps the replica, and performs its effects."""
         self._name = name
         self._managers = managers
         self._replica = replica
         self._out = out
-        self._dropped: KeepDropped | None = None
+        self._step = step
         self._number = 0
         self._attempts = 0
 
@@ -348,19 +356,17 @@ class RepeatedChanges:
         else:
             report = warning("controller.dropped", f"{own} was replaced by the cluster's", dropped.reason, kept)
             self._out.log(self._managers.named(report))
-        if dropped.common:
-            self._dropped, self._attempts = dropped, 0
+        self._number = self._attempts = 0
 
     def send(self) -> None:
         """The members have agreed on a document, or the last attempt was void: ask for what is missing in it."""
         self._number = 0
-        if self._dropped is None or not self._replica.is_synced:
+        if not self._replica.overwritten or not self._replica.is_synced:
             return
-        cib, self._attempts = self._replica.cib, self._attempts + 1
-        own = Source(Cib(parse_xml(self._dropped.xml, "cib")), Past(), self._name)
-        merged = repeated(cib, self._managers.name(self._dropped.owner), self._dropped.common, own)
+        cib, due, self._attempts = self._replica.cib, self._replica.overwritten[0], self._attempts + 1
+        merged = repeated(cib, self._managers.name(NodeId(due.owner)), due.common, Source(self._oldest(), Past(), self._name))
         if merged is None:
-            self._dropped = None
+            self._next()
             return
         if self._attempts > ATTEMPTS_MAX:
             self._give_up("other changes to the configuration kept interfering")
@@ -384,16 +390,23 @@ class RepeatedChanges:
 
     def was_made(self, number: int) -> None:
         """Its change is in the configuration."""
-        if number == self._number and self._dropped is not None:
+        if number == self._number:
             what = "the changes made on this node during the split have been reapplied"
             self._out.log(notice("controller.repeated", what, "a node with an older release had overwritten them"))
-            self._dropped, self._number = None, 0
+            self._next()
+
+    def _oldest(self) -> Cib:
+        return Cib(parse_xml(self._replica.overwritten[0].xml, "cib"))
 
     def _give_up(self, why: str) -> None:
-        assert self._dropped is not None
         what = f"the changes made on {self._name} during the split could not be reapplied"
-        self._out.log(warning("controller.not-repeated", what, why, way_back(self._dropped.version)))
-        self._dropped, self._number = None, 0
+        self._out.log(warning("controller.not-repeated", what, why, way_back(self._oldest().version)))
+        self._next()
+
+    def _next(self) -> None:
+        self._attempts = 0
+        self._step(Reapplied())
+        self.send()
 
     def check(self) -> None:
-        assert self._dropped is not None or not self._number
+        assert self._replica.overwritten or not self._number

@@ -141,6 +141,74 @@ def test_a_change_that_the_older_host_never_wrote_down_is_not_taken_for_deleted(
     assert values(rig, "n1") == values(rig, "n2")
 
 
+def meet_and_part(rig: Rig) -> None:
+    """They part again the moment that n1 has taken the older host's document."""
+    told = rig.host("n1").told
+    told.clear()
+    rig.install(1, 2, wait=False)
+    while not any("dropped/cib-" in line for line in told):
+        assert rig.heap
+        rig.next()
+    rig.heap = [each for each in rig.heap if callable(each[2]) or each[2][0] != "cast"]
+    rig.heap.sort(key=lambda each: each[:2])
+
+
+@pytest.mark.parametrize("turns", [1, 2])
+def test_changes_are_reapplied_although_the_manager_ends_before_its_request(turns: int) -> None:
+    """Simulated seed 921256. Its journal has the winning document by then."""
+    rig = mixed()
+    rig.install(1)
+    rig.install(2)
+    change(rig, "n1", "one")
+    for turn in range(turns):
+        for number in range(4):
+            change(rig, "n2", f"two{turn}{number}")
+        meet_and_part(rig)
+        rig.host("n1").is_up = False
+        rig.install(2)
+        rig.install(1)
+        rig.restart_manager("n1")
+    rig.install(1, 2)
+    rig.run(2)
+    assert {"one", "two03"} <= set(values(rig, "n2"))
+    assert values(rig, "n1") == values(rig, "n2")
+
+
+def test_changes_are_reapplied_although_the_host_gives_way_again_before_its_request() -> None:
+    rig = mixed()
+    rig.install(1)
+    rig.install(2)
+    change(rig, "n1", "one")
+    for number in range(4):
+        change(rig, "n2", f"two{number}")
+    meet_and_part(rig)
+    rig.host("n1").is_up = False
+    rig.install(2)
+    change(rig, "n2", "later")
+    rig.host("n1").is_up = True
+    rig.install(1, 2)
+    rig.run(2)
+    assert {"one", "two3", "later"} <= set(values(rig, "n2"))
+
+
+def test_what_was_reapplied_and_then_deleted_stays_deleted_after_a_restart() -> None:
+    rig = mixed()
+    rig.install(1)
+    rig.install(2)
+    change(rig, "n1", "one")
+    for number in range(4):
+        change(rig, "n2", f"two{number}")
+    rig.install(1, 2)
+    rig.host("n1").is_up = False
+    rig.install(2)
+    assert rig.configure("n2", "crm_config", '<nvpair id="cib-bootstrap-options-one"/>', "delete")["ok"]
+    rig.install(1)
+    rig.restart_manager("n1")
+    rig.install(1, 2)
+    rig.run(2)
+    assert "one" not in values(rig, "n1")
+
+
 def test_an_older_host_with_a_new_disk_takes_nothing_away(monkeypatch: pytest.MonkeyPatch) -> None:
     """It has booted more often than the cluster has changed, so it wins by the rules of its release."""
     rig = mixed()
