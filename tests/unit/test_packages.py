@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 import subprocess
+import time
 import tomllib
 from pathlib import Path
 
@@ -48,6 +49,28 @@ def test_the_systemd_that_the_units_need_is_named() -> None:
     assert "StopPropagatedFrom=" in (PACKAGING / "systemd" / "standfast.service").read_text()
     assert "Breaks: systemd (<< 249~)" in (PACKAGING / "debian" / "control").read_text()
     assert "systemd 249" in (PACKAGING / "README.md").read_text()
+
+
+def test_the_wheel_is_built_while_python_writes_its_caches(tmp_path: Path) -> None:
+    """The build runs in a copy of the checkout, and pip is left out."""
+    shutil.copytree(PACKAGING, tmp_path / "packaging")
+    for name in ("README.md", "CHANGELOG.md", "SECURITY.md", "LICENSE", "pyproject.toml"):
+        (tmp_path / name).touch()
+    package = tmp_path / "src/standfast"
+    for folder in (package, tmp_path / "docs", tmp_path / ".venv/bin"):
+        folder.mkdir(parents=True)
+    (package / "__init__.py").write_text('__version__ = "1"\n')
+    (package / "large.py").write_bytes(bytes(20_000_000))
+    (tmp_path / ".venv/bin/python").write_text("#!/bin/sh\ntouch dist/standfast.whl\n")
+    (tmp_path / ".venv/bin/python").chmod(0o755)
+
+    with subprocess.Popen([tmp_path / "packaging/build", "--wheel"], env={"PATH": os.environ["PATH"]}) as build:
+        while build.poll() is None:
+            (package / "__pycache__").mkdir()
+            (package / "__pycache__").rmdir()
+            time.sleep(0.001)
+    assert build.returncode == 0
+    assert sorted(os.listdir(tmp_path / "build/package/standfast/src/standfast")) == ["__init__.py", "large.py"]
 
 
 def offer(root: Path, verb: str) -> None:
