@@ -10,6 +10,7 @@ import datetime
 import ipaddress
 import os
 import signal
+import subprocess
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -79,6 +80,7 @@ class CarefulEtcd:
         self.stores = {name: self.lab.others[name] for name in STORES}
         self.history = History(PROMISES["etcd"], engine_clusters.LEASE_MS * US_PER_MS)
         self.clients: dict[str, Client] = {}
+        self.servers: dict[str, subprocess.Popen[bytes]] = {}
         self.authority = certificate(_named("lab authority"), None, [])
         try:
             self.hand_out_certificates()
@@ -116,9 +118,11 @@ class CarefulEtcd:
 
     def start_store(self, name: str) -> None:
         host = self.stores[name]
+        if name in self.servers:
+            self.servers[name].wait(20)  # one that was killed keeps its ports until it has ended
         peers = ",".join(f"{n}=http://{h.address}:2380" for n, h in self.stores.items())
         url, peer = f"https://{host.address}:2379", f"http://{host.address}:2380"
-        host.start(
+        self.servers[name] = host.start(
             ["etcd", "--name", name, "--data-dir", "/var/lib/standfast/etcd", "--initial-cluster", peers,
              "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--listen-client-urls", url,
              "--advertise-client-urls", url, "--cert-file", f"{FOLDER}/server.pem", "--key-file", f"{FOLDER}/server.key",
