@@ -15,6 +15,8 @@ from standfast.history.history_entries import AGE_US_MAX, ENTRIES_MAX, FILE, FOR
 
 PRUNED_AFTER = 500
 """Entries written between two looks at the bounds."""
+CACHE_KIB = 128
+"""The kernel caches the file anyway. With SQLite's default, the manager would grow by 2 MiB as the record fills."""
 
 
 class HistoryStore:
@@ -40,6 +42,7 @@ class HistoryStore:
         try:
             db.execute("PRAGMA journal_mode=WAL")
             db.execute("PRAGMA synchronous=NORMAL")
+            db.execute(f"PRAGMA cache_size=-{CACHE_KIB}")
             version = db.execute("PRAGMA user_version").fetchone()[0]
             if version > FORMAT:
                 raise sqlite3.NotSupportedError(f"its format {version} is from a later release")
