@@ -330,7 +330,8 @@ def test_changes_can_be_repeated_if_the_winner_has_its_document_from_an_older_re
     world.settle_views([[1, 2], [3]])
     world.run()
     assert world.names(2) == ["common", "older"]
-    assert (machine := world.hosts[2].machine) is not None
+    machine = world.hosts[2].machine
+    assert machine is not None
     (dropped,) = machine.overwritten
     assert (b'id="common"' in dropped.common, b'id="alone"' in dropped.common) == (True, False)
 
@@ -432,7 +433,8 @@ def test_an_older_manager_that_missed_a_last_change_has_not_deleted_it() -> None
     world.settle_views([[1, 2]])
     world.run()
     assert world.names(1) == ["before", "two0", "two1", "two2", "two3"], "the older one's goes on whole"
-    assert (machine := world.hosts[1].machine) is not None
+    machine = world.hosts[1].machine
+    assert machine is not None
     (kept,) = machine.overwritten
     assert b"before" in kept.common
     assert b"moment" not in kept.common
