@@ -5,6 +5,7 @@ it."""
 from __future__ import annotations
 
 import gc
+import os
 from collections.abc import Iterator
 
 import pytest
@@ -20,6 +21,14 @@ def pytest_collection_finish() -> None:
     """Thousands of collected tests stay until the end; a process that a test forks would search them all for cycles: 5 s."""
     gc.collect()
     gc.freeze()
+
+
+def pytest_runtest_logreport(report: pytest.TestReport) -> None:
+    """For the last lines of .ci/run."""
+    if report.failed and "FAILURES" in os.environ:
+        why = next((line[1:].strip() for line in report.longreprtext.splitlines() if line.startswith("E ")), "")
+        with open(os.environ["FAILURES"], "a") as failures:
+            print(f"{report.nodeid}: {why[:200]}", file=failures)
 
 
 @pytest.fixture(scope="module")
