@@ -229,6 +229,8 @@ class CoordinatorRole:
                 self._take(self.fencing.elapsed())
             case "fence-deadtime" if self._managers.is_coordinator:
                 self._take([planning_loop.PlanAgain("nodes that were never seen may now be fenced")])
+            case "fence-late" if self._managers.is_coordinator and self._managers.missing:
+                self._take([planning_loop.PlanAgain("a member has not reported in time")])
             case "prepare-plans" if self._coordinator.is_settled:
                 self.scheduler.prepare_plans()
             case "node":

@@ -45,6 +45,9 @@ from standfast.scheduler.decision import Action, Plan
 
 DEADTIME_US = 20_000_000
 """How long after its own start a node does not fence those that it has never seen: they may be starting, too (dc-deadtime)."""
+REPORT_US = 10_000_000
+"""How long after an agreement a member is not fenced that took part in it, and has not reported since. It reports only when its
+journal has the agreement, and a disk may stall for seconds."""
 
 GRAPH, CLIENT = "graph", "client"
 ATTEMPTS_MAX = 10
@@ -172,6 +175,11 @@ class FencingActions:
         if self._deadtime_ends_us is not None and self._out.now.us < self._deadtime_ends_us and is_unseen:
             self._out.add(SetTimer(self._deadtime_ends_us, "fence-deadtime"))
             reason = f"{action.node} has not been seen yet, and may be starting: it is not fenced before {DEADTIME_US // 10**6} s"
+            return (FencingFailed(action.id, reason, again=False),)
+        late = {str(node) for node in self._managers.missing if node not in self._replica.absent}
+        if action.node_id in late and self._out.now.us < (report_by_us := self._managers.since_us + REPORT_US):
+            self._out.add(SetTimer(report_by_us, "fence-late"))
+            reason = f"{action.node} is slow to report, perhaps because of its disk: it has {REPORT_US // 10**6} s for that"
             return (FencingFailed(action.id, reason, again=False),)
         if obstacle := self._patience.obstacle(action.node_id, action.node):
             return (FencingFailed(action.id, obstacle, again=False),)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from typing import Any
+from unittest import mock
 
 import pytest
 from node_rig import DUMMY, Host, Rig, options
@@ -567,3 +568,23 @@ def test_a_lost_node_that_nobody_could_fence_is_waited_for_though_a_new_configur
     rig.run(3)
     assert rig.where("n2")["dummy"] in ("n2", "n3")
     assert "n1" not in rig.ask("n2", "cib.query", xpath="/cib/configuration/nodes")["xml"]
+
+
+@pytest.mark.parametrize(("stalled_s", "is_fenced"), [(4, False), (12, True)])
+def test_a_member_whose_disk_stalls_in_a_new_view_gets_time_to_report(stalled_s: int, *, is_fenced: bool) -> None:
+    """Simulated seed 923038. It says nothing before its journal has the agreement."""
+    rig = fenced(3)
+    slow, touch = rig.host("n2"), rig.touch
+
+    def stalls_when_agreed(host: Host, effect: object) -> None:
+        if slow.node.controller.managers.view.id.seq == rig.seq and slow.node.controller.is_synced and not slow.is_slow:
+            slow.is_slow = True
+            touch(slow, fx.Store(b"", rewrite=False))
+        touch(host, effect)
+
+    with mock.patch.object(rig, "touch", stalls_when_agreed):
+        rig.install(1, 2)
+    rig.run(stalled_s)
+    rig.disk_done("n2")
+    rig.run(12)
+    assert {line.split()[2] for line in rig.asked if "reboot" in line} == ({"n2", "n3"} if is_fenced else {"n3"})
