@@ -157,7 +157,7 @@ class Engine:
         elif isinstance(event, ConfirmedMembership):
             self.quorum_changed(self._quorum.succeed(now_us, event))
         elif isinstance(event, OwnLinks):
-            self._lost.looked(now_us, self._output, event.fault)
+            self._lost.looked(now_us, self._detector.peers, self._output, event.fault)
         elif isinstance(event, KeysReloaded):
             self._links.rotate(event.keys)
         elif isinstance(event, OperatorInput):

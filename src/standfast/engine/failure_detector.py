@@ -53,6 +53,9 @@ SLACK = 5
 TOLD_US_MIN = 4 * US_PER_S
 """A shorter wait for a peer that is heard again is not worth a line."""
 
+UNRESOLVED_US = 3_500 * US_PER_MS
+"""Linux holds packets for a neighbour that does not answer for up to 3 s (arp(7): mcast_solicit, retrans_time_ms)."""
+
 TOLD_EVERY_US = 60 * US_PER_S
 """A peer that comes and goes all the time is told of so often at most."""
 
@@ -142,7 +145,7 @@ class Detector:
         """The times in a heartbeat: echo them, and time the round trip that it completes."""
         p = self.peers[node]
         silence = p.ended_silence
-        if silence is not None and silence.answered(now_us, beat.echo_us, beat.held_us):
+        if silence is not None and silence.answered(now_us, beat):
             p.ended_silence = None
             self._was_silent(now_us, node, silence)
         if beat.sent_us > p.echo_us:
@@ -157,7 +160,7 @@ class Detector:
         """A peer that was lost is back, and it is known whether it stood still. If so, the others may do the same."""
         lasted, borne = _length(silence.lasted_us), _length(silence.borne_us)
         what = f"{name_of(node, self._names)} was silent for {lasted} (limit: {borne})"
-        if silence.stood_us < self._times.suspect_us:
+        if silence.stood_us < self._times.suspect_us or silence.may_be_queueing:
             self._tell(notice("engine.silence-ended", what, "none of its packets arrived"))
             return
         self._expect(now_us, silence.lasted_us - self._times.heartbeat_us)
@@ -312,19 +315,31 @@ class PeerEvent(IntEnum):
 
 @dataclass(slots=True)
 class _EndedSilence:
-    """A silence that was not borne, and has ended. Of `lasted_us`, the peer did not run for `stood_us`: a heartbeat says what it
-    answers, and how long the peer has had that. What is left of the round trip, our question has waited for the peer."""
+    """A silence that was not borne, and has ended. Of `lasted_us`, the peer did not run for `stood_us`: that is the longest that
+    one of our heartbeats waited to be read there. An answer says when it was read, by the peer's clock. The way back does not
+    count, for a host without a carrier queues what it sends."""
 
     lasted_us: int
     borne_us: int
     ended_us: int
     stood_us: int = 0
+    waited_us: int | None = None
+    """`stood_us`, plus how far the peer's clock is ahead."""
 
-    def answered(self, now_us: int, echo_us: int, held_us: int) -> bool:
-        """A heartbeat answers that of `echo_us`. True when that was sent after the silence: no more can be learnt about it."""
-        if echo_us < self.ended_us:
-            self.stood_us = max(self.stood_us, min(now_us - echo_us - held_us, self.lasted_us))
-        return echo_us >= self.ended_us
+    @property
+    def may_be_queueing(self) -> bool:
+        """Whether our heartbeat may have waited in our own kernel instead, for a peer that did not answer ARP. One that stood
+        still finds the first probe, too, which was sent before it was given up."""
+        return self.stood_us < min(self.lasted_us - self.borne_us, UNRESOLVED_US)
+
+    def answered(self, now_us: int, beat: Heartbeat) -> bool:
+        """True when it answers one that was sent after the silence: it was not delayed, so it shows the peer's clock."""
+        if beat.echo_us < self.ended_us:
+            waited_us = beat.sent_us - beat.held_us - beat.echo_us
+            self.waited_us = waited_us if self.waited_us is None else max(self.waited_us, waited_us)
+        elif self.waited_us is not None:
+            self.stood_us = min(self.waited_us - (beat.sent_us - now_us), self.lasted_us)
+        return beat.echo_us >= self.ended_us
 
 
 @dataclass(slots=True, eq=False)
@@ -533,12 +548,17 @@ class Peer:
     def silence(self, now_us: int) -> None:
         silent_us, borne_us = now_us - self.heard_us, self.tolerated_us
         if silent_us >= borne_us:
-            self.borne_us = 0 if self.is_refused else borne_us
+            if self.state is not PeerState.ABSENT:
+                self.borne_us = 0 if self.is_refused else borne_us
             if self.state is PeerState.ALIVE:
                 self.take(now_us, PeerEvent.LATE)
             self.take(now_us, PeerEvent.GONE if self.is_refused else PeerEvent.SILENT)
         elif silent_us >= self.times.suspect_us:
             self.take(now_us, PeerEvent.LATE)
+
+    def excuse(self) -> None:
+        """This host has no carrier, so a silence for which the peer was lost says nothing about the peer."""
+        self.borne_us = 0
 
     def _learn(self, now_us: int) -> None:
         """A packet came. The gap that it has ended tells how long silence can be here."""

@@ -109,10 +109,12 @@ class LostNodeWatch:
             return
         self._tell(output)
 
-    def looked(self, now_us: int, output: StepOutput, fault: str) -> None:
+    def looked(self, now_us: int, peers: Mapping[NodeId, Peer], output: StepOutput, fault: str) -> None:
         """This host's links: what is wrong with all of them, or ""."""
         if fault:
             self._settled_us = now_us + PORT_SETTLING_US
+            for p in peers.values():
+                p.excuse()
         elif now_us < self._settled_us:
             fault = "its carrier is back, and its switch may not forward yet"
         if fault and not self.cut_off and self._missing_us:

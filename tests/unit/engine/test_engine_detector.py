@@ -139,8 +139,8 @@ def test_own_stalls_and_those_that_a_peer_shows_are_expected_of_all() -> None:
     last_us = alive_until(d, 1_000)
     assert lost_after(d, last_us) == 375
     d.heard(last_us + 500 * MS, P, 7)
-    d.beat(last_us + 500 * MS, P, beat(echo_us=last_us + 100 * MS))
-    d.beat(last_us + 600 * MS, P, beat(echo_us=last_us + 510 * MS))
+    answer(d, last_us + 500 * MS, echo_us=last_us + 100 * MS)
+    answer(d, last_us + 600 * MS, echo_us=last_us + 510 * MS)
     assert d.peers[other].bound_us == Times().heartbeat_us + 2 * (500 * MS - Times().heartbeat_us)
 
 
@@ -154,8 +154,9 @@ def test_a_stall_longer_than_can_be_borne_does_not_make_the_next_death_take_long
     assert lost_after(d, back_us) == 1_500, "a survivor's own confirmation outlasts that, whatever token is"
 
 
-def beat(echo_us: int, held_us: int = 0) -> Heartbeat:
-    return Heartbeat(False, 1, echo_us, held_us, NO_VIEW, NO_VIEW, 0)
+def answer(d: Detector, now_us: int, echo_us: int, held_us: int = 0, queued_us: int = 0) -> None:
+    """A heartbeat comes from a peer whose clock is an hour ahead."""
+    d.beat(now_us, P, Heartbeat(False, now_us - queued_us + 3_600_000 * MS, echo_us, held_us, NO_VIEW, NO_VIEW, 0))
 
 
 @pytest.mark.parametrize("is_stall", [True, False])
@@ -168,14 +169,54 @@ def test_the_log_says_how_long_a_lost_peer_was_silent_and_whether_it_stood_still
     back_us = last_us + 412 * MS
     d.heard(back_us, P, 7)
     held_us = 0 if is_stall else 380 * MS  # what it answers has waited for its process, or came before the cut
-    d.beat(back_us, P, beat(last_us + 30 * MS, held_us))
-    d.beat(back_us + 1, P, beat(last_us + 200 * MS, max(0, held_us - 170 * MS)))
+    answer(d, back_us, last_us + 30 * MS, held_us)
+    answer(d, back_us + 1, last_us + 200 * MS, max(0, held_us - 170 * MS))
     assert len(told) == 1, "more may be learnt of what was sent meanwhile"
-    d.beat(back_us + 100 * MS, P, beat(back_us + 50 * MS))
-    d.beat(back_us + 200 * MS, P, beat(back_us + 150 * MS))
+    answer(d, back_us + 100 * MS, back_us + 50 * MS)
+    answer(d, back_us + 200 * MS, back_us + 150 * MS)
     stood = "it was not running for at least 382 ms: is its host overcommitted?"
     cause = stood if is_stall else "none of its packets arrived"
     assert [report.what + ": " + report.why for report in told[1:]] == [f"p was silent for 412 ms (limit: 375 ms): {cause}"]
+
+
+@pytest.mark.parametrize(
+    ("silent_ms", "waited_ms", "is_unplugged", "codes"),
+    [
+        (14_000, 1_394, False, ["engine.silence-ended"]),
+        (4_000, 2_900, False, ["engine.silence-ended"]),
+        (2_000, 1_900, True, []),
+        (2_000, 1_810, False, ["engine.peer-stalled"]),
+        (60_000, 20_000, False, ["engine.peer-stalled"]),
+    ],
+)
+def test_a_question_that_waited_for_arp_is_no_sign_of_a_stall(
+    silent_ms: int, waited_ms: int, codes: list[str], *, is_unplugged: bool
+) -> None:
+    """The kernel sends what it has queued as soon as the cable is back."""
+    told: list[Report] = []
+    d = detector(told)
+    last_us = alive_until(d, 1_000)
+    lost_after(d, last_us)
+    if is_unplugged:
+        d.peers[P].excuse()
+        d.due(last_us + 1_000 * MS)
+    back_us = last_us + silent_ms * MS
+    d.heard(back_us, P, 7)
+    answer(d, back_us, back_us - waited_ms * MS)
+    answer(d, back_us + 100 * MS, back_us + 50 * MS)
+    assert [report.code for report in told[1:]] == codes
+
+
+def test_an_answer_that_waited_for_the_peers_cable_is_no_sign_of_a_stall() -> None:
+    told: list[Report] = []
+    d = detector(told)
+    last_us = alive_until(d, 1_000)
+    lost_after(d, last_us)
+    back_us = last_us + 1_470 * MS
+    d.heard(back_us, P, 7)
+    answer(d, back_us, last_us, held_us=125 * MS, queued_us=1_345 * MS)
+    answer(d, back_us + 100 * MS, back_us + 100 * MS)
+    assert [report.code for report in told[1:]] == ["engine.silence-ended"]
 
 
 def test_a_token_below_the_floor_is_obeyed() -> None:

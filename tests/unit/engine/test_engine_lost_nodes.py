@@ -48,7 +48,7 @@ class Rig:
         while effects:
             effect = effects.pop(0)
             if isinstance(effect, LookAtLinks):
-                self.watch.looked(now_us, self.output, self.fault)
+                self.watch.looked(now_us, self.peers, self.output, self.fault)
                 effects += self.output.take()[0]
             elif isinstance(effect, Tell):
                 self.log.append(effect.report.sentence())
