@@ -70,6 +70,16 @@ def test_what_waiting_costs(change: str, least_s: float, most_s: float) -> None:
     assert least_s * 1e6 < changed["away_us"] < most_s * 1e6
 
 
+def test_a_service_is_away_while_it_runs_where_no_client_reaches_it() -> None:
+    """Otherwise a longer timeout would seem to shorten the outage: the host that is cut off runs it for longer."""
+    service = "primitive web ocf:heartbeat:Dummy\ncolocation with inf: web ha-vip\n"
+    root = _cib((CONFIGURATION + service).encode(), "cib.crm")
+    _, plain = replay_failover(COROSYNC_CONF, root, CUT_OFF, failovers(CUT_OFF)[-1], "timeout=3s")
+    was, changed = ({each["service"]: each["away_us"] for each in play["services"]} for play in plain["plays"])
+    assert was["web"] >= was["ha-vip"] > 0.2e6
+    assert changed["web"] >= changed["ha-vip"] > 2.8e6
+
+
 @pytest.mark.parametrize("change", ["third-vote", "fencing"])
 def test_what_ends_a_split_brain(change: str) -> None:
     text, (was, changed) = played(PARTED, change)

@@ -321,7 +321,7 @@ class FaultRun:
 
     def _outcome(self, before: dict[str, Places], *, rests: bool) -> FaultOutcome:
         world = self._world
-        lost = [name for name, record in world.records.items() if not record.places]
+        lost = [name for name, record in world.records.items() if self._cut_off >= set(record.places)]
         why, blocked = self._why(lost)
         results = tuple(
             ServiceOutcome(

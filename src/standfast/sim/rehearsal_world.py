@@ -1,12 +1,13 @@
 """The user's cluster in the simulator, and what clients have of each service: when it was away, or active twice.
 
 A failover IP is where a kernel answers the client for it. Any other service is where its agent started it, on a machine that
-runs. Nothing real is touched. `splits_of` plays the cluster layer alone, for the continuous proof (compat/failure_proof.py).
+runs; it is away all the same while the client does not reach that machine. Nothing real is touched. `splits_of` plays the cluster
+layer alone, for the continuous proof (compat/failure_proof.py).
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Set
 from dataclasses import replace
 
 from lxml import etree
@@ -70,6 +71,8 @@ class RehearsalWorld(ClusterWorld[SimulatedHost]):
 
     def look(self) -> None:
         """Record which node has what now."""
+        passes = self.segment.passes
+        cut_off = {self.name_of(node) for node in self.hosts if not (passes(FIRST_CLIENT, node) and passes(node, FIRST_CLIENT))}
         for record in self.records.values():
             service = record.service
             if service.address:
@@ -78,7 +81,7 @@ class RehearsalWorld(ClusterWorld[SimulatedHost]):
             else:
                 there = tuple(node for node in self.hosts if self._runs(node, service.id))
                 promoted = tuple(node for node in there if self._runs(node, service.id, is_promoted=True))
-            if record.seen(self.now_us, tuple(map(self.name_of, there)), tuple(map(self.name_of, promoted))):
+            if record.seen(self.now_us, tuple(map(self.name_of, there)), tuple(map(self.name_of, promoted)), cut_off):
                 self.changed_us = self.now_us
 
     def count_from_now(self) -> None:
@@ -132,8 +135,8 @@ class RehearsalWorld(ClusterWorld[SimulatedHost]):
 
 @dataclass(slots=True)
 class ServiceRecord:
-    """One service. Invariant: `away_since_us` is set exactly while it is active nowhere, `doubled_since_us` exactly while it is
-    active on more nodes than it should be."""
+    """One service. Invariant: `away_since_us` is set exactly while clients reach it nowhere, `doubled_since_us` exactly while it
+    is active on more nodes than it should be."""
 
     service: Service
     places: tuple[str, ...] = ()
@@ -145,13 +148,13 @@ class ServiceRecord:
     twice: tuple[str, ...] = ()
     was_promoted: bool = False
 
-    def seen(self, now_us: int, places: tuple[str, ...], promoted: tuple[str, ...]) -> bool:
-        """Set where it is now; returns whether that is a change."""
-        if places == self.places and promoted == self.promoted:
+    def seen(self, now_us: int, places: tuple[str, ...], promoted: tuple[str, ...], cut_off: Set[str]) -> bool:
+        """Set where it is now, and which nodes no client reaches; returns whether that is a change."""
+        is_away = cut_off >= set(promoted if self.was_promoted else places)
+        if (places, promoted, is_away) == (self.places, self.promoted, self.away_since_us is not None):
             return False
         self.places, self.promoted = places, promoted
         most, most_promoted = self.service.copies_max, self.service.promoted_max
-        is_away = not places or (self.was_promoted and not promoted)
         doubled = places if most and len(places) > most else promoted if most_promoted and len(promoted) > most_promoted else ()
         self.twice = doubled or self.twice
         if is_away and self.away_since_us is None:
