@@ -8,6 +8,7 @@ lost: they start from the clock. Kinds and their facts (all optional for a reade
 | view | members, joined, left, quorate, reason, silent_ms {node: ms}: how long who left had been silent by then |
 | taken | resource, on?, address?, from?, cause, reason?, unserved_ms?, basis?, phases [[name, ms]] |
 | released | resource, on?, reason? |
+| promoted, demoted | resource, on? |
 | failed | resource, on?, operation, interval_ms, rc, reason?, output? |
 | fencing | target, operation, state, client, delegate?, reason? |
 | configuration | version, user, client, changes [text] |

@@ -252,6 +252,8 @@ class HistoryObserver:
         self._goes_on(now_us, resource, node)
         if operation == "start":
             return self._started(now_us, event, service)
+        if operation in ("promote", "demote") and self._is_ours(event):
+            return (NewEntry(f"{operation}d", {"resource": resource, **_place(event)}),)
         if operation == "migrate_from":
             return self._arrived(now_us, event)
         if event["interval_ms"] and operation == "monitor" and rc == 0 and self._is_mended(resource, node):

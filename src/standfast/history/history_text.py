@@ -187,6 +187,8 @@ _SENTENCES: dict[str, Callable[[str, Facts], str]] = {
     "view": _view,
     "taken": _taken,
     "released": lambda node, facts: f"{facts['resource']} was stopped on {node}",
+    "promoted": lambda node, facts: f"{facts['resource']} was promoted on {node}",
+    "demoted": lambda node, facts: f"{facts['resource']} was demoted on {node}",
     "failed": _failed,
     "fencing": _fencing,
     "configuration": _configuration,

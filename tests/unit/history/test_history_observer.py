@@ -264,6 +264,14 @@ def test_an_address_that_is_suspended_serves_nobody() -> None:
     assert node.said[-1].facts["unserved_ms"] == 200.0
 
 
+def test_each_node_writes_down_its_own_change_of_role() -> None:
+    watched = Watched("b", "a", "b")
+    for node, operation in (("a", "demote"), ("b", "promote"), ("b", "demote")):
+        watched.begun(100, node, operation, "db")
+        watched.ended(200, node, operation, "db")
+    assert watched.sentences == ["db was promoted on b", "db was demoted on b"]
+
+
 def test_an_instance_of_a_clone_is_no_failover() -> None:
     node = Watched("b", "a", "b", "c")
     node.view(1000, ("b", "c"), left=("a",))
