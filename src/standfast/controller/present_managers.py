@@ -250,7 +250,7 @@ class PresentManagers:
         text = _NUMBERED.sub(lambda found: name if (name := self.shown(NodeId(int(found[1])))) != found[1] else found[0], text)
         for node, called in self.listed.items():
             if called and called != self.name(node):
-                text = re.sub(rf"(?<![\w.:-]){re.escape(called)}(?![\w.:-])", self.name(node), text)
+                text = re.sub(rf"(?<![\w.:-]){re.escape(called)}(?![\w-]|[.:][\w:])", self.name(node), text)
         return text
 
     def named(self, report: Report) -> Report:

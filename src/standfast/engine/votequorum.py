@@ -461,8 +461,9 @@ def lack_of_quorum(reason: str, absent: tuple[str, ...], votes: int, *, waits_fo
     if not absent:
         return warning("quorum.none", what, reason, start)
     override = "corosync-quorumtool -W" if waits_for_all else f"corosync-quorumtool -e {votes}"
-    danger = f"if {missing} is still running, both sides would serve the same addresses and change the same data"
-    remedy = f"{start}. Only if you are sure that it is off, and will not come back soon: {override} here; {danger}"
+    off, running = ("it is", f"{missing} is") if len(absent) == 1 else ("they are", "one of them is")
+    danger = f"if {running} still running, both sides would serve the same addresses and change the same data"
+    remedy = f"{start}. Only if you are sure that {off} off, and will not come back soon: {override} here; {danger}"
     return warning("quorum.none", what, reason, remedy)
 
 

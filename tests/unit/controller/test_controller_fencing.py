@@ -577,7 +577,8 @@ def test_a_member_whose_disk_stalls_in_a_new_view_gets_time_to_report(stalled_s:
     slow, touch = rig.host("n2"), rig.touch
 
     def stalls_when_agreed(host: Host, effect: object) -> None:
-        if slow.node.controller.managers.view.id.seq == rig.seq and slow.node.controller.is_synced and not slow.is_slow:
+        view = slow.node.controller.managers.view
+        if view is not None and view.id.seq == rig.seq and slow.node.controller.is_synced and not slow.is_slow:
             slow.is_slow = True
             touch(slow, fx.Store(b"", rewrite=False))
         touch(host, effect)

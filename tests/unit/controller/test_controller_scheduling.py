@@ -25,6 +25,12 @@ from standfast.engine.engine_contract import Quorum, View, ViewId
 BY_HAND = Origin("root", "test", "n1", 1_782_000_000)
 
 
+def test_an_address_in_a_sentence_gives_way_to_the_name_whatever_mark_follows() -> None:
+    managers = PresentManagers(NodeId(1), names={NodeId(2): "two"}, listed={NodeId(2): "10.0.0.2"})
+    said = "start 10.0.0.2: ask 10.0.0.2. Not 10.0.0.20 or 10.0.0.2:5405"
+    assert managers.reworded(said) == "start two: ask two. Not 10.0.0.20 or 10.0.0.2:5405"
+
+
 def fail(rig: Rig, name: str) -> None:
     host = rig.host(name)
     host.is_up, host.carrier, host.addresses = False, False, {}
