@@ -293,9 +293,11 @@ class CoordinatorRole:
         if action.operation == FENCE:
             self._take(self.fencing.carry_out(action, start.key))
             return
+        # A host that was lost a moment ago may still have the address, unheard by the one that hands it over.
+        handover = start.handover and self._out.now.us >= self._stop_wait.until_us
         try:
             router = self._managers.id_of(action.router_node)
-            prepared = action_requests.prepare(action, start.key, self._out.now.wall_s, handover=start.handover, router=router)
+            prepared = action_requests.prepare(action, start.key, self._out.now.wall_s, handover=handover, router=router)
         except Refused as refusal:
             self._perform(self._coordinator.failed(self._out.now.us, action.id, str(refusal)))
             return

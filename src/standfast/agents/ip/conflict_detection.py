@@ -162,9 +162,9 @@ class Verdict(Enum):
 @dataclass(frozen=True, slots=True)
 class Asking:
     """One round of probes. `unanswered` probes were sent since the last answer; `mac` answered last, first at `answered_us`.
-    `to` is the one host that is asked alone, b"" while all are; it has replied to that `replies` times; `is_served`: and has sent
-    an echo from the address. `void` are
-    those whose replies prove nothing. `again` counts the rounds that a late timer made void.
+    `to` is the one host that is asked alone since `alone_us`, b"" while all are; it has replied to that `replies` times;
+    `is_served`: and has sent an echo from the address. `void` are those whose replies prove nothing. `again` counts the rounds
+    that a late timer made void.
     Invariant: CLEAR only after PROBES probes to all in a row, in time, without an answer that counts."""
 
     due_us: int
@@ -175,6 +175,7 @@ class Asking:
     answered_us: int | None = None
     mac: bytes = b""
     to: bytes = b""
+    alone_us: int = 0
     replies: int = 0
     is_served: bool = False
     void: tuple[bytes, ...] = ()
@@ -222,7 +223,7 @@ class Asking:
             return self
         heard = replace(self, unanswered=0, mac=mac, void=tuple(each for each in self.void if each != mac))
         if mac != self.to:
-            heard = replace(heard, to=mac if kind == REPLY else b"", replies=0, is_served=False)
+            heard = replace(heard, to=mac if kind == REPLY else b"", alone_us=now_us, replies=0, is_served=False)
         elif kind == REPLY:
             heard = replace(heard, replies=self.replies + 1)
         if self.answered_us is None:  # else the next probe keeps its time, or constant answers would delay it for ever
@@ -236,8 +237,9 @@ class Asking:
         return self.replies > 1
 
     def _is_unserved(self, now_us: int) -> bool:
-        """Whether a host has let every lease pass without one packet from the address."""
-        return self.answered_us is not None and not self.is_served and now_us - self.answered_us > self.lease_us + KERNEL_LATE_US
+        """Whether a host has let every lease pass without one packet from the address. Only the time counts in which it was asked
+        for one: another node's probe makes this one ask all again."""
+        return not self.is_served and now_us - self.alone_us > self.lease_us + KERNEL_LATE_US
 
     def _without(self, now_us: int, mac: bytes) -> Asking:
         """Ask all again, and don't listen to that one."""
