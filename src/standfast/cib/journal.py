@@ -124,14 +124,18 @@ class LastInCommon:
         if is_beside_older:
             self._beside_older |= self._here
 
-    def parted(self, others: Iterable[NodeId], numbers: Numbers, state: State, configuration: bytes) -> None:
-        """From here on these nodes may have another one."""
+    def parted(self, others: Iterable[NodeId], numbers: Numbers, state: State, configuration: bytes) -> bool:
+        """From here on these nodes may have another one. Returns whether the journal's record is wrong now: it says that they all
+        have its configuration."""
+        is_wrong = False
         for node in others:
             self._here.pop(node, None)
             last = Shared(int(node), numbers, state, configuration)
             unconfirmed = (own for own in self._own if own.numbers > self._held.get(node, (0, 0)))
             self._shared[node] = next((Shared(int(node), numbers, own.state, own.before) for own in unconfirmed), last)
             self._at_parting[node] = last, self._own
+            is_wrong |= node in self._beside_older and self._shared[node] is not last
+        return is_wrong
 
     def changed(self, change: OwnChange) -> None:
         self._own = (*self._own, change)[-OWN_MAX:]

@@ -230,8 +230,8 @@ class ReplicatedCib:
             case WriteDown():
                 effects += self._write_down(event)
             case Reapplied():
-                self._in_common.overwritten, self._saved = self.overwritten[1:], None
-                effects += self._save()
+                self._in_common.overwritten = self.overwritten[1:]
+                effects += self._save(again=True)
             case JournalHolds(node, numbers) if self.is_synced:
                 self._in_common.held(node, numbers)
         self._highest = max(self._highest, self.cib.version)
@@ -270,20 +270,22 @@ class ReplicatedCib:
     def _member_absent(self, event: MemberAbsent) -> Effects:
         if event.node == self._local:  # the engine took us for lost: the others go on without us, and have forgotten our Hello
             return () if self.phase is Phase.APART else (*self._begin_round(VIEW_ROUND), self._enter())
-        self._part_from([event.node])
+        saved = self._part_from([event.node])
         self._present.pop(event.node, None)
         self._hellos.pop(event.node, None)
-        return self._decide() if self.phase is Phase.GATHERING or event.node in self._sources else ()
+        return self._decide() if self.phase is Phase.GATHERING or event.node in self._sources else saved
 
-    def _part_from(self, others: Iterable[NodeId]) -> None:
+    def _part_from(self, others: Iterable[NodeId]) -> Effects:
         """From here on these nodes may have another configuration."""
-        if self.phase is Phase.READY and self._saved is not None:
-            self._in_common.parted(others, configuration_of(self.cib.version), self._past.present, self._saved[3])
+        if self.phase is not Phase.READY or self._saved is None:
+            return ()
+        is_news = self._in_common.parted(others, configuration_of(self.cib.version), self._past.present, self._saved[3])
+        return self._save(again=True) if is_news else ()
 
     def _begin_round(self, number: Round) -> Effects:
         """Forget the Hellos, and give back the changes that wait."""
         effects: list[MachineEffect] = [Unsynced()] if self.phase is Phase.READY else []
-        self._part_from(node for node in self._hellos if node != self._local)
+        effects += self._part_from(node for node in self._hellos if node != self._local)
         self.phase, self._round, self._is_entering = Phase.GATHERING, number, False
         self._hellos, self._unfit = {}, {}
         self._sources, self._parts, self._documents = (), {}, {}
@@ -566,13 +568,12 @@ class ReplicatedCib:
             self._journal.begin_anew()
         elif self.phase is not Phase.READY or (self._record[0] >= self._lineage and self._recorded == self._agreed):
             return ()
-        self._saved = None
-        return self._save()
+        return self._save(again=True)
 
-    def _save(self) -> Effects:
-        """Make the configuration durable, if it is not the one in the journal."""
+    def _save(self, *, again: bool = False) -> Effects:
+        """Make the configuration durable, if it is not the one in the journal; `again`: even if it is."""
         key = _durable_key(self.cib)
-        if key == self._saved:
+        if key == self._saved and not again:
             return ()
         self._saved = key
         self._record, self._recorded = (self._lineage, self.cib.version), self._agreed

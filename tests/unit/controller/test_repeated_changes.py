@@ -118,20 +118,25 @@ def test_a_restart_brings_nothing_back_that_was_deleted_meanwhile(restarted: str
     assert "old" not in values(rig, "n1")
 
 
+@pytest.mark.parametrize("is_the_last", [False, True])
 @pytest.mark.parametrize("restarted", [("n2",), ("n2", "n1")])
 def test_a_change_that_the_older_host_never_wrote_down_is_not_taken_for_deleted(
-    restarted: tuple[str, ...], monkeypatch: pytest.MonkeyPatch
+    restarted: tuple[str, ...], is_the_last: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It was made just before they parted, and after its restart the older one cannot say what it had received."""
+    """It was made just before they parted, and after its restart the older one cannot say what it had received.
+    `is_the_last`: n1 has no quorum, and so no other reason to write a record before it restarts (simulated seed 923312)."""
     rig = mixed()
-    monkeypatch.setattr(rig, "quorum", lambda members: Quorum(True, len(members), 1, 2, "two_node"))
+    monkeypatch.setattr(rig, "quorum", lambda members: Quorum(N2 in members or not is_the_last, len(members), 1, 2, ""))
     rig.host("n2").is_slow = True
     rig.configure("n1", "crm_config", options(last="yes"))
     rig.install(1)
     rig.install(2)
-    change(rig, "n1", "one")
+    if not is_the_last:
+        change(rig, "n1", "one")
     for name in restarted:
         rig.restart_manager(name)
+    if is_the_last:
+        change(rig, "n1", "one")
     for number in range(4):
         change(rig, "n2", f"two{number}")
     assert "last" not in values(rig, "n2")
