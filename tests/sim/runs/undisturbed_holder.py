@@ -114,6 +114,8 @@ class UndisturbedHolder:
         if len(counts.holders) != 1 or settings.fencing or settings.watchdog or (world.is_overridden and not takes_over):
             return
         stood = counts.holders[0]
+        if settings.cloud == "exclusive":  # a new coordinator reads the cloud first, with one call a second
+            away_ms = max(away_ms, *STOOD_MS)
         begin, end = away
         self._commands.do(begin.format(stood))
         world.run(away_ms * 1000)
