@@ -218,6 +218,12 @@ class Past(Struct, frozen=True):
         forks = sorted(dict.fromkeys((*self.forks, *other.forks)), key=lambda fork: (fork.state.version, fork.state.agreement))
         return Past(_with(self.states, other.states), _thinned(tuple(forks)))
 
+    def also_known_as(self, pasts: Iterable[tuple[State, ...]], present: State) -> Past:
+        """Of the same, which other nodes have with these states. An older release writes none down, so its host names the
+        configuration anew after an upgrade. Without one `present` for all, none would know it for their common ancestor."""
+        others = [state for states in pasts if states[-1:] != (self.present,) for state in states]
+        return Past(_with(self.states, [*others, present]), self.forks)
+
     def known_to_all(self, presents: Iterable[State]) -> Past:
         """After an agreement of all nodes there are: nobody goes back behind the state that he came with, so no text is kept. The
         states are, for whoever comes back out of a backup."""

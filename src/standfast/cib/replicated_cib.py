@@ -437,6 +437,8 @@ class ReplicatedCib:
         if combined is not None and not is_ours:
             effects.extend(self._dropped(combined, owner))
             self.cib, self._past = combined.cib, combined.past
+        elif combined is None and best.past:
+            self._past = self._past.also_known_as((hello.past or () for hello in hellos.values()), best.past[-1])
 
         included = document_choice.included(hellos, owner, combined.past.states if combined else best.past or ())
         number = document_choice.next_version(best, hellos, included, is_merged=is_merged)

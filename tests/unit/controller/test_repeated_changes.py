@@ -292,3 +292,26 @@ def test_a_configuration_that_gives_way_is_told_once_with_names(*, is_upgraded_s
     (line,) = warnings_of(rig, "n1")
     assert "n2 had version" in line
     assert "dropped/cib-" in line
+
+
+def test_hosts_that_were_upgraded_apart_and_start_with_the_same_configuration_can_merge_later() -> None:
+    """Simulated seed 924574. Each knew that configuration under a name of its own, so they did not take it for their ancestor."""
+    rig = mixed()
+    change(rig, "n1", "old")
+    for node, host in rig.hosts.items():
+        host.is_up = False
+        if node != N2:
+            del rig.view[node]
+            rig.hosts[node] = rig.boot(node, host.disk.durable)
+            rig.begin(rig.hosts[node])
+    upgrade(rig, N2)
+    rig.install(1, 2)
+    rig.run(2)
+    rig.install(1)
+    rig.install(2)
+    change(rig, "n1", "one")
+    change(rig, "n2", "two")
+    assert rig.configure("n2", "crm_config", '<nvpair id="cib-bootstrap-options-old"/>', "delete")["ok"]
+    rig.install(1, 2)
+    rig.run(2)
+    assert {"one", "two", "old"} & set(values(rig, "n1")) == {"one", "two"}
