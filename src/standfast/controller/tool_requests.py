@@ -93,7 +93,7 @@ class ToolRequests:
 
     def _arm(self) -> None:
         if self._early:
-            self.out.add(SetTimer(self._early[0][0], "early-requests"))
+            self.out.add(SetTimer(max(self._early[0][0], self.out.now.us), "early-requests"))
 
 
 class ApiRequest:

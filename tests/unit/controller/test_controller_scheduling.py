@@ -217,3 +217,16 @@ def test_losses_are_those_after_which_this_node_coordinates(
 
 def test_without_a_view_nothing_is_foreseen() -> None:
     assert losses(settled(3, 9), PresentManagers(NodeId(1)), "test", BY_HAND) == ()
+
+
+def test_a_request_after_a_pause_sets_no_timer_in_the_past(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Simulated seed 925794: an earlier request still waits for the agreement, and its time ran out during the pause."""
+    rig, effects = served(), list[object]()
+    rig.host("n2").is_up = False
+    rig.install(1, 2)
+    rig.configure("n1", "resources", "<primitive/>")
+    rig.now_us += 60_000_000
+    monkeypatch.setattr(rig, "touch", lambda _host, effect: effects.append(effect))
+    rig.ask("n1", "cib.apply", wait=False, operations=[{"kind": "create", "scope": "resources", "xml": "<primitive/>"}])
+    timers = [each.at_us for each in effects if isinstance(each, SetTimer) and each.name.endswith("early-requests")]
+    assert min(timers) >= rig.now.us
