@@ -204,7 +204,7 @@ class ClusterRun:
         manager = self.world.machines[by].node
         if manager is not None and manager.controller.cib.root.find(".//primitive[@id='vip']") is None:
             people.is_configured = False  # the disks of all were lost: begin anew
-            people.configure()
+            people.configure(self.plan.core)
         people.clear(by)
         for node in self.world.hosts:
             people.attribute(by, node, "standby", "off")

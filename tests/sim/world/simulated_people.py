@@ -67,14 +67,14 @@ class SimulatedPeople:
     cloud: str = ""
     heard: Callable[[str, Json], None] = lambda _what, _answer: None
 
-    def configure(self) -> None:
-        """The first configuration, at any node that accepts it; again until it is accepted."""
-        self._try(self._operations(), TRIES_MAX)
+    def configure(self, among: tuple[NodeId, ...] = ()) -> None:
+        """The first configuration, at any node that accepts it, or any `among` these; again until it is accepted."""
+        self._try(self._operations(), among, TRIES_MAX)
 
-    def _try(self, operations: list[Json], left: int) -> None:
+    def _try(self, operations: list[Json], among: tuple[NodeId, ...], left: int) -> None:
         if self.is_configured or not left:
             return
-        nodes = [n for n, m in self.world.machines.items() if m.node is not None]
+        nodes = [n for n, m in self.world.machines.items() if m.node is not None and (n in among or not among)]
 
         def answered(answer: Json) -> None:
             if answer.get("ok"):
@@ -84,7 +84,7 @@ class SimulatedPeople:
         if nodes:
             node = nodes[left % len(nodes)]
             self.apply(node, operations, answered)
-        self.world.at(AGAIN_US, lambda: self._try(operations, left - 1))
+        self.world.at(AGAIN_US, lambda: self._try(operations, among, left - 1))
 
     def apply(self, node: NodeId, operations: list[Json], answered: Callable[[Json], None]) -> None:
         """A change of the CIB."""
