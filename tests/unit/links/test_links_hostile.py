@@ -252,6 +252,17 @@ def _two_that_differ(keys: KeyRing, cluster_name: str) -> Lab:
     return lab
 
 
+def test_a_key_that_was_put_right_is_not_blamed_for_the_next_fault_unless_it_is_wrong_again() -> None:
+    lab = _two_that_differ(KeyRing(KEY_2), "test-cluster")
+    for keys, code in ((KeyRing(KEY_1), None), (KeyRing(KEY_2), "links.other-key")):
+        lab.boot(B, keys)
+        for _ in range(3):
+            lab.say(B, A, b"beat")
+            lab.now_us += US_PER_S
+        why = lab.nodes[A].why_refused(lab.now_us, B)
+        assert (why and why.code) == code
+
+
 def test_another_authkey_is_said_on_both_sides_with_the_remedy() -> None:
     lab = _two_that_differ(KeyRing(KEY_2), "test-cluster")
     assert lab.codes(A) == ["links.other-key"]

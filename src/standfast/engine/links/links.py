@@ -217,7 +217,8 @@ class Links:
 
     def why_refused(self, now_us: int, peer: NodeId) -> Report | None:
         """Why what `peer` sends is refused: another authkey, for example. None where it is not."""
-        found = (self._rejections.why_no_member(now_us, host) for host, _ in self._peers[peer].addresses.values())
+        p = self._peers[peer]
+        found = (self._rejections.why_no_member(now_us, at[0], p.heard_us.get(link, -1)) for link, at in p.addresses.items())
         return next((report for report in found if report is not None), None)
 
     def is_deaf(self, now_us: int, peer: NodeId) -> bool:

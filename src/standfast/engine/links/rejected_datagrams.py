@@ -107,7 +107,8 @@ class RejectedDatagrams:
         self.counters = dict.fromkeys(RejectReason, 0)
         self._reported_us: dict[tuple[RejectReason, str], int] = {}
         self._since: dict[tuple[RejectReason, str], int] = {}
-        self._details: dict[tuple[RejectReason, str], str] = {}
+        self._last: dict[tuple[RejectReason, str], tuple[int, str]] = {}
+        """When the last one came, and its detail."""
 
     def about(self, now_us: int, kind: RejectReason, source: str, detail: str = "") -> tuple[Report, ...]:
         """Count, and return a report if there was none for this kind and source within a minute."""
@@ -117,19 +118,20 @@ class RejectedDatagrams:
         key = (kind, source)
         said_us = self._reported_us.get(key)
         if said_us is not None and now_us - said_us < QUIET_US:
-            self._since[key] = self._since.get(key, 0) + 1
+            self._since[key], self._last[key] = self._since.get(key, 0) + 1, (now_us, detail)
             return ()
         if said_us is None and not self._has_room(now_us):
             return ()
-        self._reported_us[key], self._details[key] = now_us, detail
+        self._reported_us[key], self._last[key] = now_us, (now_us, detail)
         return (self._report(kind, source, detail, self._since.pop(key, 0)),)
 
-    def why_no_member(self, now_us: int, source: str) -> Report | None:
-        """What was wrong lately with all that came from an address; None where nothing was, or nothing came."""
+    def why_no_member(self, now_us: int, source: str, accepted_us: int) -> Report | None:
+        """What was wrong lately with all that came from an address; None where nothing was, or nothing came. What was wrong
+        before `accepted_us`, when a datagram from there was last accepted, has been put right."""
         for kind in NO_MEMBER:
-            said_us = self._reported_us.get((kind, source))
-            if said_us is not None and now_us - said_us < RECENT_US:
-                return self._report(kind, source, self._details[kind, source], 0)
+            came_us, detail = self._last.get((kind, source), (accepted_us, ""))
+            if came_us > accepted_us and now_us - self._reported_us[kind, source] < RECENT_US:
+                return self._report(kind, source, detail, 0)
         return None
 
     def _has_room(self, now_us: int) -> bool:
@@ -138,7 +140,7 @@ class RejectedDatagrams:
         for key in [key for key, said_us in self._reported_us.items() if now_us - said_us >= QUIET_US]:
             del self._reported_us[key]
             self._since.pop(key, None)
-            del self._details[key]
+            del self._last[key]
         return len(self._reported_us) < SOURCES_MAX
 
     @staticmethod
@@ -152,7 +154,7 @@ class RejectedDatagrams:
     def check(self) -> None:
         assert len(self._reported_us) <= SOURCES_MAX
         assert len(self._since) <= SOURCES_MAX
-        assert self._details.keys() == self._reported_us.keys()
+        assert self._last.keys() == self._reported_us.keys()
 
 
 class RateLimit:
