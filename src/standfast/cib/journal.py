@@ -171,8 +171,8 @@ class LastInCommon:
         return (noted or self._shared.get(OTHERS, self._present)).configuration
 
     def saved(self, numbers: Numbers, state: State) -> tuple[tuple[Shared, ...], tuple[Overwritten, ...]]:
-        """What the journal says beside a configuration with this name. Where the texts are too long together, overwritten
-        documents come first, then the newest others. Release 0.3.0 reads no longer record."""
+        """What to store with this configuration. Release 0.3.0 refuses a larger record, so the texts share FORK_BYTES_MAX:
+        overwritten documents first, then the newest shared ones."""
         left, overwritten = FORK_BYTES_MAX, []
         for document in self.overwritten:
             if (size := len(document.common) + len(document.xml)) <= left:

@@ -146,6 +146,17 @@ def test_a_change_that_the_older_host_never_wrote_down_is_not_taken_for_deleted(
     assert values(rig, "n1") == values(rig, "n2")
 
 
+def changed_apart() -> Rig:
+    """The older host has more changes, so its document will win."""
+    rig = mixed()
+    rig.install(1)
+    rig.install(2)
+    change(rig, "n1", "one")
+    for number in range(4):
+        change(rig, "n2", f"two{number}")
+    return rig
+
+
 def meet_and_part(rig: Rig) -> None:
     """They part again the moment that n1 has taken the older host's document."""
     told = rig.host("n1").told
@@ -180,12 +191,7 @@ def test_changes_are_reapplied_although_the_manager_ends_before_its_request(turn
 
 
 def test_changes_are_reapplied_although_the_host_gives_way_again_before_its_request() -> None:
-    rig = mixed()
-    rig.install(1)
-    rig.install(2)
-    change(rig, "n1", "one")
-    for number in range(4):
-        change(rig, "n2", f"two{number}")
+    rig = changed_apart()
     meet_and_part(rig)
     rig.host("n1").is_up = False
     rig.install(2)
@@ -197,12 +203,7 @@ def test_changes_are_reapplied_although_the_host_gives_way_again_before_its_requ
 
 
 def test_what_was_reapplied_and_then_deleted_stays_deleted_after_a_restart() -> None:
-    rig = mixed()
-    rig.install(1)
-    rig.install(2)
-    change(rig, "n1", "one")
-    for number in range(4):
-        change(rig, "n2", f"two{number}")
+    rig = changed_apart()
     rig.install(1, 2)
     rig.host("n1").is_up = False
     rig.install(2)

@@ -126,8 +126,8 @@ class RejectedDatagrams:
         return (self._report(kind, source, detail, self._since.pop(key, 0)),)
 
     def why_no_member(self, now_us: int, source: str, accepted_us: int) -> Report | None:
-        """What was wrong lately with all that came from an address; None where nothing was, or nothing came. What was wrong
-        before `accepted_us`, when a datagram from there was last accepted, has been put right."""
+        """Why datagrams from this address were recently rejected, or None. Rejections before `accepted_us`, when one was last
+        accepted, are ignored: their cause has been fixed."""
         for kind in NO_MEMBER:
             came_us, detail = self._last.get((kind, source), (accepted_us, ""))
             if came_us > accepted_us and now_us - self._reported_us[kind, source] < RECENT_US:
