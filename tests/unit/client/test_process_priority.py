@@ -16,7 +16,8 @@ def say(): print(os.sched_getscheduler(0) & ~os.SCHED_RESET_ON_FORK, os.getprior
 answer_at_once()
 say()
 subprocess.run([sys.executable, "-c", "import os; print(os.sched_getscheduler(0), os.getpriority(os.PRIO_PROCESS, 0))"])
-while time.process_time() < 0.7: pass
+# The kernel counts the half second in ticks, which may lag behind this clock on a busy virtual machine.
+while os.sched_getscheduler(0) & ~os.SCHED_RESET_ON_FORK == os.SCHED_RR and time.process_time() < 1.5: pass
 say()
 print(open("/proc/self/autogroup").read().split()[-1] if os.path.exists("/proc/self/autogroup") else "-15")
 """
