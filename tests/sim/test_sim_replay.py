@@ -64,7 +64,9 @@ def test_replay_infers_the_fault_from_the_lost_nodes_own_history(entries: list[E
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("change", "least_s", "most_s"), [("timeout=3s", 2.8, 4), ("fencing=8s", 8, 13)])
-def test_replay_shows_how_much_a_change_lengthens_the_outage(change: str, least_s: float, most_s: float) -> None:
+def test_replay_shows_how_much_a_longer_timeout_or_fencing_lengthens_the_outage(
+    change: str, least_s: float, most_s: float
+) -> None:
     """A lost node is given time to come back before it is fenced (engine/embedded/lost_nodes.py)."""
     _, (was, changed) = played(DEAD, change)
     assert (was["before"], was["after"], changed["after"]) == ((TWO,), (ONE,), (ONE,))
@@ -85,7 +87,7 @@ def test_replay_counts_a_service_on_an_isolated_host_as_unavailable() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("change", ["third-vote", "fencing"])
-def test_replay_shows_that_a_change_prevents_the_recorded_split_brain(change: str) -> None:
+def test_replay_shows_that_fencing_or_a_third_vote_prevents_the_recorded_split_brain(change: str) -> None:
     text, (was, changed) = played(PARTED, change)
     assert was["twice"] == (ONE, TWO)
     assert not changed.get("twice")
@@ -118,6 +120,6 @@ def test_replay_of_a_planned_move_has_an_outage_below_100_ms() -> None:
 
 
 @pytest.mark.parametrize("change", ["luck", "timeout", "timeout=0", "timeout=soon", "timeout=2h", "third-vote=1s"])
-def test_replay_rejects_an_unsupported_change(change: str) -> None:
+def test_replay_rejects_an_unknown_or_malformed_configuration_change(change: str) -> None:
     with pytest.raises(Refused, match="not a change that can be replayed"):
         played(DEAD, change)

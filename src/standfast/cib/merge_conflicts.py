@@ -33,10 +33,10 @@ CONFLICTS_KEEP_COMMAND = "crm configure conflicts keep"
 
 
 class ConflictRecord(NamedTuple):
-    """A recorded merge conflict: the item `thing` was changed on both sides of a network split.
+    """The record of a configuration item that was changed on both sides of a network split.
 
-    `kept` is the value in force, and `lost` is the value set on `node`. Either is "" if it has no short description. `patch`
-    restores the lost value, and is "" if that is impossible.
+    `thing` names the item. `kept` is the value that won the merge, and `lost` is the losing value, which was set on `node`.
+    Either is "" if it has no short description. `patch` restores the losing value, and is "" if that is impossible.
     """
 
     id: str
@@ -47,7 +47,7 @@ class ConflictRecord(NamedTuple):
     patch: str
 
     def one_line_description(self) -> str:
-        """Return a one-line description, such as `web ip: 10.0.0.4 is in force, 10.0.0.5 was set on n2`."""
+        """Describe the conflict in one line, such as `web ip: 10.0.0.4 is in force, 10.0.0.5 was set on n2`."""
         name = self.thing.rpartition(" ")[2]
         kept = masked_value(name, self.kept)
         if self.lost == DELETED_VALUE_LABEL:
@@ -100,9 +100,7 @@ def read_conflict_records(root: Element) -> tuple[ConflictRecord, ...]:
 
 
 def operations_to_restore_losing_value(root: Element, conflict: ConflictRecord) -> tuple[Operation, ...]:
-    """Return the CIB operations that restore the value that lost the merge conflict `conflict`, and delete the conflict's
-    record.
-    """
+    """Return the CIB operations that resolve a merge conflict in favour of the losing value and delete its record."""
     return (Operation(OpKind.PATCH, xml=conflict.patch), delete_conflict_operation(root, conflict.id))
 
 
@@ -118,9 +116,9 @@ def delete_conflict_operation(root: Element, conflict_id: str) -> Operation:
 
 
 def status_fields_from_cib(root: Element, now_s: int) -> dict[str, Any]:
-    """Return the fields of the `status` reply that can be read from the CIB alone, including merge conflicts.
+    """Build the part of the cluster status reply that the CIB alone provides, such as the DC, quorum and merge conflicts.
 
-    A running manager overrides some of them with live values.
+    If the resource manager is running, it replaces some of these fields with live values.
     """
     options = {str(pair.get("name")): str(pair.get("value")) for pair in root.iterfind("configuration/crm_config//nvpair")}
     return {

@@ -31,10 +31,10 @@ from standfast.cib.schema_validation import schema_reports, version_from_schema_
 
 RECORDED_CONFLICTS_MAX = 16
 CONFLICTS_TIMES_ELEMENTS_MAX = 10_000
-"""Limits the work of recording merge conflicts: (recorded conflicts) x (configuration elements) may not exceed this number.
+"""The upper limit for the number of recorded merge conflicts times the number of XML elements in the configuration.
 
-Each recorded conflict costs an extra merge, during which all managers wait. A large configuration therefore gets fewer
-conflict records.
+Recording a conflict takes one extra merge of the whole configuration, and every node's resource manager waits meanwhile. A
+large configuration therefore gets fewer conflict records.
 """
 
 CONFLICT_PATCH_CHARS_MAX = 64 * 1024
@@ -42,9 +42,10 @@ REMAINING_CONFLICTS_LABEL = "everything else"
 
 
 class MergeSource(NamedTuple):
-    """One input of a merge: a node's CIB, the history of that CIB's states, and the node's name.
+    """One node's CIB that is to be merged with others after a network split.
 
-    If the CIB was changed without quorum, `majority` names the nodes that had quorum at the time.
+    `past` is the history of that CIB, which is used to find a common ancestor. If the CIB was changed without quorum,
+    `majority` names the nodes that had quorum at the time.
     """
 
     cib: Cib
@@ -74,8 +75,7 @@ def merge_sources(sources: list[MergeSource], rules: int = MERGE_RULES_VERSION) 
     for other in sources[1:]:
         text = common_ancestor(past, other.past)
         if other.majority and past is first.past and includes_state(other.past.states, past.current_state):
-            # Only the partition without quorum has changed its configuration.
-            # The quorate partition's configuration is therefore the common ancestor.
+            # Only `other` has changed since the split, so the first source's configuration is the common ancestor.
             text = compact_xml(cib.configuration)
         if text is None:
             continue
@@ -101,7 +101,10 @@ def reapply_changes(cib: Cib, node: str, ancestor_xml: bytes, other: MergeSource
 
 
 def _merge_into(cib: Cib, node: str, base: Element, other: MergeSource, rules_version: int) -> list[ConflictRecord]:
-    """Merge the configuration of `other` into `cib`, which came from `node`, and return the conflicts."""
+    """Merge the configuration of `other` into `cib` in place, and return the conflicts.
+
+    `base` is the common ancestor of the two configurations. `node` is the node that `cib` came from.
+    """
     before = _document_with_configuration(cib.root, cib.configuration)
     theirs = other.cib.configuration
     mine = before[0]
@@ -115,7 +118,7 @@ def _merge_into(cib: Cib, node: str, base: Element, other: MergeSource, rules_ve
     if schema:
         after.set("validate-with", schema)
     if schema_reports(after) and not schema_reports(before):
-        # Each side's changes are valid, but their combination violates the schema. Drop all changes of the second side.
+        # The merged configuration violates the schema although the unmerged one did not, so drop all changes of `other`.
         return [
             _conflict_with_patch(
                 before, _document_with_configuration(before, theirs), Conflict(REMAINING_CONFLICTS_LABEL), (node, other.node)
@@ -139,9 +142,10 @@ def _merge_into(cib: Cib, node: str, base: Element, other: MergeSource, rules_ve
 
 
 def _agent_written_attributes(configuration: Element) -> dict[str, str]:
-    """Return the node attributes that resource agents write, as {the attribute's name in merge conflicts: its node's name}.
+    """Find the node attributes that resource agents write, and return a map from "NODE ATTRIBUTE" to the node's name.
 
-    Such an attribute is recognized by its name, which starts with a resource id.
+    The keys have the form in which merge conflicts name an attribute. An attribute counts as written by an agent if its name
+    starts with a resource id.
     """
     names = {each.get("id", "") for each in configuration.iterfind("resources//primitive")}
     prefixes = tuple(f"{name}{mark}" for name in names for mark in "-_")
@@ -170,10 +174,10 @@ def _connected_remote_nodes(root: Element) -> set[str]:
 
 
 def _limit_conflicts(conflicts: tuple[Conflict, ...], max_conflicts: int) -> list[tuple[Conflict, frozenset[str]]]:
-    """Return at most `max_conflicts` merge conflicts to record, combining the last ones into one if there are more.
+    """Reduce the merge conflicts to at most `max_conflicts`, by combining the surplus into one "everything else" conflict.
 
-    Each comes with the names of the conflicting items that it covers. Passing these names to `merge` resolves them the other
-    way.
+    Each conflict is returned with the names of the configuration items that it covers. Passing those names to `merge` lets the
+    losing side win for them.
     """
     if len(conflicts) <= max_conflicts:
         return [(conflict, frozenset((conflict.thing,))) for conflict in conflicts]
@@ -182,10 +186,10 @@ def _limit_conflicts(conflicts: tuple[Conflict, ...], max_conflicts: int) -> lis
 
 
 def _conflict_with_patch(root: Element, reversed_root: Element, conflict: Conflict, nodes: tuple[str, str]) -> ConflictRecord:
-    """Return the record of a merge conflict, with a patchset that resolves the conflict the other way.
+    """Return the record of a merge conflict, including a patch with which an administrator can restore the losing value.
 
-    The patchset leads from the merged CIB `root` to `reversed_root`, the CIB that the opposite resolution would give. It is left
-    out if it is too large or if that CIB violates the schema. `nodes` names the nodes of the first and second side.
+    The patch turns the merged CIB `root` into `reversed_root`, the CIB in which the other side has won. It is omitted if it is
+    too large, or if `reversed_root` violates the schema. `nodes` holds the names of the two nodes whose CIBs were merged.
     """
     words = conflict.thing, conflict.kept, conflict.lost, nodes[not conflict.is_of_first]
     patch = None if schema_reports(reversed_root) else element_patchset(root, reversed_root, with_digest=False)

@@ -106,7 +106,7 @@ def _status_lines(situation: ObservedClusterState, options: SimulateOptions) -> 
 
 
 def _status_warning_lines(situation: ObservedClusterState) -> list[str]:
-    """Return the lines above the status that explain why some or all resources are not started."""
+    """Return the notices that crm_simulate prints above the status for maintenance mode and disabled or blocked resources."""
     lines = maintenance_notice(situation) if cluster_option(situation, "maintenance-mode") == "true" else []
     if situation.disabled or situation.blocked:
         of_all = f"{situation.disabled} of {situation.instances} resource instances DISABLED"
@@ -116,9 +116,9 @@ def _status_warning_lines(situation: ObservedClusterState) -> list[str]:
 
 
 def _note_bullet_lines(notes: tuple[SimulatedEventNote, ...]) -> list[str]:
-    """Format the messages about injected events as bullet points, omitting errors.
+    """Format the messages about simulated events as crm_simulate's bullet list, omitting errors.
 
-    A message that has no counterpart in the XML output gets no bullet.
+    Messages that appear only in the text output, and not in the XML output, get no bullet.
     """
     return [f"  * {note.text}" if note.element else note.text for note in notes if not note.is_error]
 
@@ -147,10 +147,10 @@ def _score_section(simulation: Simulation, output_parts: OutputParts) -> list[st
 
 
 def _summary_lines(plan: Plan) -> list[str]:
-    """Return the lines of the transition summary.
+    """Return the lines of crm_simulate's "Transition Summary" section.
 
-    Two quirks of Pacemaker are reproduced. First, node actions without a reason are omitted. Second, a name that does not fit
-    the name column widens the column to the name's length plus two.
+    Two quirks of Pacemaker are reproduced. An action on a node, such as fencing, is omitted if it has no reason. A resource
+    name that is too long for its column widens the column to the name's length plus two.
     """
     lines = []
     name_width = detail_width = 5
@@ -199,9 +199,10 @@ def _allocation_text(item: Score | UtilizationRecord) -> str:
 
 
 def run(cib: etree._Element, asked: SimulateOptions, now_s: int, utc_offset_s: int = 0) -> Simulation:
-    """Run the simulation. `utc_offset_s` applies to dates without a time zone.
+    """Simulate the cluster's reaction to `cib` with the crm_simulate options in `asked`, and return the result.
 
-    Raise Refused with exit code 64 for an invalid date, or 105 for an unknown node.
+    `utc_offset_s` applies to dates without a time zone. Raise Refused with exit code 64 for an invalid date, or 105 for an
+    unknown node.
     """
     date_s = parse_date(asked.date, utc_offset_s) if asked.date else None
     if asked.date and date_s is None:

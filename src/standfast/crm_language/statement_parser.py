@@ -127,7 +127,10 @@ def _read_acl(cursor: Cursor, keyword: str) -> etree._Element:
 
 
 def _read_permissions(cursor: Cursor) -> list[etree._Element]:
-    """Parse one access right into an `<acl_permission>` for each xpath, reference and object type that it names."""
+    """Parse one `read`, `write` or `deny` clause of an ACL role.
+
+    Return one `<acl_permission>` for each xpath, reference and object type that the clause names.
+    """
     right = cursor.accept_word(*grammar_tables.ACL_RIGHTS)
     if right is None:
         cursor.refuse(f"{' / '.join(grammar_tables.ACL_RIGHTS)} expected")
@@ -214,7 +217,7 @@ def _read_alert_select(cursor: Cursor) -> etree._Element:
     while cursor.peek_is(*grammar_tables.ALERT_SELECTIONS):
         following = cursor.tokens[cursor.index + 1].text if cursor.remaining > 1 else ""
         if cursor.peek_is("attributes") and following != "{":
-            break  # Without a `{`, the word `attributes` starts the alert's own attributes, so the `select` list ends here.
+            break  # Only `attributes {` belongs to an alert's `select` list. A bare `attributes` starts the alert's parameters.
         name = cursor.take("a selection").lower()
         selection = etree.SubElement(element, f"select_{name}")
         if name == "attributes":
@@ -256,10 +259,10 @@ def _read_xml(cursor: Cursor) -> etree._Element:
 
 @dataclass(frozen=True, slots=True)
 class Definition:
-    """The parsed form of one statement.
+    """One parsed `crm configure` statement, as an XML element that is not yet part of a CIB.
 
-    `element` has no generated ids yet, and refers to member resources by `<member id=.../>`. `where` is the source position,
-    and `comments` are the comment lines above the statement.
+    `element` still lacks the ids that are generated later. A group or clone refers to its members as `<member id=.../>`.
+    `where` is the statement's position in the source text, and `comments` are the comment lines above it.
     """
 
     keyword: str
@@ -341,7 +344,7 @@ def _xml_definition(cursor: Cursor, element: etree._Element) -> Definition:
     if not keyword:
         cursor.refuse(f"the element {tag} is not an object of the configuration", at=0)
     ident = _definition_id(keyword, element)
-    # The ids of these kinds of object need not be valid XML ids.
+    # Nodes, the fencing topology and ACL objects may have ids that are not valid XML ids.
     is_free = keyword in ("node", "fencing_topology", "user", "role", "acl_target", "acl_group")
     if not ident or not (is_free or ID.fullmatch(ident)):
         cursor.refuse(f"the element {tag} has no valid id", at=0)

@@ -62,7 +62,7 @@ class ConfirmedMembership(Struct, frozen=True):
 
 
 MEMBERSHIP_FRAMES = MessageFrames((ConfirmedMembership,), 64 * 1024)
-"""The framing of membership.sock, on which the engine sends each client the current record and then every update."""
+"""The message framing of membership.sock. The engine sends each client its ConfirmedMembership, and then every update."""
 
 
 FRAME_BYTES_MAX = PAYLOAD_BYTES_MAX + 64 * 1024

@@ -62,8 +62,9 @@ class BusyHost:
         host.type(f"crm -F resource stop {names}; crm_resource --wait; crm -F configure delete {names}", check=False)
 
     def wait_until_all_run(self, host: Host, until_s: float) -> tuple[float | None, float]:
-        """Poll `crm_mon` until all resources run. Return when that happened (None on timeout), and the slowest call's
-        duration.
+        """Poll `crm_mon` until all the Dummy resources run, or until the monotonic time `until_s`.
+
+        Return the time at which they all ran (None on timeout), and the duration of the slowest `crm_mon` call.
         """
         longest_s = 0.0
         while (asked_s := time.monotonic()) < until_s:
@@ -85,10 +86,9 @@ FROZEN_S = 12.0
 AFTER_S = 4.0
 """How long to keep watching after a fault, to catch delayed effects."""
 CUT_S_MIN = 1.5
-"""The shortest time for which a host is cut off in the "cut" test.
+"""The shortest time for which a host stays disconnected in the network-cut test.
 
-After a shorter cut, Standfast would assume that the host had stalled and lengthen its failure timeout, which would distort
-later results.
+Standfast mistakes a shorter cut for a stalled host and lengthens its failure timeout. That would distort later results.
 """
 WINDOW_S = 0.6
 SLOW_START_S = 10.0
@@ -96,8 +96,10 @@ SLOW_START_S = 10.0
 BUSY_S = 600.0
 """How long to wait until all resources run on a busy host."""
 IDLE_SETTLE_S = 70.0
-"""How long a new cluster runs before it counts as idle. Standfast starts its first readiness tests after 50 s, and its first
-simulation of failures after 60 s.
+"""How long a new cluster runs before its idle CPU and memory use are measured.
+
+The wait must cover two background jobs of Standfast. The readiness tests of standby nodes begin after 50 s, and the simulation
+of failures after 60 s.
 """
 BACKGROUND_JOB_NAMES = ("sf-readiness", "sf-proof")
 IDLE_S = 30.0
@@ -106,7 +108,10 @@ TOOL_RUNS = 20
 
 @dataclass(frozen=True, slots=True)
 class Measure:
-    """One row of the results table. `goal` is the upper limit for Standfast's median, or None if there is no goal."""
+    """One quantity that the benchmark measures, shown as a row of the results table.
+
+    `goal` is the highest acceptable median for Standfast, or None if there is no goal.
+    """
 
     key: str
     title: str
@@ -165,9 +170,7 @@ class Rig:
         self.lab.close()
 
     def cold(self) -> float | None:
-        """Start both nodes and configure the cluster once they are online. Return the seconds until the failover IP first
-        answers.
-        """
+        """Measure a cold start: boot both nodes and configure the cluster. Return the seconds until the failover IP answers."""
         start_s = time.monotonic()
         self.stack.boot()
         self.stack.configure()
@@ -216,7 +219,10 @@ class Rig:
         return {"cut": result}
 
     def cut_between_heartbeats(self, source: str, fraction: float) -> float | None:
-        """Cut `source` off at `fraction` of its heartbeat interval, and reconnect it later. Return the outage in seconds."""
+        """Disconnect the host `source`, reconnect it after the failover, and return the outage in seconds.
+
+        `fraction` (0 to 1) says how far into the interval between two of its heartbeats the host is disconnected.
+        """
         with start_timed_cut(self.lab, source, self.stack.heartbeat_s, fraction) as cutter:
             assert cutter.stdout is not None
             start_s = float(cutter.stdout.readline())
@@ -226,8 +232,9 @@ class Rig:
         return result
 
     def busy(self) -> Results:
-        """Configure many resources at once under CPU load, measure the outage and response times, and remove the resources
-        again.
+        """Measure the outage and the response time of `crm_mon` while many resources are added under CPU load.
+
+        The resources are removed afterwards.
         """
         if not self.stack.manager_process:
             return {}
@@ -295,7 +302,7 @@ class Rig:
         return answer_s
 
     def _measure_outage(self, start_s: float, *, not_from: str = "", patience_s: float = BACK_S) -> float | None:
-        # The check for steady service looks at the last WINDOW_S of replies, which must not include any from before the fault.
+        # Wait first, so that replies from before the fault cannot be mistaken for a restored service.
         time.sleep(max(0.0, start_s + WINDOW_S - time.monotonic()))
         if not self.probe.wait_steady(patience_s, not_from=not_from):
             return None
@@ -339,9 +346,9 @@ def one_run(
 
 
 def _report_kept_logs(rig: Rig, log: Callable[[str], None], *, told: bool) -> bool:
-    """If the logs of a slow cluster start were kept, print where they are, unless `told` says that this was done already.
+    """Print where the logs of a slow cluster start are kept, and return True if there are such logs.
 
-    Return True if the logs were kept.
+    `told` is the result of the previous call, so that the message is printed only once.
     """
     if rig.lab.keeps_folder and not told:
         log(f"a start took more than {SLOW_START_S:g} s: the nodes' logs stay in {rig.lab.folder}")
@@ -349,8 +356,9 @@ def _report_kept_logs(rig: Rig, log: Callable[[str], None], *, told: bool) -> bo
 
 
 def idle_run(kinds: list[type[Stack]], tell: Callable[[str], None]) -> dict[str, Results]:
-    """Measure memory, idle CPU and tool run time of several stacks side by side, each on its own hosts and without client
-    traffic.
+    """Measure the memory use, idle CPU and `crm_attribute` run time of several HA stacks.
+
+    The stacks run at the same time, each on its own hosts and without client traffic.
     """
     with contextlib.ExitStack() as ends:
         stacks = []
@@ -436,6 +444,9 @@ print(json.dumps(times))
 
 
 def tool_times_s(host: Host, command: list[str]) -> list[float]:
-    """Run a tool TOOL_RUNS times on the host, and return each run's duration. Each run gets a new number as its last argument."""
+    """Run `command` TOOL_RUNS times on the host, and return the duration of each run in seconds.
+
+    The number of the run is appended as the last argument, so that no two runs are the same.
+    """
     done = host.run([sys.executable, "-c", _TIMING_SCRIPT, str(TOOL_RUNS), *command], env={"PATH": host.path})
     return [float(value) for value in json.loads(done.stdout)]

@@ -1,7 +1,8 @@
-"""Cuts a lab host off at a chosen moment between two of its heartbeats, which makes outage measurements repeatable.
+"""Disconnects a lab host at a chosen moment between two of its heartbeats, so that outage measurements are repeatable.
 
-A peer counts the silence from the last heartbeat, so a cut just before the next one shortens the outage by a whole interval.
-With cuts at random moments, the median of five outages would mostly show where in the interval the cuts happened to fall.
+A peer's failure timeout runs from the last heartbeat that it received. A cut just before a heartbeat therefore gives an outage
+one interval shorter than a cut just after it. With cuts at random moments, that chance would dominate the median of five
+outages.
 """
 
 from __future__ import annotations
@@ -11,8 +12,9 @@ import subprocess
 from standfast.lab.lab_network import Lab, command_in_network_namespace, switch_port_name
 
 # This script watches a host's packets on its switch port, and takes the port down at a set time after a heartbeat.
-# A packet to the peer counts as a heartbeat if it follows half an interval of silence.
-# Any further packet restarts the wait, because the peer would take it as a sign of life too.
+# A packet from the host to its peer counts as a heartbeat if it follows half a heartbeat interval of silence.
+# If the host sends another packet before the cut, the script waits for the next heartbeat instead.
+# The reason is that any packet restarts the peer's failure timeout.
 _CUT_SCRIPT = r"""
 import fcntl, select, socket, struct, sys, time
 port, peer, interval, fraction = sys.argv[1], socket.inet_aton(sys.argv[2]), float(sys.argv[3]), float(sys.argv[4])
@@ -32,17 +34,18 @@ sys.stdin.read()  # Exiting takes CPU time and kernel locks, so it must not fall
 
 
 def evenly_spread_fractions(count: int) -> list[float]:
-    """Return `count` fractions between 0 and 1 at which to cut a heartbeat interval: the midpoints of equal parts.
+    """Return `count` evenly spaced numbers between 0 and 1 whose median is 0.5, such as [0.25, 0.75].
 
-    Their median is always one half.
+    Each number says how far into a heartbeat interval one test run disconnects the host.
     """
     return [(number + 0.5) / count for number in range(count)]
 
 
 def start_timed_cut(lab: Lab, name: str, interval_s: float, fraction: float) -> subprocess.Popen[str]:
-    """Take the host's switch port down `fraction` of `interval_s` after a heartbeat. Use the result as a context manager.
+    """Start a process that takes the switch port of host `name` down, `fraction * interval_s` seconds after a heartbeat.
 
-    The process prints the monotonic time of the cut. If it recognizes no heartbeat in ten intervals and a second, it cuts anyway.
+    Use the returned process as a context manager. It prints the monotonic time of the cut. If it sees no heartbeat within ten
+    intervals plus one second, it takes the port down anyway.
     """
     peer = next(host for host in lab.hosts.values() if host.name != name)
     command = command_in_network_namespace(

@@ -29,7 +29,10 @@ from standfast.openstack.port_changes import (
 from standfast.openstack.wanted_addresses import ALLOW, AddressAllowMode, DesiredAddress, DesiredState
 
 ALLOWED_ADDRESS_PAIRS_MAX = 10
-"""Neutron's default of max_allowed_address_pair; the real limit is the cloud's own."""
+"""The number of allowed address pairs at which a Neutron port counts as full.
+
+This is the default of Neutron's max_allowed_address_pair. A cloud may set another limit.
+"""
 
 REQUIRED_EXTENSIONS = {
     "allowed-address-pairs": (
@@ -44,7 +47,11 @@ REQUIRED_EXTENSIONS = {
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """A problem found by the doctor. `mend` names the automatic fix, if any, and `request` is its API call, if it needs one."""
+    """A problem that `crm openstack doctor` has found in the cloud's setup.
+
+    `mend` names the fix that `--fix` applies, or is "" if there is none. `request` is the API call for that fix, if it needs
+    one.
+    """
 
     report: Report
     mend: str = ""
@@ -124,8 +131,10 @@ def _check_too_wide_address_pair(port: Port, node: str, ip: str, snapshot: Cloud
 
 
 def _check_subnet_overlap(desired: DesiredState, snapshot: CloudSnapshot) -> Iterator[Finding]:
-    """Warn if the property `openstack-allow` overlaps the nodes' own subnet. `crm openstack` checks this before it allows a
-    network, but the property can also be set by hand.
+    """Warn if a network in the cluster property `openstack-allow` overlaps the nodes' own subnet.
+
+    Such a network lets each node spoof its neighbours. `crm openstack` checks for this before it allows a network, but the
+    property can also be set by hand.
     """
     for network, subnet, has_node in overlapping_allowed_networks(desired.addresses, snapshot.outcome.seen):
         part = "takes in" if has_node else "is a part of"
@@ -183,9 +192,9 @@ def _check_addresses(desired: DesiredState, snapshot: CloudSnapshot) -> Iterator
 
 
 def _check_local_addresses(desired: DesiredState, snapshot: CloudSnapshot, local_ips: tuple[str, ...]) -> Iterator[Finding]:
-    """Yield an error for each address that is up on this host but blocked by its Neutron port."""
+    """Yield an error for each IP address on this host whose traffic Neutron's port security drops."""
     seen = snapshot.outcome.seen
-    # The cluster's own failover IPs are skipped below, because another check covers them.
+    # Collect the failover IPs in order to skip them, because `_check_addresses` reports their problems.
     known = {item.address for item in desired.addresses}
     for port in [
         port for port in seen.ports.values() if port.has_port_security is not False and set(port.addresses) & set(local_ips)
@@ -230,8 +239,10 @@ def _allow_address_command(desired_address: DesiredAddress) -> str:
 
 
 def _check_floating_ip_target(desired: DesiredState, snapshot: CloudSnapshot) -> Iterator[Finding]:
-    """Yield a notice if a floating IP points to a node's port while no floating IP points to a failover IP. IPv6 addresses are
-    skipped, because floating IPs exist only for IPv4.
+    """Yield a notice if a floating IP points to a single node, and none points to a failover IP.
+
+    Such a floating IP stays with that node after a failover. IPv6 addresses are skipped, because floating IPs exist only for
+    IPv4.
     """
     seen = snapshot.outcome.seen
     items = [item for item in desired.addresses if item.resource and ":" not in item.address]
@@ -351,7 +362,10 @@ def _check_server_placement(desired: DesiredState, snapshot: CloudSnapshot) -> I
 
 
 def _failed_read_findings(snapshot: CloudSnapshot) -> Iterator[Finding]:
-    """Report the failed reads, grouped by remedy, so that one unavailable service yields one finding."""
+    """Yield notices about the cloud data that could not be read from the OpenStack APIs.
+
+    Failures with the same remedy share one notice, so that an unavailable service is reported only once.
+    """
     for remedy in dict.fromkeys(item.remedy for item in snapshot.unread):
         items = [item for item in snapshot.unread if item.remedy == remedy]
         names = ", ".join(item.name.replace("_", " ") for item in items)
@@ -362,10 +376,10 @@ def _failed_read_findings(snapshot: CloudSnapshot) -> Iterator[Finding]:
 def overlapping_allowed_networks(
     desired_addresses: Iterable[DesiredAddress], observed: ObservedPorts
 ) -> Iterator[tuple[Network, Network, bool]]:
-    """Yield each network that the nodes' ports are to allow as a source, if it overlaps one of the nodes' own subnets.
+    """Yield each network in `desired_addresses` that overlaps a subnet of the cluster nodes.
 
-    Allowing such a network lets each node spoof its neighbours. Each item is (the network, the subnet, whether the network
-    contains a node's address).
+    As an allowed address pair, such a network would let each node spoof its neighbours. Each item is (the network, the subnet,
+    whether the network contains a node's address).
     """
     nodes = [ip_address(fixed.ip) for port in observed.ports.values() for fixed in port.fixed_ips]
     for network in (ip_network(item.address) for item in desired_addresses if not is_single_address(item.address)):
@@ -394,13 +408,17 @@ RELEASE_BY_NOVA_MICROVERSION = {
     53: "Pike",
     0: "Ocata or earlier",
 }
-"""OpenStack releases by Nova's highest microversion 2.N (its REST API Version History). Neutron reports no release."""
+"""Maps the highest Nova API microversion that a cloud offers (the N in 2.N) to its OpenStack release.
+
+Nova is used because Neutron reports no release. The source is Nova's "REST API Version History".
+"""
 
 
 def describe_cloud(desired: DesiredState, snapshot: CloudSnapshot, *, has_third_vote: bool) -> Json:
-    """Return the cloud's driver, release and settings, and their consequences for this cluster.
+    """Return the cloud's Neutron driver (OVN or OVS), release and network settings, and what they mean for this cluster.
 
-    Only administrators can query Neutron's driver, so it is inferred from the service ports in the nodes' networks.
+    Only administrators can query the driver, so it is inferred from the ports that Neutron's services have in the nodes'
+    networks.
     """
     seen = snapshot.outcome.seen
     has_agents = snapshot.has_dhcp_agent or snapshot.is_dvr or "dvr" in snapshot.extensions

@@ -34,7 +34,10 @@ COMPARISON_OPERATORS = ("lt", "lte", "gt", "gte", "eq", "ne", "defined", "not_de
 
 @dataclass(slots=True)
 class RuleContext:
-    """The context in which a rule is evaluated. A field is None if that data is not available in this context."""
+    """The node attributes, resource settings and operation against which a rule is evaluated.
+
+    A field is None or empty if it does not apply to the rule.
+    """
 
     node_attrs: Mapping[str, str] | None = None
     params: Mapping[str, str] | None = None
@@ -46,7 +49,10 @@ class RuleContext:
 
 
 def rule_passes(cluster: Cluster, rule: etree._Element, subject: RuleContext, depth: int = 0) -> bool:
-    """Return True if `rule` matches `subject`. Request a new scheduler run for the time when a date condition changes."""
+    """Return True if `rule` holds for the node, resource or operation in `subject`.
+
+    If the rule has a date range, also request a scheduler run for the time when its result changes.
+    """
     resolved = resolve_id_ref(cluster, rule)
     if resolved is None or depth > RULE_NESTING_DEPTH_MAX:
         return False
@@ -73,8 +79,8 @@ def find_element_by_id(cluster: Cluster, element_id: str) -> etree._Element | No
     """Return the first element with this id, searching the configuration first and then the status section."""
     found = cluster.ids.get(element_id)
     if found is None or found.tag != "template":
-        # The scheduler saves time by not planning a resource or constraint again while its own XML is unchanged.
-        # An element that it refers to by id can change separately, so the referring object must be planned in every run.
+        # The scheduler normally skips a resource or constraint whose own XML is unchanged since the last run.
+        # That would miss a change in an element that it refers to by id, so never skip the referring object.
         cluster.notes.mark_unskippable()
     if found is not None:
         return found
@@ -265,7 +271,7 @@ def _date_range(cluster: Cluster, expression: etree._Element, operation: str) ->
             return None
 
     if not any(value is not None for name, value in (("start", start), ("end", end)) if name in DATE_OPERATION_BOUNDS[operation]):
-        # The message for "lt" wrongly says "gt" on purpose, to match Pacemaker's message.
+        # Pacemaker's error message for "lt" wrongly says "gt", and that mistake is copied here on purpose.
         needed = {"gt": "gt requires start", "lt": "gt requires end"}
         _report_invalid_rule(
             cluster, expression, f"because {needed.get(operation, 'in_range requires at least one of start or end')}"
@@ -283,9 +289,10 @@ def _date_range(cluster: Cluster, expression: etree._Element, operation: str) ->
 
 
 def _is_in_date_range(cluster: Cluster, operation: str, start: int | None, end: int | None) -> bool:
-    """Return True if the current time satisfies the date operation, and request a new run for when that changes.
+    """Return True if the current time satisfies a date_expression's `operation` (in_range, gt or lt).
 
-    Example for start 9:00 and end 17:00, with the result and the recheck time:
+    Also request a scheduler run for the time when the result changes. For start 9:00 and end 17:00, the result and that time
+    are:
 
         current time               8:00        12:00       18:00
         in_range                   no, 9:00    yes, 17:00  no
@@ -483,7 +490,11 @@ def _end_after_duration(start: int, duration: Element) -> int:
 
 
 def _check_date_spec(spec: Element, now_s: int) -> RuleCheckCode:
-    """Evaluate a date_spec. The first field outside its range decides: NOT_YET if it is below, and EXPIRED if above."""
+    """Return whether a date_spec is in effect at `now_s`, not yet in effect, or expired.
+
+    The first date field, such as years or months, whose current value is outside its range decides. A value below the range
+    gives NOT_YET, and a value above it gives EXPIRED.
+    """
     for name, value in date_spec_fields(now_s).items():
         wanted = spec.get(name)
         if wanted is None:

@@ -74,8 +74,9 @@ class SavedSchedulerInputs:
             return  # The directory does not exist until this node has saved its first scheduler input.
 
     def newest_at_or_before(self, time_s: int) -> tuple[Path, bytes]:
-        """Return the path and content of the newest input saved at or before `time_s`. Raise Refused (exit code 105) if there
-        is none.
+        """Return the path and XML of the newest scheduler input saved at or before `time_s`.
+
+        Raise Refused (exit code 105) if there is none.
         """
         older = [path for path in self.files if int(path.stat().st_mtime) <= time_s]
         if not older:
@@ -87,11 +88,10 @@ class SavedSchedulerInputs:
         return older[-1], self.read(older[-1])
 
     def time_element_appeared(self, element_id: str, until: int) -> int | None:
-        """Return the Unix time at which an XML element was added to the CIB, judging by the saved scheduler inputs.
+        """Return the Unix time of the saved scheduler input in which the element `element_id` was added to the CIB.
 
-        Only inputs saved up to the Unix time `until` are searched, newest first, for the last one that lacks `element_id`.
-        Return None if the time cannot be determined: the newest input lacks the id, all searched inputs have it, or one is
-        unreadable.
+        The search goes backwards from the Unix time `until`, and ends at the first input that lacks the element. Return None
+        if that is the newest input, if all searched inputs have the element, or if an input is unreadable.
         """
         mark = f'id="{element_id}"'.encode()
         first: Path | None = None
@@ -209,7 +209,10 @@ def _parse_date_with_month_name(words: list[str], today: date) -> date:
 
 
 def transitions_text(since_s: int, format_time: Callable[[int], str], numbers: Sequence[str] = ()) -> str:
-    """Return one line per saved scheduler input, with its time, name and path. `numbers` selects inputs, as `12` or `10:15`."""
+    """Return the output of `crm history transitions`: the time, name and path of saved scheduler inputs, one per line.
+
+    `numbers` selects inputs by number (`12`) or by range (`10:15`).
+    """
     decisions = SavedSchedulerInputs()
     decisions.require_permission()
     found = [(int(path.stat().st_mtime), path) for path in decisions.files if path.exists()]

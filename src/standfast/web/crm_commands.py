@@ -71,7 +71,7 @@ def configure(connection: ManagerConnection, text: str) -> tuple[UndoableCommit 
     before = session.cluster.configuration()
     session.edit = EditState(before)
     is_good = all(map(session.run_statement, found))
-    typed = session.edit.now  # Save the edited configuration for undo now, before the commit merges in other users' changes.
+    typed = session.edit.now  # Keep this user's edits for undo, before the commit merges in other users' changes.
     is_good = is_good and session.run_words(["commit"])
     return UndoableCommit(text, before, typed) if is_good else None, said.getvalue().strip()
 
@@ -84,8 +84,8 @@ def undo(connection: ManagerConnection, committed: UndoableCommit) -> None:
     """
     cluster = RunningCluster(lambda _timeout_s: connection)
     before = {item.ident for item in committed.before.objects()}
-    # Undo deletes only the added resources and constraints entirely.
-    # An added property set is not deleted, because it may hold other users' settings by now.
+    # Of the objects that the commit added, only resources and constraints are deleted as a whole.
+    # An added property set is not, because other users may have put settings into it since.
     whole = (*grammar_tables.RESOURCE_KEYWORDS, *grammar_tables.CONSTRAINT_KEYWORDS)
     added = [item.ident for item in committed.after.objects() if item.ident not in before and item.keyword in whole]
     present = cluster.configuration()
@@ -117,7 +117,10 @@ def completions(connection: ManagerConnection, line: str) -> tuple[list[str], st
 
 
 def preview_definitions(connection: ManagerConnection, text: str) -> tuple[Forecast, str]:
-    """Return the forecast for committing `text`, and crm's output. Raise Refused if the text would be rejected."""
+    """Predict what the cluster would do if the `crm configure` definitions in `text` were committed.
+
+    Return the prediction and crm's output. Raise Refused if the definitions would be rejected.
+    """
 
     def work(copy: ManagerConnection) -> tuple[bool, str]:
         committed, said = configure(copy, text)
@@ -127,7 +130,10 @@ def preview_definitions(connection: ManagerConnection, text: str) -> tuple[Forec
 
 
 def preview(connection: ManagerConnection, words: Sequence[str]) -> Forecast:
-    """Run a command on a copy of the CIB and return the forecast. Raise Refused if the command would fail."""
+    """Predict what the cluster would do after a crm command, by running the command on a copy of the CIB.
+
+    Raise Refused if the command would fail.
+    """
     return _run_on_cib_copy(connection, lambda copy: run(copy, words))[0]
 
 
@@ -182,9 +188,10 @@ class InMemoryCib(CibFile):
         self._data = data
 
     def call(self, verb: str, **arguments: Any) -> Json:
-        """Simulate an API call on a copy of the CIB, for a preview. Supports the verbs of CibFile, and resource.cleanup.
+        """Apply the API request `verb` to the in-memory CIB instead of sending it to the cluster.
 
-        Permissions are not checked here, but only when the command really runs.
+        The supported requests are those of CibFile, plus resource.cleanup. Permissions are checked only later, when the
+        previewed command really runs.
         """
         if verb != "resource.cleanup":
             return super().call(verb, **{name: value for name, value in arguments.items() if name != "user"})

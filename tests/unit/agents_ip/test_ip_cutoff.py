@@ -228,7 +228,7 @@ def test_probe_operation_after_the_split_reports_a_suspended_address_as_stopped(
     assert [c.rc for c in rig.changed] == [190]
 
 
-def test_suspended_address_is_reported_stopped_five_seconds_after_the_split() -> None:
+def test_suspended_address_is_reported_stopped_five_seconds_after_the_split_ends() -> None:
     rig = cut_off()
     rig.give(SplitSuspected(is_alone=False))
     rig.run(4900 * MS)
@@ -290,7 +290,7 @@ def test_isolated_sole_holder_keeps_the_address_when_the_split_ends() -> None:
     assert not any("drop" in line for line in rig.log)
 
 
-def test_isolated_holder_yields_to_a_lower_mac_when_the_split_ends() -> None:
+def test_isolated_holder_gives_up_the_address_after_a_split_if_the_other_holder_has_a_lower_mac() -> None:
     rig = isolated_holder(bytes.fromhex("010000000002"))
     rig.stranger_until = rig.now + 60 * S
     rig.give(SplitSuspected(is_alone=False))
@@ -301,7 +301,7 @@ def test_isolated_holder_yields_to_a_lower_mac_when_the_split_ends() -> None:
 
 
 @pytest.mark.parametrize(("other_ms", "kept"), [(300, True), (60_000, False)])
-def test_isolated_holder_with_the_lower_mac_keeps_the_address_only_if_the_duplicate_goes_soon(other_ms: int, kept: bool) -> None:
+def test_after_a_split_the_lower_mac_keeps_the_address_only_if_the_other_holder_soon_drops_it(other_ms: int, kept: bool) -> None:
     rig = isolated_holder(PEER)
     rig.stranger_until = rig.now + other_ms * MS
     rig.give(SplitSuspected(is_alone=False))
@@ -309,7 +309,7 @@ def test_isolated_holder_with_the_lower_mac_keeps_the_address_only_if_the_duplic
     assert rig.is_up is kept
 
 
-def test_node_that_yielded_takes_the_address_back_if_the_other_copy_stops() -> None:
+def test_node_that_gave_up_a_duplicate_address_restores_it_when_the_other_holder_drops_it() -> None:
     rig = isolated_holder(PEER)
     rig.stranger_until = rig.now + 20 * S
     rig.give(SplitSuspected(is_alone=False))
@@ -321,7 +321,7 @@ def test_node_that_yielded_takes_the_address_back_if_the_other_copy_stops() -> N
     assert [c.rc for c in rig.changed] == [190, 0]
 
 
-def test_holder_does_not_yield_to_a_statically_configured_copy() -> None:
+def test_holder_keeps_the_address_if_another_host_has_it_configured_statically() -> None:
     lower = bytes.fromhex("010000000002")
     rig = holding()
     rig.known = (Neighbour(PEERS[0], lower, 0), CLIENT_SEEN)
@@ -368,7 +368,7 @@ def test_lower_mac_keeps_the_address_if_clients_reached_both_holders(mac: bytes,
 
 
 @pytest.mark.parametrize("mac", [PEER, bytes.fromhex("010000000002")])
-def test_holder_keeps_the_address_if_the_peer_yields_first(mac: bytes) -> None:
+def test_holder_keeps_a_duplicated_address_if_the_peer_gives_it_up_first(mac: bytes) -> None:
     rig = holding()
     rig.known = (Neighbour(PEERS[0], mac, 0), CLIENT_SEEN)
     rig.stranger, rig.stranger_until = mac, rig.now + 90 * MS
@@ -378,7 +378,7 @@ def test_holder_keeps_the_address_if_the_peer_yields_first(mac: bytes) -> None:
     assert rig.changed == []
 
 
-def test_holder_never_yields_to_a_foreign_host() -> None:
+def test_holder_keeps_the_address_if_a_host_outside_the_cluster_announces_it() -> None:
     rig = holding()
     rig.give(SplitSuspected(is_alone=True))
     rig.run(100 * MS)
@@ -419,7 +419,7 @@ def test_suspended_address_stays_down_until_the_switch_port_forwards() -> None:
     assert rig.is_up
 
 
-def test_a_start_without_carrier_on_a_lone_node_is_suspended_not_failed() -> None:
+def test_start_without_carrier_on_an_isolated_node_suspends_the_address_until_the_link_returns() -> None:
     rig = Rig()
     rig.run(10 * MS)
     rig.set_link(carrier=False)
@@ -473,7 +473,7 @@ def test_address_starts_once_a_host_answers_on_a_link_that_just_came_up() -> Non
     assert rig.is_up
 
 
-def test_address_starts_on_an_empty_network_after_the_settling_time() -> None:
+def test_address_on_a_new_link_starts_after_35_seconds_if_no_host_ever_answers() -> None:
     rig = plugged_in()
     rig.living = {}
     rig.operate("start")
@@ -704,7 +704,7 @@ def test_reachability_result_from_an_earlier_split_is_ignored() -> None:
     assert isolation.result("eth0") is ReachabilityResult.UNKNOWN
 
 
-def test_suspended_address_stays_recorded_with_its_parameters() -> None:
+def test_parameters_of_a_suspended_address_stay_stored() -> None:
     rig = cut_off()
     assert rig.remembered == {"vip": SEED}
 
@@ -712,7 +712,7 @@ def test_suspended_address_stays_recorded_with_its_parameters() -> None:
 # ---- a starved survivor ---------------------------------------------------------------------------------------------
 
 
-def test_lone_node_restores_its_address_when_membership_confirmations_resume() -> None:
+def test_isolated_node_restores_its_address_once_its_membership_lease_is_renewed_again() -> None:
     rig = holding()
     rig.give(SplitSuspected(is_alone=True))
     rig.confirming = False
@@ -724,7 +724,7 @@ def test_lone_node_restores_its_address_when_membership_confirmations_resume() -
     assert rig.is_up
 
 
-def test_address_fails_if_membership_is_no_longer_confirmed_on_a_node_with_a_majority() -> None:
+def test_address_is_removed_and_reported_stopped_if_a_majority_nodes_membership_lease_expires() -> None:
     rig = holding()
     rig.confirming = False
     rig.run(3 * S)

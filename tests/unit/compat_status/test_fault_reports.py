@@ -37,7 +37,9 @@ def test_no_quorum_warning_names_the_missing_node_instead_of_its_address() -> No
         ("links.address-taken", "it uses this node's address 172.16.0.2", "", "it uses this node's address 172.16.0.2"),
     ],
 )
-def test_fault_report_keeps_addresses_that_denote_network_endpoints(code: str, what: str, remedy: str, expected: str) -> None:
+def test_fault_report_keeps_an_ip_address_where_the_address_itself_matters(
+    code: str, what: str, remedy: str, expected: str
+) -> None:
     assert told(code, what, "", remedy) == expected
 
 
@@ -70,7 +72,7 @@ def test_missing_quorum_is_only_informational_if_the_policy_ignores_it() -> None
         ("links.never-heard", 0, [], "", ""),
     ],
 )
-def test_separated_node_is_reported_with_its_cause_and_a_command(
+def test_unreachable_node_is_reported_with_the_cause_and_a_suggested_command(
     code: str, sent_to: int, dropped: list[str], cause: str, command: str
 ) -> None:
     status = {"local_node": "one", "quorate": True, "situation": {"nodes": [{"id": "8", "name": "two"}]}}

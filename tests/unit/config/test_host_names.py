@@ -54,7 +54,7 @@ def test_other_nodes_name_resolving_to_loopback_is_rejected() -> None:
         read(conf(), {"alpha": "127.0.1.1", "beta": BETA}, own=None)
 
 
-def test_unresolved_name_is_kept_with_a_warning_when_waiting_for_names() -> None:
+def test_unresolvable_node_name_is_only_a_warning_if_the_caller_waits_for_name_resolution() -> None:
     config = read(conf(), {"alpha": ALPHA}, awaits=True)
     assert addresses(config) == [ALPHA, "beta"]
     assert is_host_name("beta")

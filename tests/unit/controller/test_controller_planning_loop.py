@@ -87,7 +87,7 @@ def test_coordinator_runs_a_planned_move_to_completion_and_becomes_idle() -> Non
     assert talk.it.is_cluster_idle
 
 
-def test_start_after_stopping_an_ip_that_was_not_up_is_not_treated_as_a_planned_handover() -> None:
+def test_ip_start_does_not_count_as_a_handover_if_the_old_node_did_not_have_the_address() -> None:
     talk = Talk()
     stop = talk.ran_until_move()
     effects = talk.it.on_operation_ended(talk.now_us, operation_ended(stop, reason="172.16.0.100 was not on this node"))
@@ -113,7 +113,7 @@ def test_change_during_a_transition_replans_after_running_actions_finish() -> No
     assert out == ["transition 0 aborted: the configuration changed", "controller.transition-aborted", "plan 2?"]
 
 
-def test_service_waits_only_briefly_for_a_fence_device_of_an_aborted_transition() -> None:
+def test_replanning_after_an_abort_waits_only_briefly_for_a_fence_device_to_start() -> None:
     device = replace(action(3, "start", "n2"), resource="ec2", agent=("stonith", "", "external/ec2"))
     talk = Talk()
     talk.it.on_became_coordinator(0)
@@ -222,7 +222,7 @@ def test_missing_plan_is_logged_and_requested_again_after_a_minute() -> None:
     assert words(talk.it.on_timer(60 * SECOND)) == ["plan 2?"]
 
 
-def test_partial_plan_does_not_trigger_replanning_while_its_operation_is_still_running() -> None:
+def test_next_part_of_a_plan_is_requested_only_after_the_running_operation_ends() -> None:
     talk = Talk()
     stop = talk.ran_until_move()
     talk.it.on_cluster_changed(talk.now_us, "a score was written")
@@ -253,7 +253,7 @@ def voided_once() -> tuple[Talk, ExecuteAction]:
     return talk, told
 
 
-def test_repeated_score_change_resumes_the_transition_if_the_plan_is_unchanged() -> None:
+def test_transition_paused_by_a_second_score_change_resumes_if_the_new_plan_is_the_same() -> None:
     talk, told = voided_once()
     assert not talk.it.on_cluster_changed(0, "a third", is_status=True), "one question at a time"
     assert not starts(talk.it.on_operation_ended(0, operation_ended(told))), "not before it is known what the scores mean"
@@ -268,14 +268,14 @@ def test_score_change_that_alters_the_plan_aborts_the_transition() -> None:
     assert words(talk.planned(3, other)) == ["transition 1 aborted: another score", "controller.transition-aborted", "plan 4?"]
 
 
-def test_configuration_change_aborts_a_transition_paused_for_comparison() -> None:
+def test_configuration_change_aborts_a_transition_that_a_score_change_had_paused() -> None:
     talk, told = voided_once()
     talk.it.on_operation_ended(0, operation_ended(told))
     assert words(talk.it.on_cluster_changed(0, "maintenance"))[-1] == "plan 4?"
     assert not starts(talk.planned(3, TOLD_FIRST))
 
 
-def test_unanswered_promotion_of_an_abandoned_transition_times_out_and_the_cluster_settles() -> None:
+def test_cluster_becomes_idle_after_a_promote_from_an_aborted_transition_times_out() -> None:
     promote, told = action(1, "promote", "n1"), replace(action(2, "notify", "n2", (1,)), priority=INFINITY)
     talk = Talk()
     talk.it.on_became_coordinator(0)

@@ -47,7 +47,7 @@ def test_unmanaged_address_stays_up_after_repeated_stop_signals(times: int, apar
     assert rig.ran == []
 
 
-def test_an_unmanaged_address_stays_up_when_the_engine_ends_first() -> None:
+def test_unmanaged_address_stays_up_if_the_engine_exits_before_the_manager_at_shutdown() -> None:
     rig = served()
     rig.configure("n1", "crm_config", MAINTENANCE)
     signal(rig, "n1")

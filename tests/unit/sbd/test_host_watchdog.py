@@ -74,7 +74,9 @@ def test_vanished_watchdog_is_rearmed_when_it_reappears(tmp_path: Path) -> None:
     assert new.heard() == b"\0V"
 
 
-def test_watchdog_stays_open_if_reopening_after_an_error_finds_it_busy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_watchdog_is_still_fed_after_a_write_error_if_reopening_it_fails_with_ebusy(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """It refused once (EIO of a management board); a watchdog can be opened by one only, and that is still us."""
     driver = Driver(tmp_path)
     device = driver.device()
@@ -100,7 +102,7 @@ def test_driver_that_rounds_the_timeout_up_to_a_minute_is_reported(tmp_path: Pat
     assert said[0].what.endswith("watchdog waits 60 s instead of 5 s")
 
 
-def test_driver_that_rejects_the_timeout_is_refused_and_disarmed(tmp_path: Path) -> None:
+def test_arming_fails_and_disarms_the_watchdog_if_its_driver_rejects_the_timeout(tmp_path: Path) -> None:
     driver = Driver(tmp_path, step_s=0)
     with pytest.raises(Refused, match="does not support a timeout of 5 s"):
         driver.device().arm()
@@ -108,7 +110,7 @@ def test_driver_that_rejects_the_timeout_is_refused_and_disarmed(tmp_path: Path)
     assert driver.device(None).arm() == ()
 
 
-def test_missing_watchdog_is_refused_and_an_unconfigured_one_warns(tmp_path: Path) -> None:
+def test_arming_fails_for_a_missing_watchdog_device_and_only_warns_if_none_is_configured(tmp_path: Path) -> None:
     with pytest.raises(Refused, match="No such file"):
         WatchdogDevice(str(tmp_path / "none"), 5).arm()
     device = WatchdogDevice("", 5)

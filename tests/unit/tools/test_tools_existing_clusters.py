@@ -73,7 +73,7 @@ def cib_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
         "ip=a login=u priority=1 provides=unfencing",
     ],
 )
-def test_fence_device_needs_each_parameter_under_one_of_its_names(parameters: str) -> None:
+def test_required_fence_parameter_is_accepted_under_any_of_its_names(parameters: str) -> None:
     assert complaints(cib(resources=device(parameters))) == []
 
 
@@ -108,7 +108,9 @@ def test_option_set_under_its_old_name_overrides_the_new_name(cib_file: Path, to
     assert option_value(etree.parse(cib_file).getroot(), "fencing-enabled") == "true"
 
 
-def test_option_queried_under_its_old_name_has_the_value_in_effect(cib_file: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_querying_stonith_enabled_returns_the_value_of_fencing_enabled_if_both_are_set(
+    cib_file: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     cib_file.write_text(cib("stonith-enabled=true fencing-enabled=false"))
     assert crm(["configure", "get-property", "stonith-enabled"]) == 0
     assert capsys.readouterr().out == "false\n"
@@ -184,6 +186,6 @@ def test_fencing_counts_as_timed_out_if_its_last_failure_is_a_timeout(reason: st
     assert failure_reasons.is_timeout(reason) is is_timeout
 
 
-def test_cluster_script_parser_accepts_a_number_and_the_word_hostname_in_a_package_list() -> None:
+def test_package_list_in_a_cluster_script_may_name_packages_hostname_and_389() -> None:
     data = {"version": "2.2", "actions": [{"install": ["hostname", 389]}]}
     assert "hostname, 389" in repr(read_script("tools", data, lambda _: {}, lambda _: None))

@@ -1,9 +1,8 @@
-"""Speeds up a takeover by checking with ARP probes, before an unresponsive peer is declared down, that its failover IPs are
-free.
+"""Sends ARP probes for a silent peer's failover IPs before that peer is declared down, to speed up the takeover.
 
-Each address gets the same series of probes (`ProbeRound`) that its start operation would send, and the start continues that
-series. The start therefore applies all the usual rules. In particular, it begins a new series if the last probe was sent more
-than STALL_THRESHOLD_US ago.
+Starting a failover IP normally begins with a series of ARP probes (`ProbeRound`), which check that no other host has the
+address. This module begins that series in advance, and the start operation continues it under the usual rules. In particular,
+the start begins a new series if the last probe was sent more than STALL_THRESHOLD_US ago.
 """
 
 from __future__ import annotations
@@ -29,16 +28,17 @@ down. The other addresses are probed when they start.
 """
 
 PROBING_DURATION_US_MAX = 2 * US_PER_S
-"""The longest time for which an unresponsive peer's failover IPs are probed in advance.
+"""How long to keep sending ARP probes for the failover IPs of a peer that is silent but not yet declared down.
 
-Probing in advance saves 80 ms of a takeover, which no longer matters if failure detection (`token`) takes longer than this.
+These early probes shorten a takeover by only 80 ms. That gain is negligible if the failure timeout (`token`) is longer than
+this limit.
 """
 
 PROBE_INTERVALS_BEFORE_PEER_DOWN_MIN = 2 * PROBES_PER_ROUND
-"""At least this many ARP probe intervals must fit between another node falling silent and its being declared down.
+"""The number of ARP probes that must fit into the time before a silent peer is declared down.
 
-This is twice the number of probes needed, so that all of them are sent even if timers fire late. With a short failure timeout
-(`token`), the interval is shortened to make them fit.
+It is twice the number that a takeover needs, so that enough probes are sent even if timers fire late. If the failure timeout
+(`token`) is short, the probes are sent faster.
 """
 
 PROBE_INTERVAL_US_MIN = US_PER_MS
@@ -58,10 +58,10 @@ class _PreTakeoverProbeRound:
 
 
 class PreTakeoverArpProbes:
-    """The ARP probes that check whether an unresponsive peer's failover IPs are free, before that peer is declared down.
+    """The ARP probes that check whether a silent peer's failover IPs are free, before that peer is declared down.
 
-    Each address has its own series of probes. Invariant: a series exists only while no host has claimed its address, and no
-    failover IP's state machine is using that address.
+    Each address has its own series of probes. A series is dropped as soon as another host claims the address, or this node's
+    state machine for that failover IP takes charge of it.
     """
 
     def __init__(self) -> None:
@@ -83,10 +83,10 @@ class PreTakeoverArpProbes:
     def start_probing(
         self, now_us: int, addresses: Iterable[tuple[AddressPlacement, int]], suspicion_us: int = 0
     ) -> list[WatchAddressFrames | SendAddressProbe]:
-        """Begin a new series of ARP probes for each of `addresses`, given as (placement, the address's kernel lifetime in
-        seconds).
+        """Begin sending ARP probes for the failover IPs of a silent peer, and discard all earlier probes.
 
-        `suspicion_us` is the time until the unresponsive peer may be declared down, or 0 if that is unknown.
+        Each item of `addresses` is an address with its interface, and the lifetime in seconds that it would get in the kernel.
+        `suspicion_us` is the time until the peer may be declared down, or 0 if that is unknown.
         """
         fitting_us = suspicion_us // PROBE_INTERVALS_BEFORE_PEER_DOWN_MIN or PROBE_INTERVAL_US
         interval_us = min(max(fitting_us, PROBE_INTERVAL_US_MIN), PROBE_INTERVAL_US)
@@ -100,10 +100,10 @@ class PreTakeoverArpProbes:
         return effects + self.on_timer(now_us)
 
     def end(self, now_us: int) -> None:
-        """Stop the ARP probes that were sent in advance of a takeover, so that they do not disturb the node that takes over.
+        """Stop sending ARP probes, because the peer has answered again or has been declared down.
 
-        Keep listening for other hosts that claim the failover IP for another STALL_THRESHOLD_US. After that time, the probes
-        are too old to show that the address is free.
+        Further probes could disturb another node that takes over. The probes already sent stay usable for STALL_THRESHOLD_US,
+        so keep listening that long for hosts that claim the addresses.
         """
         self._probing_until_us = min(self._probing_until_us, now_us)
 
@@ -118,10 +118,10 @@ class PreTakeoverArpProbes:
         return effects
 
     def on_frame(self, frame: NeighbourHeard) -> list[WatchAddressFrames]:
-        """Handle an ARP or neighbour discovery frame about an address that is being probed.
+        """Handle an ARP or neighbour discovery frame about an address that this node is probing for.
 
-        If the frame is another node's probe, note the competition. If it claims the address, stop probing, so that a later
-        start runs its own probes from the beginning.
+        If the frame is a probe, remember that another node wants the address too. Any other frame shows that the address is in
+        use. This node's probes are then discarded, so that a later start probes from the beginning.
         """
         if frame.ip in self._rounds and frame.kind in PROBE_FRAME_KINDS:
             self._rounds[frame.ip].is_contested = True
@@ -129,15 +129,15 @@ class PreTakeoverArpProbes:
         return self.discard(frame.ip)
 
     def probes_reusable_by_start(self, now_us: int, placement: AddressPlacement, *, is_split_possible: bool) -> ProbeRound | None:
-        """Return the ARP probes already sent for the failover IP in `placement`, so that its start need not begin them anew.
+        """Return the ARP probes sent in advance for a failover IP, so that its start operation can continue them.
 
-        Return None if there are none. Also return None if another node is probing for the same address while the cluster may
-        be split. Both nodes must then probe afresh, because they decide who goes first by hearing each other's probes.
+        Return None if there are none, or if another node is probing for the same address while the cluster may be split. In
+        that case both nodes must probe again, because they use each other's probes to decide which one gets the address.
         """
         early = self._rounds.get(placement.ip)
         if early is None or early.place != placement or (early.is_contested and is_split_possible):
             return None
-        # More probes than required were sent, so the start need not wait for a reply to the latest one.
+        # If enough earlier ARP probes went unanswered, the start operation need not wait for a reply to the latest one.
         is_complete = early.probes.unanswered > PROBES_PER_ROUND
         due_us = min(early.probes.due_us, now_us) if is_complete else early.probes.due_us
         return replace(early.probes, due_us=due_us, interval_us=PROBE_INTERVAL_US)

@@ -194,7 +194,7 @@ class Engine:
             self._output.has_client = self._client.is_attached
 
         self._sync_reachable_peers(now_us)
-        # Most steps run the timers because a heartbeat is due, and then need not look for the earliest deadline twice.
+        # If the timer has just fired or a heartbeat is due, the timers must run anyway, so skip computing the next deadline.
         is_due = self._timer_us is None or now_us >= self._detector.next_deadline_us
         next_us = now_us if is_due else self._next_deadline_us()
         if now_us >= next_us:
@@ -204,9 +204,9 @@ class Engine:
         return self._collect_effects(now_us, next_us)
 
     def _step_in_quarantine(self, now_us: int, event: EngineInput) -> tuple[EngineEffect, ...]:
-        """Handle an event while this host is quarantined after a snapshot restore.
+        """Handle an event while the engine is quarantined because its virtual machine was restored from a snapshot.
 
-        The engine stays silent, and halts when the quarantine ends or when it is asked to leave.
+        A quarantined engine sends nothing. It exits when the quarantine ends or when it is asked to leave the cluster.
         """
         assert self._stall.quarantine
         until_us, why = self._stall.quarantine
@@ -235,10 +235,14 @@ class Engine:
         return tuple(effects)
 
     def _report_suspects_to_keeper(self) -> None:
-        """Let the address keeper probe a suspect peer's failover IPs early, if corosync.conf sets `early_takeover`.
+        """Tell the address keeper (the process that holds the failover IPs) whether a peer has fallen silent.
 
-        That is not the default, because the probes after the timeout give a paused holder 80 ms more to answer. Where quorum
-        decides, probes are never early: the peer needs that time to release its addresses after it has lost quorum.
+        The keeper then sends ARP probes for that peer's failover IPs before the peer is declared down. This happens only if
+        corosync.conf sets `early_takeover`. It is not the default, because probing later gives a paused peer 80 ms more to
+        answer.
+
+        It also requires two_node or no-quorum-policy=ignore. In other clusters, the peer needs those 80 ms to release its
+        addresses after losing quorum.
         """
         may_probe_early = self.times.has_early_takeover and (self._ignores_quorum or self._quorum.is_two_node)
         if may_probe_early and self._detector.has_suspects:
@@ -267,8 +271,10 @@ class Engine:
     # ---- time -----------------------------------------------------------------------------------------------------
 
     def _detect_stall(self, now_us: int) -> None:
-        """Detect that this process was stalled, from a timer that fires too late. Only timers are used, because other events
-        can be late without a stall.
+        """Detect that this process was stalled (did not run for a while), and extend the running timeouts by that time.
+
+        The sign of a stall is an overdue timer. The lateness of other events is not used, because they can be late without a
+        stall.
         """
         late_us = 0
         if self._timer_us is not None:
@@ -316,15 +322,14 @@ class Engine:
     def _step_down_if_due(self, now_us: int) -> None:
         """Leave the cluster membership if too few members have recently acknowledged this node's heartbeats.
 
-        This node then loses quorum, and stops its services before the other nodes start them.
+        By leaving, this node loses quorum, so it stops its services before the other nodes start them.
         """
         not_before_us = self._stall.woke_us + self._times.listen_us
         if not self._step_down.is_due(now_us, self._detector.peers, self._listed.votes, self._votes_needed, not_before_us):
             return
         if self._ignores_quorum or self._quorum.is_two_node or self._graceful_leave.is_leaving:
-            # Stay a member: with no-quorum-policy=ignore, with two_node or during a graceful leave, stepping down is
-            # pointless.
-            # No service would stop for lack of quorum, and no peer waits for that.
+            # A node leaves the membership so that losing quorum stops its services.
+            # With no-quorum-policy=ignore, with two_node or during a graceful leave, that would stop nothing, so stay.
             self._step_down.next_us = now_us + self._times.step_down_us
             return
         why = f"too few members have acknowledged its heartbeats for {self._times.step_down_us // US_PER_MS} ms"
@@ -360,7 +365,7 @@ class Engine:
             self._output.log(report)
         for node in inbound.established:
             self._files.on_session_established(node)
-            # Send a heartbeat on the new session immediately and request an answer, so that the first view forms quickly.
+            # Send a heartbeat to the newly connected peer at once and request an answer, so that the cluster forms quickly.
             self._send_heartbeat(now_us, node, wants_answer=True)
         for message in inbound.messages:
             self._on_message(now_us, message)
@@ -469,11 +474,11 @@ class Engine:
     # ---- callbacks from membership (ViewChangeActions) ------------------------------------------------------------
 
     def freeze_delivery(self, now_us: int) -> int:
-        """Stop delivering messages because the view is about to change, and return the number of the last delivered entry.
+        """Stop delivering messages because the membership view is about to change. Return the last delivered entry's number.
 
-        The membership lease cannot be renewed during a view change. If a peer that has just rejoined falls silent again, the
-        change takes long, and this node could lose its failover IPs. So the lease is first renewed as far as the old view
-        allows.
+        This node may hold failover IPs only while its membership lease lasts, and the lease cannot be renewed during a view
+        change. A change can take long, for example if a peer falls silent just after rejoining. The lease is therefore renewed
+        first, as far as the old view allows.
         """
         self._confirm_membership(now_us, is_last=True)
         self._step_down.on_view_promised(now_us)
@@ -538,7 +543,7 @@ class Engine:
         self._files.on_view_installed(installed.id, members)
         self._ordering.install(now_us, output, installed.id, members)
         if self._client.is_absent:
-            # Each new view assumes that all managers are present, so announce the local manager's absence again.
+            # A new membership view forgets which nodes lack a resource manager, so tell the peers again that this node does.
             self._announce_manager_absent(now_us)
         self._confirm_membership(now_us)
 
@@ -550,24 +555,25 @@ class Engine:
     # ---- membership confirmation ----------------------------------------------------------------------------------
 
     def _confirm_membership(self, now_us: int, *, is_last: bool = False) -> None:
-        """Renew this node's membership lease by sending MembershipConfirmed, if that extends the lease noticeably.
+        """Renew the membership lease, which lets this node keep its failover IPs, by sending MembershipConfirmed.
 
-        Even a small extension is sent if `is_last` is True or a peer has fallen silent, because no further renewal may follow.
+        A renewal that would barely extend the lease is normally skipped. It is still sent if `is_last` is True or a peer has
+        fallen silent, because no further renewal may follow.
         """
         view = self._view
         m = self._membership
         if view is None or m.is_view_changing or self._stall.is_waiting_for_peers or self._graceful_leave.is_leaving:
             return
         if len(view.members) == 1 and self._stall.has_stalled_recently(now_us) and self._detector.hears:
-            # This node was stalled and is now alone, so a peer that it hears may have taken over its services.
-            # Do not renew the membership lease until both nodes are in one view again.
+            # This node was stalled, and can reach a peer that is not in its membership view.
+            # That peer may have taken over the services, so do not renew the membership lease until both are in one view.
             return
 
         evidence = self._acknowledgements
         lease_us = self._times.lease_us
         is_last = is_last or self._detector.has_suspects
         if not evidence.extends_lease_enough(now_us, now_us + lease_us, lease_us, is_last=is_last):
-            # The membership lease was renewed so recently that no renewal could extend it noticeably yet.
+            # Skip the renewal: the last one was so recent that this one would barely extend the membership lease.
             return
 
         since_us = evidence.lease_start_us(now_us, self._listed.votes, self._votes_needed)
@@ -649,14 +655,17 @@ class Engine:
         self._third_vote.on_nodelist_changed(now_us, self._view)
 
     def _update_timeouts(self, now_us: int) -> None:
-        """Switch to the timeouts that the configuration and the peers' releases require, if they differ from those in use."""
+        """Recompute the engine's timeouts, and apply them if they have changed.
+
+        The timeouts depend on corosync.conf and on whether any peer runs an old Standfast release.
+        """
         has_old_peers = bool(self._old_peers) or self._config.newest_level < STRICT_TOKEN_PROTOCOL_LEVEL
         times = self._config.times.adjusted_for_peer_releases(has_old_peers=has_old_peers)
         if times == self._times:
             return
         if (times.lease_us, times.grace_us) != (self._times.lease_us, self._times.grace_us):
-            # A renewal is normally sent only if it extends the membership lease, but the new timeouts may shorten the lease.
-            # Forget the old end of the lease, so that the next renewal is sent in any case.
+            # The new timeouts may shorten the membership lease, but a renewal is normally sent only if it extends the lease.
+            # Reset the stored expiry time, so that the next renewal is always sent.
             self._acknowledgements.confirmed_until_us = 0
         self._times = times
         self._detector.apply_new_timeouts(now_us, times)
@@ -665,7 +674,7 @@ class Engine:
         self._step_down.on_timeouts_changed(now_us + times.listen_us)
 
     def on_quorum_changed(self, quorum: Quorum | None) -> None:
-        """Store `quorum` and report it to the manager. None means that quorum has not changed."""
+        """Save the changed quorum state to disk and report it to the resource manager. Do nothing if `quorum` is None."""
         if quorum is None:
             return
         self._persist_quorum()
@@ -742,9 +751,7 @@ class Engine:
 
     @property
     def times(self) -> EngineTimeouts:
-        """Return the timeouts in use. They can differ from those at startup after a reload, or while a peer runs an old
-        release.
-        """
+        """Return the timeouts now in use, which a configuration reload or a peer with an old release can change."""
         return self._times
 
     @property

@@ -22,7 +22,10 @@ def resource_nodes(rsc: Resource, current: bool = False, pending: bool = False, 
 
 
 def is_active(rsc: Resource, everywhere: bool) -> bool:
-    """Return True if a resource is active. A group or clone needs all members active if `everywhere`, and otherwise any one."""
+    """Return True if a resource is active on some node.
+
+    A group or clone counts as active if any member is. With `everywhere`, all of its members must be active.
+    """
     if rsc.children:
         return (all if everywhere else any)(is_active(child, everywhere) for child in rsc.children)
     return any(node.unclean or node.online or not rsc.managed for node in rsc.active_nodes)

@@ -103,7 +103,7 @@ def _set_start_delay(cluster: Cluster, config: etree._Element | None, interval: 
     if origin is not None and seconds > 0:
         cluster.mark_time_dependent()
         past = cluster.now_s - origin
-        # Compute the remainder as Pacemaker's C code does, with the sign of the dividend.
+        # Python's `%` is never negative here, but Pacemaker's C `%` is negative if `past` is, so imitate C.
         rest = past % seconds if past >= 0 else -(-past % seconds)
         meta["start-delay"] = str(((0 if rest <= 0 else seconds) - rest) * 1000)
 

@@ -21,7 +21,7 @@ from standfast.scheduler.rules import compare_versions
 from standfast.scheduler.unpack.history_entries import HistoryEntry
 
 _FENCER_PARAMS = ("host_argument", "host_map", "host_list", "host_check", "delay_max", "delay_base", "action_limit")
-# These parameters are treated as private if there is no history entry that lists the private ones.
+# The parameters that count as private (secret) when no operation history entry says which ones are.
 _DEFAULT_PRIVATE_PARAMS = ("passwd", "password", "user")
 
 
@@ -39,12 +39,19 @@ def digest_attributes(params: Mapping[str, str]) -> dict[str, str]:
 
 
 def needs_container_host_address(cluster: Cluster, rsc: Resource) -> bool:
-    """Return True if the resource is a bundle connection with addr="#uname", which stands for its container's host."""
+    """Return True if the resource is a bundle's Pacemaker Remote connection with addr="#uname".
+
+    That placeholder stands for the node that runs the bundle's container.
+    """
     return rsc.connection and rsc_params(cluster, rsc, None).get("addr", "").lower() == "#uname"
 
 
 def bundle_connection_host(cluster: Cluster, rsc: Resource) -> str | None:
-    """Return the host name that replaces "#uname" in a bundle connection: the container's assigned or current node."""
+    """Return the name of the node that runs a bundle's container, to replace addr="#uname" in its remote connection.
+
+    The node to which the container is assigned takes precedence over its current one. Return None if `rsc` is no such
+    connection, or if the container has no node.
+    """
     bundle = rsc.bundle()
     if bundle is None or bundle.replicas is None or not needs_container_host_address(cluster, rsc):
         return None
@@ -54,18 +61,20 @@ def bundle_connection_host(cluster: Cluster, rsc: Resource) -> str | None:
 
 
 def restart_digest(cluster: Cluster, entry: HistoryEntry) -> str | None:
-    """Return the history entry's digest of the parameters that need a restart when they change.
+    """Return the op-restart-digest of an operation history entry: the hash of the parameters that cannot be reloaded.
 
-    If the entry is an expired failure, return a value that never matches, so that the operation is rescheduled.
+    If the entry is a failure whose failure-timeout has expired, return a value that matches no digest, so that the operation
+    is scheduled again.
     """
     return "calculated-failure-timeout" if entry in cluster.expired else entry.restart_digest
 
 
 class DigestInputs(NamedTuple):
-    """The parameter sets from which the digests of an operation are computed, to detect configuration changes.
+    """The three sets of an operation's parameters that are hashed to detect configuration changes.
 
-    `result` is the initial result of the comparison with the recorded digests. `nonreloadable` is None if the history has no
-    restart digest.
+    `all` gives op-digest, and `nonprivate` gives op-secure-digest. `nonreloadable` gives op-restart-digest, and is None if the
+    operation history has no such digest. `result` is the initial value of `Digest.result`, which the comparison with the
+    history then updates.
     """
 
     result: str
@@ -85,7 +94,7 @@ def digest_inputs(
     *,
     with_secure: bool = True,
 ) -> DigestInputs:
-    """Return the parameter sets for an operation's digests. Values in `overrides` replace the configured ones."""
+    """Collect the parameters from which an operation's digests are computed. `overrides` replaces configured values."""
     params = {**rsc_params(cluster, rsc, node), **(overrides or {})}
     address = bundle_connection_host(cluster, rsc)
     if address is not None:
@@ -150,7 +159,10 @@ def _is_fencer_param(name: str) -> bool:
 
 
 def did_only_private_params_change(entry: HistoryEntry, digest: Digest) -> bool:
-    """Return True if the digests differ only in private parameters, which are blanked in a sanitized CIB."""
+    """Return True if an operation's parameters differ from its history entry only in private ones, such as passwords.
+
+    In a sanitized CIB those values are blanked, so such a difference is no real change.
+    """
     return digest.result != "match" and entry.secure_digest is not None and digest.secure == entry.secure_digest
 
 

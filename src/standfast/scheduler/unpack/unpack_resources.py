@@ -53,7 +53,8 @@ def unpack_resources(cluster: Cluster) -> None:
         if not isinstance(element.tag, str):
             continue
         if (skipped := cluster.skipped.resources.get(element)) is not None:
-            # The scheduler does not plan this unchanged resource again, but a placeholder keeps its position and ids.
+            # This resource is unchanged since the last scheduler run, so it is not unpacked again.
+            # A placeholder keeps its position in the resource list and reserves its ids.
             cluster.resources.append(skipped)
             for name in () if skipped.settled is None else skipped.settled.names:
                 cluster.by_id.setdefault(name, skipped)
@@ -206,7 +207,7 @@ def _unpack_clone(cluster: Cluster, clone: Resource) -> bool:
     clone.clone = data
     meta.setdefault("resource-stickiness", "1")
     meta["globally-unique"] = "true" if clone.unique else "false"
-    # Read `data.max` anew on each pass: creating the first instance may make the clone anonymous, which lowers it.
+    # The limit `data.max` can drop during this loop, if the first instance's agent class forces an anonymous clone.
     while data.total < max(1, data.max):
         if create_instance(cluster, clone) is None:
             return False
@@ -214,7 +215,11 @@ def _unpack_clone(cluster: Cluster, clone: Resource) -> bool:
 
 
 def create_instance(cluster: Cluster, clone: Resource) -> Resource | None:
-    """Add an instance to a clone. An instance beyond clone-max is marked as removed, and only serves to hold history."""
+    """Add an instance to a clone and return it, or return None if its configuration is invalid.
+
+    An instance beyond clone-max is marked as removed (orphaned). It exists only so that operation history can be attached to
+    it.
+    """
     data = clone.clone_data()
     removed = data.total >= data.max
     instance = unpack_resource(cluster, data.child, clone, number=str(data.total))
@@ -230,7 +235,7 @@ def create_instance(cluster: Cluster, clone: Resource) -> Resource | None:
 
 
 def _force_anonymous(cluster: Cluster, clone: Resource, instance: Resource) -> None:
-    """Make a clone anonymous, because agents of its class cannot distinguish instances."""
+    """Override globally-unique=true on a clone with a warning, because only ocf and stonith agents can tell instances apart."""
     data = clone.clone_data()
     what = (
         f"Ignoring globally-unique for {clone.id} because {instance.meta.get('class', '')} resources such as {instance.id} "
@@ -304,7 +309,11 @@ def _op_name_and_role(op: etree._Element) -> tuple[str, str]:
 
 
 def _read_meta_attributes(cluster: Cluster, rsc: Resource) -> None:
-    """Fill `rsc.meta`, in order of precedence, from the element, its meta-attributes, its ancestors' and rsc_defaults."""
+    """Collect a resource's meta-attributes into `rsc.meta`.
+
+    The sources, highest precedence first, are the resource's XML attributes, its own meta_attributes, those of its ancestors,
+    and rsc_defaults.
+    """
     get = rsc.xml.get
     meta = rsc.meta
     for name, value in rsc.xml.attrib.items():
@@ -353,7 +362,10 @@ def _set_resource_flags(cluster: Cluster, rsc: Resource) -> None:
 
 
 def _read_reconnect_interval(cluster: Cluster, rsc: Resource) -> None:
-    """Read a remote connection's reconnect_interval, which acts as its failure-timeout and delays a restart after a failure."""
+    """Read the reconnect_interval parameter of a Pacemaker Remote connection resource.
+
+    The interval delays reconnecting after a failure, and also serves as the resource's failure-timeout.
+    """
     interval = rsc_params(cluster, rsc, None).get("reconnect_interval")
     if "container" not in rsc.meta and interval is not None:
         rsc.reconnect_ms = interval_ms(interval)

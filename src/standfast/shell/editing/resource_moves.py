@@ -88,10 +88,10 @@ def clear_move_constraints(session: CommandContext, words: Sequence[str], usage:
 
 
 def move_target_id(configuration: Configuration, name: str) -> str:
-    """Return the id to constrain in order to move `name`: its enclosing clone or bundle, if any, otherwise the resource
-    itself.
+    """Return the id that a constraint must name to move the resource `name`.
 
-    Raise Refused (exit code 105) if the resource does not exist.
+    That is the id of the enclosing clone or bundle if there is one, and otherwise the resource's own id. Raise Refused (exit
+    code 105) if the resource does not exist.
     """
     element = find_resource(configuration, name)
     outer = outermost_container(element)
@@ -133,9 +133,10 @@ def _warn_if_target_unavailable(session: CommandContext, arguments: _MoveArgumen
 
 
 def _replaces_earlier_move(configuration: Configuration, arguments: _MoveArguments) -> bool:
-    """Return True if an earlier move of the resource targets another node or has an expiry time.
+    """Return True if this move would change the constraint that an earlier `crm resource move` left behind.
 
-    In that case, even a move to the resource's current node has an effect.
+    That is the case if the earlier constraint names another node or has an expiry time. A move to the resource's current node
+    is then accepted.
     """
     found = constraints.move_and_ban_constraints(configuration.section("constraints"))
     return any(
@@ -187,9 +188,7 @@ def _write_constraints(session: CommandContext, placement: MoveOrBanRequest) -> 
 
 
 def _check_resources_running_again(session: CommandContext, moved_resource: str, previously_running: frozenset[str]) -> bool:
-    """Return True if all resources that ran before the move are running again. Otherwise print an error that names the stopped
-    ones.
-    """
+    """Return True if all resources that ran before the move run again. Otherwise, report the stopped ones as an error."""
     lost = sorted(previously_running - session.cluster.running_resource_ids()) if previously_running else []
     if not lost:
         return True

@@ -28,8 +28,9 @@ def own_addresses() -> tuple[str, ...]:
 
 
 def interface_ipv4_address(interface: str) -> str:
-    """Return the IPv4 address of an interface such as eth0, or the argument if it is already an address. Raise Refused
-    otherwise.
+    """Return the IPv4 address of an interface such as eth0. Raise Refused if it has none.
+
+    If `interface` is already an IP address, return that address.
     """
     with contextlib.suppress(ValueError):
         return str(ipaddress.ip_address(interface))

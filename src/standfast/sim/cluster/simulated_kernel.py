@@ -26,10 +26,10 @@ EARLY_US, USUAL_US, LATE_US = 20 * US_PER_MS, 400 * US_PER_MS, 1_250 * US_PER_MS
 
 @dataclass(slots=True)
 class HeldAddress:
-    """An address that is configured in the simulated kernel.
+    """An IP address that has been added to a simulated host's interface.
 
-    `since_us` is when it was added, in world time. `ends_us` is its expiry by the host's clock, or None if it is permanent.
-    `put` identifies the latest renewal.
+    `since_us` is when it was added, by the simulation's global clock. `ends_us` is when it expires by the host's own clock, or
+    None if it never does. `put` numbers the latest renewal, so that the expiry timers of earlier renewals can be ignored.
     """
 
     seen: ip.InterfaceAddress
@@ -47,13 +47,13 @@ class SimulatedKernel:
     def __init__(self, world: SimulationWorld, host: EngineHost, chance: SeededRandom) -> None:
         self._world, self.host, self._chance = world, host, chance
         self.networks: tuple[str, ...] = ()
-        """The networks other than NETWORK in which the interface has an address."""
+        """Further networks in which the host's interface has a permanent address, besides the default one (NETWORK)."""
         self.refused: set[str] = set()
         """The addresses that the kernel refuses to add, for fault injection."""
         self.held: dict[str, HeldAddress] = {}
         self.routes = self.routes_after_boot()
         self.lost_routes: tuple[ip.SourcedRoute, ...] = ()
-        """The routes that were deleted along with their source address since the last netlink report."""
+        """The routes that the kernel has deleted because their source address was removed. `report` returns and clears them."""
         self.carrier = True
         self.is_forwarded = True
         """True if the switch port forwards frames. It may begin to do so some time after the carrier returns."""
@@ -182,7 +182,7 @@ class SimulatedKernel:
 
 
 def address_of(node: NodeId) -> str:
-    """Return a node's permanent address on the client segment."""
+    """Return a node's permanent IP address on the simulated network that it shares with the clients."""
     return f"172.16.0.{10 + node}"
 
 
@@ -260,7 +260,10 @@ class SimulatedDisk:
         return not self.has_failed
 
     def resolve_writes_after_crash(self) -> None:
-        """Resolve the pending writes after a crash: a random prefix of them reaches the disk, and the last may be torn."""
+        """Decide at random how many of the pending writes reached the disk before a crash.
+
+        The writes reach the disk in order, and the last one may be stored only in part.
+        """
         while self.pending_writes:
             write = self.pending_writes.pop(0)
             if self.has_failed or self.disk_fault in (DiskFault.FULL, DiskFault.READ_ONLY, DiskFault.EIO):
@@ -282,5 +285,5 @@ class SimulatedDisk:
             self.durable = self.durable[:at] + bytes([self.durable[at] ^ (1 + self.chance.below(255))]) + self.durable[at + 1 :]
 
     def _apply_torn_write(self, write: PendingWrite) -> None:
-        if not write.rewrite:  # A rewrite goes to a temporary file first, so an interrupted rewrite leaves the journal unchanged.
+        if not write.rewrite:  # A rewrite uses a temporary file, so interrupting it leaves the journal unchanged.
             self.durable += write.data[: self.chance.below(len(write.data) + 1)]

@@ -13,18 +13,19 @@ from standfast.base.report import Report, Severity
 TRACKED_SOURCES_MAX = 128
 LOG_INTERVAL_US = 60 * US_PER_S
 REJECTION_EXPIRY_US = 2 * LOG_INTERVAL_US
-"""A reason for rejecting a host's datagrams counts as current until this long after it was last logged.
+"""How long a logged rejection of a host's datagrams still counts as a current misconfiguration.
 
-If the host keeps sending, the reason is logged again before this time is over, and so stays current.
+This is longer than the log interval, so the problem stays current for as long as the host keeps sending.
 """
 
 
 class RejectReason(StrEnum):
-    """The reason why a datagram was rejected.
+    """The reason why an incoming datagram was rejected.
 
-    STALE is normal: the session has just ended or not yet begun. OUTLIVED means that the session ended long ago. FLOOD means
-    that the rate limit was exceeded. TWIN means that two hosts use the same node id. It is logged by network_faults.py, which
-    knows the node's name.
+    - STALE: the sender's encrypted session has just ended or not yet begun, which is normal.
+    - OUTLIVED: the session ended long ago.
+    - FLOOD: the rate limit was exceeded.
+    - TWIN: two hosts use the same node id. network_faults.py logs this, because it knows the node's name.
     """
 
     MALFORMED = "malformed"
@@ -141,10 +142,10 @@ class RejectedDatagrams:
         return (self._report(kind, source, detail, self._unreported.pop(key, 0)),)
 
     def recent_misconfiguration(self, now_us: int, source: str, accepted_us: int) -> Report | None:
-        """Return a report of the misconfiguration for which datagrams from `source` were recently rejected, or None.
+        """Return a report if datagrams from `source` were recently rejected for a misconfiguration, such as a wrong authkey.
 
-        Rejections before `accepted_us`, the time of the last accepted datagram, are ignored because their cause has been
-        fixed.
+        Return None otherwise. `accepted_us` is when a datagram from `source` was last accepted. Earlier rejections are
+        ignored, because their cause has been fixed.
         """
         for kind in MISCONFIGURATION_REASONS:
             came_us, detail = self._last.get((kind, source), (accepted_us, ""))
@@ -176,9 +177,10 @@ class RejectedDatagrams:
 
 
 class RateLimit:
-    """Limits datagrams to `per_s` a second, with bursts of up to one second's worth (the generic cell rate algorithm).
+    """A limit of `per_s` datagrams a second, which allows a burst of up to `per_s` datagrams at once.
 
-    Invariant: `due_us`, the theoretical arrival time of the last accepted datagram, is at most one second in the future.
+    Each accepted datagram advances `due_us` by 1/`per_s` seconds (the generic cell rate algorithm). Invariant: `due_us` is at
+    most one second in the future.
     """
 
     __slots__ = ("_step_us", "due_us")
