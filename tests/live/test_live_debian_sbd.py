@@ -21,7 +21,7 @@ OF_THE_GUIDES = "primitive stonith-sbd stonith:external/sbd params pcmk_delay_ma
 
 
 @pytest.mark.skipif(bool(missing()), reason=missing() or "all is there")
-def test_a_frozen_host_is_fenced_by_the_disk_before_its_service_starts_elsewhere() -> None:
+def test_frozen_host_is_fenced_through_the_sbd_disk_before_its_service_starts_elsewhere() -> None:
     with sbd_hosts(OF_THE_GUIDES) as disk:
         lost = disk.writer()
         other = next(name for name in disk.lab.hosts if name != lost)

@@ -300,7 +300,7 @@ def test_invalid_config_or_key_file_stops_the_node_with_an_explanation(
 
 @pytest.mark.slow
 @pytest.mark.parametrize("mend", repeats(["file", "address"], quick=1))
-def test_nodes_without_their_addresses_start_by_themselves_later(rig: Rig, mend: str) -> None:
+def test_nodes_whose_ip_is_not_in_the_nodelist_start_once_the_file_or_the_ip_is_fixed(rig: Rig, mend: str) -> None:
     hosts = list(rig.lab.hosts.values())
     for host in hosts:
         host.write(CONF_PATH, COROSYNC_CONF.replace("ring0_addr: 172.16.0.", "ring0_addr: 172.16.9.").encode())

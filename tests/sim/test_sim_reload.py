@@ -184,7 +184,7 @@ def test_reload_is_atomic_when_a_node_crashes_at_any_moment(asker: NodeId, dies:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("effects", range(14))
-def test_reload_is_atomic_when_power_fails_between_any_two_effects(effects: int) -> None:
+def test_reload_is_atomic_when_a_node_loses_power_after_any_step(effects: int) -> None:
     world = Reloading(9)
     world.power_fails_after[NodeId(1)] = effects
     world.reload(2)
@@ -194,7 +194,7 @@ def test_reload_is_atomic_when_power_fails_between_any_two_effects(effects: int)
 
 
 @pytest.mark.thorough
-def test_reload_interrupted_by_a_partition_is_consistent_per_side_and_can_be_repeated() -> None:
+def test_partition_during_a_reload_leaves_each_side_consistent_and_a_retry_succeeds() -> None:
     for moment in range(0, 9_000, 450):
         world = Reloading(10, nodes=5)
         world.reload(1)

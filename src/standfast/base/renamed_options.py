@@ -16,8 +16,9 @@ NEW_OPTION_NAME_BY_OLD = {
 
 
 def names_of_option(name: str) -> tuple[str, ...]:
-    """Return all names of a cluster option, starting with the name that takes precedence. Code that sets the option must
-    update every one of these names that is present in the CIB.
+    """Return all names of a cluster option, starting with the name that takes precedence.
+
+    Code that sets the option must update every one of these names that is present in the CIB.
     """
     for old, new in NEW_OPTION_NAME_BY_OLD.items():
         if name in (old, new):

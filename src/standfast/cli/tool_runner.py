@@ -39,7 +39,10 @@ if TYPE_CHECKING:
     PlainWork = Callable[[Options, Sequence[str]], int]
 
 GC_THRESHOLD = 100_000
-"""The garbage collector's threshold, high enough that few tools ever collect. The default of 700 slows them by about 7%."""
+"""The number of allocations after which Python's garbage collector runs.
+
+It is so high that few tools ever collect garbage, because the default of 700 slows them by about 7%.
+"""
 VERSION = f"Pacemaker {PACEMAKER_VERSION}"
 """The Pacemaker version that the tools report, in the format that scripts parse."""
 AGENT_NODE_VARIABLE = "OCF_RESKEY_CRM_meta_on_node"
@@ -58,7 +61,7 @@ def print_error_reports(name: str, reports: Iterable[Report]) -> None:
 
 
 TOOLS_WITHOUT_OUTPUT_AS = ("cibadmin", "crm_diff", "crm_node", "crm_ticket", "iso8601")
-"""The tools that have no --output-as in Pacemaker. For an unknown format, they exit with the usage error 64."""
+"""The tools whose Pacemaker originals lack --output-as. They answer an unknown output format with exit code 64 (usage error)."""
 
 
 def _require_output_format(name: str, output_format: str, forms: Sequence[str]) -> None:
@@ -95,7 +98,10 @@ OUTPUT_OPTIONS = (
 
 
 def check_output_options(name: str, options: Options) -> None:
-    """Raise Refused if --output-as names an unknown format or --output-to is not writable. For tools that use OUTPUT_OPTIONS."""
+    """Raise Refused if --output-as names an unknown format, or if the file of --output-to is not writable.
+
+    The tool must have declared these options with OUTPUT_OPTIONS.
+    """
     _require_output_format(name, options.value("form", "text"), ("text", "xml", "none"))
     _require_writable(options.value("to", "-"))
 
@@ -194,16 +200,16 @@ class Output:
 
 
 def tool_entry_point(command: Command) -> Callable[[CommandWork], Callable[..., int]]:
-    """Return a decorator that turns a function of options and output into a tool's `main(argv=None)`."""
+    """Return a decorator that turns a function `work(options, output)` into a tool's `main(argv=None)`."""
     return lambda work: lambda argv=None: run_command(command, work, argv)
 
 
 def entry_point_with_fixed_help(
     name: str, help_text: str, options: Sequence[Option], *, version: str = "", exit_code: int = EXIT_USAGE
 ) -> Callable[[PlainWork], Callable[..., int]]:
-    """Return a decorator that builds the `main` function of a tool whose --help and --version texts are given verbatim.
+    """Return a decorator that builds a tool's `main` function, with fixed instead of generated help.
 
-    The tool exits with `exit_code` if its options are invalid.
+    --help prints `help_text`, and --version prints `version`. The tool exits with `exit_code` if its options are invalid.
     """
 
     def whole(work: PlainWork, words: Sequence[str]) -> int:
@@ -235,9 +241,9 @@ def run_command(command: Command, work: CommandWork, argv: Sequence[str] | None)
 
 
 def run_command_with_own_output(command: Command, work: PlainWork, argv: Sequence[str] | None) -> int:
-    """Parse a tool's command line and call `work` with the options and the raw arguments. Return the exit code.
+    """Run a tool that writes its own output instead of using an Output object, and return its exit code.
 
-    Unlike with `run_command`, `work` writes the tool's output itself.
+    `work` is the tool's function. It is called with the parsed options and the raw arguments.
     """
 
     def whole(words: Sequence[str]) -> int:
@@ -266,9 +272,10 @@ def run_alert_agent(
     *,
     needs_recipient: bool = False,
 ) -> int:
-    """Run an alert agent: call `work` with the event that the environment describes, and return the exit code.
+    """Run an alert agent and return its exit code.
 
-    If a user runs the agent by hand, print the help text `doc` instead, without its first paragraph.
+    `work` handles the alert, and receives the environment with its CRM_alert_* variables. If a user runs the agent by hand,
+    print the help text `doc` instead, without its first paragraph.
     """
 
     def whole(words: Sequence[str]) -> int:
@@ -283,9 +290,10 @@ def run_alert_agent(
 
 
 def run_tool(name: str, work: Work, argv: Sequence[str] | None) -> int:
-    """Run `work` on the arguments and return the exit code. If it raises Refused, print the errors on stderr.
+    """Call a tool's function `work` with the command-line arguments, and return the exit code.
 
-    If `argv` is None, use the process's arguments and exit the process instead of returning.
+    If `work` raises Refused, print the errors on stderr. If `argv` is None, use the process's arguments and exit the process
+    instead of returning.
     """
     if argv is not None:
         with ControlEscapingTerminal():
@@ -310,8 +318,8 @@ def _run_and_report_errors(name: str, work: Work, argv: Sequence[str]) -> int:
         print_error_reports(name, refused.reports)
         return refused.exit_code
     except ValueError:
-        # The XML library raises ValueError for a control character, so check whether an argument contains one.
-        # The check is made only after a failure, because some options accept or remove control characters.
+        # The error may come from the XML library, which rejects control characters in a command-line argument.
+        # Arguments are not checked in advance, because some options accept or remove control characters.
         unusable = [word for word in argv if not is_valid_xml_text(word)]
         if not unusable:
             raise
@@ -345,8 +353,8 @@ def run_fence_agent(
 ) -> int:
     """Run a fence agent's command line and return its exit code.
 
-    For --help it prints `usage`, and for the metadata action the result of `metadata`. The callback `run_action` does all other
-    actions.
+    --help prints `usage`. The action `metadata` prints the result of `metadata()`. Every other action is passed to
+    `run_action`.
     """
 
     def work(words: Sequence[str]) -> int:

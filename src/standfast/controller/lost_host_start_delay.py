@@ -18,12 +18,14 @@ from standfast.scheduler.plan_result import Action, ActionKind
 
 DELAYED_OPERATIONS = ("start", "promote")
 REJOIN_WAIT_US = 5 * US_PER_S
-"""After this host regains network contact, resource starts wait up to this long for it to rejoin the other nodes, which
-triggers a new plan.
+"""The longest time for which resource starts stay delayed after this host regains network contact.
+
+The host normally rejoins the other nodes within this time, and the scheduler then plans anew.
 """
 PEER_CONTACT_WAIT_US = 2 * US_PER_S
-"""Once the switch port is known to forward traffic, this host waits this long to hear from a peer before it stops counting
-itself as isolated. A live peer sends many heartbeats in that time.
+"""How long a reconnected host listens for its peers before it concludes that they are down and may start services.
+
+The wait begins once the host's switch port is known to forward traffic. A live peer sends many heartbeats in this time.
 """
 
 TWO_NODE_QUORUM_FLAG = "2Node"
@@ -73,8 +75,9 @@ class LostHostStartGate:
         self._is_cut_off = is_cut_off
 
     def set_link_forwarding(self, *, is_forwarding: bool) -> None:
-        """Record whether the link to the other nodes is known to carry traffic, because some host has answered on it since it
-        came back up.
+        """Record whether this host's link to the other nodes is known to carry traffic.
+
+        After a link comes back up, that is known as soon as any host answers on it.
         """
         self._forwarding_since_us = self._out.now.us if is_forwarding else None
         if self._held:
@@ -82,14 +85,14 @@ class LostHostStartGate:
 
     @property
     def _is_isolated(self) -> bool:
-        """Return True if this host is cut off from the network.
+        """Return True if this host must be treated as cut off from the network.
 
         After a link comes back up, the switch port may block traffic for up to SWITCH_PORT_SETTLING_US. The cluster layer
-        keeps reporting isolation for that long.
+        therefore keeps reporting isolation for that long.
 
-        An answer from any host on the link shows that the port is already open. So the reported isolation is ignored from
-        PEER_CONTACT_WAIT_US after that answer until SWITCH_PORT_SETTLING_US after it. Isolation that is reported later than
-        that has another cause, so it is believed.
+        An answer from any host on the link shows that the port has opened early. PEER_CONTACT_WAIT_US after the answer, this
+        host stops believing the report. A report that persists SWITCH_PORT_SETTLING_US after the answer has another cause, and
+        is believed again.
         """
         if not self._is_cut_off or self._forwarding_since_us is None:
             return self._is_cut_off
@@ -113,7 +116,10 @@ class LostHostStartGate:
         return self._is_isolated or self._out.now.us < self._rejoin_until_us
 
     def delay_if_needed(self, root: Element, start: ExecuteAction) -> bool:
-        """Return True if the start must wait. A waiting start is queued until `release_due_starts` releases or withdraws it."""
+        """Delay a resource start if it must wait, and return True if it was delayed.
+
+        A delayed start is queued until `release_due_starts` releases or withdraws it.
+        """
         is_early = self._out.now.us < self.until_us and not self._lost_hosts_keep_running(root)
         if (
             not (is_early or self._is_isolated_or_rejoining)

@@ -41,8 +41,9 @@ class AttributeSelector(NamedTuple):
 
 
 class ChangedNvpair(NamedTuple):
-    """A name/value pair of the CIB that was set or deleted. `set_id` is the id of the set to name when reporting the change,
-    or "".
+    """A name/value pair of the CIB that was set or deleted.
+
+    `set_id` is the id of the enclosing attribute set if the message about the change should show it, and "" otherwise.
     """
 
     owner: Element
@@ -71,10 +72,11 @@ def matching_nvpairs(owner: Element, selector: AttributeSelector) -> list[Elemen
 def set_or_add_nvpair(
     owner: Element, matches: list[Element], selector: AttributeSelector, value: str, make_unique_id: Callable[[str], str] = str
 ) -> ChangedNvpair:
-    """Set `value` on the existing name/value pairs in `matches`, or add a new pair to the element `owner` if there are none.
+    """Set an attribute of the resource `owner` to `value`.
 
-    A new pair goes into the attribute set that `selector` names, which is created if needed.
-    The callback `make_unique_id` turns the proposed id of a new pair into a unique one.
+    `matches` are the existing nvpairs of that attribute, which are all updated. If there are none, a new nvpair is added to
+    the attribute set that `selector` names, which is created if needed. `make_unique_id` turns the proposed id of the new
+    nvpair into a unique one.
     """
     for pair in matches:
         pair.set("value", value)
@@ -166,7 +168,7 @@ def _resources_to_modify(resource: Element, selector: AttributeSelector, verb: s
 
 
 def _print_ambiguous_attributes(resource: Element, selector: AttributeSelector, print_message: Tell) -> None:
-    """Print all attributes in the resource's group or clone that have the name in `selector`, if there are several.
+    """Warn the user if an attribute name occurs more than once in the resource's group or clone, by listing each occurrence.
 
     Print nothing if the user chose one attribute by id or gave --force.
     """

@@ -119,8 +119,9 @@ class AgentMetadata:
 
     @property
     def restart_parameters(self) -> tuple[str, ...]:
-        """Return the parameters whose change requires a restart even if the agent can reload. Before OCF 1.1, `unique` marked
-        these.
+        """Return the parameters whose change requires a restart even if the agent can reload.
+
+        Agents older than OCF 1.1 mark these parameters as `unique`.
         """
         if self.reload_action == "reload-agent":
             return tuple(p.name for p in self.parameters if not p.reloadable)
@@ -185,7 +186,10 @@ def _parse_parameters(root: etree._Element) -> Iterator[Parameter]:
 
 
 def _parameter_aliases(parameter: etree._Element) -> tuple[str, ...]:
-    """Return the names that a fence agent's `obsoletes` or OCF 1.1's `replaced-with` link to the parameter."""
+    """Return the other names of a renamed parameter.
+
+    Fence agents give the old name in `obsoletes`. OCF 1.1 agents give the new name in `replaced-with`.
+    """
     names = [parameter.get("obsoletes", ""), *(each.get("name", "") for each in parameter.iterfind("deprecated/replaced-with"))]
     return tuple(_shortened_text(name) for name in names[:PARAMETERS_MAX] if name)
 

@@ -15,11 +15,12 @@ LOAD_MAX_AGE_US = 2 * LOAD_EVALUATION_INTERVAL_US
 THROTTLE_STEPS = ((2.0, 0), (1.6, 4), (1.2, 2))
 """How the limit on concurrent operations shrinks as the load rises, as pairs of (load factor, divisor).
 
-If the load exceeds the threshold times the factor, the limit is divided by the divisor. Divisor 0 allows one operation.
+For example, (1.6, 4) divides the limit by 4 while the load exceeds 1.6 times the threshold. Divisor 0 allows only one
+operation.
 """
 
 SINGLE_CPU_LOAD_FACTOR = 0.6
-"""The factor for `load-threshold` on a host with one processor. Other hosts multiply it by their processor count."""
+"""On a host with one processor, `load-threshold` is multiplied by this instead of by the number of processors."""
 
 
 def parse_action_limit(text: str) -> int:

@@ -34,8 +34,9 @@ RULES_S = 20.0
 
 
 class Project:
-    """The lab's servers and ports in OpenStack. Use `with Project(lab) as project:`, which removes them and their helpers on
-    exit.
+    """The OpenStack servers and ports that represent the lab's hosts.
+
+    Use `with Project(lab) as project:`. Leaving the block deletes the servers and ports, and stops the helper processes.
     """
 
     def __init__(self, lab: Lab) -> None:
@@ -96,7 +97,7 @@ class Project:
             self.relay.open(host)
 
     def plug(self) -> None:
-        """Enrol the hosts, and start enforcing their ports' security rules on the lab's switch."""
+        """Set the hosts up for OpenStack with `enrol`, and start enforcing Neutron's port security on the lab's switch."""
         self.enrol()
         pairs = [f"{self._interface(host)}={self._ids[host.name]}" for host in self._lab.hosts.values()]
         argv = [sys.executable, "-m", "standfast.lab.openstack_servers", CLOUD, str(self._lab.switch.pid), *pairs]
@@ -113,7 +114,7 @@ class Project:
         return neutron_api.parse_ports(self.call(neutron_api.list_ports("device_owner", [neutron_api.VIP_DEVICE_OWNER])))
 
     def overwrite_pairs(self, name: str, *ips: str) -> None:
-        """Replace all allowed address pairs of a host's port without If-Match, as Terraform does."""
+        """Replace all allowed address pairs of a host's port as Terraform does, without checking for concurrent changes."""
         body: Json = {"port": {"allowed_address_pairs": [{"ip_address": ip} for ip in ips]}}
         self.call(HttpRequest(Service.NETWORK, "PUT", f"{neutron_api.PORTS_PATH}/{self._ids[name]}", body=body))
 

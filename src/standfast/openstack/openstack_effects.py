@@ -1,4 +1,7 @@
-"""Events and effects of the OpenStack package, this host's own ports, and the JSON lines to and from the cloud worker."""
+"""The data types that the OpenStack package exchanges with the rest of Standfast.
+
+They cover API calls and their results, this host's Neutron ports, and the JSON lines to and from runtime/cloud_worker.py.
+"""
 
 from __future__ import annotations
 
@@ -26,9 +29,11 @@ class Service(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class HttpRequest:
-    """One OpenStack API request. `revision` is sent as `If-Match: revision_number=N`.
+    """One OpenStack API request.
 
-    `lane` is the rate-limit bucket, usually a node name ("" for the local node). Each lane allows one call per second.
+    `revision` makes a Neutron update fail if the object has changed meanwhile. It is sent as `If-Match: revision_number=N`.
+    Requests with the same `lane` share a rate limit of one call per second. A lane is usually a node name, or "" for the local
+    node.
     """
 
     service: Service
@@ -80,7 +85,7 @@ Batches = Generator[Batch, tuple[Reply, ...], T]
 
 @dataclass(frozen=True, slots=True)
 class CloudApiReplied:
-    """Event: the reply to the `CallCloudApi` with this `owner` and `number`."""
+    """Event: an OpenStack API call has finished. `owner` and `number` are copied from the `CallCloudApi` that started it."""
 
     owner: str
     number: int
@@ -103,9 +108,9 @@ class CallCloudApi:
 
 @dataclass(frozen=True, slots=True)
 class AddressMoved:
-    """Effect with openstack-mode=exclusive: report that `address` was assigned to the Neutron port of `node`.
+    """Effect: report that the failover IP `address` now belongs to the Neutron port of `node` (openstack-mode=exclusive).
 
-    The cloud dropped any announcements of the address (such as gratuitous ARP) that the node sent before that.
+    Until then, the cloud dropped the node's announcements of that address, such as gratuitous ARP.
     """
 
     address: str
@@ -114,9 +119,9 @@ class AddressMoved:
 
 @dataclass(frozen=True, slots=True)
 class AddressOwners:
-    """Effect with openstack-mode=exclusive: report which node's Neutron port has each failover IP, as (address, node).
+    """Effect: report which node's Neutron port holds each failover IP (openstack-mode=exclusive).
 
-    If an address is missing from `owners`, `why` gives the reason.
+    `owners` lists (address, node) pairs. If an address is missing from that list, `why` gives the reason.
     """
 
     owners: tuple[tuple[str, str], ...] = ()
@@ -135,10 +140,10 @@ class AddressesInUseElsewhere:
 
 @dataclass(frozen=True, slots=True)
 class BlockedPorts:
-    """Effect with openstack-mode=fenced: report every (lost node, address) for which the node's Neutron port is verified to
-    block the address.
+    """Effect: report which lost nodes can no longer use which failover IPs (openstack-mode=fenced).
 
-    If some port does not block an address yet, `why` gives the reason.
+    `done` lists each (node, address) for which the node's Neutron port is verified to block the address. If some port does not
+    block an address yet, `why` gives the reason.
     """
 
     done: tuple[tuple[str, str], ...] = ()
@@ -170,17 +175,19 @@ class Nic:
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """A host's identity in the cloud: the server's UUID ("" where not known) and its cards."""
+    """A host's identity in OpenStack: its server UUID ("" if unknown) and its network cards."""
 
     server: str = ""
     nics: tuple[Nic, ...] = ()
 
 
 def host_identity_from_metadata(cards: tuple[tuple[str, str], ...], meta_data: bytes, network_data: bytes) -> Identity:
-    """Build this host's identity from its (name, MAC) cards and its config drive or metadata documents, without an API call.
+    """Work out this host's server UUID and Neutron ports from OpenStack's instance metadata, without an API call.
 
-    `network_data.json` lists links with `vif_id` (the port's UUID) and `ethernet_mac_address` (nova/virt/netutils.py).
-    `meta_data.json` has the server's `uuid`. Both may be missing or wrong. The coordinator then looks the port up by its MAC.
+    `cards` lists the (name, MAC) of each network card. `meta_data.json` has the server's `uuid`. `network_data.json` lists
+    links with `vif_id` (the port's UUID) and `ethernet_mac_address` (nova/virt/netutils.py).
+
+    Either document may be missing or wrong. The cluster's coordinator node then looks each port up by its MAC.
     """
     by_mac = parse_port_ids_by_mac(network_data)
     usable = [(name, mac.lower()) for name, mac in cards if _can_be_neutron_port(name, mac.lower())]
@@ -211,7 +218,7 @@ def parse_port_ids_by_mac(network_data: bytes) -> dict[str, str]:
 
 
 def format_nics_attribute(nics: tuple[Nic, ...]) -> str:
-    """Format the cards as a node attribute: space-separated `NAME/MAC/PORT`, with `-` for an unknown port."""
+    """Format network cards as the value of a node attribute: space-separated `NAME/MAC/PORT`, with `-` for an unknown port."""
     return " ".join(f"{nic.name}/{nic.mac}/{nic.port or '-'}" for nic in nics)
 
 

@@ -53,7 +53,10 @@ ENVIRONMENT_CLOUD_NAME = "envvars"
 """openstacksdk's name for the cloud that the OS_* environment variables describe."""
 
 COMPUTE_MICROVERSION = "2.51"
-"""The Nova microversion of Pike: the first that shows non-admin users the events of server actions, which fencing reads."""
+"""The Nova API microversion to request (OpenStack Pike).
+
+Fencing reads the events of server actions, and 2.51 is the first version that shows them to non-admin users.
+"""
 
 API_RESULT_PAGES_MAX = 200
 BODY_BYTES_MAX = 32 * 1024 * 1024
@@ -63,9 +66,10 @@ class CloudApiClient:
     """The API sessions of one OpenStack cloud, shared between threads. Calls never raise: errors are part of the reply."""
 
     def __init__(self, name: str, explicit: Json | None = None, more: Json | None = None) -> None:
-        """Store the settings without reading any file yet.
+        """Store the cloud's settings. No file is read until the first API call.
 
-        `explicit` is a clouds.yaml entry to use instead of looking up `name`. `more` overrides single settings.
+        If `explicit` is given, it is used in place of the cloud's entry in clouds.yaml. `more` overrides individual settings
+        of that entry.
         """
         self._name = name
         self._explicit = explicit
@@ -75,7 +79,7 @@ class CloudApiClient:
         self._region: Any = None
 
     def call(self, given: Json) -> Json:
-        """Perform the HTTP request that `given` describes, and return the reply. `given` is one decoded JSON line from stdin."""
+        """Send one API request to OpenStack and return the reply. Both use the JSON format that the module docstring shows."""
         try:
             adapter = self._adapter(given["service"])
             return fetch_all_pages(lambda each: _reply_from_response(_send_http_request(adapter, each)), given)
@@ -135,10 +139,10 @@ def _load_region_preferring_v3(config: Any, options: Json) -> Any:
 
 
 def _stub_openstack_package() -> None:
-    """Install an empty `openstack` package, so that `openstack.config` can be imported without the rest of the SDK.
+    """Speed up startup by putting an empty `openstack` package into sys.modules, unless the real one is already imported.
 
-    The real package imports the code for all services, which this process never uses and which costs 0.12 of 0.27 s of CPU
-    time. Do nothing if it has already been imported.
+    This process needs only `openstack.config`. The real package would also import the code for every OpenStack service, which
+    takes 0.12 s of the 0.27 s of CPU time.
     """
     if "openstack" in sys.modules:
         return
@@ -183,7 +187,7 @@ def request_url(endpoint: str, service: str, path: str) -> str:
         return endpoint.removesuffix("/v2.0") + path
     if "/v2" not in endpoint:
         endpoint += "/v2.1"
-    if path == "/":  # Nova's version document is at the URL without the project id.
+    if path == "/":  # The path "/" asks for Nova's API versions, whose URL has no project id.
         endpoint = re.sub(r"(/v2(\.1)?)/[^/]+$", r"\1", endpoint)
     return endpoint + path
 
@@ -254,8 +258,9 @@ def _reply_from_exception(exception: Exception) -> Json:
 
 
 def _certificate_error_text(exception: BaseException | None) -> str:
-    """Return which server's certificate was rejected and why, or "" for other errors. The libraries nest the cause four levels
-    deep.
+    """Return which server's TLS certificate was rejected and why, or "" if `exception` has another cause.
+
+    The whole chain of causes is searched, because the libraries wrap the certificate error four levels deep.
     """
     server = ""
     while exception is not None:
@@ -293,8 +298,9 @@ _FAULT_BY_EXCEPTION = (
     ("ClientException", HttpFault.UNREACHABLE),
     ("OSError", HttpFault.UNREACHABLE),
 )
-"""Maps exceptions of openstacksdk, keystoneauth and requests to faults. The first match wins. Matching by class name avoids
-importing the libraries.
+"""Maps the exception class names of openstacksdk, keystoneauth and requests to an HttpFault. The first match wins.
+
+The table uses names so that the libraries need not be imported.
 """
 
 
@@ -336,7 +342,7 @@ def explain_settings_error(cloud: str, fault: Exception) -> _SettingsError:
 
 
 def _library_error_text(what: str, fault: Exception) -> str:
-    """Return an error message that says that the thing named by `what` cannot be used.
+    """Return the message for unusable OpenStack settings. `what` says where they are, such as an entry of clouds.yaml.
 
     The text of `fault` is quoted only if it comes from the OpenStack libraries, whose messages are meant for users.
     """

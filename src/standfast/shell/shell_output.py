@@ -69,7 +69,10 @@ class Output:
             self.out.flush()
 
     def say(self, report: Report, command_name: str = "") -> None:
-        """Print a report on stderr as `LABEL: place: sentence`. `command_name` names the command, such as `resource.move`."""
+        """Print a report on stderr as one line that starts with its severity, such as `ERROR:`.
+
+        An error also names the command `command_name`, such as `resource.move`.
+        """
         label, colour = _SEVERITY_LABELS[report.severity]
         shown = f"\x1b[{colour}m{label}\x1b[0m" if self.has_colour else label
         where = f"{command_name}: " if command_name and report.severity in (Severity.ERROR, Severity.CRITICAL) else ""
@@ -99,9 +102,7 @@ class Output:
     def require_confirmation(
         self, question: str, subject: str, remedy: str, what: str = "there is no terminal to confirm this"
     ) -> bool:
-        """Ask the user a yes/no question that must be answered, and return True for yes. Raise Refused if there is no
-        terminal.
-        """
+        """Ask the user a yes/no question, and return True for yes. Raise Refused if there is no terminal."""
         if not self.is_interactive:
             raise Refused(error(f"{subject}.not-agreed", what, "", remedy))
         return self.ask(question)

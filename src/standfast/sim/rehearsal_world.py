@@ -1,8 +1,10 @@
 """Simulates the user's cluster, and records when each service is unavailable to clients or active twice.
 
-A failover IP is active on the nodes whose kernels answer the client. Any other service is active on the running machines where
-its agent started it, and is unavailable while the client cannot reach them. No real host is affected. `simulate_partitions`
-simulates only the cluster layer, for diagnosis/failure_proof.py.
+No real host is affected. A failover IP counts as active on each node that answers a simulated client at that address. Any
+other service counts as active on each running machine where its agent has started it. A service is unavailable while the
+client can reach none of those nodes.
+
+`simulate_partitions` simulates only membership and quorum, for diagnosis/failure_proof.py.
 """
 
 from __future__ import annotations
@@ -36,7 +38,10 @@ CONFIGURATION_LOAD_TIMEOUT_US = 30 * US_PER_S
 
 
 class RehearsalWorld(ClusterWorld[SimulatedHost]):
-    """The simulation of a user's cluster. `records` tracks each service, and `changed_us` is the time of the last change."""
+    """The simulation of a user's cluster.
+
+    `records` holds each service's location and outage time. `changed_us` is when the state of any service last changed.
+    """
 
     def __init__(self, cluster: RehearsedCluster, agent_ms: int) -> None:
         self.cluster = cluster
@@ -46,7 +51,9 @@ class RehearsalWorld(ClusterWorld[SimulatedHost]):
         self.records = {service.id: ServiceRecord(service) for service in cluster.services}
         self.changed_us = 0
         self.stalled: set[str] = set()
-        """The nodes whose processes are all stopped. Their kernels still respond on a failover IP, but their services do not."""
+        """The names of the nodes whose processes are all paused. Their kernels still answer on a failover IP; their services
+        do not.
+        """
         self.segment.changed = self.update_service_records
         networks = dict.fromkeys(service.network for service in cluster.services if service.address)
         for machine in self.machines.values():
@@ -92,7 +99,7 @@ class RehearsalWorld(ClusterWorld[SimulatedHost]):
                 self.changed_us = self.now_us
 
     def stall(self, node: NodeId) -> None:
-        """Stop all processes of a node, including its services."""
+        """Pause all processes of a node, including its services, until `end_stall` is called."""
         self.stalled.add(self.name_of(node))
         self.pause_processes(node)
         self.update_service_records()
@@ -153,10 +160,10 @@ class RehearsalWorld(ClusterWorld[SimulatedHost]):
 
 @dataclass(slots=True)
 class ServiceRecord:
-    """Tracks one service's location, outage time and time spent active on too many nodes.
+    """Tracks where one service runs, how long it was unreachable, and how long it was active on too many nodes.
 
-    Invariants: `away_since_us` is set exactly while clients cannot reach it, and `doubled_since_us` exactly while it has too
-    many copies.
+    Invariants: `away_since_us` is set exactly while clients cannot reach the service. `doubled_since_us` is set exactly while
+    the service is active or promoted on too many nodes.
     """
 
     service: Service
@@ -170,7 +177,10 @@ class ServiceRecord:
     was_promoted: bool = False
 
     def update(self, now_us: int, active_nodes: tuple[str, ...], promoted: tuple[str, ...], cut_off: Set[str]) -> bool:
-        """Update the service's state, given the nodes in `cut_off` that clients cannot reach. Return True if it changed."""
+        """Record where the service is active and promoted now. Return True if its state has changed.
+
+        `cut_off` names the nodes that clients cannot reach.
+        """
         is_away = cut_off >= set(promoted if self.was_promoted else active_nodes)
         if (active_nodes, promoted, is_away) == (self.places, self.promoted, self.away_since_us is not None):
             return False
@@ -199,7 +209,7 @@ class ServiceRecord:
         return True
 
     def reset_counters(self, now_us: int) -> None:
-        """Reset the outage and duplicate counters, so that measurement starts at `now_us`."""
+        """Reset the time that the service has been unreachable or active on too many nodes, and measure again from `now_us`."""
         self.away_us = self.doubled_us = 0
         self.twice = ()
         self.was_promoted = bool(self.promoted)
@@ -238,7 +248,8 @@ def simulate_partitions(
     for name in state.members:
         world = _PartitionSimulation(config, quorum, state, name)
         split = world.lose_host(name)
-        # The extra takeover delay after a freeze is the same for every node, so it is measured only once.
+        # Taking over from a frozen node can take longer than from a powered-off one.
+        # The difference is the same for every node, so it is measured only once.
         if frozen_ms is None and split.address_ms is not None:
             frozen_ms = max(
                 0, _PartitionSimulation(config, quorum, state, name).measure_takeover_after_freeze(name) - split.address_ms
@@ -252,9 +263,10 @@ def simulate_partitions(
 
 
 class _PartitionSimulation(RehearsalWorld):
-    """A simulated cluster for finding out which partitions one fault would cause. Each instance can be used only once.
+    """A simulated cluster that shows into which partitions the loss of one host or link would split the cluster.
 
-    The cluster starts with the members and failed links given in `state`. Placeholder resources run on the node `holder`.
+    Each instance simulates only one fault. The cluster starts with the members and failed links given in `state`. A
+    placeholder failover IP and service start on the node `holder`.
     """
 
     def __init__(self, config: ClusterConfig, quorum: QuorumSettings, state: MembershipSimulationInput, holder: str) -> None:
@@ -301,11 +313,10 @@ class _PartitionSimulation(RehearsalWorld):
         super()._send(host, target, sent)
 
     def _run_until_halfway_between_heartbeats(self, node: NodeId) -> None:
-        """Advance the simulation to halfway between two heartbeats of `node`, so that a fault injected then causes an outage
-        of average length.
+        """Advance the simulation to halfway between two heartbeats of `node`.
 
-        The other nodes measure a node's silence from its last heartbeat. A fault at another moment would therefore cause an
-        outage that is up to half a heartbeat interval shorter or longer.
+        A fault injected then causes an outage of average length, because the other nodes time a node out from its last
+        heartbeat. At another moment the outage would be up to half a heartbeat interval shorter or longer.
         """
         interval_us = self.times.heartbeat_us
         self.run((self._sent_us.get(node, self.now_us) + interval_us // 2 - self.now_us) % interval_us)

@@ -16,10 +16,9 @@ from standfast.cli.tool_runner import run_fence_agent
 
 STONITH = "/usr/sbin/stonith"
 STONITH_OPTION_BY_QUERY_ACTION = {"list": "-l", "monitor": "-S"}
-"""Maps each query action to the option of cluster-glue's `stonith` command that answers the query.
+"""Maps the fence agent actions that only ask for information to options of cluster-glue's `stonith` command.
 
-The action `status` asks for a node's power state. It is not listed, because a cluster-glue plugin can report only on its own
-device.
+The action `status` is missing because it asks for a node's power state, which a cluster-glue plugin cannot report.
 """
 STONITH_REQUEST_BY_ACTION = {"on": "on", "off": "off", "reboot": "reset", "reset": "reset", "poweron": "on", "poweroff": "off"}
 """Maps each fencing action to the request that is passed to cluster-glue's `stonith` command.
@@ -55,7 +54,7 @@ def _run_plugin(given: dict[str, str], _argv: Sequence[str]) -> int:
 def _stonith_options(action: str, node: str) -> tuple[str, ...]:
     if action in STONITH_OPTION_BY_QUERY_ACTION:
         return (STONITH_OPTION_BY_QUERY_ACTION[action],)
-    # Treat the action `status` like `monitor`, which checks the fence device.
+    # A plugin cannot report a node's power state, so `status` checks the fence device, as `monitor` does.
     # The cluster requests `status` only if `pcmk_monitor_action` or `pcmk_host_check` tells it to.
     if action in ("status", "stat"):
         return (STONITH_OPTION_BY_QUERY_ACTION["monitor"],)

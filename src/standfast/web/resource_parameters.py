@@ -19,8 +19,9 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class ParameterView:
-    """A resource parameter as the web interface shows it. `note` says if it is inherited, conditional or stored outside the
-    CIB.
+    """A resource parameter as the web interface shows it.
+
+    `note` says whether the parameter is inherited, depends on a rule, or is stored outside the CIB.
     """
 
     name: str
@@ -63,8 +64,8 @@ def _with_references_resolved(root: Element, attribute_set: Element) -> Element:
     for child in source.iterchildren("rule", "nvpair"):
         target = _referenced_element(root, child)
         attributes = dict(target.attrib) | dict(child.attrib)
-        # An nvpair with an id-ref could give a secret value a harmless-looking name.
-        # Whether to mask the value is therefore decided by the name of the nvpair that the id-ref points to.
+        # Secrets are recognized by name, but an nvpair with an id-ref can show a secret under another name.
+        # So decide whether to mask the value by the name of the referenced nvpair.
         if target is not child and "value" in attributes:
             attributes["value"] = masked_value(target.get("name", ""), target.get("value", ""))
         resolved.append(source.makeelement(str(child.tag), attributes))

@@ -90,7 +90,7 @@ def test_reload_action_depends_on_ocf_version_and_advertised_actions(version: st
         ),
     ],
 )
-def test_invalid_metadata_is_rejected_with_the_offending_field(xml: bytes, field: str) -> None:
+def test_invalid_metadata_is_rejected_with_an_error_that_names_the_bad_field(xml: bytes, field: str) -> None:
     with pytest.raises(Malformed) as refused:
         parse(xml)
     assert refused.value.field == field

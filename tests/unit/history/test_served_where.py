@@ -93,7 +93,9 @@ def test_takeover_from_a_fenced_host_counts_as_an_outage() -> None:
         ("...", 3500.0, "from the view without a"),
     ],
 )
-def test_outage_of_a_fenced_host_includes_its_silence_if_that_is_known(silent_ms: object, unserved_ms: float, began: str) -> None:
+def test_outage_of_a_fenced_host_includes_the_failure_detection_time_if_that_was_recorded(
+    silent_ms: object, unserved_ms: float, began: str
+) -> None:
     loss = (40.0, "b", "view", {**view("b", left=("a",)), "silent_ms": silent_ms})
     fencing = (43.0, "b", "fencing", {"node": "a", "operation": "reboot", "state": "success"})
 
@@ -174,7 +176,7 @@ def test_clone_instance_starts_and_stops_are_not_counted_as_moves() -> None:
     assert PlacementReplay(entries).entries == entries
 
 
-def test_entries_with_unexpected_fact_types_are_tolerated() -> None:
+def test_history_entries_with_values_of_the_wrong_type_are_replayed_without_error() -> None:
     entries = record(
         (1, "a", "view", {"left": 3}), (2, "a", "taken", {"resource": ["x"]}), (3, "a", "taken", {"resource": "x", "from": 7})
     )

@@ -87,7 +87,7 @@ def rig(monkeypatch: pytest.MonkeyPatch) -> Rig:
     return Rig(monkeypatch)
 
 
-def test_openstack_allow_creates_the_port_and_pairs_and_is_idempotent(rig: Rig) -> None:
+def test_allow_command_creates_a_port_and_allowed_address_pairs_and_is_idempotent(rig: Rig) -> None:
     good, _, err = rig.run("allow ha-vip")
     assert good
     assert rig.opened == ["lab"]
@@ -106,7 +106,7 @@ SECOND, IPV6 = "172.16.0.120", "2001:db8::9"
 
 @pytest.mark.parametrize("mode", ["pairs", "exclusive"])
 @pytest.mark.parametrize("line", [f"allow {IPV6}", f"allow {SECOND}", "allow ha-vip", f"revoke {SECOND}", "allow 10.8.0.0/24"])
-def test_command_for_one_address_leaves_other_addresses_unchanged(rig: Rig, line: str, mode: str) -> None:
+def test_allowing_or_revoking_one_address_keeps_the_other_addresses_reserved(rig: Rig, line: str, mode: str) -> None:
     rig.cloud.add_subnet(NET, "2001:db8::/64")
     assert rig.shell.run("configure", "property", f"openstack-mode={mode}")[0]
     assert rig.run(f"allow ha-vip {SECOND}")[0]
@@ -148,14 +148,14 @@ def test_allow_records_addresses_in_a_property_and_revoke_removes_them(rig: Rig)
     assert len(rig.cloud.ports) == 2, "the port of the address is gone"
 
 
-def test_status_shows_leftover_addresses_with_the_revoke_command(rig: Rig) -> None:
+def test_status_suggests_revoking_an_allowed_address_that_no_resource_uses(rig: Rig) -> None:
     assert rig.shell.run("configure", "property", "openstack-cloud=")[0]
     assert rig.run("allow 172.16.0.150 10.8.0.0/24 --cloud lab")[0]
     _, out, _ = rig.run("status --cloud lab")
     assert "is left over, no resource has the address (crm openstack revoke 172.16.0.150)" in out
 
 
-def test_forbidden_revoke_is_reported_once_per_node_and_not_retried(rig: Rig) -> None:
+def test_revoke_denied_by_neutron_is_reported_once_per_node_and_not_retried(rig: Rig) -> None:
     assert rig.run("allow 172.16.0.150")[0]
     rig.cloud.forbidden = ("allowed_address_pairs",)
     before = len(rig.cloud.log)
@@ -196,7 +196,7 @@ def test_openstack_commands_work_without_a_cluster_if_nodes_are_named(monkeypatc
     assert len(rig.cloud.ports) == 3, "what was allowed for the other address is left alone"
 
 
-def test_status_shows_nodes_addresses_and_drift(rig: Rig) -> None:
+def test_status_lists_failover_ips_and_fails_if_a_nodes_port_does_not_allow_one(rig: Rig) -> None:
     rig.run("allow ha-vip")
     good, out, _ = rig.run("status")
     assert good
@@ -282,7 +282,7 @@ def test_doctor_prints_the_network_driver_and_settings_of_the_cloud(
     assert ("Without fencing or a third vote" in out) == ("OVS" not in named)
 
 
-def test_the_doctor_says_that_ovs_answers_arp_with_distributed_routers(rig: Rig) -> None:
+def test_doctor_explains_that_ovs_with_distributed_routers_answers_arp_on_each_hypervisor(rig: Rig) -> None:
     rig.cloud.add_port(NET, "172.16.0.1", "router", "network:router_interface_distributed")
     kind = json.loads(rig.run("doctor -o json")[1])["cloud"]
     assert kind["driver"] == "OVS"
@@ -339,7 +339,7 @@ def test_doctor_passes_if_port_security_is_off(rig: Rig) -> None:
     assert "409" in err
 
 
-def test_doctor_reports_a_full_allowed_address_pair_list_and_a_whole_network_pair_under_ovn(rig: Rig) -> None:
+def test_doctor_reports_a_port_at_its_address_pair_limit_and_under_ovn_a_subnet_used_as_a_pair(rig: Rig) -> None:
     rig.cloud.set_pairs(rig.nodes[0], *(f"10.0.0.{n}" for n in range(10)))
     rig.cloud.set_pairs(rig.nodes[1], "172.16.0.0/24")
     found = codes(rig)
@@ -432,7 +432,7 @@ def test_doctor_warns_if_a_floating_ip_would_not_follow_the_failover_ip(rig: Rig
     assert "openstack floating ip set --port" in rig.run("doctor")[2]
 
 
-def test_floating_ips_of_nodes_are_mentioned_once_and_never_for_ipv6(rig: Rig) -> None:
+def test_doctor_mentions_the_nodes_floating_ips_once_and_not_for_an_ipv6_failover_ip(rig: Rig) -> None:
     rig.cloud.add_subnet(NET, "2001:db8::/64")
     assert rig.shell.run("configure", "primitive", "six", "IPaddr2", "params", "ip=2001:db8::9")[0]
     rig.run("allow six ha-vip")
@@ -444,7 +444,7 @@ def test_floating_ips_of_nodes_are_mentioned_once_and_never_for_ipv6(rig: Rig) -
     assert f"--fixed-ip-address {VIP} 203.0.113.0" in err
 
 
-def test_full_port_quota_is_reported_without_suggesting_allow(rig: Rig) -> None:
+def test_doctor_reports_an_exhausted_port_quota_without_suggesting_the_allow_command(rig: Rig) -> None:
     rig.cloud.ports_max = 2
     is_good, _, err = rig.run("allow ha-vip")
     assert not is_good
@@ -509,7 +509,7 @@ def test_doctor_warns_if_openstack_allow_overlaps_the_nodes_subnet(rig: Rig, net
     assert ("the nodes' own subnet" in out + err) == bool(relation)
 
 
-def test_part_of_the_nodes_subnet_without_nodes_is_allowed_with_a_warning(rig: Rig) -> None:
+def test_allowing_an_unused_range_of_the_nodes_subnet_succeeds_with_a_warning(rig: Rig) -> None:
     is_good, _, err = rig.run("allow 172.16.0.96/28")
     assert is_good
     assert "WARNING: 172.16.0.96/28 is a part of the nodes' own subnet 172.16.0.0/24" in err
@@ -575,7 +575,7 @@ def test_doctor_fix_sets_openstack_dvr_for_a_distributed_router(rig: Rig) -> Non
     assert rig.property("openstack-dvr") == "true"
 
 
-def test_property_change_escapes_values_and_skips_deleting_an_unset_property(rig: Rig) -> None:
+def test_setting_a_property_escapes_xml_and_clearing_an_unset_one_does_nothing(rig: Rig) -> None:
     root = rig.shell.manager.tree()
     (change,) = set_property_operations(root, "openstack-cloud", 'a"b')
     assert 'value="a&quot;b"' in str(change["xml"]) or "value='a\"b'" in str(change["xml"])
@@ -595,7 +595,7 @@ def test_a_property_that_is_set_twice_is_changed_in_both_places() -> None:
     ]
 
 
-def test_forbidden_port_creation_is_tried_once_and_names_the_policy(rig: Rig) -> None:
+def test_port_creation_denied_by_neutron_is_not_retried_and_the_error_names_the_policy(rig: Rig) -> None:
     rig.cloud.forbidden = ("POST",)
     is_good, out, errors = rig.run("allow ha-vip")
     said = out + errors

@@ -54,7 +54,7 @@ def test_ptest_is_an_alias_of_simulate_and_changes_nothing(shell: Shell) -> None
     assert not changed(shell)
 
 
-def test_scores_and_utilization_are_shown_when_asked(shell: Shell) -> None:
+def test_simulate_shows_scores_and_utilization_only_when_asked(shell: Shell) -> None:
     assert "Assignment" not in shell.run("configure", "simulate")[1]
     out = shell.run("configure", "simulate", "scores", "utilization")[1]
     assert "Assignment Scores and Utilization Information:" in out

@@ -78,7 +78,7 @@ def test_quorumtool_member_table_includes_the_qdevice() -> None:
     assert "Total votes:      3\n" in quorum_text(status(), "D", MemberTableOptions())
 
 
-def test_qdevice_vote_is_shown_only_if_the_engine_counts_it() -> None:
+def test_quorumtool_shows_the_qdevice_vote_only_while_it_counts_towards_quorum() -> None:
     waiting = members_text(status((1,), votes=1), MemberTableOptions())
     assert "A,NV,NMW n1" in waiting
     assert waiting.endswith("         0          0            Qdevice (votes 1)\n")

@@ -51,8 +51,9 @@ FORECASTS_PER_STATUS_MAX = 16
 status after every change.
 """
 FORECAST_COST_BUDGET = 800
-"""Limits the work spent on simulating remedies: simulations x nodes x primitives must not exceed this. A larger cluster thus
-gets fewer simulations.
+"""The upper limit for (simulated remedies x nodes x primitives) in one status report.
+
+Simulating a remedy costs more in a larger cluster, so a larger cluster gets fewer simulations.
 """
 LISTED_NAMES_MAX = 4
 SUGGESTED_TIMEOUT_S_MIN = 60
@@ -84,8 +85,8 @@ class _RemedyStep(NamedTuple):
 class Advisor:
     """Finds causes and remedies for the problems in one CIB.
 
-    It makes at most FORECASTS_PER_STATUS_MAX forecasts, fewer for a large cluster, and none for a very large one.
-    Advice without a forecast has no `outcome`.
+    The result of a remedy is predicted by simulating it with the scheduler. At most FORECASTS_PER_STATUS_MAX remedies are
+    simulated, fewer in a large cluster, and none in a very large one. Advice that was not simulated has no `outcome`.
     """
 
     def __init__(self, scheduler_input: SchedulerInput) -> None:
@@ -123,10 +124,9 @@ class Advisor:
         return Advice() if rsc is None else self._simulate_remedy_steps([self._remedy_after_failure(rsc)])[0]
 
     def advise_on_node_state(self, node_name: str, state: str, command: str) -> Advice:
-        """Return the advice to run `command`, which takes the node `node_name` out of standby or maintenance, with its predicted
-        result.
+        """Return advice to end standby or maintenance by running `command`, with the predicted result.
 
-        An empty `node_name` means the whole cluster.
+        `state` names the node attribute to turn off on `node_name`. If `node_name` is empty, `state` names a cluster option.
         """
         edit = (
             suggested_changes.set_node_attribute(node_name, state, "false")
@@ -154,7 +154,7 @@ class Advisor:
     def has_restarted_manager(self, node: str) -> bool:
         """Return True if the cluster manager process on `node` was restarted.
 
-        A resource that a probe then finds running may simply have been started by the previous manager process.
+        After such a restart, it is normal for a probe to find a resource already running: the previous process started it.
         """
         path = "status/node_state[@uname=$node]/lrm[@crm-debug-origin=$origin]"
         return bool(self._question.root.xpath(path, node=node, origin=RESTARTED_MANAGER_ORIGIN))
@@ -176,8 +176,10 @@ class Advisor:
         return (unled or [part for part in parts if not part.nodes] or [*parts])[0]
 
     def _root_cause(self, explanation: Explanation, visited: set[str]) -> Headline:
-        """Return the root cause of a resource's outage. If the resource waits for another one, follow that chain, skipping the
-        ids in `visited`.
+        """Return the root cause of a resource's outage.
+
+        If the resource waits for another resource, look for the cause there. `visited` holds the ids of the resources already
+        examined.
         """
         causes = [cause for cause in explanation.causes if cause.code == UNPROMOTED_CAUSE_CODE or not explanation.target]
         if not causes:
@@ -192,7 +194,7 @@ class Advisor:
     # ---- remedies for each cause -------------------------------------------------------------------------------------
 
     def _remedy_steps(self, explanation: Explanation, visited: set[str]) -> Iterator[_RemedyStep]:
-        """Yield the remedies for the resource's own causes and for those of the resources that it waits for."""
+        """Yield a remedy for each cause of a resource's outage, including the causes in the resources that it depends on."""
         rsc = next(each for each in walk_resources(self._cluster.resources) if each.id == explanation.resource)
         is_failed = bool(self._failures(rsc))
         for cause in (*explanation.causes, *(cause for place in explanation.places for cause in place.causes)):
@@ -210,7 +212,7 @@ class Advisor:
             yield self._confirm_nodes_off_remedy(cause.edit)
         elif cause.code == "why.offline" and node is not None and not node.is_remote:
             yield self._start_node_remedy(node.name)
-        # A rule that tests a node attribute keeps the service off unhealthy nodes, so do not suggest deleting the rule.
+        # Do not suggest deleting a constraint that tests a node attribute: it keeps the service off unhealthy nodes.
         elif attributes := self._node_attributes_in_constraint(cause.source):
             first = f"repair what sets the node attribute {english_list(attributes)}; the service then starts by itself"
             advice = Advice(first, no_command=f"without {cause.source} it would start on a node that fails the check")
@@ -232,7 +234,7 @@ class Advisor:
     def _confirm_nodes_off_remedy(self, disable_fencing: Edit | None) -> _RemedyStep:
         """Return the remedy in which an administrator confirms that the lost nodes are powered off.
 
-        `disable_fencing` is an optional CIB edit that disables fencing. If it is given, the remedy includes it.
+        If `disable_fencing` is given, the remedy also advises turning fencing off. That argument is the CIB edit that does so.
         """
         lost = [each.name for each in self._cluster.nodes if each.unclean and not each.online]
         first = [f"make sure that {name} is powered off, or its services will run twice" for name in lost]
@@ -287,8 +289,9 @@ class Advisor:
         reason, nic = entry.exit_reason or "", parameters_of(rsc.xml).get("nic")
         if has_reason_code(reason, ReasonCode.IN_USE):
             first = "give the other host another address, or switch it off; the service then starts by itself"
-            # Once the conflict ends, the failover IP starts on the first node that finds it free.
-            # The rest of its group follows it there, which interrupts the group members that are running now.
+            # Another host is using the failover IP's address.
+            # Once that conflict ends, the failover IP starts on the first node that finds the address free.
+            # The running members of its group then move to that node, which interrupts them.
             following = tuple(leaf.id for leaf in primitives(rsc.outermost_parent()) if leaf.active_nodes)
             advice = Advice(first, interrupts=following, no_command=NON_CLUSTER_HOST_NOTE)
         elif entry.task == "stop":
@@ -303,8 +306,8 @@ class Advisor:
             advice = Advice(f"create {nic} on {nodes}", (cleanup,))
         elif entry.status == NOT_INSTALLED or (entry.rc == RC_NOT_INSTALLED and entry.task == "monitor"):
             advice = Advice(f"install what {rsc.xml_id} needs on {nodes}", (cleanup,))
-        # All remaining failures get general advice, even a start that returned "not installed".
-        # A bad configuration file can cause that result too, so "install it" could be wrong.
+        # Any other failure gets general advice.
+        # That includes a start that returned "not installed", because a bad configuration file can cause that code too.
         else:
             log = "" if reason else f" (its agent gave no reason; journalctl -g {rsc.xml_id} there may show one)"
             advice = Advice(f"repair what made {rsc.xml_id} fail on {nodes}{log}", (cleanup,))
@@ -313,8 +316,11 @@ class Advisor:
     # ---- trials ------------------------------------------------------------------------------------------------------
 
     def _least_invasive_remedy(self, steps: Sequence[_RemedyStep], resource_id: str, *, is_unled: bool) -> Advice:
-        """Return the advice of the least invasive step that gets resource `resource_id` running (or promoted, if `is_unled`),
-        preferring steps with fewer interruptions. If no single step is enough, return a minimal combination of steps.
+        """Choose the least invasive remedy that gets the resource running, and return its advice.
+
+        If `is_unled` is True, the resource has no promoted instance, and the goal is to promote one. Among equally invasive
+        remedies, the one that interrupts the fewest services wins. If no single remedy is enough, return a minimal
+        combination.
         """
         parts = [
             leaf
@@ -341,7 +347,9 @@ class Advisor:
         return self._simulate_remedy_steps(foreseeable)[0]
 
     def _simulate_remedy_steps(self, steps: Sequence[_RemedyStep]) -> tuple[Advice, Sequence[ResourceForecast]]:
-        """Combine the steps into one advice with its predicted outcome. Also return the forecast for each affected resource."""
+        """Simulate applying all the remedies in `steps`. Return their combined advice and the forecast for each affected
+        resource.
+        """
         key = tuple(step.advice for step in steps)
         if key in self._tried:
             return self._tried[key]

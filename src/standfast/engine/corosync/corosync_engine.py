@@ -96,23 +96,23 @@ from standfast.engine.outbox import Outbox
 
 STALL_THRESHOLD_US = 250 * US_PER_MS
 PARTITION_TAKEOVER_DELAY_US = 400 * US_PER_MS
-"""How long the quorate side of a partition waits, so that the other side can stop its resources.
+"""How long the quorate side of a partition waits before it takes over, so that the other side can stop its resources.
 
-Corosync forms the new rings on both sides at the same time.
+Without this delay the other side would have no head start, because Corosync reports the partition to both sides at once.
 """
 SHUTDOWN_GRACE_US = US_PER_S
-"""How long the other nodes wait for a manager to stop its resources after the Corosync on its host was shut down.
+"""How long to wait for another node to stop its resources after that node's Corosync was shut down.
 
-The wait is needed because Corosync leaves the ring before the manager on the same host notices the shutdown.
+Corosync leaves the cluster before the manager on its host notices the shutdown, so the resources may still be running.
 """
 
 
 class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
     """The state machine that provides membership, ordered messages and quorum on top of a real Corosync.
 
-    Invariants: each member of the current view is tracked. While the members are agreeing on a new view, no message is
-    delivered and no membership is confirmed. At most one local Ack and one local Heartbeat are in flight. View numbers only
-    grow.
+    Invariants: `_members` lists exactly the members of the current membership view. While the members are agreeing on a new
+    view, no message is delivered and no membership is confirmed. This node has at most one Ack and one Heartbeat in flight.
+    View numbers only grow.
     """
 
     _outbox: Outbox
@@ -236,7 +236,8 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
                 self._is_heartbeat_in_flight = True
                 echoes = tuple((int(node), sent_us) for node, sent_us in self._members.heartbeat_echoes())
                 self._multicast(Heartbeat(self._wire_view_id, now_us, self._count, echoes))
-            # This node's last heartbeat has not been delivered back to it, so ask Corosync whether the Totem ring is stalled.
+            # Corosync has not yet delivered this node's last heartbeat back to it.
+            # Ask Corosync whether the Totem ring is stalled.
             elif not self._is_ring_query_pending:
                 self._is_ring_query_pending = True
                 self._out.append(QueryRingStats())
@@ -295,16 +296,18 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
         self._send_state(now_us)
 
     def _send_state(self, now_us: int) -> None:
-        """Multicast this process's State message, but only once votequorum has reported on the current Totem ring.
+        """Multicast the State message with which this manager takes part in agreeing on the next membership view.
 
-        Waiting ensures that every member of the next view knows whether it has quorum.
+        Nothing is sent until votequorum has reported on the current Totem ring. Every member of the next view therefore knows
+        whether it has quorum.
         """
         if self._round is None or not self._reports.is_complete or self._state_sent_for == self._round.group:
             return
         if self._reports.effective_report.quorate and now_us < self._partition_delay_until_us:
             return
         self._state_sent_for = self._round.group
-        # The next view may take its number from this node's State message, so that number must be reserved on disk first.
+        # A view number must never be reused, not even after a crash.
+        # The next view's number may be derived from the State message below, so reserve that number on disk first.
         self._reserved.reserve_ahead()
         excluded = tuple((int(node), pid) for node, pid in self._members.excluded if (node, pid) in self._processes)
         self._multicast(
@@ -344,7 +347,7 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
     # ---- views ------------------------------------------------------------------------------------------------------
 
     def _install_new_view(self, now_us: int, result: MembershipRoundResult) -> None:
-        """Start a new membership view, made up of all nodes that took part in the agreement that produced `result`."""
+        """Start a new membership view with the members that the nodes have agreed on in `result`."""
         members = result.members
         along = result.transitional_members(self._local)
         before = self.view.members if self.view is not None else ()
@@ -371,12 +374,12 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
             self._members.mark_managers_returned({process[0] for process in result.processes}, now_us)
         self._count = result.count
         self._parts.clear()
-        # All members dropped the messages that were in flight while they were agreeing on the view, so resend those messages.
+        # Every member discards the messages that arrive during a membership change, so resend the undelivered ones.
         self._outbox.requeue_segments_in_flight()
         for node in (
             self._members.members_with_manager
-        ):  # Every member with a manager has just sent a State message, so all are at the same point in the message order.
-            # A member that has just returned will never receive the earlier messages, so count them as acknowledged by it.
+        ):  # These members have just agreed on the membership, so all have reached the same point in the message order.
+            # A restarted manager will never receive the earlier messages, so count them as acknowledged by that manager.
             self._members.on_ack(node, self._count)
         self._report_stable_messages()
 
@@ -490,7 +493,10 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
             self._send_queued()
 
     def _acknowledge_delivered(self) -> None:
-        """Tell the group how many messages this node has received. No new Ack is sent while the previous one is in flight."""
+        """Record a delivered message, and tell the other members how many messages this node has received.
+
+        No new Ack is sent while the previous one is in flight.
+        """
         self._members.record_local_received_count(self._count)
         self._report_stable_messages()
 

@@ -44,8 +44,8 @@ class HeartbeatAckTracker:
     def __init__(self, local: NodeId, members: Sequence[NodeId], shown_us: int = 0) -> None:
         """Start tracking which of this node's heartbeats the `members` of a new view acknowledge.
 
-        The manager is sometimes told of a new view only after a delay. `shown_us` is then the end of the membership lease that
-        the manager was last told. Otherwise it is 0.
+        `shown_us` is normally 0. While the engine withholds the new view from the manager, the manager still relies on its old
+        membership lease. `shown_us` is then the end of that lease.
         """
         self._local = local
         self._acked_us: dict[NodeId, int] = {node: 0 for node in members if node != local}
@@ -60,18 +60,20 @@ class HeartbeatAckTracker:
             self._acked_us[node] = max(self._acked_us[node], heartbeat.echo_us)
 
     def extends_lease_enough(self, now_us: int, until_us: int, lease_us: int, *, is_last: bool) -> bool:
-        """Return True if extending the membership lease to `until_us` gains enough time to be worth a message.
+        """Return True if extending the membership lease to `until_us` gains enough time to be worth telling the manager.
 
-        The gain must be a fifth of the lease duration `lease_us`, or one second if that is less. The one-second cap exists
-        because the process that feeds the SBD watchdog needs frequent renewals. If `is_last` is True, this may be the last
-        renewal, so any gain is enough.
+        The gain must be at least a fifth of the lease duration `lease_us`. One second is always enough, because the process
+        that feeds the SBD watchdog needs frequent renewals. Any gain is enough if `is_last` says that no further renewal may
+        follow.
         """
         more_us = until_us - self.confirmed_until_us
         return until_us > now_us and more_us > 0 and (is_last or more_us >= min(lease_us // CONFIRMATIONS_PER_LEASE, US_PER_S))
 
     def lease_start_us(self, now_us: int, votes: Mapping[NodeId, int], votes_needed: int) -> int:
-        """Return the start of the lease: the latest heartbeat time that enough members have acknowledged, or `now_us` if
-        alone.
+        """Return the time from which the membership lease runs.
+
+        That is when this node sent the latest heartbeat that enough members have acknowledged. It is `now_us` if this node
+        needs no acknowledgements.
         """
         since_us = latest_time_acked_by_quorum(self._local, self._acked_us, votes, votes_needed)
         if since_us is None:
@@ -82,10 +84,10 @@ class HeartbeatAckTracker:
 def latest_time_acked_by_quorum(
     local: NodeId, times_us: Mapping[NodeId, int], votes: Mapping[NodeId, int], votes_needed: int
 ) -> int | None:
-    """Return the latest time T such that the members whose time in `times_us` is at least T form a quorum with `local`.
+    """Return the send time of the latest heartbeat of the node `local` that a quorum of members has acknowledged.
 
-    `times_us` has a time for each member other than `local`, such as that of the last heartbeat it acknowledged. Return None
-    if the votes of `local` are enough by themselves.
+    `times_us` maps each other member to the latest time that it has acknowledged. The votes of `local` always count towards
+    the quorum. Return None if those votes are enough by themselves.
     """
     if len(times_us) <= 1:
         return min(times_us.values(), default=None)
@@ -103,21 +105,25 @@ def latest_time_acked_by_quorum(
 
 STALL_THRESHOLD_US = 20 * US_PER_MS
 CLOCK_DRIFT_DIVISOR = 1_000
-"""Two hosts' clocks may drift apart by one part in this many, because NTP may slew each by 500 ppm (adjtimex(2))."""
+"""An interval divided by this is the most that two hosts' clocks can drift apart in that interval.
+
+NTP may slew each clock by 500 ppm (adjtimex(2)), which adds up to one part in 1000.
+"""
 
 REMEMBERED_PAUSES_MAX = 8
 """The number of this node's most recent pauses that are remembered."""
 
 RECENT_STALL_WINDOW_US = 3 * US_PER_S
-"""For this long after a stall, a node that is the only member but hears a peer does not renew its membership lease.
+"""How long after a stall this node must assume that a peer may have taken over its services.
 
-The peer may have taken over during the stall, so the node waits until both are in one view.
+During that time, a node that is alone in its view but hears a peer does not renew its membership lease. It waits until both
+nodes are in one view.
 """
 
 RESTORE_QUARANTINE_US = 30 * US_PER_S
 """How long a host that was restored from a memory snapshot sends nothing to its peers.
 
-The silence makes another host begin to take over the restored host's services.
+The restored host's data is outdated. Its silence lets a host with newer data take over the services.
 """
 
 
@@ -147,14 +153,14 @@ class StallRecovery:
         self.woke_us = -RECENT_STALL_WINDOW_US
         self.until_us: int | None = None
         self.quarantine: tuple[int, Report] | None = None
-        """After a restore from a memory snapshot: until when this host must send nothing, and the report that says why.
+        """Set once this host is found to be restored from a memory snapshot, and None otherwise.
 
-        None if no restore was detected.
+        It holds the time until which the host must stay silent, and the report that explains why.
         """
         self._waiting: dict[NodeId, bool] = {}
         self._stalled_us = 0
         self._pauses: deque[tuple[int, int]] = deque(maxlen=REMEMBERED_PAUSES_MAX)
-        """(time of detection, duration) of each recent pause during which the local clock was stopped too."""
+        """The recent pauses of this virtual machine that stopped its clock too, each as (time of detection, duration)."""
         self._first_sent_us = 0
         self._sent_us = 0
         self._silences: deque[tuple[int, int]] = deque(maxlen=REMEMBERED_PAUSES_MAX)
@@ -182,7 +188,7 @@ class StallRecovery:
         little more of its length.
         """
         if not 0 < heartbeat.echo_us <= now_us or heartbeat.echo_us < self._first_sent_us:
-            return 0  # the heartbeat has no echo, or echoes a time from before this host rebooted
+            return 0  # The peer acknowledges no heartbeat, or one that this host sent before it rebooted.
         paused_us = heartbeat.held_us - (now_us - heartbeat.echo_us)
         if paused_us < self.threshold_us:
             return 0
@@ -198,8 +204,8 @@ class StallRecovery:
     def peers_may_notice_stall(self, late_us: int, *, is_alone: bool) -> bool:
         """Return True if this node's stall of `late_us` was long enough that a peer may have declared it down.
 
-        If this node is the only member (`is_alone`), stalls of up to half the membership lease return False. That lets a lone
-        survivor keep its lease when it is short of CPU.
+        A node that is the only member (`is_alone`) ignores stalls shorter than half the membership lease. Otherwise a shortage
+        of CPU time could cost the last surviving node its lease.
         """
         return late_us >= self.noticeable_us and not (is_alone and late_us < self._lease_us // 2)
 
@@ -244,10 +250,10 @@ class StallRecovery:
         return self._waiting.pop(node, False) and not self._waiting
 
     def on_peers_lost(self, now_us: int, nodes: Sequence[NodeId]) -> bool:
-        """Stop waiting for `nodes` to answer after this node's stall, because they are down. Return True if the wait is over.
+        """Stop waiting for replies from `nodes`, which appear to be down. Return True if the wait after a stall is now over.
 
-        The evidence that a peer is down, such as an ICMP error, may have been queued during the stall and be long out of date.
-        So the wait never ends before `EngineTimeouts.listen_us` has passed.
+        The wait still lasts at least `EngineTimeouts.listen_us`. The reason is that a sign of failure, such as an ICMP error,
+        may have been queued during the stall and be out of date.
         """
         struck = [node for node in nodes if self._waiting.pop(node, False)]
         if struck and not self._waiting:

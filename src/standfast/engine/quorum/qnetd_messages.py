@@ -48,7 +48,7 @@ class MessageKind(IntEnum):
 
 
 class Option(IntEnum):
-    """The type of an option."""
+    """The type of a type-length-value field (an option) in a message."""
 
     NUMBER = 0
     CLUSTER_NAME = 1
@@ -154,7 +154,10 @@ class Ring(NamedTuple):
 
 
 class TieBreaker(NamedTuple):
-    """The node that wins a tie: mode 1 is the lowest node id, mode 2 the highest, mode 3 the given `node`."""
+    """Says which node's partition gets the vote in a tie.
+
+    `mode` is 1 for the lowest node id, 2 for the highest, and 3 for the node given in `node`.
+    """
 
     mode: int
     node: int = 0
@@ -266,7 +269,11 @@ def encode_echo_request(sequence_number: int) -> bytes:
 
 
 def encode_vote_info_reply(sequence_number: int) -> bytes:
-    """Encode the acknowledgement of VOTE_INFO. The server informs the winner only after all losers have acknowledged."""
+    """Encode the acknowledgement of VOTE_INFO, the message in which the server grants or withdraws its vote.
+
+    The server grants its vote to one partition only after the nodes of the other partitions have acknowledged that they lose
+    it.
+    """
     return encode_message(MessageKind.VOTE_INFO_REPLY, sequence_number)
 
 

@@ -73,7 +73,7 @@ DUMP_ATTEMPTS_MAX = 2  # How often to try a netlink dump. Two suffice, because m
 ROUTE_REFRESH_DELAY_S = 0.1
 # How long to wait before reading the kernel's neighbour table, so that an IP takeover finishes first.
 NEIGHBOUR_DUMP_DELAY_S = 0.02
-SOURCED_ROUTES_MAX = 1024  # The most routes with a preferred source address that are tracked.
+SOURCED_ROUTES_MAX = 1024  # The most routes to track that have a preferred source address (`src` in `ip route`).
 NETWORK_EVENT_INTERVAL_S_MIN = (
     0.005  # The minimum gap between unrequested NetworkChanged events, so that a flood of changes leaves time for other work.
 )
@@ -104,7 +104,7 @@ class KernelNetworkCache:
         # Routes that the kernel deleted because their source address was removed.
         # Each route stays in this list until the loss has been reported.
         self.lost: list[SourcedRoute] = []
-        self.has_stale_routes = False  # The kernel deletes routes without a notification when a link goes down.
+        self.has_stale_routes = False  # True after a link went up or down, since the kernel may then drop routes silently.
 
     def apply(self, message_type: int, message: bytes) -> bool:
         """Update the cache from one netlink message. Return True if the network state changed in a way that must be reported.
@@ -121,9 +121,10 @@ class KernelNetworkCache:
         return False
 
     def state(self, leased_ips: Container[str] = ()) -> NetworkState:
-        """Return the cached links, addresses and routes as a NetworkState for the address keeper's decision logic.
+        """Return the cached links, addresses and routes as a NetworkState.
 
-        `leased_ips` are the failover IPs that were configured with a limited lifetime. They get the flag "leased".
+        `leased_ips` are the failover IPs that were configured with a limited lifetime. The result marks those addresses with
+        the flag "leased".
         """
         name = {index: link.name for index, link in self.links.items()}
         addresses = tuple(
@@ -166,8 +167,8 @@ class KernelNetworkCache:
     def _store_sourced_route(self, key: rtnl.RouteKey, route: SourcedRoute, previous_route: SourcedRoute | None) -> None:
         """Cache a route that has a preferred source address, unless the cache is full.
 
-        `previous_route` is the version of this route that was cached until now. The flag `is_hosts_own` marks a route as part
-        of the host's own network configuration. `route` inherits that flag if both versions have the same source address.
+        `previous_route` is the cache entry that `route` replaces. If the source address is unchanged, the new entry keeps the
+        old entry's `is_hosts_own` flag. That flag marks a route as part of the host's own network configuration.
         """
         if previous_route is not None and previous_route.source == route.source:
             route = replace(route, is_hosts_own=previous_route.is_hosts_own)
@@ -241,24 +242,25 @@ class Network:
         self._handover_signals = HandoverSocket(loop, on_event)
         self._new_neighbours = NewNeighbourWatch(loop)
         self._recent_neighbour_ips: frozenset[str] = frozenset()
-        """The recently seen hosts from the last reading of the kernel's neighbour table.
+        """The IP addresses that were recently active, according to the last reading of the kernel's neighbour (ARP) table.
 
-        They are expected to answer when a node tests whether it can still reach the network.
+        A node probes such addresses to test whether it can still reach the network.
         """
         self._leased_ips: set[str] = set()
         """The failover IPs that this process has configured with a limited lifetime (a lease).
 
-        The lifetime alone does not identify them: with a large totem.token, it is as long as that of other addresses.
+        They must be remembered, because with a large totem.token their lifetime looks like that of any other address.
         """
 
     @property
     def sourced_routes(self) -> SourcedRoutes:
-        """Return the tracked routes with a preferred source, so that they can be saved for the next keeper process."""
+        """Return the cached routes that have a preferred source address, to be saved across a restart of this process."""
         return tuple(self._picture.sourced.items())
 
     def open(self, sourced_routes: SourcedRoutes = ()) -> None:
-        """Open the sockets, read the network state, and schedule the first NetworkChanged. Raise OSError if netlink is not
-        permitted.
+        """Open the sockets, read the network state, and schedule the first NetworkChanged event.
+
+        Raise OSError if netlink is not permitted.
         """
         self._picture.sourced = dict(sourced_routes)
         self._groups = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.NETLINK_ROUTE)
@@ -270,7 +272,8 @@ class Network:
         self._requests.bind((0, 0))
         self._loop.add_reader(self._groups.fileno(), self._on_readable)
         preload_sock_diag()
-        # Opening these packet sockets fails without CAP_NET_RAW, which is reported when an address is first probed.
+        # Opening these packet sockets fails without CAP_NET_RAW.
+        # Ignore that here, because the first probe of an address reports the missing capability.
         with contextlib.suppress(OSError):
             self._witnesses.open()
             self._handover_signals.open()
@@ -294,7 +297,7 @@ class Network:
         self._groups = self._requests = None
 
     def perform(self, effect: KernelEffect) -> None:
-        """Perform the effect immediately. If the kernel refuses, a Denied event follows."""
+        """Carry out one requested network operation immediately. If the kernel refuses, a KernelRefused event follows."""
         match effect:
             case PutAddress():
                 self._add_or_renew_address(effect)
@@ -307,8 +310,8 @@ class Network:
                 with contextlib.suppress(OSError, Malformed):
                     reset_tcp_connections(effect.ip)
             case ReadNetworkState():
-                # Apply the pending notifications before reading the whole state again, which would discard them.
-                # A notification shows whether a route has replaced another one, and a dump of the state does not.
+                # Reloading the network state discards the queued kernel notifications, so apply them first.
+                # Only a notification shows that one route has replaced another.
                 self._drain_notifications()
                 self._reload_state()
                 self._schedule_state_event()
@@ -344,8 +347,8 @@ class Network:
             self._emit_denied(effect, f"interface {effect.interface} is gone")
             return
         request = rtnl.add_address_request(effect, link.index, self._next_sequence())
-        # Check the deadline right before the system call that adds the address.
-        # If the process was paused at any earlier point, the check keeps it from adding the address too late.
+        # This process may have been paused for so long that adding the address is no longer safe.
+        # So the deadline is checked as late as possible, right before the system call.
         if time.monotonic_ns() // 1000 >= effect.before_us:
             self._emit_denied(effect, f"too late to put {effect.ip}: this node was paused just before the system call")
             return
@@ -375,8 +378,8 @@ class Network:
             self._emit(NeighboursRead(interface, known))
 
     def _send_handover_signal(self, effect: SendHandoverSignal) -> None:
-        # Apply pending kernel notifications, so that the check below sees whether this host still has the failover IP.
-        # If the IP was just deleted, the notification is already queued, because the kernel sends it before its reply.
+        # The handover signal tells other nodes that this host has released the failover IP, so the IP must be gone.
+        # Update the cached addresses first: the kernel's notification of a completed deletion is already queued.
         if self._drain_notifications():
             self._schedule_state_event()
         link = self._interface(effect.interface)
@@ -387,9 +390,10 @@ class Network:
                 self._handover_signals.send(link.mac, effect)
 
     def _broadcast_known_neighbours(self, effect: ShareWitnesses) -> None:
-        """Broadcast a list of hosts on this network (witnesses) that other nodes can probe to test their own connectivity.
+        """Broadcast a list of hosts on this network, which other nodes can probe to test their own connectivity.
 
-        If the list is not full, read the kernel's neighbour table again as soon as a new neighbour appears.
+        The list holds up to SHARED_NEIGHBOURS_MAX hosts. While it has room, each new neighbour triggers another reading of the
+        kernel's neighbour table.
         """
         link = self._interface(effect.interface)
         if link is None:
@@ -405,8 +409,8 @@ class Network:
         what = f"the route to {route.network} was deleted with a failover IP"
         if not code:
             if route.source and (found := rtnl.parse_route_with_source(request)) is not None:
-                # Cache the restored route now, to keep its mark as part of the host's own configuration (`is_hosts_own`).
-                # The kernel's notification about the new route would not carry that mark.
+                # The kernel's notification will not say that the restored route belongs to the host's own configuration.
+                # So cache the route now, with its `is_hosts_own` flag.
                 self._picture.sourced[found[0]] = route
             self._on_report(notice("net.route", f"{what}, and was restored"))
         elif code != errno.EEXIST:
@@ -452,8 +456,8 @@ class Network:
             before.close()
         own = self._picture.state(self._leased_ips).addresses
         known = functools.partial(self._dump_neighbours, link.index)
-        # Query the gateways on this link too, even if they are not in this node's neighbour table.
-        # A gateway may have cached a failover IP's MAC for hours without ever having talked to this node.
+        # Also query the gateways on this link, even those that are missing from this node's neighbour table.
+        # Such a gateway may still have an old MAC address cached for a failover IP, and may keep it for hours.
         if not survey.is_strict:
             on_link = (ip for ip in sorted(read_gateway_ips()) if source_address_for(own_addresses(own, link), ip) is not None)
             survey = replace(survey, ips=(*survey.ips, *on_link))
@@ -504,7 +508,7 @@ class Network:
         self._loop.call_soon(self._emit_scheduled_state)
 
     def _emit_scheduled_state(self) -> None:
-        # Do nothing if an earlier call has already emitted the network state, or the socket is closed.
+        # Skip this scheduled event if an earlier callback has already reported the network state, or after close().
         if self._answer_planned and self._groups is not None:
             self._answer_planned = False
             self._drain_notifications()
@@ -548,8 +552,8 @@ class Network:
     def _refresh_routes(self) -> None:
         """Read the kernel's routes again after a link went up or down.
 
-        The caller delays this call, so that one reading covers several link changes. The delay is harmless, because the routes
-        are needed only when the next failover IP is started.
+        This runs ROUTE_REFRESH_DELAY_S after the change, so that one reading covers several link changes. The delay is
+        harmless, because the routes are needed only to start the next failover IP.
         """
         self._routes_planned = False
         if self._groups is None:
@@ -661,7 +665,8 @@ TCP_RESETS_PER_BATCH = 128
 TCP_RESETS_MAX = 10_000
 """The most TCP connections to reset when a failover IP leaves this host. Any further clients must time out.
 
-This many resets take 0.07 s of CPU time, which is too short to delay the renewal of other failover IPs dangerously.
+This many resets take 0.07 s of CPU time. The limit keeps the resets from delaying the renewal of other failover IPs for too
+long.
 """
 
 
@@ -679,8 +684,8 @@ def preload_sock_diag() -> None:
 def reset_tcp_connections(ip: str) -> int:
     """Reset the TCP connections of the failover IP `ip`, which is leaving this host. Return how many were reset.
 
-    A client that waits for a reply sends nothing, so the next holder of the IP cannot reset its connection. That client would
-    hang until its own timeout, or forever. This function prevents that, and works like `ss --kill` (sock_diag(7)).
+    Without the reset, a client that waits for a reply would hang until its own timeout, or forever. Such a client sends
+    nothing, so the IP's next holder cannot reset its connection. This function works like `ss --kill` (sock_diag(7)).
 
     Raise OSError if the kernel lacks CONFIG_INET_DIAG_DESTROY or denies the request, and Malformed for an invalid reply.
     """

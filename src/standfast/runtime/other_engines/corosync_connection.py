@@ -117,11 +117,11 @@ class CorosyncConnection(ExternalEngineConnection[CorosyncInput, CorosyncEffect]
                 self._report_orderly_stop(lost)
 
     def _report_orderly_stop(self, on_disconnect: DisconnectCallback) -> None:
-        """Call `on_disconnect` if Corosync turns out to have been stopped on purpose.
+        """Call `on_disconnect` if what looked like a crash of Corosync turns out to be a deliberate stop.
 
-        A signal stops Corosync without notice to its clients, which at first looks like a crash. The difference is that a
-        stopped Corosync deletes its PID file. It has also told the other nodes, which take over at once, so this node must
-        stop counting itself as a member.
+        When a signal stops Corosync, its clients get no notice. But Corosync then deletes its PID file, which a crash leaves
+        behind. A stopped Corosync has also told the other nodes, which take over at once. So this node must stop counting
+        itself as a member.
         """
         if self._has_seen_pid_file and not PID_FILE.exists():
             self._has_seen_pid_file = False
@@ -354,8 +354,8 @@ class CorosyncConnection(ExternalEngineConnection[CorosyncInput, CorosyncEffect]
 
     async def adjust(self, verb: str, node: NodeId, value: int) -> None:
         connection = self._require_connection()
-        # This node's manager depends on Corosync, so refuse a tool's request to shut Corosync down without --force.
-        # Corosync normally lets the manager veto a shutdown, but not when the request comes through the manager itself.
+        # This node's manager depends on Corosync, so refuse to shut Corosync down unless --force set `value`.
+        # The check is needed here, because the manager gets no veto over a shutdown that it requests itself.
         if verb == "leave" and not value:
             raise Unreachable("this node's manager runs on it: stop standfast first, or --force")
         await self._blocking_calls.call(lambda: connection.run_operator_command(verb, node, value), CALL_TIMEOUT_S)

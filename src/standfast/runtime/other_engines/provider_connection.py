@@ -67,7 +67,7 @@ class ExternalEngineConnection(ABC, Generic[Input, Effect]):
     """
 
     tells_along: bool
-    """True if each membership change from this cluster layer says which members were together with this node before it."""
+    """True if each new membership view also lists which of its members come from this node's previous view."""
 
     _engine: ExternalEngine[Input, Effect] | None
 
@@ -82,9 +82,11 @@ class ExternalEngineConnection(ABC, Generic[Input, Effect]):
         self._ended: asyncio.Future[str] | None = None
         self._leaving: asyncio.Task[None] | None = None
         self.keeps_place_until_s = (0.0, 0.0)
-        """The times, on the event loop's clock, until which the other nodes count this node as a member after a disconnect.
+        """Two deadlines, on the event loop's clock, until which the other nodes count this node as a member after a
+        disconnect.
 
-        The first time applies if Corosync or etcd stays down. The second applies if that service comes back in time.
+        The first applies if Corosync or etcd stays down. The second replaces the first if that service restarts before the
+        first has passed.
         """
         self.was_stopped = False
         """True if Corosync or etcd is known to have been stopped on purpose, as opposed to having crashed."""
@@ -112,8 +114,9 @@ class ExternalEngineConnection(ABC, Generic[Input, Effect]):
 
     @abstractmethod
     def _mark_session_lost(self, reason: str, *, keeps_place: bool) -> None:
-        """End the connection to Corosync or etcd. Set `keeps_place` if the other nodes still count this node as a member for a
-        while.
+        """End the connection to Corosync or etcd.
+
+        Pass `keeps_place=True` if the other nodes will still count this node as a member for a while.
         """
 
     @property
@@ -203,8 +206,8 @@ class OutageTolerantConnection:
     def _step_outage_logic(self, event: OutageInput, *, at_once: bool = True) -> None:
         """Feed an event to the state machine that handles outages of Corosync or etcd, and perform its effects.
 
-        Pass `at_once=False` while the manager is handling another event, so that the resulting events are delivered
-        afterwards.
+        With `at_once=False`, events for the manager are queued on the event loop instead of delivered directly. Use that when
+        the manager itself is the caller, so that it is not re-entered.
         """
         for effect in self._outage.step(now_us(), event, is_connected=self._connection.is_connected):
             match effect:
@@ -223,8 +226,8 @@ class OutageTolerantConnection:
                         return
 
     def _deliver_outage_event(self, event: ClientEvent) -> None:
-        # During an outage of Corosync or etcd, the manager works with a substitute membership of only this node.
-        # Drop the event if that membership has ended since the event was queued.
+        # The event describes the one-node membership that the manager uses while Corosync or etcd is down.
+        # Drop the event if that membership has ended while the event was queued.
         if self._outage.has_single_node_view:
             self._said(event)
 
@@ -233,7 +236,10 @@ OPERATOR_COMMANDS = ("expected_votes", "votes", "cancel_wait_for_all", "kill", "
 
 
 class EngineSocketServer:
-    """Serves the tools on engine.sock with the embedded engine's verbs when the cluster layer is Corosync or etcd."""
+    """Answers the command-line tools on the socket engine.sock when the cluster runs on Corosync or etcd.
+
+    It uses the same protocol as Standfast's embedded engine, which otherwise serves that socket.
+    """
 
     def __init__(self, run_dir: Path, reopen_logs: Callable[[], None], admin_gid: int | None) -> None:
         self._server = JsonLineServer(

@@ -15,8 +15,8 @@ def is_migration_threshold_reached(cluster: Cluster, rsc: Resource, node: Node) 
     if rsc.ban_after_failures == 0 or rsc.ignore_failure:
         return False
     count = fail_count(cluster, node, rsc).count
-    # Add the failures of the resources that run inside this VM or container, such as a guest node's connection.
-    # A bundle's container is exempt, because its connection may run on another node.
+    # Failures of resources inside this VM or container, such as a guest node's connection, count against it too.
+    # That does not apply in a bundle, whose connection may run on another node than its container.
     for launched in rsc.launched if rsc.bundle() is None else ():
         count = add_scores(count, fail_count(cluster, node, launched).count)
     return count > 0 and rsc.ban_after_failures - count <= 0
