@@ -183,7 +183,7 @@ def test_imported_keepalived_files_keep_the_address_on_its_host() -> None:
 
 
 @pytest.mark.skipif(bool(keepalived_pairs.missing()), reason=keepalived_pairs.missing())
-def test_addresses_follow_the_health_checks_of_the_keepalived_guide() -> None:
+def test_keepalived_guide_commands_make_ips_move_when_a_health_check_fails() -> None:
     with keepalived_pairs.Pair() as pair:
         first, second = pair.hosts
         join(first, second, type_in_terminal(first, 'crm cluster init --vip 172.16.0.100/24 --check "killall -0 haproxy"'))

@@ -37,7 +37,7 @@ def delivered_by(cluster: RecordedCluster, names: list[str], payloads: set[bytes
     return all(payloads <= set(cluster.clients[name].life.delivered()) for name in names)
 
 
-def test_all_nodes_deliver_messages_in_the_same_order_and_they_become_stable(opened: RecordedCluster) -> None:
+def test_all_nodes_deliver_messages_in_the_same_order_and_learn_that_all_have_them(opened: RecordedCluster) -> None:
     for n in range(20):
         for name, client in opened.clients.items():
             client.say(f"{name} says {n}")
@@ -66,7 +66,7 @@ def _confirmed_with_others_us(life: Life) -> int:
     return furthest_us
 
 
-def test_cut_off_node_gets_no_more_confirmations_while_the_others_continue(opened: RecordedCluster) -> None:
+def test_isolated_nodes_membership_lease_is_not_renewed_while_the_others_continue(opened: RecordedCluster) -> None:
     cut = opened.clients["n3"]
     opened.wait("a confirmation", lambda: cut.life.confirmed_until_us > 0)
     life = cut.life

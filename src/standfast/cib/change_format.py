@@ -23,7 +23,7 @@ from standfast.cib.refusal import CibExitCode, refused
 COMPRESS_BYTES_MIN = 4096
 """Data shorter than this is not compressed, because the saving is not worth the time."""
 
-ZLIB_LEVEL = 1  # zlib level; on CIBs, three times as fast as level 6 for 10% more bytes
+ZLIB_LEVEL = 1  # The fastest level: on CIBs, three times as fast as level 6, for 10% more bytes.
 
 _UNCOMPRESSED_FORMAT_PREFIX = b"\0"
 _ZLIB_FORMAT_PREFIX = b"\1"
@@ -103,14 +103,14 @@ class Operation(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Origin(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The author of a CIB change: user, client program, node name, and that node's wall clock in Unix seconds.
+    """Who made a CIB change, and when: user, client program, node name, and that node's wall clock in Unix seconds.
 
-    These values are written into the root attributes when the configuration changes. The time is part of the change so that
-    every node writes the same date.
+    When the configuration changes, these values are written into the attributes of the `<cib>` element. The time is sent with
+    the change, so that every node writes the same date.
 
-    `level` is the version of the protocol between the managers at the time when the change was sent. All nodes apply the
-    change by the rules of that protocol version. The rules of versions 1 and 2 are still needed, because supported earlier
-    releases use them while a manager is absent.
+    `level` is the protocol version that the cluster used when the change was sent. Every node applies the change by that
+    version's rules. Versions 1 and 2 must still be handled, because supported earlier releases fall back to them while a
+    node's manager is absent.
     """
 
     user: str = ""

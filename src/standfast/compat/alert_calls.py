@@ -43,7 +43,10 @@ _REPORTED_FENCING_STATES = {"success": ("OK", "0"), "failed": ("No data availabl
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """An event to report: its kind, and its own environment variables, without the prefix CRM_alert_."""
+    """A cluster event that is reported to alert agents.
+
+    `facts` holds the environment variables that describe the event, named without their CRM_alert_ prefix.
+    """
 
     kind: str
     facts: Mapping[str, str]
@@ -63,7 +66,7 @@ class AlertAgent:
     timestamp: str
 
     def selects_event(self, event: Event) -> bool:
-        """Return True if the agent's filters select this event."""
+        """Return True if the alert's `<select>` settings ask for this event."""
         is_named = not self.attributes or event.facts.get("attribute_name") in self.attributes
         kind = "node" if event.kind == "proof" else event.kind
         return kind in self.kinds and (kind != "attribute" or is_named)
@@ -109,7 +112,10 @@ def agents(root: etree._Element) -> tuple[AlertAgent, ...]:
 
 
 def _with_element_settings(base: AlertAgent, element: etree._Element, recipient: str = "") -> AlertAgent | None:
-    """Return `base` overridden by the settings of an alert or recipient element, or None if the element is disabled."""
+    """Return a copy of the alert agent `base`, updated with the settings in an `<alert>` or `<recipient>` element.
+
+    Return None if the element is disabled.
+    """
     meta = {p.get("name"): p.get("value", "") for p in element.iterfind("meta_attributes/nvpair")}
     if not is_true(meta.get("enabled", "true")):
         return None

@@ -66,7 +66,10 @@ def _start_tag(text: str) -> tuple[str, dict[str, str]]:
 
 
 def xpath_literal(text: str) -> str:
-    """Quote a string as an XPath literal. Text with both kinds of quotes matches no CIB name, so it becomes `''`."""
+    """Quote a string as an XPath literal.
+
+    An XPath literal cannot hold both kinds of quotes. No name in a CIB has both, so such a string becomes `''`.
+    """
     if "'" not in text:
         return f"'{text}'"
     return f'"{text}"' if '"' not in text else "''"

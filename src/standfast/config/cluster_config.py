@@ -157,7 +157,8 @@ class _CorosyncConfParser:
 
     def _close_section(self, last_line: int) -> None:
         done = self.stack.pop()
-        if len(self.stack) <= SECTION_NESTING_MAX:  # Drop deeper sections, so that recursion over the tree is safe.
+        # Discard a section that is nested too deeply, so that walking the tree cannot overflow the stack.
+        if len(self.stack) <= SECTION_NESTING_MAX:
             self.stack[-1].items.append(Section(done.name, tuple(done.items), *done.place, last_line))
 
     def finish(self, last_line: int) -> Section:
@@ -187,7 +188,7 @@ def parse_section_tree(data: bytes | str, file: str) -> tuple[Section, list[Repo
     reader.reports.extend(note for note in notes if not lines[int(note.where.rsplit(":", 2)[1]) - 1].lstrip().startswith("#"))
     for number, text in enumerate(lines, 1):
         if reader.error_count >= PARSE_ERRORS_MAX:
-            break  # The file is rejected anyway, and no further errors would be shown.
+            break  # Stop at the error limit: further errors would not be shown.
         size = len(text) if text.isascii() else len(text.encode("utf-8", "replace"))
         if size > LINE_BYTES_MAX:
             why, remedy = f"{size} bytes, the limit is {LINE_BYTES_MAX}", "split it, or shorten the comment"
@@ -266,10 +267,10 @@ class NodeConfig:
 
 @dataclass(frozen=True, slots=True)
 class DeviceConfig:
-    """The `quorum.device` section of corosync.conf.
+    """The `quorum.device` section of corosync.conf, which configures a third vote such as corosync-qnetd.
 
-    `settings` holds (key path below `device`, value) pairs. `is_asked` is true if the cluster uses the device's vote whenever
-    it has two nodes.
+    `settings` holds (key path below `device`, value) pairs. `is_asked` is true if Standfast can use the device as configured.
+    The cluster then asks the device for its vote whenever the cluster has two nodes.
     """
 
     model: str
@@ -278,8 +279,8 @@ class DeviceConfig:
     sync_timeout_ms: int
     master_wins: bool
     settings: tuple[tuple[str, str], ...] = ()
-    # Nodes compare their configurations by repr().
-    # `is_asked` is derived from other settings, so it need not be part of that comparison.
+    # repr=False keeps `is_asked` out of the check that all nodes have the same configuration, which uses repr().
+    # The check does not need the field, because it is derived from other settings.
     is_asked: bool = field(default=False, repr=False)
 
 
@@ -375,14 +376,14 @@ class EtcdConfig:
 class StandfastSectionConfig:
     """The `standfast` section of corosync.conf, for settings that Corosync lacks.
 
-    `lease_given_ms` is None if the file does not set lease_ms.
+    `lease_given_ms` is lease_ms as written in the file, or None if the file does not set it.
 
-    `minimum_key` names the key that sets the shortest failure detection timeout: silence_floor_ms or token. It is "" if the
-    file sets neither.
+    `minimum_key` says which key sets the lower bound of the failure detection timeout: "silence_floor_ms" or "token". It is ""
+    if the file sets neither.
 
-    If the file sets token but no token_coefficient, `implied_coefficient_ms` is Corosync's default coefficient. Otherwise it
-    is 0. That default is not stored in totem.token_coefficient, because earlier Standfast releases compare
-    totem.token_coefficient between nodes and derive their timeouts from it.
+    `implied_coefficient_ms` is Corosync's default token_coefficient if the file sets token but no token_coefficient. Otherwise
+    it is 0. The value is kept apart from totem.token_coefficient for the sake of earlier Standfast releases. Those releases
+    compare totem.token_coefficient between nodes, and derive their timeouts from it.
     """
 
     engine: str = "embedded"
@@ -434,9 +435,9 @@ class ClusterConfig:
 
     @property
     def effective_token_ms(self) -> int:
-        """The token timeout in effect, in milliseconds.
+        """Return the token timeout as Corosync would calculate it from the file, but at least a configured silence_floor_ms.
 
-        It includes any token_coefficient, even an implied one, and is raised to silence_floor_ms if that is longer.
+        The result includes token_coefficient for each node beyond two, even if the coefficient is only Corosync's default.
         """
         return max(self.failure_timeout_ms_max, self.tolerated_node_silence_ms)
 

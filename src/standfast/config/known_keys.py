@@ -1,7 +1,7 @@
-"""The table of all known corosync.conf keys with their type, range, default and effect, and their corosync-cmapctl listing.
+"""Defines every known corosync.conf key with its type, range, default and effect. Also lists keys as corosync-cmapctl does.
 
 Sources: corosync.conf(5) of 2.4 and 3.1, votequorum(5), corosync-qdevice(8), and exec/coroparse.c, exec/totemconfig.c and
-exec/logconfig.c of 3.1.7. Standfast's corosync.conf(5) and docs/configuration.md are generated from this table.
+exec/logconfig.c of 3.1.7. Standfast's corosync.conf(5) and docs/configuration.md are generated from these definitions.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ class KeyDefinition:
     use: KeySupportLevel = KeySupportLevel.USED
     note: str = ""
     names: tuple[tuple[str, int], ...] = ()
-    """The (word, number) pairs of the symbolic names that the key accepts in place of a number."""
+    """The names that a numeric key accepts in place of numbers, as (name, number) pairs, such as ("ef", 46) for ip_dscp."""
 
     def read(self, text: str) -> Value:
         """Convert `text` to the key's type. Raise ValueError with a description of the valid values if it is invalid."""
@@ -383,9 +383,9 @@ CmapKey = tuple[str, str, str]
 """One line of corosync-cmapctl output: (key, type, formatted value)."""
 
 _RUNTIME_CONFIG_TOTEM_KEYS = ("consensus", "join", "max_messages", "merge", "token_retransmits_before_loss_const", "window_size")
-"""The totem values that scripts read from Corosync's runtime.config keys.
+"""The totem keys that corosync-cmapctl also lists under runtime.config.totem, where users' scripts read them.
 
-Standfast reports the file's value or Corosync's default for them, but they have no effect.
+These keys have no effect in Standfast. The listing shows the value from corosync.conf, or else Corosync's default.
 """
 
 _SECRET_KEYS = {"totem.key"}
@@ -448,7 +448,8 @@ def _interface_cmap_entries(section: Section) -> Iterator[CmapKey]:
         if item.key == "linknumber":
             continue
         key = SECTIONS["totem.interface"].get(item.key)
-        # In Corosync's cmap, an interface key that Corosync does not parse (such as `ringnumber`) has no link number.
+        # corosync-cmapctl lists interface keys as totem.interface.LINK.KEY.
+        # It leaves out LINK for unknown or obsolete keys, such as `ringnumber`.
         parsed = key is not None and key.use is not KeySupportLevel.OLD
         yield _cmap_entry(
             f"totem.interface.{number}.{item.key}" if parsed else f"totem.interface.{item.key}", "totem.interface", item

@@ -50,13 +50,13 @@ def target_rc(action: Action) -> int:
 class RunningTransition:
     """Executes one transition graph in dependency order.
 
-    An abort cancels the unstarted actions that have a lower priority than the abort. Post notifications have the priority
-    INFINITY, so they are still sent. This matters because a database agent writes an attribute while it promotes, which aborts
-    the transition every time. Pacemaker does the same (pcmk__execute_graph, process_graph_event), but it also starts a
-    resource of that priority after the preceding stop has failed. Here only notifications can follow a failure.
+    An abort has a priority, and cancels the unstarted actions whose priority is lower. A clone's "post" notifications have the
+    priority INFINITY, so they are still sent. That matters for database agents: they write an attribute while they promote,
+    which aborts the transition every time. Pacemaker aborts the same way (pcmk__execute_graph, process_graph_event). However,
+    Pacemaker also starts a resource of priority INFINITY after the preceding stop has failed. In Standfast, only notifications
+    can follow a failure.
 
     Invariants (`check`):
-
     - An action starts at most once, and only after all its inputs have succeeded. For a post notification, they need only have
       ended.
     - An action that an abort has cancelled is never ready.
@@ -71,7 +71,7 @@ class RunningTransition:
     state: RunState = RunState.RUNNING
     abort_reason: str = ""
     is_paused: bool = False
-    """True while the transition is paused, so that its remaining actions can be compared with a newer plan."""
+    """While True, no action is started. The transition is paused to compare its remaining actions with a newer plan."""
     _abort_priority: int = 0
     _by_id: dict[int, Action] = field(default_factory=dict)
     _waiting: dict[int, set[int]] = field(default_factory=dict)
@@ -134,7 +134,10 @@ class RunningTransition:
         return key.uuid == self.uuid and key.transition == self.number and key.action in self._in_flight
 
     def start_waiting_only_for_stop(self, stop: Action) -> Action | None:
-        """Return the start of the stopped resource if it waits only for `stop`, directly or through pseudo actions."""
+        """Return the action that starts the resource again after `stop`, if `stop` is all that it still waits for.
+
+        Pseudo actions may lie between the two. Return None if there is no such start action.
+        """
         if self.state is not RunState.RUNNING:
             return None
         ended = {stop.id}
@@ -151,9 +154,10 @@ class RunningTransition:
         return None
 
     def ignores_failure(self, action_id: int) -> bool:
-        """Return True if the transition continues when the action fails, because it has on-fail=ignore or is a notification.
+        """Return True if a failure of this action does not abort the transition.
 
-        A notification fails if the agent's server has died, and repeating it would not help.
+        That holds for actions with on-fail=ignore, and for clone notifications. A notification fails when the service that the
+        agent manages has died, so repeating it would not help.
         """
         action = self._by_id[action_id]
         return action.operation == "notify" or dict(action.attributes).get("CRM_meta_on_fail") == "ignore"
@@ -193,7 +197,7 @@ class RunningTransition:
 
     @property
     def abandon_after_us(self) -> int:
-        """Return how long the next plan waits for this transition if it is aborted and makes no progress."""
+        """Return how long the next plan waits for this transition's operations after an abort, if none of them finishes."""
         if any(action.agent[0] != "stonith" for action in self._in_flight.values()):
             return ABORTED_TRANSITION_WAIT_US
         has_stopped_resource = any(self._by_id[action_id].operation in ("stop", "demote") for action_id in self._started)
@@ -276,10 +280,11 @@ Most operations finish sooner, and the next plan can then run in full. After thi
 does not depend on those operations is started.
 """
 FENCE_DEVICE_WAIT_US = 100 * US_PER_MS
-"""Replaces ABORTED_TRANSITION_WAIT_US if a service may be down, and only operations of fence devices are in progress.
+"""How long the next plan waits for an aborted transition in which only fence device operations are still running.
 
-When a node is shut down, its fence devices move together with its services. The start and the first monitor of a device each
-call its hardware or cloud, which often takes seconds.
+This shorter wait replaces ABORTED_TRANSITION_WAIT_US if the transition has stopped or demoted a resource, so that a service
+may be down. That happens when a node shuts down, because its fence devices move along with its services. A device's start and
+first monitor each contact its hardware or cloud, which often takes seconds.
 """
 
 _CIB_CHANGING_OPERATIONS = ("delete", "lrm_delete", "cancel", "clear_failcount")
@@ -323,11 +328,10 @@ class AbandonedTransitions:
         self._all.append(_AbandonedTransition(run, dict(deadline_us)))
 
     def on_view_changed(self, run: RunningTransition | None, deadline_us: Mapping[int, int]) -> None:
-        """Abandon the transition `run` after a membership change.
+        """Handle a membership change: abandon the current transition `run`, and stop waiting for all earlier transitions.
 
-        From now on, new plans do not wait for the operations of any earlier transition. That wait could be endless, because a
-        node that is cut off never reports its results. A clone's "post" notifications are still sent for results that arrive
-        in time.
+        A node that is cut off never reports its results, so a new plan could otherwise wait forever. A clone's "post"
+        notifications are still sent for results that arrive in time.
         """
         if run is not None:
             self.track_abandoned_transition(run, deadline_us)
@@ -366,8 +370,9 @@ class AbandonedTransitions:
         return next((earlier.run for earlier in self._all if earlier.run.is_action_in_progress(key)), None)
 
     def on_operation_ended(self, now_us: int, key: TransitionKey | None, ended: OperationEnded) -> Notifications:
-        """Handle the result of an operation from a transition that a newer plan has replaced. Return the post notifications to
-        send.
+        """Handle the result of an operation whose transition was abandoned for a newer plan.
+
+        Return the clone "post" notifications that can now be sent.
         """
         if key is None:
             return ()
@@ -383,7 +388,7 @@ class AbandonedTransitions:
         return follows
 
     def on_node_progress(self, now_us: int, node: str) -> None:
-        """Extend the deadlines of the operations queued on `node`, because the node has just shown progress."""
+        """Restart the deadlines of the operations sent to `node`, because the node is still working through its queue."""
         for earlier in self._all:
             renew_deadlines(now_us, earlier.run, earlier.deadline_us, node)
 
@@ -424,9 +429,10 @@ def result_deadline_us(now_us: int, run: RunningTransition, action: Action) -> i
 
 
 def renew_deadlines(now_us: int, run: RunningTransition, deadline_us: dict[int, int], node: str) -> None:
-    """Restart the deadlines of the actions on `node`, which has just reported a result.
+    """Restart the deadlines of the running actions on `node`, because that node has just reported a result.
 
-    Those actions may have been waiting in the node's queue. The node itself reports any action that exceeds its timeout.
+    The actions may have been queued behind the one that finished, so part of their time was spent waiting. A hanging action is
+    still noticed, because the node enforces each action's timeout itself.
     """
     for action in run.actions_in_flight:
         if action.node == node and action.id in deadline_us:
@@ -434,10 +440,10 @@ def renew_deadlines(now_us: int, run: RunningTransition, deadline_us: dict[int, 
 
 
 def can_outlive_transition(actions: tuple[Action, ...], deadline_us: Mapping[int, int]) -> bool:
-    """Return True if a new transition may begin while `actions` are still running, because all are agent operations with a
-    deadline.
+    """Return True if a new transition may begin while `actions` of the old one are still running.
 
-    Fencing actions and delayed starts have no entry in `deadline_us`.
+    Each action must be a resource agent operation with an entry in `deadline_us`. Fencing actions and delayed starts have no
+    such entry.
     """
     return all(
         action.kind is ActionKind.RSC_OP and action.operation not in _CIB_CHANGING_OPERATIONS and action.id in deadline_us

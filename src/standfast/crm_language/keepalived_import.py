@@ -2,8 +2,8 @@
 
 Unknown keywords are kept with their line numbers, so that the import can report each one.
 
-The files of several hosts may be given, this host's first. The import then compares the hosts' VRRP priorities. They show
-which host each failover IP prefers, and whether a failed health check could move the IP.
+The user may give the files of several hosts, with the local host's file first. The import then compares the hosts' VRRP
+priorities. The priorities show which host each failover IP prefers, and whether a failed health check could move the IP.
 """
 
 from __future__ import annotations
@@ -21,8 +21,9 @@ from standfast.crm_language.keepalived_commands import looks_like_shell_code, sp
 
 NESTING_DEPTH_MAX = 16
 LINES_MAX = 100_000
-"""The most lines that the preprocessor accepts. A limit is needed because a variable may expand to many lines that contain
-further variables.
+"""The maximum number of lines in a keepalived.conf, counted after its includes and variables are expanded.
+
+Without a limit, variables that refer to other variables could multiply the lines until memory runs out.
 """
 LINE_CHARS_MAX = 64 * 1024
 """The longest line, before and after its variables are expanded. keepalived itself cuts lines at 1,024 characters."""
@@ -44,12 +45,18 @@ _VARIABLE_DEFINITION_PATTERN = re.compile(r"\s*\$([A-Za-z_]\w*)=(.*)")
 _VARIABLE_REFERENCE_PATTERN = re.compile(r"\$\{(\w+)\}|\$(\w+)(?=\s|$)")
 
 Include = Callable[[str, str], Iterable[tuple[str, str]]]
-"""Resolves an `include`: takes its pattern and the including file, and returns (path, text) for each match."""
+"""The type of the callback that reads the files named by an `include` line.
+
+It takes the line's glob pattern and the path of the including file. It returns (path, text) for each matching file.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Statement:
-    """A keepalived statement and its brace block, if any. `line` is the line number, or `7 of PATH` in an included file."""
+    """One statement of keepalived.conf: its words, and the `{ ... }` block that follows them, if any.
+
+    `line` is the line number as text. For a statement from an included file, it also names that file, as in `7 of PATH`.
+    """
 
     line: str
     words: tuple[str, ...]
@@ -62,10 +69,10 @@ class Statement:
 
 @dataclass(frozen=True, slots=True)
 class CheckScript:
-    """A vrrp_script block.
+    """A health check, as defined by a vrrp_script block of keepalived.conf.
 
-    On failure, a nonzero `weight` changes the host's priority, and weight 0 makes the host release its addresses. `is_reverse`
-    swaps success and failure.
+    When the check fails, a nonzero `weight` changes the host's VRRP priority. With weight 0, the host releases its addresses
+    instead. `is_reverse` swaps success and failure.
     """
 
     name: str
@@ -142,7 +149,7 @@ INSTANCE_KEYWORDS = frozenset((
     "smtp_alert", "debug", "accept", "garp_master_delay", "garp_master_repeat", "garp_master_refresh",
     "garp_lower_prio_delay", "garp_master_refresh_repeat", "garp_lower_prio_repeat", "native_ipv6", "version",
 ))  # fmt: skip
-"""vrrp_instance keywords that need no remark: they are either converted or unnecessary in a Standfast cluster."""
+"""The vrrp_instance keywords that the import accepts without a warning, because they are converted or unnecessary."""
 
 SCRIPT_KEYWORDS = frozenset(("script", "interval", "timeout", "fall", "rise", "weight", "init_fail"))
 GROUP_KEYWORDS = frozenset(("group", "notify", "notify_master", "notify_backup", "notify_fault", "notify_stop", "smtp_alert"))
@@ -162,7 +169,10 @@ _SINGLE_VALUE_KEYWORDS = frozenset(("interface", "priority", "script", "interval
 
 
 def read(text: str, source: str = "keepalived.conf", host: str = "", include: Include = lambda *_: ()) -> KeepalivedConf:
-    """Parse a keepalived.conf as seen on `host`, which selects the `@host` lines. Raise Refused for invalid syntax."""
+    """Parse the text of a keepalived.conf. Raise Refused for invalid syntax.
+
+    A line with keepalived's `@NAME` prefix applies only to the host of that name, so `host` decides which such lines count.
+    """
     lines = _Preprocessor(host, include)
     statements = _parse_statements(lines.expand_file(text, source, ""), source)
     instances = tuple(_parse_vrrp_instance(one, source) for one in statements if one.words[0] == "vrrp_instance")
@@ -186,7 +196,10 @@ def _refuse_control_chars_in_commands(statements: Sequence[Statement], source: s
 
 
 def _script_command(statement: Statement | None) -> str:
-    """Return the command of a keepalived `script` or `notify` statement: the one, usually quoted, word after the keyword."""
+    """Return the command that a keepalived `script` or `notify` statement runs, or "" if there is none.
+
+    The command is only the first word after the keyword. A quoted string counts as one word.
+    """
     return "" if statement is None else "".join(statement.words[1:2])
 
 
@@ -322,9 +335,7 @@ def _parse_seconds_to_ms(seconds: str) -> int:
 
 
 def _format_cib_duration(ms: int) -> str:
-    """Format a duration for the CIB. Milliseconds are used unless it is a whole number of seconds, because decimal places in
-    the CIB are ignored.
-    """
+    """Format a duration for the CIB, such as `2s` or `1500ms`. The CIB ignores decimal places, so `1.5s` would be wrong."""
     return f"{ms}ms" if ms % 1000 else f"{ms // 1000}s"
 
 
@@ -350,10 +361,10 @@ class _Preprocessor:
         self._chars = 0
         self._missing: list[tuple[str, str]] = []
         self._conditions: dict[str, str] = {}
-        """Maps each host named in an `@host` condition to the first line that names it."""
+        """For each host name used as an `@NAME` line prefix ("only on this host"), the number of the first such line."""
 
     def remarks(self) -> Iterator[tuple[str, str]]:
-        """Yield a remark for each missing include file, and one if no `@host` line matches this host."""
+        """Yield (line number, warning) for each missing include file, and if `@NAME` line prefixes name only other hosts."""
         yield from self._missing
         if self._conditions and self._host not in self._conditions:
             host, line = next(iter(self._conditions.items()))
@@ -363,7 +374,7 @@ class _Preprocessor:
     def expand_file(self, text: str, path: str, inside: str, depth: int = 0) -> Iterator[tuple[str, str]]:
         """Yield (line number, text) for each line of a keepalived.conf, after expanding its includes and variables.
 
-        `inside` is "" for the top-level file.
+        For an included file, `inside` is the path that is added to its line numbers. For the top-level file it is "".
         """
         if depth > NESTING_DEPTH_MAX:
             why = f"the includes are nested deeper than the limit of {NESTING_DEPTH_MAX}"
@@ -514,7 +525,7 @@ _DEV_TCP_CHECK_PATTERN = re.compile(r"<\s*/dev/tcp/([^/\s]+)/(\d+)")
 _STOP_KEEPALIVED_COMMAND_PATTERN = re.compile(
     r"^[^#\n]*\b(?:(?:stop|p?kill|killall)\b[^#\n]*\bkeepalived|keepalived\s+stop)\b", re.MULTILINE
 )
-"""Matches a check script that stops keepalived instead of exiting with an error, which is a common practice."""
+"""Matches a command that stops or kills keepalived. Many check scripts force a failover that way, instead of failing."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -548,9 +559,11 @@ class _KeepalivedConverter:
         self._guessed = [host.name for host in hosts if not host.is_named]
         self._remarks: list[str] = []
         self._whole: dict[str, str] = {}
-        """Maps each VRRP instance's name to the id of its top-level resource."""
+        """Maps each VRRP instance's name to the id of the resource made from it: one failover IP, or a group of them."""
         self._last: dict[str, str] = {}
-        """Maps each VRRP instance's name to the resource id of its last failover IP."""
+        """Maps each VRRP instance's name to the resource id of the last address in its list. Notify alerts watch that
+        resource.
+        """
 
     def lines(self) -> Iterator[str]:
         """Yield the crm statements, then comments about settings that have no equivalent."""
@@ -585,8 +598,8 @@ class _KeepalivedConverter:
         for member, virtual in zip(members, instance.addresses, strict=True):
             prefix = virtual.address.network.prefixlen
             nic = virtual.interface or instance.interface
-            # keepalived treats a failover IP without a prefix length as a /32.
-            # If no interface is named either, leave out `cidr_netmask`, so that the agent finds the interface by its routes.
+            # keepalived treats an address without a prefix length as a /32.
+            # For a /32 without an interface, omit `cidr_netmask`, so that IPaddr2 picks the interface from the routes.
             is_bare = prefix == virtual.address.max_prefixlen and not nic
             given = {"ip": str(virtual.address.ip), "cidr_netmask": "" if is_bare else str(prefix), "nic": nic}
             given["iflabel"] = virtual.label.partition(":")[2]
@@ -606,8 +619,7 @@ class _KeepalivedConverter:
             else:
                 yield from self._track_script_statements(instance, base, script, tracked)
         for tracked in instance.interfaces:
-            # The VRRP instance's own interface needs no check, because the failover IP's resource already monitors that
-            # interface.
+            # Skip the VRRP instance's own interface: the IPaddr2 resource already monitors it.
             if tracked.name != instance.interface:
                 command = f"grep -q 1 /sys/class/net/{quoted(tracked.name)}/carrier"
                 cable = CheckScript(f"{tracked.name}-carrier", instance.line, command, weight=tracked.weight or 0)
@@ -679,11 +691,10 @@ class _KeepalivedConverter:
             )
 
     def _format_host_priorities(self, priority_by_host: Mapping[str, int]) -> str:
-        """Format the hosts' VRRP priorities as `HOST=PRIORITY ...`.
+        """Format the hosts' VRRP priorities as `HOST=PRIORITY ...`, for the `priority` attribute of the notify alert.
 
-        A guessed host name may be wrong. If only one name was guessed, that host's priority is therefore written last and
-        without a name.
-        A priority without a name applies to any host that is not listed.
+        A host name that was guessed from keepalived's router_id may be wrong. If only one name was guessed, that host's
+        priority is written last, without `HOST=`. Such an entry applies to any host that is not listed.
         """
         guessed = [host for host in priority_by_host if host in self._guessed]
         if len(guessed) == 1:

@@ -100,9 +100,9 @@ def read_attribute_sets(
     implicit: str = "",
     terminators: Collection[str] = grammar_tables.ATTRIBUTE_TERMINATORS,
 ) -> None:
-    """Parse attribute sets that each begin with a keyword, and append them to `out`.
+    """Parse attribute sets that each begin with a keyword such as `params` or `meta`, and append them to `out`.
 
-    If `implicit` is given, it is the keyword that is assumed for a first set that has none.
+    The first set may omit its keyword if `implicit` names a default one.
     """
     if implicit and (word := cursor.peek()) is not None and word.lower() not in names:
         element = read_attribute_set(cursor, names[implicit], terminators)
@@ -198,7 +198,7 @@ def _read_date_fields(cursor: Cursor) -> dict[str, str]:
     while cursor.accept(NAME_VALUE_PATTERN):
         name, value = cursor.group(1).lower(), cursor.group(2)
         if name not in grammar_tables.DATE_FIELDS and name not in ("start", "end"):
-            # The word just read is not a date field, so step back and leave it for the parser of whatever follows the rule.
+            # This `name=value` word is not part of the date expression, so put it back for the caller to parse.
             cursor.index -= 1
             break
         if not value:

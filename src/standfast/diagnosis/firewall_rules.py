@@ -15,15 +15,20 @@ _ACCEPT = "accept"
 _DROP = "drop"
 _RETURN = "return"
 _IPTABLES_MATCHES_OF_OTHER_TRAFFIC = ("conntrack", "state", "addrtype", "icmp", "icmp6", "udp", "rt")
-"""The iptables matches that are assumed not to apply to a new TCP connection. nft does not show their arguments, but rules
-normally use them for established connections or other protocols.
+"""The iptables match extensions (`-m NAME`) that are assumed never to match a new TCP connection.
+
+nft does not show their arguments, so they cannot be evaluated. Rules normally use them for established connections or for
+other protocols.
 """
 
 Json = Mapping[str, Any]
 
 
 class Firewall:
-    """The input chains of one host, as seen by a client of the IP `version` that arrives on `interface` ("" if unknown)."""
+    """Evaluates a host's nftables input chains, to find out whether clients can connect to a TCP port.
+
+    The clients use IP version `version` (4 or 6), and their packets arrive on `interface` ("" if unknown).
+    """
 
     def __init__(self, ruleset: Sequence[Json], interface: str, version: int = 4) -> None:
         self._interface = interface
@@ -46,10 +51,10 @@ class Firewall:
         return False
 
     def _chain_verdict(self, table: tuple[str, str], chain: str, port: int, depth: int) -> str:
-        """Return the verdict of an nftables chain on a new connection to `port`, assuming the client that the rules treat
-        best.
+        """Return the verdict of an nftables chain on a new TCP connection to `port`: accept, drop or return.
 
-        A rule that matches only some clients therefore counts if it accepts the packet, and is skipped otherwise.
+        A port counts as open if any client can reach it. A rule that matches only some clients is therefore applied if it
+        accepts the packet, and skipped otherwise.
         """
         if depth > CHAIN_JUMP_DEPTH_MAX:
             return _ACCEPT
@@ -88,7 +93,9 @@ class Firewall:
         return ""
 
     def _packet_matches_statement(self, table: tuple[str, str], statement: Json, port: int) -> bool | None:
-        """Return whether the packet passes the statement, or None if that is unknown."""
+        """Return whether a new TCP connection to `port` meets the condition in an nftables statement, or None if that is
+        unknown.
+        """
         if "xt" in statement:
             extension = statement["xt"] or {}
             if extension.get("type") == "target" or extension.get("name") == "comment":
@@ -106,9 +113,10 @@ class Firewall:
         return not is_equal if match["op"] == "!=" else is_equal
 
     def _packet_values(self, field: Any, port: int) -> tuple[str | int, ...] | None:
-        """Return the value of the nftables `field` for a new TCP connection to `port`, in every spelling, such as ("tcp", 6).
+        """Return the value that the first packet of a TCP connection to `port` has in the nftables `field`.
 
-        Return () if such a packet has no such field, and None if the value is unknown.
+        The result lists every way in which a rule may write that value, such as ("tcp", 6) for the protocol. Return () if the
+        packet has no such field, and None if the value is unknown.
         """
         match field:
             case {"payload": {"protocol": "tcp" | "th", "field": "dport"}}:

@@ -1,9 +1,11 @@
-"""The wire protocol between embedded engines: the record types, their encoding, and the protocol level that each needs.
+"""The wire protocol between the nodes of the embedded engine, which is Standfast's replacement for Corosync.
+
+This module defines the record types, their encoding, and the protocol version that each type needs.
 
 A packet is the payload that links/ has decrypted and accepted. It starts with `u8 version, u64 boot id of the sender`,
 followed by records of the form `u8 kind, u32 length, body`. A packet that does not parse is dropped entirely. Its sender has
-the key and must be faulty, so the packet is counted and the sender logged. The records are handled in failure_detector.py,
-membership.py and total_order.py.
+the cluster's key and must therefore be faulty, so the packet is counted and the sender logged. The records are handled in
+failure_detector.py, membership.py and total_order.py.
 """
 
 from __future__ import annotations
@@ -24,7 +26,7 @@ from standfast.engine.engine_contract import ViewId
 from standfast.engine.quorum_settings import PeerVotes, read_peer_votes, write_peer_votes
 
 NO_VIEW = ViewId(0, NodeId(0))
-"""The placeholder view id of a node that has not installed any view yet."""
+"""The view id that a node reports before it has joined its first view (agreed list of members)."""
 
 
 class Incarnation(NamedTuple):
@@ -75,15 +77,15 @@ class ReachabilityRow(Struct, frozen=True):
 
 
 class Gossip(Struct, frozen=True):
-    """A record that carries the sender's whole reachability table."""
+    """A record that tells a peer everything that the sender knows about which node can hear which other nodes."""
 
     rows: tuple[ReachabilityRow, ...]
 
 
 class Propose(Struct, frozen=True):
-    """The first message of a view change, in which the coordinator proposes the view `id` to its `members`.
+    """The coordinator's proposal of a new view (list of members) with the id `id`. It begins a membership change.
 
-    Each member is asked to stop delivering messages, and to report how far it has got.
+    Each member is asked to stop delivering messages, and to reply with the last sequence number that it has delivered.
     """
 
     id: ViewId
@@ -91,9 +93,10 @@ class Propose(Struct, frozen=True):
 
 
 class Accept(Struct, frozen=True):
-    """A member's reply that it agrees to join the proposed view `id`, and has stopped delivering messages.
+    """A member's reply that it agrees to join the proposed view (list of members) `id`, and has stopped delivering messages.
 
-    `old` is its current view, and `held` the last sequence number that it has delivered there. `votes` is its quorum state.
+    `old` is the member's current view, and `held` is the last sequence number that it has delivered in that view. `votes` is
+    the member's quorum state.
     """
 
     id: ViewId
@@ -101,14 +104,14 @@ class Accept(Struct, frozen=True):
     held: int
     votes: PeerVotes
     level_in_use: int = LOWEST_PROTOCOL_LEVEL
-    """The highest protocol level that the member has ever used (engine/embedded/cluster_level.py)."""
+    """The highest protocol version that the sender has ever used (engine/embedded/cluster_level.py)."""
 
 
 class Refuse(Struct, frozen=True):
-    """A member's reply that it will not join the proposed view `id`.
+    """A member's reply that it will not join the proposed view (list of members) `id`.
 
-    Either it has already agreed to the view `promised`, which has a higher id, or it cannot hear one of the proposed members.
-    In the latter case it also sends its reachability table.
+    There are two possible reasons. The member may have agreed to a view with a higher id, which `promised` names. Or it may
+    not hear one of the proposed members. In that case it also sends a Gossip record, which says who hears whom.
     """
 
     id: ViewId
@@ -128,13 +131,16 @@ class Recover(Struct, frozen=True):
 
 
 class Ready(Struct, frozen=True):
-    """A member's report during a view change that it has fetched all messages of its previous view that it lacked."""
+    """A member's report during a membership change that it has fetched all the messages that it had missed."""
 
     id: ViewId
 
 
 class Origin(Struct, frozen=True):
-    """Where one member of a new view comes from: its previous view (`old`), and that view's last sequence number (`cut`)."""
+    """One member's entry in an Install record, which begins a new view (list of members).
+
+    `old` is the view that the member was in before, and `cut` is the sequence number of the last message in that view.
+    """
 
     incarnation: Incarnation
     old: ViewId
@@ -143,7 +149,7 @@ class Origin(Struct, frozen=True):
 
 
 class Install(Struct, frozen=True):
-    """The coordinator's instruction to begin view `id` with protocol level `level`."""
+    """The coordinator's instruction to switch to the new view (list of members) `id`, and to use protocol version `level`."""
 
     id: ViewId
     origins: tuple[Origin, ...]
@@ -205,7 +211,7 @@ class Leaving(Struct, frozen=True):
 
 
 class FileChange(Struct, frozen=True, order=True):
-    """Identifies a change of corosync.conf by the view in which it was applied and its number within that view."""
+    """The id of one change to corosync.conf: the view (membership) in which it was applied, and a counter within that view."""
 
     view: ViewId
     number: int
@@ -424,14 +430,18 @@ def _read_incarnation(reader: Reader) -> Incarnation:
 
 
 def _write_gossip(record: Gossip) -> bytes:
-    """Encode a reachability table as a list of incarnations, a list of views and one bitmap per row. 64 nodes fit into 2 KB."""
+    """Encode the table of which node hears which. The table of 64 nodes fits into 2 KB.
+
+    Each incarnation (node id and boot id) and each view is written once. Sets of nodes are then written as bitmaps.
+    """
     views = sorted({(row.view, row.members) for row in record.rows})
     named = {row.incarnation for row in record.rows}.union(
         *(row.hears for row in record.rows), *(members for _, members in views)
     )
     lives = sorted(named)
     index = {life: i for i, life in enumerate(lives)}
-    # Map each node to its bit. Using the dict's bound method with map() is faster than a Python loop.
+    # `bit(life)` returns the node's bit in a bitmap.
+    # It is a dict's bound method, because map() over that is faster than a Python loop.
     bit = {life: 1 << i for i, life in enumerate(lives)}.__getitem__
     width = (len(lives) + 7) // 8
     w = Writer().u16(len(lives))
@@ -592,9 +602,9 @@ _READERS: dict[int, Callable[[Reader], Record]] = {
 }
 
 SINCE_LEVEL: dict[type, int] = {}
-"""For each record type that older engines cannot decode, the first protocol version in which it may be sent.
+"""The lowest protocol version that the cluster must use before a record of each type may be sent.
 
-base/releases.py defines the versions.
+Only record types that older releases cannot decode need an entry. base/releases.py defines the versions.
 """
 
 

@@ -65,8 +65,8 @@ def _is_monitor_inconclusive(run: JobExecution, job: QueuedOperation, outcome: O
 def _could_not_run_agent(exited: AgentExited, *, is_repeated: bool) -> bool:
     """Return True if a monitor's agent could not be run or was killed, so that the result says nothing about the resource.
 
-    `is_repeated` means that the monitor is recurring, and not a probe. For a probe, a missing agent is a valid result. For a
-    recurring monitor it is not, because the agent was there before.
+    `is_repeated` is True for a recurring monitor and False for a probe. A missing agent counts only for a recurring monitor,
+    whose agent was there before. For a probe, "not installed" is a valid result.
     """
     if exited.rc is None:
         if exited.fault is ProcessFault.MISSING:

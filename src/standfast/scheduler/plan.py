@@ -1,6 +1,7 @@
 """Runs the scheduler's phases in order. `schedule` is a pure function of the CIB and the time.
 
-The behaviour that differs between resource types is collected in one method table, so the phases do not test the type.
+Primitives, groups, clones and bundles each have a table of methods here, so the phases need not test a resource's type.
+
 Pacemaker: lib/pacemaker/pcmk_scheduler.c, pcmk__schedule_actions.
 """
 
@@ -139,7 +140,7 @@ def cluster_status_from_cib(
 
 
 def reports_from_unpacking(root: etree._Element, now_s: int) -> tuple[Report, ...]:
-    """Return the reports that unpacking the configuration and its constraints produces, without computing a plan."""
+    """Return the errors and warnings about a CIB's configuration and constraints, without computing a plan."""
     cluster = unpack(root, now_s)
     set_variant_methods(cluster)
     apply_node_health(cluster)
@@ -201,7 +202,7 @@ def schedule(cib: etree._Element, now_s: int, utc_offset_s: int = 0, *, connects
 
 @dataclass(frozen=True, slots=True)
 class _VariantMethodTable:
-    """The implementation of `VariantMethods` for one resource type, as a table of functions."""
+    """The scheduler functions for one resource type (primitive, group, clone or bundle). Implements `VariantMethods`."""
 
     assign: Callable[[Cluster, Resource, Node | None, bool], Node | None]
     create_actions: Callable[[Cluster, Resource], None]
@@ -265,7 +266,7 @@ METHODS: dict[Variant, VariantMethods] = {
 PLACEHOLDER_METHODS: VariantMethods = _VariantMethodTable(
     assign=replay_assignment,
     create_actions=skip_action_ids_of_resource,
-    # The scheduler skips only unchanged resources that have been probed on every node, so no probe is needed.
+    # Create no probes: a resource is only left out of planning once it has been probed on every node.
     create_probe=lambda *_: False,
     internal_constraints=do_nothing,
     colocate_with=no_op_for_skipped_resource,
@@ -274,7 +275,10 @@ PLACEHOLDER_METHODS: VariantMethods = _VariantMethodTable(
     action_flags=no_op_for_skipped_resource,
     update_ordered=no_op_for_skipped_resource,
 )
-"""The method table for a placeholder, which stands in for an unchanged resource that the scheduler does not plan again."""
+"""The scheduler methods for a resource that is left out of planning, because it has not changed since the last run.
+
+They repeat the resource's previous node assignment and create no actions.
+"""
 
 
 def set_variant_methods(cluster: Cluster) -> None:
@@ -283,7 +287,8 @@ def set_variant_methods(cluster: Cluster) -> None:
         rsc.methods = METHODS[rsc.variant] if rsc.settled is None else PLACEHOLDER_METHODS
 
 
-# The recursion depth allowed per CIB element. Chains of constraints were measured to need at most 2.
+# How much Python's recursion limit is raised for each CIB element.
+# Long chains of constraints were measured to need at most 2 stack frames per element.
 STACK_FRAMES_PER_CIB_ELEMENT = 10
 BASE_RECURSION_LIMIT = 10_000
 
@@ -303,8 +308,8 @@ def _raised_recursion_limit(element_count: int) -> Iterator[None]:
         sys.setrecursionlimit(before)
 
 
-# When a promotable clone lacks a ticket that it depends on, the resulting ban is recorded under this id.
-# The ban only prevents promotion, although Pacemaker applies it to all of the clone's scores.
+# The constraint id of the ban that keeps a promotable clone from being promoted without its ticket.
+# The ban does not prevent a start, although Pacemaker applies it to all of the clone's scores.
 _PROMOTION_BAN_SOURCE = "__stateful_without_ticket__"
 
 
@@ -340,8 +345,9 @@ def _score_without_promotion_bans(cluster: Cluster, rsc: Resource, node_id: str)
         return entry.score
     score = 0
     bundle = rsc.bundle()
-    # A resource inside a bundle always runs on its replica's node, so the bundle's colocations affect only its role.
-    # The scores of those colocations are therefore ignored, like the bans that only prevent promotion.
+    # Leave out the scores that can prevent a promotion but not a start.
+    # These are the ban for a missing ticket and, for a resource inside a bundle, the bundle's colocations.
+    # Such a resource always runs in its replica's container, so those colocations affect only its role.
     ignored = {_PROMOTION_BAN_SOURCE, *(() if bundle is None or rsc.parent is bundle else (c.id for c in bundle.this_with))}
     for reason in cluster.reasons:
         if reason.resource == rsc.id and reason.node == entry.node.name and reason.source not in ignored:

@@ -72,7 +72,10 @@ VALUE_OPTIONS = {
 
 
 class Preference(NamedTuple):
-    """One preference. `section` and `key` locate it in crm.conf. An empty `effect` means that this shell ignores it."""
+    """The definition of one crm shell preference.
+
+    `section` and `key` locate it in crm.conf. `effect` describes what it does, and is empty if only crmsh uses it.
+    """
 
     section: str
     key: str
@@ -188,9 +191,7 @@ class Preferences:
 
 
 def _is_allowed_value(preference: Preference, value: str) -> bool:
-    """Return True if the value is allowed for the preference. Yes/no preferences accept any boolean spelling, such as `on` or
-    `1`.
-    """
+    """Return True if `value` is allowed for the preference. A yes/no preference also accepts spellings such as `on` or `1`."""
     return (
         not preference.choices
         or value in preference.choices
@@ -206,7 +207,7 @@ def _read_preferences_file(path: str) -> configparser.ConfigParser:
 
 
 def skip_global_options(words: Sequence[str]) -> list[str]:
-    """Return the words of a partial command line that follow the global options of `crm`."""
+    """Return the words of a `crm` command line without the global options at its beginning, such as `-F` or `-f FILE`."""
     left = list(words)
     while left and left[0].startswith("-"):
         del left[: 2 if left[0] in VALUE_OPTIONS else 1]

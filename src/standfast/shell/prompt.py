@@ -28,7 +28,7 @@ class _Completer(Completer):
     """Adapts the shell's completer (completion.py) to prompt_toolkit's interface."""
 
     def __init__(self, words: Words, write: Callable[[str], None]) -> None:
-        """Wrap the completer `words`. `write` prints the description of an option."""
+        """Take the completions from `words`. `write` prints the help text of the option that is being completed."""
         self._words = words
         self._write = write
 
@@ -49,7 +49,7 @@ def run_interactive_prompt(session: Session) -> int:
         history=_open_command_history(),
         completer=_Completer(Words(session), session.output.write),
         complete_while_typing=False,
-        complete_style=CompleteStyle.READLINE_LIKE,  # Finish each tab completion before the next key is handled.
+        complete_style=CompleteStyle.READLINE_LIKE,  # This style finishes each completion before the next key is handled.
     )
     while not session.has_ended:
         try:

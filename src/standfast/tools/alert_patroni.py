@@ -39,9 +39,9 @@ if TYPE_CHECKING:
 CONFIG, PATRONI = "/etc/patroni/config.yml", "/usr/bin/patroni"
 POWER_FENCING_ACTIONS = ("off", "reboot")
 IP_LEASE_EXPIRY_MARGIN_S = 1.5
-"""Extra time to wait after a lost host should have dropped its failover IP, to allow for slow clocks and packets in flight.
+"""Extra seconds to wait after a lost host's failover IP should have expired, to allow for slow clocks and packets in flight.
 
-A failover IP expires by itself unless its host keeps renewing it (docs/failover-ip.md).
+The kernel removes a failover IP by itself unless Standfast keeps renewing the address (docs/failover-ip.md).
 """
 LEADER_RELEASE_TIMEOUT_S = 10
 

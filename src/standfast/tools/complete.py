@@ -56,8 +56,8 @@ def import_command_module(name: str) -> ModuleType:
     """Return the module that implements the command `name`."""
     entry = _entry_point(name)
     assert entry is not None, name
-    # The entry point may be a wrapper that raises the process's CPU priority before it imports the command.
-    # Such a wrapper names the command's real module in its `module` attribute.
+    # Some entry points are wrappers that first raise the process's CPU priority and then import the command.
+    # For those, the wrapper's `module` attribute names the module to import.
     return import_module(getattr(entry.load(), "module", entry.module))
 
 

@@ -145,7 +145,7 @@ def test_merge_keeps_independent_changes_of_both_sides() -> None:
     assert found.conflicts == ()
 
 
-def test_first_side_wins_a_conflicting_value_and_the_other_value_can_be_restored() -> None:
+def test_merge_keeps_the_first_cibs_value_in_a_conflict_and_the_other_can_be_restored() -> None:
     found = merged(services(a="1"), services(a="2"), services(a="3"))
     assert sentences(found.cib) == ["a fake: 2 is in force, 3 was set on n2"]
     assert b'value="2"' in things(found.cib.configuration)["a"]
@@ -174,7 +174,7 @@ def databases(*states: str, third: str = "", connected_by: int = 0) -> Cib:
 
 
 @pytest.mark.parametrize("order", [1, -1])
-def test_node_attribute_written_by_agents_takes_the_value_from_that_nodes_side(order: int) -> None:
+def test_merge_takes_a_nodes_attributes_from_the_partition_that_the_node_was_in(order: int) -> None:
     """The PostgreSQL agent marks every lost host as outdated. If both marks were kept, neither host could be promoted."""
     past = Past().extended_with_change(BEFORE, b"<configuration/>")
     text = compact_xml(databases("LATEST", "SYNC", third="SYNC").configuration)
@@ -230,7 +230,7 @@ def test_resource_grouped_on_one_side_and_changed_on_the_other_gets_both_changes
     assert b'value="2"' in things(found.cib.configuration)["b"]
 
 
-def test_group_reordered_on_both_sides_keeps_the_first_sides_order() -> None:
+def test_merge_keeps_the_first_cibs_order_if_both_cibs_reordered_a_group() -> None:
     base, here, there = (services(a="1", b="1", c="1") for _ in range(3))
     base.groups["g"], here.groups["g"], there.groups["g"] = ["a", "b", "c"], ["b", "a", "c"], ["c", "b", "a"]
     found = merged(base, here, there)
@@ -239,7 +239,7 @@ def test_group_reordered_on_both_sides_keeps_the_first_sides_order() -> None:
     assert members(taken(found.cib, 0), "g") == ["c", "b", "a"]
 
 
-def test_resource_put_into_two_groups_stays_in_the_first_sides_group() -> None:
+def test_merge_keeps_the_first_cibs_group_if_each_cib_put_a_resource_in_another_group() -> None:
     base, here, there = (services(a="1", b="1", c="1") for _ in range(3))
     here.groups["g"], there.groups["h"] = ["a", "b"], ["b", "c"]
     found = merged(base, here, there)

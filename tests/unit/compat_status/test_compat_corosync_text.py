@@ -160,7 +160,7 @@ def test_cmapctl_shows_the_members() -> None:
     assert "r(0) ip(172.16.0.20)" in cmap_lines(cmap_of(plain(WHOLE)))
 
 
-def test_cmap_keys_of_the_engine_override_derived_keys() -> None:
+def test_cmap_value_reported_by_the_cluster_layer_overrides_the_computed_one() -> None:
     status = plain(replace(WHOLE, cmap=(("runtime.members.2886729748.join_count", "u32", "7"),)))
     assert cmap_of(status)["runtime.members.2886729748.join_count"] == ("u32", "7")
 

@@ -70,7 +70,7 @@ def test_added_link_and_its_addresses_take_effect_only_after_a_restart(*, is_rel
     assert changed_setting_names(now, wanted, is_relisted=is_relisted) == ((), waiting)
 
 
-def test_qnetd_is_added_and_removed_without_a_restart_but_its_address_is_not_changed() -> None:
+def test_reload_can_add_or_remove_qnetd_but_changing_its_address_needs_a_restart() -> None:
     device = "device {\nmodel: net\nnet {\nhost: 10.0.0.9\n}\n}"
     pair, with_device, moved = (
         read(FILE.replace("expected_votes: 2", text)) for text in ("two_node: 1", device, device.replace(".9", ".8"))
@@ -83,7 +83,7 @@ def test_qnetd_is_added_and_removed_without_a_restart_but_its_address_is_not_cha
     assert config_after_reload(with_device, moved, is_relisted=True).quorum == with_device.quorum
 
 
-def test_setting_digests_ignore_logging_but_detect_a_changed_token() -> None:
+def test_config_checksums_change_with_the_token_timeout_but_not_with_logging() -> None:
     assert setting_digests(read(FILE)) == setting_digests(read(FILE.replace("debug: off", "debug: on")))
     one, two = dict(setting_digests(read(FILE))), dict(setting_digests(read(FILE.replace("token: 1000", "token: 1500"))))
     assert [name for name in one if one[name] != two[name]] == ["totem.token"]

@@ -33,7 +33,7 @@ def test_node_with_the_lowest_id_becomes_coordinator_when_two_nodes_join() -> No
     assert one.digest() == two.digest()
 
 
-def test_quorum_reason_shows_node_names_when_the_engine_knows_only_addresses() -> None:
+def test_no_quorum_message_names_nodes_even_if_the_nodelist_has_only_addresses() -> None:
     """The node list may contain only addresses, and a freshly started manager has not received the other nodes' names."""
     rig = Rig()
     host = rig.restart_manager("n1")
@@ -79,7 +79,7 @@ def test_standby_takes_over_the_address_when_the_active_node_dies() -> None:
     assert rig.ask("n2", "status")["dc"] == "n2"
 
 
-def test_takeover_from_a_frozen_holder_waits_until_its_address_expires() -> None:
+def test_ip_of_a_frozen_node_is_taken_over_only_after_it_expires_on_that_node() -> None:
     rig = served()
     frozen = rig.host("n1")
     frozen.is_up = False
@@ -107,7 +107,7 @@ def test_healed_partition_leaves_one_address_holder_and_no_stale_failures() -> N
     assert rig.host("n1").node.controller.cib.digest() == rig.host("n2").node.controller.cib.digest()
 
 
-def test_recovered_resource_on_an_isolated_node_is_not_probed_after_the_partition_heals() -> None:
+def test_resource_that_recovered_from_a_failure_is_not_reprobed_when_its_node_rejoins() -> None:
     """A probe makes the Redis agent record its promoted server as the primary, so no replica would follow the new primary."""
     rig = served()
     rig.configure("n1", "resources", DUMMY, "create")
@@ -141,7 +141,7 @@ def test_no_quorum_policy_decides_whether_the_address_stays_up_without_quorum(po
     assert rig.holders() == holders
 
 
-def test_isolated_holder_suspends_the_address_and_the_other_node_keeps_it_after_the_heal() -> None:
+def test_isolated_node_gives_up_the_ip_and_does_not_take_it_back_after_reconnecting() -> None:
     """With no-quorum-policy=ignore and the carrier up, the old holder can detect its isolation only by silent neighbours."""
     rig = Rig(2)
     rig.configure("n1", "crm_config", options(**{"no-quorum-policy": "ignore", "stonith-enabled": "false"}))
@@ -169,7 +169,7 @@ def test_isolated_holder_suspends_the_address_and_the_other_node_keeps_it_after_
     assert rig.ask("n1", "status")["situation"]["failures"] == []
 
 
-def test_majority_partition_keeps_the_address_even_if_no_neighbour_answers() -> None:
+def test_quorate_partition_keeps_the_ip_even_if_no_other_host_on_the_network_answers() -> None:
     rig = Rig(3)
     rig.configure("n1", "crm_config", options(**{"stonith-enabled": "false"}))
     rig.configure("n1", "resources", VIP, "create")
@@ -575,7 +575,7 @@ def test_second_change_based_on_the_same_configuration_version_is_refused() -> N
     assert "vip" not in rig.where("n2")
 
 
-def test_outdated_coordinator_claim_does_not_mark_a_healthy_node_offline(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_healthy_node_stays_online_if_a_coordinator_is_elected_before_it_has_joined(monkeypatch: pytest.MonkeyPatch) -> None:
     """The CIB agreement outlasts the grace period, so the first present manager claims the role while others are still
     joining.
 
@@ -602,7 +602,7 @@ def nodes_of(rig: Rig) -> list[tuple[str | None, str | None]]:
     return [(e.get("id"), e.get("uname")) for e in rig.host("n2").node.controller.cib.root.iterfind("configuration/nodes/node")]
 
 
-def test_member_entries_are_restored_after_the_configuration_is_erased() -> None:
+def test_cluster_nodes_are_added_to_the_cib_again_after_it_is_erased() -> None:
     rig = served()
     assert rig.ask("n1", "cib.apply", operations=[{"kind": "erase"}], force=True)["ok"]
     rig.configure("n1", "crm_config", options(stonith_enabled="false"))
@@ -613,7 +613,7 @@ def test_member_entries_are_restored_after_the_configuration_is_erased() -> None
     assert any("lacks members of the cluster" in line for line in rig.host("n1").told)
 
 
-def test_restoring_an_old_backup_does_not_duplicate_member_entries() -> None:
+def test_restoring_a_backup_with_other_node_ids_does_not_duplicate_nodes_in_the_cib() -> None:
     """The backup's nodes have the ids that Corosync 1 derived from their addresses."""
     rig = served()
     old = '<nodes><node id="1084811073" uname="n1"/><node id="1084811074" uname="n2"/><node id="7" uname="n7"/></nodes>'
@@ -624,7 +624,7 @@ def test_restoring_an_old_backup_does_not_duplicate_member_entries() -> None:
     assert {r["id"]: r["nodes"] for r in rig.ask("n1", "status")["situation"]["resources"]} == {"vip": ["n1"]}
 
 
-def test_slow_member_is_not_marked_absent_after_a_delayed_cib_synchronisation() -> None:
+def test_member_that_announces_itself_late_is_not_treated_as_absent() -> None:
     """The agreement is delayed by n2's slow start. Then n1, which holds the address, announces itself just after n3.
 
     If n1 were marked as absent, n3 would start a second copy of n1's resources.
@@ -649,6 +649,6 @@ def test_slow_member_is_not_marked_absent_after_a_delayed_cib_synchronisation() 
 
 
 @pytest.mark.parametrize("policy", ["ignore", "freeze", "stop"])
-def test_the_engine_is_told_whether_quorum_is_ignored(policy: str) -> None:
+def test_manager_tells_the_cluster_layer_whether_no_quorum_policy_is_ignore(policy: str) -> None:
     rig = served(policy=policy)
     assert [host.alive.ignores_quorum for host in rig.hosts.values()] == [policy == "ignore"] * 2

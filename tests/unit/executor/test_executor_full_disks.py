@@ -45,7 +45,7 @@ def test_filesystem_monitor_on_a_full_disk_is_degraded_instead_of_failed(stderr:
     assert ("/srv/data is full" in outcome.reason) == (rc == 190)
 
 
-def test_full_disk_is_a_failure_for_everything_but_the_filesystem_write_monitor() -> None:
+def test_full_disk_still_fails_starts_read_monitors_and_other_agents() -> None:
     stderr = SAID % b"No space left on device"
     others = (
         replace(MONITOR, action="start", interval_ms=0),
@@ -63,7 +63,7 @@ def test_filesystem_write_monitor_sends_its_debug_log_to_stderr() -> None:
     assert dict(made.environment)["HA_DEBUGLOG"] == "/dev/stderr"
 
 
-def test_successful_monitor_replaces_the_history_entry_of_a_full_disk() -> None:
+def test_successful_monitor_overwrites_the_disk_full_result_in_the_operation_history() -> None:
     full = Result(MONITOR, 4, OpStatus.DONE, 190, "/srv/data is full", 1, 1, 0, 0)
     for result in (full, replace(full, rc=0, reason="")):
         (entry,) = lrm_rsc_op.history_entries_for_result(result, "n1")

@@ -104,7 +104,7 @@ def test_member_knows_which_peers_have_history_entries_that_it_lacks() -> None:
     assert one.exchange.members_with_newer_entries(SECOND) == ()
 
 
-def test_manager_message_decoder_reads_a_history_message_as_a_message_without_content() -> None:
+def test_history_messages_and_ordinary_manager_messages_are_not_mistaken_for_each_other() -> None:
     payload = encode(Holdings(NodeId(7), {"a": 3}, asks=True), 12)
     message = manager_messages.decode(payload[1:])
     assert (message.sender, message.view, message.change, message.order, message.event, message.action) == (

@@ -185,7 +185,7 @@ def test_replaying_a_recorded_join_reveals_nothing_and_admits_no_host() -> None:
     assert len(world.admitted) == before
 
 
-def test_join_server_limits_the_number_of_open_conversations() -> None:
+def test_join_server_limits_the_number_of_concurrent_join_attempts() -> None:
     world = Join()
     token = world.invite(count=TOKEN_USES_MAX)
     for host in range(3 * CONVERSATIONS_MAX):

@@ -90,7 +90,7 @@ def test_write_ahead_log_is_not_world_readable(tmp_path: Path) -> None:
     store.close()
 
 
-def test_loss_of_own_history_entries_is_remembered_across_restarts_until_they_are_recovered(tmp_path: Path) -> None:
+def test_history_store_remembers_a_gap_in_its_own_entries_after_a_restart(tmp_path: Path) -> None:
     store = HistoryStore(tmp_path)
     store.add(rows("a", 1), 1)
     assert store.mark_own_entries_missing("a") == 1
@@ -104,7 +104,7 @@ def test_loss_of_own_history_entries_is_remembered_across_restarts_until_they_ar
 
 
 @pytest.mark.slow
-def test_history_works_again_whichever_part_of_its_file_is_damaged(tmp_path: Path) -> None:
+def test_history_store_accepts_new_entries_after_any_corruption_of_its_file(tmp_path: Path) -> None:
     store = HistoryStore(tmp_path)
     store.add(rows("a", *range(1, 150)), 1)
     store.close()
@@ -120,7 +120,7 @@ def test_history_works_again_whichever_part_of_its_file_is_damaged(tmp_path: Pat
         store.close()
 
 
-def test_history_that_is_damaged_while_in_use_is_replaced(tmp_path: Path) -> None:
+def test_history_database_is_recreated_if_it_is_corrupted_while_open(tmp_path: Path) -> None:
     log: list[Report] = []
     node: Any = SimpleNamespace(controller=SimpleNamespace(identity=SimpleNamespace(name="a", id=1)))
     node.controller.managers = SimpleNamespace(view=None)

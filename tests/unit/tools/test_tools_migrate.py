@@ -59,7 +59,7 @@ def primitive(agent: str, **parameters: str) -> str:
 <instance_attributes id="x-parameters">{pairs}</instance_attributes></primitive>"""
 
 
-def test_migration_check_has_no_warnings_for_an_idle_cluster_with_token_and_authkey() -> None:
+def test_migration_check_gives_no_warnings_for_a_healthy_fully_configured_cluster() -> None:
     findings = findings_for_standfast(facts(running_cib()))
     assert {report.severity for report in findings} == {Severity.NOTICE}
     assert "after 10 s, not 22 s" in command.findings_text(findings)
@@ -84,7 +84,7 @@ def test_unsupported_resource_blocks_the_migration(resource: str, code: str) -> 
     assert codes(facts(running_cib(resource)), Severity.ERROR) == [code]
 
 
-def test_unsupported_ipaddr2_parameter_does_not_block_migration_with_native_false() -> None:
+def test_ipaddr2_with_meta_native_false_may_use_unsupported_parameters_in_a_migration() -> None:
     meta = '<meta_attributes id="x-meta"><nvpair id="x-native" name="native" value="false"/></meta_attributes></primitive>'
     resource = primitive("ocf:heartbeat:IPaddr2", ip="192.0.2.9", lvs_support="true").replace("</primitive>", meta)
     assert codes(facts(running_cib(resource)), Severity.ERROR) == []
@@ -112,7 +112,7 @@ def test_other_corosync_client_blocks_the_migration_unless_corosync_is_kept() ->
     assert codes(replace(staying, corosync_users=("pmxcfs",)), Severity.ERROR) == []
 
 
-def test_offline_node_diskless_sbd_and_a_planned_stop_each_block_the_migration() -> None:
+def test_migration_is_blocked_by_an_offline_node_by_diskless_sbd_or_by_a_pending_move() -> None:
     assert codes(facts(running_cib(second="offline")), Severity.ERROR) == ["migrate.offline"]
     assert codes(replace(facts(running_cib()), sbd=SbdSettings()), Severity.ERROR) == ["migrate.diskless-sbd"]
     banned = running_cib(constraints='<rsc_location id="ban" rsc="web" node="node1" score="-INFINITY"/>')

@@ -1,4 +1,7 @@
-"""The data classes of an explanation, which are rendered as text, JSON and HTML, and helpers for wording it."""
+"""Data classes that explain why a resource runs where it does, or is down, and helpers that put this into words.
+
+Explanations are rendered as text, JSON and HTML.
+"""
 
 from __future__ import annotations
 
@@ -32,18 +35,18 @@ UNPROMOTED_CAUSE_CODE = "why.unpromoted"
 BLOCKED_CAUSE_CODE = "why.blocked"
 """The cause code of a resource that stays blocked until an administrator intervenes."""
 NON_CLUSTER_HOST_NOTE = "that host is not part of the cluster"
-"""The explanation for why no cluster command can resolve an IP address conflict."""
+"""Tells the user why no cluster command can help when a foreign host uses one of the cluster's IP addresses."""
 
 Edit = Callable[["Element"], None]
-"""A function that changes a copy of the CIB in the way that a remedy's command would change the real one."""
+"""A function that applies a suggested fix to a copy of the CIB, so that the scheduler can predict the fix's effect."""
 
 
 @dataclass(frozen=True, slots=True)
 class ExplainContext:
-    """A finished scheduler run, with two helpers for explaining it.
+    """The input for explaining where resources run: the scheduler's model of the cluster, and the plan computed from it.
 
-    `clock` formats a wall-clock second. `since` returns when the element with a given id was added to the configuration, or
-    None.
+    `clock` formats a Unix time for display. `since` takes the id of a CIB element, and returns when that element was added to
+    the configuration, or None.
     """
 
     cluster: Cluster
@@ -53,7 +56,7 @@ class ExplainContext:
 
 
 class CommandWithPrecondition(NamedTuple):
-    """A command that is only safe if the administrator has verified the condition."""
+    """A suggested command, and the condition that the administrator must verify before it is safe to run."""
 
     condition: str
     command: str
@@ -63,8 +66,9 @@ class CommandWithPrecondition(NamedTuple):
 
 
 class Clause(NamedTuple):
-    """One statement of an explanation: a phrase about `nodes`, such as "is offline", or a whole sentence if there are no
-    nodes.
+    """One part of an explanation's text.
+
+    With `nodes`, `predicate` is what is said about those nodes, such as "is offline". Without, it is a whole sentence.
     """
 
     predicate: str
@@ -79,14 +83,14 @@ class Clause(NamedTuple):
 
 
 class QuotedFailure(NamedTuple):
-    """A failed operation as it is quoted in the one-line summary of an outage: its resource, and its shortened exit reason."""
+    """A failure that the one-line summary of an outage mentions: the failed resource, and the agent's shortened exit reason."""
 
     resource: str
     reason: str
 
 
 class Headline(NamedTuple):
-    """The main cause of an outage as a few clauses, and the failed operations that these clauses name."""
+    """The one-line summary of why a resource is down: a few short phrases, and the failed operations that they mention."""
 
     clauses: tuple[str, ...] = ()
     failures: frozenset[QuotedFailure] = frozenset()
@@ -103,14 +107,13 @@ class Headline(NamedTuple):
 class Cause:
     """One reason why a resource runs where it does, or does not run.
 
-    If `node` is set, `what` is a predicate about that node ("is offline"). Otherwise it is a sentence that applies to all
-    nodes. `without_details` is `what` up to its colon.
-
-    `source` is the id of the constraint, rule or nvpair responsible. `blames` names another resource whose own causes explain
-    this one. `remedy` is the command to run.
-
-    `brief` is a short wording for the one-line summary of an outage. In it, NODES stands for all nodes with this cause.
-    `failure` is the failed operation that `brief` names.
+    - `what` states the reason: a phrase about `node` ("is offline") if that is set, and otherwise a whole sentence.
+    - `without_details` is `what` up to its colon.
+    - `source` is the id of the constraint, rule or nvpair responsible.
+    - `blames` names another resource, if the real reason lies with that resource.
+    - `remedy` is the command that removes the reason.
+    - `brief` is a short wording for the one-line summary of an outage. Node names replace its NODE_NAMES_PLACEHOLDER.
+    - `failure` is the failed operation that `brief` mentions.
     """
 
     code: str
@@ -138,10 +141,10 @@ class ScorePart:
 
 @dataclass(frozen=True, slots=True)
 class NodeEvaluation:
-    """The evaluation of one node for a resource.
+    """Why one node is or is not a good place for a resource.
 
-    `clause` summarises it as a predicate ("is offline", "has 1000 from stickiness"), and `ledger` lists all contributions to
-    the score.
+    `clause` is a summary that follows the node's name, such as "is offline" or "has 1000 from stickiness". `ledger` lists all
+    contributions to the resource's score on the node.
     """
 
     node: str
@@ -161,11 +164,13 @@ class PredictedRemedy:
 
 
 class Advice(NamedTuple):
-    """Instructions for fixing a problem.
+    """Instructions that tell the administrator how to fix a problem.
 
-    `first` is a manual step, and `commands` can be run verbatim afterwards. `outcome` is the result that the scheduler
-    predicts, and `interrupts` names the running resources that would stop, move or restart. `no_command` says why no command
-    can help.
+    - `first` describes a manual step to take before running any command.
+    - `commands` can then be run verbatim.
+    - `outcome` is the result that the scheduler predicts.
+    - `interrupts` names the running resources that the fix would stop, move or restart.
+    - `no_command` gives the reason, if no command can fix the problem.
     """
 
     first: str = ""
@@ -216,9 +221,7 @@ class Explanation:
     cures: tuple[PredictedRemedy, ...]
 
     def sentence(self) -> str:
-        """Return the full explanation as text. For a resource that is down, the root causes come first and the consequence
-        last.
-        """
+        """Return the full explanation as text. If the resource is down, the text begins with the root causes."""
         if not self.nodes and not self.target:
             return f"{join_causes_and_effect(self._outage_clauses(), self.verdict)}."
         wrong = "; ".join(cause.what for cause in self.causes if cause.code in (UNPROMOTED_CAUSE_CODE, BLOCKED_CAUSE_CODE))
@@ -228,9 +231,7 @@ class Explanation:
         return f"{wrong}. " * bool(wrong) + (f"{self.verdict}: {'; '.join(clauses)}." if clauses else f"{self.verdict}.")
 
     def outage_cause(self) -> str:
-        """Return why the resource is down and will stay down, without saying that it is down. Return "" if it runs or is about
-        to start.
-        """
+        """Return the causes that keep the resource down, as one text. Return "" if the resource runs or is about to start."""
         return "" if self.nodes or self.target else "; ".join(filter(None, self._outage_clauses()))
 
     def _outage_clauses(self) -> list[str]:
@@ -239,8 +240,9 @@ class Explanation:
         return [*origins, *_node_clause_texts(self.places), *waiting]
 
     def node_obstacles_headline(self) -> Headline:
-        """Return a one-line summary of why each node cannot run the resource. Offline nodes are omitted if all online nodes
-        have the same cause.
+        """Return a one-line summary of why each node cannot run the resource.
+
+        If all online nodes have the same reason, the summary gives only that reason and leaves out the offline nodes.
         """
         shared: dict[tuple[str, str, QuotedFailure | None], list[str]] = {}
         for place in self.places:
@@ -259,8 +261,9 @@ class Explanation:
         return Headline(tuple(clause for clause, _ in shown), frozenset(failure for _, failure in shown if failure))
 
     def main_outage_reasons(self) -> list[Clause]:
-        """Return the main reasons why the resource is down. If it waits for another resource, these are that resource's
-        causes.
+        """Return the main reasons why the resource is down.
+
+        If the resource is waiting for another resource, return the reasons why that other resource is down.
         """
         if self.target:
             return [Clause(f"it is about to start on {self.target}")]
@@ -288,9 +291,7 @@ def _node_clauses(evaluations: Iterable[NodeEvaluation]) -> list[Clause]:
 
 
 def _clause_without_failure_details(evaluation: NodeEvaluation) -> NodeEvaluation:
-    """Return a node's evaluation with the details of failed operations removed from its text, because failures are reported
-    separately.
-    """
+    """Return a copy of `evaluation` whose summary omits the details of failed operations, which are reported separately."""
     causes = [cause for cause in evaluation.causes if cause.node]
     if not evaluation.clause or all(cause.code != "why.failed" for cause in causes):
         return evaluation

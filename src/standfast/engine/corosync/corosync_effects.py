@@ -1,9 +1,10 @@
-"""Events, effects, timeouts and wire frames of the Corosync engine (corosync_engine.py).
+"""The events, effects, timeouts and message formats for running Standfast on top of a real Corosync (corosync_engine.py).
 
-Events arrive in CPG's dispatch order, which is the same on all members. Only QuorumReported arrives separately.
+The nodes communicate through a Corosync process group (CPG). Events arrive in CPG's dispatch order, which is the same on all
+members. Only QuorumReported arrives outside that order.
 
-A frame is one type byte and a body, sent in CPG's total order. Corosync has authenticated its sender (totem's crypto). Members
-may run adjacent releases, so a frame that cannot be decoded is counted and ignored.
+A frame is one CPG message: a type byte and a body. Corosync's totem encryption has already authenticated the sender. Members
+may run adjacent Standfast releases, so a frame that cannot be decoded is counted and ignored.
 """
 
 from __future__ import annotations
@@ -50,7 +51,7 @@ class MembersChanged:
 
 @dataclass(frozen=True, slots=True)
 class RingChanged:
-    """Event: the Totem ring changed. `nodes` includes hosts on which no manager runs."""
+    """Event: Corosync's membership (the Totem ring) changed. `nodes` also lists hosts that run Corosync but not Standfast."""
 
     ring: RingId
     nodes: tuple[NodeId, ...]
@@ -78,8 +79,9 @@ class QuorumReported:
 
     @property
     def has_vote_counts(self) -> bool:
-        """Return True if this quorum report includes vote counts. An early report of lost quorum has none, and a later report
-        supplies them.
+        """Return True if the vote counts in this report are filled in.
+
+        A loss of quorum is reported at once, before the counts are known. A second report then supplies them.
         """
         return self.expected_votes > 0 or not self.has_provider
 
@@ -128,8 +130,8 @@ class RejoinGroup:
 REJOIN_DELAY_MS = 500
 """How long a process that was excluded from the CPG group waits before it joins again.
 
-During the wait, all messages about its earlier membership are delivered. CPG could not tell them from messages about the new
-membership, because the node id and process id are the same.
+The process rejoins with the same node id and process id, so messages from before and after the rejoin would look alike. The
+wait lets Corosync deliver all the old messages first.
 """
 
 CorosyncEffect = MulticastFrame | QueryRingStats | LeaveGroup | RejoinGroup
@@ -137,15 +139,16 @@ CorosyncEffect = MulticastFrame | QueryRingStats | LeaveGroup | RejoinGroup
 
 LEASE_MS_MAX = 10_000
 LEASE_MARGIN_OVER_TOKEN_MS = 2000
-"""The membership lease is allowed to exceed Corosync's token timeout by at least this margin.
+"""How far the membership lease may exceed Corosync's token timeout, even if that takes it above LEASE_MS_MAX.
 
 The lease is how long a node may keep its failover IPs without hearing from the other members. It must outlast a pause as long
-as the token timeout. That takes a margin for two reasons. The last renewal can be two heartbeats old when the pause begins.
-After the pause, the next renewal needs a round trip.
+as the token timeout. A margin is needed, because the last renewal can be two heartbeats old when the pause begins. After the
+pause, the next renewal also takes a round trip.
 """
 PAUSE_SURVIVED_BY_DEFAULT_MS = 1000
-"""The longest pause of a host that a failover IP with the default lifetime survives. If Corosync's token timeout is longer,
-`address_grace_ms` extends the lifetime.
+"""How long a host can freeze before the kernel removes its failover IPs, given their default lifetime.
+
+If Corosync's token timeout tolerates a longer freeze, the difference is added to that lifetime (`address_grace_ms`).
 """
 RING_FORMATION_MS = 2000
 """How long a busy host needs to form a new ring after its members have reached consensus."""
@@ -181,11 +184,13 @@ class CorosyncTimes:
 
 
 def derive_corosync_times(token_ms: int, consensus_ms: int, given_lease_ms: int | None, default_lease_ms: int) -> CorosyncTimes:
-    """Derive the engine's timeouts from Corosync's, so that a pause shorter than the token timeout interrupts no service.
+    """Calculate Standfast's timeouts from Corosync's token and consensus timeouts.
 
-    The membership lease is `given_lease_ms` if that is configured. Otherwise it is 90 % of `consensus_ms` (corosync_engine.py
-    explains why), but at least `default_lease_ms`. The derived value is capped at LEASE_MS_MAX, unless a long `token_ms`
-    requires more.
+    The aim is that a host can freeze for less than the token timeout without any service being interrupted.
+
+    The lease (how long a node may act as a member without confirmation) is `given_lease_ms`, if the user has set it. Otherwise
+    it is 90 % of `consensus_ms` (corosync_engine.py explains why), but at least `default_lease_ms`. That result is capped at
+    LEASE_MS_MAX, unless a long `token_ms` requires more.
     """
     longest_ms = max(LEASE_MS_MAX, token_ms + LEASE_MARGIN_OVER_TOKEN_MS)
     lease_ms = given_lease_ms or min(max(default_lease_ms, consensus_ms * 9 // 10), longest_ms)
@@ -207,11 +212,11 @@ _DATA_HEADER = struct.Struct("!BQIIBB")
 _DATA_TYPE = 0
 
 ViewKey = tuple[int, int]
-"""The wire form of a ViewId: (seq, coordinator). (0, 0) means no view."""
+"""A view id (the id of an agreed list of members) as sent in frames: (seq, coordinator). (0, 0) means no view."""
 
 
 class Data(msgspec.Struct, frozen=True):
-    """One segment of a message, tagged with the sender's view."""
+    """A frame that carries one segment of a message. `view` identifies the membership in which the sender sent it."""
 
     view: ViewId
     number: int
@@ -223,10 +228,14 @@ class Data(msgspec.Struct, frozen=True):
 class State(msgspec.Struct, frozen=True, array_like=True, tag=1):
     """The message that each process multicasts after the CPG group has changed, so that all can agree on the next view.
 
-    A view is a numbered list of members. `group` identifies the new CPG membership. `history_digest` is a hash of the
-    membership changes since the sender's view was installed, and `count` is the number of messages delivered in that view.
-    `away` lists the members whose manager process is gone while their host is up. `absent` lists those whose manager has been
-    announced as absent, and `excluded` the unresponsive processes.
+    A view is a numbered list of members.
+
+    - `group` identifies the new CPG membership.
+    - `history_digest` is a hash of the membership changes since the sender's view was installed.
+    - `count` is the number of messages delivered in that view.
+    - `away` lists the members whose host is up, but whose manager (Standfast's resource manager process) is gone.
+    - `absent` lists the members whose manager has already been announced as missing.
+    - `excluded` lists the processes that were dropped as unresponsive.
     """
 
     group: bytes
@@ -261,7 +270,7 @@ class Ack(msgspec.Struct, frozen=True, array_like=True, tag=3):
 
 
 class ManagerMissing(msgspec.Struct, frozen=True, array_like=True, tag=4):
-    """Announces that the manager of `node` has been gone or silent for longer than the timeout."""
+    """A message that announces that the resource manager process on `node` has been gone or silent for too long."""
 
     view: ViewKey
     node: int

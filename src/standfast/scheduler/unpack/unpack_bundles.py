@@ -181,7 +181,10 @@ def _next_replica_address(address: str) -> str | None:
 
 
 def _allocate_replica_addresses(config: _BundleConfig) -> list[str | None]:
-    """Return an IP address for each replica, and add the shared /etc/hosts options for the containers to `config.hosts`."""
+    """Return an IP address for each replica, or None for a replica that gets no address.
+
+    Also append to `config.hosts` the container options that put each replica's name and address into /etc/hosts.
+    """
     found: list[str | None] = []
     add_host = parse_bool(config.network_attribute("add-host")) is not False
     address = config.network_attribute("ip-range-start")
@@ -263,7 +266,7 @@ def _container_xml(config: _BundleConfig, offset: int, address: str | None, has_
         "run_opts": _run_options(config, offset, address),
         "mount_points": ",".join(own),
         "run_cmd": config.container.get("run-command") or (PACEMAKER_REMOTED_PATH if has_primitive else None),
-        # The container's monitor only checks that it runs. The resource inside has its own.
+        # Only check that the container runs, because the resource inside it has its own monitor.
         "monitor_cmd": "/bin/true",
     }
     return _primitive_xml(config, offset, f"{config.agent}-{offset}", config.agent, values)
@@ -300,7 +303,7 @@ def _create_replica_connection(cluster: Cluster, config: _BundleConfig, replica:
     name = f"{bundle.id}-{replica.offset}"
     if name in cluster.by_id:
         name = f"pcmk-internal-{child.id}-remote-{replica.offset}"
-    # Without an IP address, "#uname" makes the connection use the name of the container's host.
+    # If the replica has no IP address, connect to the container's host: the special address "#uname" means that.
     element = connection_xml(name, replica.container.id, replica.address or "#uname", config.control_port)
     node = cluster.find_node(name) or add_node(cluster, name, name, "remote")
     node.score = -INFINITY
@@ -333,6 +336,6 @@ def _create_replica_connection(cluster: Cluster, config: _BundleConfig, replica:
     node.attrs["#kind"] = "container"
     if replica.address is not None:
         child.meta["external-ip"] = replica.address
-    # Allow the connection to run on a different host than its container, so that containers can run on remote nodes.
+    # Allow the container to run on a Pacemaker Remote node, while the connection to it runs on a cluster node.
     connection.nesting_allowed = True
     return True

@@ -55,7 +55,7 @@ _SBD_CLUSTER_PROPERTIES = ("have-watchdog", "stonith-enabled", "stonith-timeout"
 
 
 class SbdLevel(Level):
-    """The `sbd` level. Changes are applied to all hosts over ssh (hosts/sbd_setup.py)."""
+    """The commands under `crm sbd`. Changes are applied to all hosts over ssh (hosts/sbd_setup.py)."""
 
     name = "sbd"
 
@@ -200,8 +200,9 @@ class SbdLevel(Level):
         return True
 
     def _delete_device(self) -> None:
-        """Delete the SBD fence device. If no other device remains, disable fencing, because resources could not start
-        otherwise.
+        """Delete the SBD fence device from the CIB.
+
+        If it was the last fence device, also disable fencing, because resources could not start otherwise.
         """
         edit = EditState(self.cluster.configuration())
         sbd_setup.delete_sbd_fence_devices(self.session, edit)
@@ -296,11 +297,10 @@ class SbdLevel(Level):
 
 
 def _new_disk_timeouts(before: Mapping[str, int], requested: Mapping[str, int], dump_s: int) -> dict[str, int]:
-    """Return the SBD disk timeouts that result from applying the changes in `requested` to `before`.
+    """Return the timeouts to write to the SBD disks: the current ones (`before`), updated with those in `requested`.
 
-    msgwait must be at least 2 * watchdog + `dump_s`, where `dump_s` is the time allowed for a crash dump.
-    If only one of msgwait and watchdog is requested, the other is derived from that formula. Raise Refused if msgwait ends up
-    too short.
+    The timeouts must satisfy msgwait >= 2 * watchdog + `dump_s`, where `dump_s` is the time allowed for a crash dump. If the
+    user changes only msgwait or only watchdog, this formula gives the other. Raise Refused if msgwait is too short.
     """
     dump_s = requested.get(CRASHDUMP_TIMEOUT_OPTION, dump_s)
     new = {
@@ -323,9 +323,10 @@ def _new_disk_timeouts(before: Mapping[str, int], requested: Mapping[str, int], 
 def _require_readable_disks(current_disks: Sequence[str], new: Sequence[str], *, is_only: bool) -> None:
     """Raise Refused if one of the SBD disks already in use (`current_disks`) is unreadable.
 
-    Without this check, a command could reinitialise a disk that the user did not name.
-    If `is_only` is set, the error suggests setting up SBD again with the disks in `new`. If not, it suggests removing the
-    unreadable disk.
+    Otherwise, adding the disks in `new` could also reinitialise the unreadable disk, which the user did not name.
+
+    `is_only` means that the cluster has just one SBD disk. The error then suggests setting up SBD again with the new disks,
+    instead of removing the unreadable one.
     """
     for disk in current_disks:
         try:

@@ -1,5 +1,6 @@
-"""The shell commands that replace Pacemaker's Debian packages with Standfast's, or the reverse. They also work after dpkg was
-interrupted.
+"""Builds the shell commands that replace Pacemaker's Debian packages with Standfast's, or the reverse.
+
+The commands also work after an earlier dpkg run was interrupted.
 """
 
 from __future__ import annotations
@@ -20,7 +21,10 @@ _UNFINISHED_DPKG_STATES = ("H", "U", "F")
 
 
 def package_states() -> str:
-    """Return one line for each package that dpkg knows: three letters for its selection, state and error flag, then its name."""
+    """Return the state of every package that dpkg knows, one per line, such as `ii  pacemaker`.
+
+    The three characters before the name are the desired action, the status and the error flag, as in `dpkg -l`.
+    """
     command = ["/usr/bin/dpkg-query", "--show", "--showformat=${db:Status-Abbrev} ${Package}\\n"]
     return subprocess.run(command, check=False, capture_output=True, text=True).stdout
 
@@ -32,11 +36,11 @@ def download_command(packages: Sequence[str]) -> str:
 def install_command(packages: Sequence[str], states: str) -> str:
     """Return a shell command that installs `packages`, and also repairs what an interrupted dpkg run left behind.
 
-    `states` holds dpkg's state of each package, as `package_states` returns it.
+    `states` is the output of `package_states`.
 
-    apt-get regards a half-unpacked package as installed, so the command explicitly reinstalls such packages.
-    A half-unpacked Standfast package is removed instead, before `packages` are installed. It cannot always be reinstalled: its
-    .deb file is in no repository, and a migration back to Pacemaker does not supply that file.
+    apt-get regards a half-unpacked package as installed, so the command reinstalls such packages explicitly. Half-unpacked
+    Standfast packages are the exception: the command removes them first. Reinstalling them needs their .deb files, which are
+    in no repository and are not at hand during a migration back to Pacemaker.
     """
     half_unpacked = [line[4:] for line in states.splitlines() if line[2:3] == "R"]
     is_interrupted = bool(half_unpacked) or any(line[1:2] in _UNFINISHED_DPKG_STATES for line in states.splitlines())

@@ -1,5 +1,6 @@
-"""`crm_master` reads, sets or deletes the promotion score of the calling agent's resource. It is short for `crm_attribute
---promotion`.
+"""`crm_master` reads, sets or deletes the promotion score of the calling agent's resource.
+
+It is short for `crm_attribute --promotion`.
 """
 
 from __future__ import annotations
