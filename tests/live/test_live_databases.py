@@ -18,7 +18,7 @@ pytestmark = [
 ]
 
 
-def test_a_new_pair_replicates_and_a_planned_switchover_loses_nothing() -> None:
+def test_planned_switchover_of_a_new_redis_cluster_loses_no_writes() -> None:
     with DatabaseCluster(Redis()) as cluster:
         cluster.settle()
         before = cluster.primary()

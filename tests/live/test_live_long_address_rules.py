@@ -56,7 +56,7 @@ def status(host):
     return host.type("crm status", check=False)
 
 
-def test_suspended_ip_is_shown_in_the_status_and_its_service_stops_until_it_is_back(lab):
+def test_isolated_node_shows_its_ip_as_suspended_and_stops_the_service_until_it_is_reconnected(lab):
     stack, holder, standby = start(lab, f"{ADDRESS}{SERVICE}group g vip service\n")
     wait_until("the client is served", lambda: ping(lab) and runs_service(holder), 30)
     stack.kill_all(standby)
@@ -82,7 +82,7 @@ def test_both_addresses_of_a_gateway_move_when_its_inner_network_fails(lab, grou
     wait_until("both addresses have moved", lambda: lab.holders() == lab.holders(OUTER_IP) == [standby.name], 15, 0.2)
 
 
-def test_unmanaged_address_survives_a_pulled_cable_a_freeze_and_the_end_of_all_daemons(lab):
+def test_unmanaged_address_stays_up_when_the_cable_is_pulled_or_all_daemons_freeze_or_die(lab):
     stack, holder, standby = start(lab, ADDRESS)
     holder.type("crm configure property maintenance-mode=true")
     wait_until("the lease is off", lambda: "dynamic" not in holder.type(f"ip -o address show to {VIP}"), 30)
@@ -104,7 +104,7 @@ def test_unmanaged_address_survives_a_pulled_cable_a_freeze_and_the_end_of_all_d
 
 
 @pytest.mark.parametrize("is_client_first", [True, False])
-def test_standby_node_isolated_around_the_first_client_request_never_announces_the_ip(lab, is_client_first):
+def test_cut_off_standby_never_announces_the_ip_whether_or_not_a_client_has_used_it_before(lab, is_client_first):
     """The holder's first announcements are over by then, and it shares its neighbours with each of them."""
     stack, holder, standby = start(lab, ADDRESS)
     time.sleep(12)
@@ -140,7 +140,7 @@ def test_editing_a_group_leaves_the_connections_of_its_addresses_open(lab):
         assert clients.reset_count == 0
 
 
-def test_services_follow_the_address_after_the_switch_and_the_holder_lost_power(lab):
+def test_standby_takes_over_when_the_switch_returns_from_a_power_cut_that_also_killed_the_holder(lab):
     """The survivor's carrier returns, and the client's answer shows that the switch forwards."""
     stack, holder, standby = start(lab, f"{ADDRESS}{SERVICE}group g service vip\n")
     wait_until("the client is served", lambda: ping(lab), 30)

@@ -28,7 +28,7 @@ def test_resumed_host_does_not_take_the_address_and_service_back_from_its_succes
     assert cluster.view.holders.together_s(resumed_s) <= BOTH_AFTER_A_PAUSE_S
 
 
-def test_the_other_host_takes_over_when_the_power_fails(cluster: Cluster) -> None:
+def test_standby_takes_over_when_the_active_host_loses_power(cluster: Cluster) -> None:
     holder, since_s = cluster.settle(), time.monotonic()
     holder.qmp("system_reset")
     now = cluster.settle()

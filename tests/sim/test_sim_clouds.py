@@ -102,7 +102,7 @@ def test_api_call_outside_the_documented_access_rules_is_rejected() -> None:
         assert asker.asks(asker.reads())[0] == status
 
 
-def test_foreign_port_with_the_address_is_found_on_the_last_result_page() -> None:
+def test_address_conflict_with_another_port_is_detected_in_a_paginated_port_list() -> None:
     player = ClusterRun(read("> cluster seed=4 nodes=2 cloud=pairs resources=vip\n> core 1 2\n> safety 20s\n"))
     neutron = player.world.neutron
     assert neutron is not None
@@ -155,7 +155,7 @@ def test_invariants_hold_in_one_simulation_of_each_openstack_mode(mode: str) -> 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("lost", ["power 1", "isolate 1", "freeze 1"])
-def test_fenced_mode_blocks_the_lost_holders_port_before_the_takeover(lost: str) -> None:
+def test_fenced_mode_blocks_the_address_on_the_failed_nodes_port_before_the_takeover(lost: str) -> None:
     text = f"> cluster seed=5 nodes=3 cloud=fenced resources=vip\n> at 30s {lost}\n> core 1 2 3\n> safety 40s\n"
     player = ClusterRun(read(text))
     player.safety()

@@ -15,7 +15,7 @@ from __future__ import annotations
 LINE_BYTES_MAX = 32 * 1024 * 1024
 
 FIELDS_BY_EVENT_KIND = {
-    "hello": (),  # This first event confirms the subscription. All later events will be delivered.
+    "hello": (),  # "hello" is the first event after a client subscribes; no later event is missed.
     "view": ("members", "joined", "left", "quorate", "reason"),
     "transition": ("number", "state", "actions", "reason"),  # `state` is running, complete or aborted. `actions` is a count.
     # If `node` is a Pacemaker Remote node, `through` is the cluster member that is connected to it.
@@ -50,7 +50,7 @@ STATUS_FIELDS = (
     "situation",
     # Fencing history records, with id, target, action, client, origin, phase, delegate, began_s, completed_s and reason.
     "fencing",
-    "without_journal",  # Maps each node whose disk rejects writes to the reason. Only the replying node's reason is known.
+    "without_journal",  # Maps each node that cannot write to its disk to the reason, which is known only for the replying node.
     "without_manager",  # The names of the members whose manager is hung or not running.
     # This field lists the configuration changes that were discarded when network partitions merged again.
     # Each item has an id, a text and a remedy.

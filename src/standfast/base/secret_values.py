@@ -1,6 +1,6 @@
-"""Decides what is secret, for every listing, log, record and report.
+"""Finds and masks passwords and other secrets, so that they appear in no listing, log or report.
 
-`secret_spans` is the only place that knows the rules. All other functions here mask what it finds.
+`secret_spans` alone decides what is secret. All other functions here mask what it finds.
 """
 
 from __future__ import annotations
@@ -10,11 +10,11 @@ from collections.abc import Iterable, Iterator
 
 SECRET_MASK = "******"
 SECRET_FILE_PLACEHOLDER = "lrm://"
-"""Stands in the CIB for a value that is kept in a file (host/secret_files.py). The placeholder itself is not secret."""
+"""The value that the CIB holds instead of a secret that is stored in a file (host/secret_files.py). It is not masked."""
 ALERT_RECIPIENT_NAME = "recipient"
-"""The pseudo setting name to use when looking for secrets in an alert recipient's value.
+"""The `name` to pass to `secret_spans` when the value is the recipient of an alert.
 
-Recipients need their own rule, because chat services put their token into the path of the URL.
+The path of a URL then counts as secret too, because the webhook URLs of chat services contain a token there.
 """
 MASKED_SECRET_CHARS_MIN = 4
 """Shorter secrets are not searched for in free text, because they would match ordinary words and numbers."""
@@ -98,8 +98,8 @@ def masked_value(name: str, value: str) -> str:
 def masked_node_attribute(name: str, value: str) -> str:
     """Return a node attribute's value with its secrets masked.
 
-    Agents name attributes after their resource, as in `master-vault-token` or `secrets-db-status`, so a harmless name can look
-    secret. Only the last part of the name therefore decides whether the value is secret, and a score is never masked.
+    Agents put their resource's name into attribute names, as in `master-vault-token`, which can make a harmless attribute look
+    secret. Therefore only the part of the name after the last hyphen is judged, and a numeric value or score is never masked.
     """
     if value.lstrip("+-").isdecimal() or value.endswith("INFINITY"):
         return value

@@ -177,11 +177,11 @@ CACHED_ATTRIBUTE_LAYOUTS_MAX = 4096
 
 
 class AttributeLayout(NamedTuple):
-    """Cached data for validating the elements that have one particular sequence of attribute names.
+    """Precomputed data that speeds up validating XML elements with the same attribute names in the same order.
 
-    `checks` lists the positions of the attributes whose values must be checked against a type. `outcomes` maps the results of
-    those checks to the pattern that the element's children must then match. `naming` lists the positions of the attributes
-    that hold an id (False) or a reference to an id (True).
+    `checks` lists the attributes whose values must have a certain type, as (position, type). `outcomes` maps the results of
+    those checks to the pattern that the element's children must then match. `naming` lists the attributes that hold an id or a
+    reference to one, as (position, is a reference).
     """
 
     checks: tuple[tuple[int, Datatype], ...]
@@ -209,8 +209,9 @@ class Grammar:
         return tuple(name for name in self._reader.bodies if not name.startswith("$"))
 
     def attribute_layout(self, definition: str, names: tuple[str, ...]) -> AttributeLayout:
-        """Return the cached data for validating an element that has the schema definition `definition` and the attributes
-        `names`.
+        """Return precomputed data for validating an XML element whose attributes have the given `names`.
+
+        `definition` is the name of the element's entry in the schema table. The result is cached.
         """
         found = self._layouts.get((definition, names))
         if found is None:
@@ -234,7 +235,7 @@ def read_grammar(text: str, versions: tuple[str, ...], version: str) -> Grammar:
 
 
 def _definition_lines(text: str) -> list[tuple[str, str]]:
-    """Return (head, body) for each definition in the table, with continuation lines joined."""
+    """Split the schema table into its `NAME = PATTERN` definitions, and return the two sides of each. Join continuation lines."""
     joined: list[str] = []
     for line in text.splitlines():
         if line.startswith(" "):
@@ -261,7 +262,7 @@ class _SchemaTableParser:
                 self.bodies[name] = body
 
     def pattern(self, name: str) -> Pattern:
-        """Return the parsed pattern of a definition or of a `$name`."""
+        """Return the parsed pattern for a name in the schema table: an element's definition, or a reusable `$name` fragment."""
         found = self._read.get(name)
         if found is None:
             tokens = _tokenize_definition(self.bodies[name])
@@ -279,7 +280,8 @@ class _SchemaTableParser:
             return False
         return not high or at <= self._order[high]
 
-    # These methods pop from `tokens`, which is reversed. They return None for a term that this schema version lacks.
+    # The parsing methods below take tokens from the end of `tokens`, which is in reverse order.
+    # Each returns None if the term that it parsed does not exist in this schema version.
 
     def _parse_choice(self, tokens: list[str]) -> Pattern | None:
         return self._parse_operands(tokens, "|")

@@ -1,8 +1,8 @@
-"""The cluster's metrics under the names of ha_cluster_exporter, so that its Grafana dashboards and alerting rules work.
+"""Builds Prometheus metrics under the names of ha_cluster_exporter, so that its Grafana dashboards and alerting rules work.
 
-Names, labels and values match its collectors (collector/pacemaker/pacemaker.go, collector/corosync/corosync.go). Like them,
-this module reads crm_mon's XML. It also lists members of cloned groups, and links, which that exporter cannot parse from
-Corosync 3.
+Names, labels and values match that exporter (collector/pacemaker/pacemaker.go, collector/corosync/corosync.go). Both read
+crm_mon's XML. This module also reports the members of cloned groups, and the Corosync links, which the exporter cannot parse
+from Corosync 3.
 
 Owns: names, labels, values. Does not own: the text format, HTTP, queries (tools/exporter.py).
 """
@@ -180,7 +180,10 @@ def _resource_history_samples(status: etree._Element, name: str) -> list[tuple[d
 
 
 def _last_change_samples(status: etree._Element) -> list[tuple[dict[str, str], float]]:
-    """Return the time of the last configuration change. Unlike ha_cluster_exporter, do not mistake local time for UTC."""
+    """Return a sample with the Unix time of the last configuration change.
+
+    crm_mon prints that time in the local time zone. ha_cluster_exporter wrongly reads it as UTC, and this function does not.
+    """
     text = _find_or_empty(status, "summary/last_change").get("time", "")
     try:
         return [({}, datetime.strptime(text, "%a %b %d %H:%M:%S %Y").astimezone().timestamp())]

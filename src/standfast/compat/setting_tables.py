@@ -1,7 +1,9 @@
 """Tables of cluster options, meta-attributes and fencing parameters, with their types, defaults and descriptions.
 
-Shells read them as the metadata of Pacemaker's daemons (`pacemaker-controld metadata`), and users through `crm_attribute
---list-options`. The names are Pacemaker 2.1's, which all shells use. Does not own: the effect of an option.
+crmsh and pcs read the tables as the metadata of Pacemaker's daemons (`pacemaker-controld metadata`). Users see them with
+`crm_attribute --list-options`. The names are those of Pacemaker 2.1, which all shells use.
+
+Does not own: the effect of an option.
 """
 
 from __future__ import annotations
@@ -153,15 +155,16 @@ SETTING_LISTS_BY_NAME = {
     "primitive": ("primitive-meta", "Meta-attributes of resources", PRIMITIVE_OPTIONS),
     "fencing": ("fencing-attributes", "Parameters that every fencing device understands", FENCING_PARAMETERS),
 }
-"""Maps the name of a list of settings to its XML name, its title and its settings."""
+"""Maps each category of settings (cluster, primitive, fencing) to (its name in the XML metadata, its title, its settings)."""
 
 
 def add_settings_metadata(
     tree: XmlBuilder, name: str, title: str, settings: tuple[Setting, ...], *, attributes: bool = True
 ) -> None:
-    """Add the settings to `tree` in the format of agent metadata.
+    """Add the settings to the XML `tree`, in the format of a resource agent's metadata.
 
-    If `attributes` is true, also write the XML attributes `advanced` and `generated`, which Pacemaker 2.1's schema lacks.
+    If `attributes` is true, each parameter also gets the XML attributes `advanced` and `generated`. Pacemaker 2.1's schema
+    does not allow those two.
     """
     with tree.open("resource-agent", name=name, version=PACEMAKER_VERSION):
         tree.text("version", "1.1")

@@ -23,7 +23,7 @@ class StatusDisplayOptions:
     brief: bool = False  # crm_mon -b: show counts instead of resources
     detail: bool = False  # crm_mon -R: show details
     descriptions: bool = False  # --show-description; -R shows them too
-    fail_counts: bool = False  # crm_mon -f
+    fail_counts: bool = False  # crm_mon -f: show fail counts
     operations: bool = False  # crm_mon -o: show the operation history
     timing: bool = False  # crm_mon -t: show the timing of operations
     attributes: bool = False  # crm_mon -A: show node attributes
@@ -32,7 +32,7 @@ class StatusDisplayOptions:
     left_out: frozenset[str] = frozenset()
     options: bool = False  # crm_mon --include options: show the cluster options
     new_option_names: bool = False  # If true, the XML also lists the cluster options under their Pacemaker 3.0.2 names.
-    daemon: bool = True  # If true, begin with the status line about pacemakerd, as for a live cluster.
+    daemon: bool = True  # If true, the output starts with pacemakerd's status, as crm_mon's does on a live cluster.
     nodes: bool = True
     resources: bool = True
     failures: bool = True
@@ -175,7 +175,7 @@ def passes_node_filter(resource: ResourceStatus, view: StatusDisplayOptions) -> 
 
 
 def is_resource_history_shown(resource_id: str, situation: ObservedClusterState, view: StatusDisplayOptions) -> bool:
-    """Return True if the display options `view` let the operation history of this resource be shown."""
+    """Return True if crm_mon's --resource filter, given in `view`, allows showing this resource's operation history."""
     if matches_resource_filter(view, resource_id):
         return True
     for top in situation.resources:

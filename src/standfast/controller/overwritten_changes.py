@@ -21,14 +21,14 @@ REAPPLY_ATTEMPTS_MAX = 16
 
 
 class OverwrittenChangeReplay:
-    """Recovers local configuration changes that were overwritten when partitions merged.
+    """Recovers this node's configuration changes that were overwritten when network partitions merged.
 
-    If the merging nodes know no common ancestor of their configurations, one configuration wins as a whole
-    (cib/document_choice.py). This class saves the losing configuration.
+    If the merging nodes know no common ancestor of their configurations, one configuration replaces the other as a whole
+    (cib/document_choice.py). This class saves the replaced configuration to a file.
 
-    This node may still have an ancestor that was not known during the merge. It then merges the two configurations itself, and
-    submits the result as an ordinary CIB change, which nodes of every release understand. The changes that are still to be
-    reapplied are stored on disk, in the journal.
+    This node may still have a common ancestor that the merge did not know of. In that case it merges the two configurations
+    itself. It submits the result as an ordinary CIB change, which nodes of every release understand. Until then, the
+    overwritten changes are kept on disk, in the journal.
 
     Invariant (`check`): at most one such change is in flight, and only if there is something to reapply.
     """
@@ -41,7 +41,10 @@ class OverwrittenChangeReplay:
         out: OutgoingMessages,
         step: Callable[[Reapplied], None],
     ) -> None:
-        """Store the collaborators. `step` passes an input to the CIB replica and performs the resulting effects."""
+        """Initialize the recovery for the node `name`.
+
+        `step` is a callback that tells this node's CIB replica that an overwritten configuration has been dealt with.
+        """
         self._name = name
         self._managers = managers
         self._replica = replica
@@ -64,7 +67,7 @@ class OverwrittenChangeReplay:
         self._attempts = 0
 
     def reapply_oldest_lost_configuration(self) -> None:
-        """Merge the oldest overwritten configuration into the current one, and submit the result as a change."""
+        """Restore the oldest configuration that a partition merge overwrote, by submitting its changes to the CIB."""
         self._number = 0
         if not self._replica.overwritten_cibs_to_reapply or not self._replica.is_synced:
             return
@@ -91,9 +94,9 @@ class OverwrittenChangeReplay:
             self._abandon_replay(str(refusal))
 
     def on_change_stale(self, message_number: int) -> None:
-        """Merge and submit a lost configuration again, if the dropped message `message_number` was the attempt to restore it.
+        """Try again to restore overwritten configuration changes, if the discarded message `message_number` held them.
 
-        The message was dropped because the cluster's configuration changed while it was in transit.
+        The cluster discards a message as stale if the configuration changed while the message was in transit.
         """
         if message_number == self._number:
             self.reapply_oldest_lost_configuration()
@@ -107,10 +110,9 @@ class OverwrittenChangeReplay:
             self._abandon_replay(str(refusal))
 
     def on_change_applied(self, message_number: int) -> None:
-        """Finish restoring a configuration that was lost in a partition merge, if message `message_number` carried its
-        changes.
+        """Log that overwritten configuration changes are restored, if the applied message `message_number` carried them.
 
-        Log the success, and go on to the next lost configuration.
+        Then go on to the next overwritten configuration.
         """
         if message_number == self._number:
             what = "the changes made on this node during the split have been reapplied"

@@ -252,7 +252,10 @@ def check_meta_attributes(item: ConfigObject) -> Iterator[Report]:
 
 
 def check_operations(item: ConfigObject, element: etree._Element) -> Iterator[Report]:
-    """Check the attributes and intervals of a primitive's operations. `element` must be merged with its template."""
+    """Check the attributes and intervals of a primitive's operations.
+
+    `element` is the primitive's XML. If the primitive uses a resource template, the caller must have merged that in.
+    """
     seen: set[int] = set()
     for op in element.iterfind("operations/op"):
         name = op.get("name") or ""

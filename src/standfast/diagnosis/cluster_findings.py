@@ -1,5 +1,6 @@
-"""Finds problems in the cluster's status and suggests remedies, for `crm doctor`, `crm status`, the health check and the web
-interface.
+"""Finds problems in the cluster's status and suggests remedies.
+
+`crm doctor`, `crm status`, the health check and the web interface show these findings.
 """
 
 from __future__ import annotations
@@ -49,7 +50,10 @@ if TYPE_CHECKING:
     from standfast.diagnosis.explain.remedies import Advisor
 
     Adviser = Callable[[], Advisor | None]
-    """A function that returns the Advisor. It fetches the CIB on its first call, so a healthy cluster avoids that cost."""
+    """A function that returns the Advisor, which works out the causes of problems and their remedies from the CIB.
+
+    The CIB is fetched on the first call, so the status of a healthy cluster is shown without fetching it.
+    """
 
 
 PROMOTED_ROLE_NAMES = ("Promoted", "Master")
@@ -63,12 +67,13 @@ EXPLAINED_OUTAGES_MAX = 20
 class Finding(NamedTuple):
     """A problem in the cluster, its remedy, and the resource or node that it concerns.
 
-    `what` and `remedy` are whole sentences. Their parts are also stored, because `crm doctor` shows them separately. If `what`
-    names a cause and its consequence, these are `cause` and `effect`. `why` is the explanation at the end of `what`, and
-    `without_why` is `what` without that explanation. `advice` is the remedy in structured form.
+    `what` describes the problem and `remedy` its fix, each as a whole sentence. `advice` is the remedy in structured form.
+
+    `crm doctor` prints the parts of `what` separately, so they are stored too. `what` may name a `cause` and its `effect`, and
+    may end with an explanation, `why`. `without_why` is `what` without that explanation.
 
     `at_s` is when the problem began, if known. `is_outage` means that a service is down because of the problem. `code` is the
-    code of the underlying report, and `quoted_failures` are the failed operations that `cause` names.
+    code of the underlying report. `quoted_failures` are the failed operations that `cause` names.
     """
 
     what: str
@@ -104,9 +109,7 @@ class Finding(NamedTuple):
 
     @property
     def state(self) -> str:
-        """Return what is affected and its state, without the cause. This is the first of the three lines that `crm doctor`
-        prints for a finding.
-        """
+        """Return the symptom without its cause, such as "web is not running". `crm doctor` prints the symptom first."""
         return self.effect or self.headline
 
     @property
@@ -127,8 +130,8 @@ class Finding(NamedTuple):
 class UnavailableService(NamedTuple):
     """A service that is down or wrongly promoted although no administrator has stopped it.
 
-    `resource` is a top-level resource or a group member. `behind` is the resource to blame: the whole group if none of it
-    runs, or otherwise the first member that is down.
+    `resource` is the id of a top-level resource or of a group member. `behind` is the id of the resource that causes the
+    outage. In a group, that is the first member that is down, or the group itself if no member runs.
     """
 
     resource: str
@@ -154,7 +157,8 @@ def _unavailable_services_in(resource: ResourceStatus) -> Iterator[UnavailableSe
         found = all_primitives([each])
         nodes = {node for leaf in found for node in leaf.nodes}
         if any(map(is_disabled, (resource, each, *found))):
-            # A disabled group member that is stopped keeps the later members from starting, so they are not reported as down.
+            # A group's members start in order, so a member that an administrator has stopped blocks all later members.
+            # Those later members are not reported as down.
             waits = waits or not nodes
         elif not nodes and not each.orphaned:
             if not waits or any(leaf.failed or resource_state_flags(leaf, None, "") for leaf in found):
@@ -217,8 +221,9 @@ def is_local_node_isolated(status: Mapping[str, Any], situation: ObservedCluster
 def outage_findings(
     status: Mapping[str, Any], situation: ObservedClusterState, cib: Callable[[], etree._Element] | None = None
 ) -> tuple[Finding, ...]:
-    """Return a finding that explains which services are down and why. `cib` fetches the CIB, and is called only if a service
-    is down.
+    """Return findings that say which services are down and why.
+
+    `cib` is a function that fetches the CIB. It is called only if a cause must be looked up.
     """
     if unwritable_disk_join_report(status):
         return ()
@@ -301,8 +306,9 @@ def _flapping_node_message(node: str, seconds: int) -> str:
 
 
 def _failback_notes(situation: ObservedClusterState) -> list[str]:
-    """Return notes on why services do not fail back to rejoined nodes yet. If all online nodes have just rejoined each other,
-    one note covers them all.
+    """Return notes that say until when services are kept from moving back to nodes that have just rejoined.
+
+    If all online nodes have just rejoined each other, one note covers them all.
     """
     online = [node for node in situation.nodes if node.online]
     calm = sorted((node for node in online if node.calm_from_s), key=lambda node: node.name)
@@ -328,7 +334,10 @@ def _isolated_host_message(fault: str) -> str:
 
 
 def node_status_notes(situation: ObservedClusterState, engine: Mapping[str, Any] | None) -> list[str]:
-    """Return the notes that `crm status` prints below the nodes: isolation, rejoining nodes and unusable replicas."""
+    """Return the notes that `crm status` prints below the list of nodes.
+
+    They say that this host is isolated, that a node is rejoining, or that a database replica could not take over.
+    """
     back_in_s, fault = seconds_until_rejoin(engine), str((engine or {}).get("cut_off") or "")
     out = [_isolated_host_message(fault)] if fault else []
     lost = [node for node in sorted(situation.nodes, key=lambda node: node.name) if not node.online and node.id in back_in_s]
@@ -347,11 +356,13 @@ def findings(
     cib: Callable[[], etree._Element] | None = None,
     readiness: Sequence[Mapping[str, Any]] | None = None,
 ) -> Iterator[Finding]:
-    """Yield all problems: services that are down, network faults, quorum, nodes, failed operations and merge conflicts.
+    """Yield all problems of the cluster, such as outages, network faults, lost quorum, offline nodes and failed operations.
 
-    `status` is the manager's status reply, and `situation` is a part of it. `cib` fetches the CIB if causes are needed.
-    `readiness` has the findings of the tests that check whether a standby node could take over (evidence.py). By default those
-    findings are taken from `status`.
+    `status` is the manager's reply to a status request, and `situation` is the cluster state in that reply. `cib` is a
+    function that fetches the CIB if causes must be looked up.
+
+    `readiness` lists the problems that would keep a standby node from taking over (evidence.py). By default, that list is
+    taken from `status`.
     """
     for disk in unwritable_disk_join_report(status):
         yield Finding.from_advice(disk.what, disk.why, Advice(disk.remedy))._replace(code=disk.code, is_outage=True)
@@ -373,7 +384,7 @@ def findings(
 def _readiness_findings(
     readiness: Sequence[Mapping[str, Any]], others: Sequence[Finding], situation: ObservedClusterState
 ) -> Iterator[Finding]:
-    """Yield the findings of the readiness tests, except those about a problem that another finding already shows."""
+    """Yield the problems that would keep a node from taking over a resource, unless one of the `others` already shows them."""
     known = {(each.resource, each.node) for each in others}
     online = {node.name for node in situation.nodes if node.online}
     lagging = {each.resource for each in _unusable_replica_findings(situation)}
@@ -394,10 +405,10 @@ def _readiness_findings(
 def _with_partition_cause_first(
     cause: PartitionCause, all_findings: list[Finding], status: Mapping[str, Any], adviser: Adviser
 ) -> list[Finding]:
-    """Return the findings with a new first one, which names the known cause of a network partition.
+    """Put the known cause of a network partition at the top of the findings, and return the new list.
 
-    Findings that only follow from the partition, such as offline nodes, are dropped. Service outages that follow from it are
-    kept, but their advice is replaced by the advice for mending the partition.
+    Findings that are mere symptoms of the partition, such as offline nodes, are dropped. Service outages that the partition
+    causes are kept, but get the advice for repairing the partition.
     """
     costs_quorum, advice = (
         not (status["quorate"] or cause.are_members),
@@ -418,7 +429,7 @@ def _with_partition_cause_first(
 
 
 def _with_failback_interruptions(adviser: Adviser, nodes: Sequence[str], advice: Advice) -> Advice:
-    """Add to the advice the services that would be interrupted by failing back when these nodes rejoin."""
+    """Return `advice` with a list of the services that would be interrupted by moving back to `nodes` when those rejoin."""
     return advice._replace(interrupts=advisor.services_interrupted_by_failback(nodes)) if (advisor := adviser()) else advice
 
 
@@ -493,7 +504,8 @@ def _offline_node_finding(
 ) -> Finding:
     """Return the finding that says why the node `node_name` is offline.
 
-    `has_looked` means that this host's network traffic was inspected, which ruled out that the nodes use different ports.
+    A closed cluster port on that node has two possible causes: the cluster is stopped there, or uses another port.
+    `has_looked` is True if an inspection of this host's network traffic has ruled out the second cause.
     """
     what, code = f"node {node_name} is offline", absence.get("code")
     outcome = f"{node_name} rejoins, or the command says what keeps it from starting, such as the mode of its key"
@@ -508,7 +520,8 @@ def _offline_node_finding(
     if code in ("links.port-closed", "links.port-silent"):
         why = "its host is up, but the cluster is stopped there, has another port (mcastport), or is behind a firewall"
         return Finding.from_advice(what, why, advice_to_run_doctor_on([host]), node=node_name)
-    # A network fault explains the absence. Give only its remedy, because the fault has a finding of its own.
+    # A network fault explains why the node is offline.
+    # That fault is described in a separate finding, so give only the remedy here.
     if absence.get("severity") in ("warning", "error"):
         return Finding(what, str(absence["remedy"]), node=node_name)
     return Finding.from_advice(what, "", start._replace(first="check that the host is on and plugged in"), node=node_name)
@@ -551,8 +564,9 @@ def _resource_findings(situation: ObservedClusterState, adviser: Adviser) -> Ite
 
 
 def _failed_operation_finding(failures: list[OperationStatus], result: str, adviser: Adviser, *, is_connected: bool) -> Finding:
-    """Return one finding for the same failure on one or more nodes. `is_connected` means that the resource is a reconnected
-    remote node.
+    """Return one finding for an operation that has failed for the same reason on one or more nodes.
+
+    `is_connected` is True if the failed resource is the connection to a Pacemaker Remote node that is online again.
     """
     resource, nodes = failures[0].resource, sorted({failure.node for failure in failures})
     if exit_reasons.is_retried_connection_failure(result, failures[0].rc) and not is_connected:
@@ -571,12 +585,16 @@ def _failed_operation_finding(failures: list[OperationStatus], result: str, advi
 
 NOT_INSTALLED_RC, NOT_INSTALLED_STATUS = 5, 7
 DUPLICATE_STOP_AFTER_PROBE_MAX_S = 120
-"""If a probe finds a resource running and a stop follows within this time, the resource is assumed to have been running twice."""
+"""The time limit for recognizing a resource that was running on two nodes at once.
+
+That is assumed if a probe finds the resource running, and the cluster stops it within this time.
+"""
 
 
 def _findings_without_failed_operation(situation: ObservedClusterState, adviser: Adviser) -> Iterator[Finding]:
-    """Yield problems that do not show as failed operations, such as address conflicts, missing agents and services started at
-    boot.
+    """Yield problems that leave no failed operation in the status.
+
+    Examples are IP address conflicts, missing agents, and services that start at boot outside the cluster's control.
     """
     if not is_true(dict(situation.options).get("stop-removed-resources", "true")):
         for each in (each for each in situation.resources if each.orphaned and each.nodes):
@@ -615,9 +633,9 @@ def _findings_without_failed_operation(situation: ObservedClusterState, adviser:
 
 
 def _was_surplus_copy_stopped_after_probe(probe: OperationStatus, on_its_node: Sequence[OperationStatus]) -> bool:
-    """Return True if `probe` ran when its node started up, and the resource that it found running was stopped soon after.
+    """Return True if a resource was already running when its node started up, and the cluster stopped it soon after.
 
-    `on_its_node` is the operation history of that node.
+    `probe` is the probe that found the resource running. `on_its_node` is the operation history of the same node.
     """
     own = [op for op in on_its_node if op.resource == probe.resource and op.task == "stop" and op.call > probe.call]
     is_first = probe.call <= len({op.resource for op in on_its_node}) + 1

@@ -1,7 +1,7 @@
-"""Lists the agents on this host and fetches their meta-data, so that `crm ra` works without a cluster.
+"""Lists the resource and fence agents on this host and fetches their meta-data, so that `crm ra` works without a cluster.
 
-Native agents are part of Standfast and need no installation. Each has the name of the shell agent that it replaces. It takes
-precedence here, because the cluster runs it unless the resource has the meta-attribute native=false.
+Native agents are built into Standfast and need no installation. Each has the name of the shell agent that it replaces. The
+cluster runs the native agent unless the resource has the meta-attribute native=false, so this module prefers it too.
 
 Owns: searching the fixed directories and running `meta-data` with a deadline. Does not own: how an agent is run otherwise
 (executor), what its meta-data means (executor/agent_metadata.py), what is printed (shell).
@@ -128,8 +128,8 @@ def metadata(
 ) -> bytes:
     """Return the agent's meta-data as XML.
 
-    OCF and fence agents print their own. For lsb, systemd and service, it is generated from the script or unit file. With
-    `native=False`, the shell agent is asked instead of the native agent of the same name.
+    OCF and fence agents print their own meta-data. For lsb, systemd and service, it is generated from the script or unit file.
+    If Standfast has a built-in agent of the same name as an installed one, `native=False` selects the installed one.
 
     Raise Refused if the agent is not installed, fails, prints too much, or takes longer than `deadline_s`.
     """

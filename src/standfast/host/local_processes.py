@@ -16,7 +16,10 @@ def pids_by_process_name(name: str) -> list[int]:
 
 
 def corosync_client_names() -> tuple[str, ...]:
-    """Return the names of the processes that have loaded a library of Corosync, except those that Standfast replaces."""
+    """Return the names of the running programs that use a Corosync library.
+
+    Corosync's and Pacemaker's own processes are left out, because Standfast replaces them. So are Standfast's.
+    """
     found = set()
     for pid, command in _processes():
         with contextlib.suppress(OSError):  # Skip a process that has exited in the meantime.

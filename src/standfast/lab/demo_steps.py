@@ -1,7 +1,6 @@
-"""The steps of `standfast demo`: set up a cluster with the commands that an administrator would type, then inject faults in
-turn.
+"""The steps of `standfast demo`, which sets up a cluster as an administrator would, and then injects one fault after another.
 
-The OpenStack demo starts with a failover IP that the cluster holds but no client can reach until `crm openstack allow` is run.
+The OpenStack demo starts with a failover IP that Neutron blocks, until `crm openstack allow` is run.
 """
 
 from __future__ import annotations
@@ -256,11 +255,11 @@ class Demonstration:
 
 
 DEAD_S = 3.0
-"""How long the demo shows that the client gets no replies from a failover IP that Neutron blocks."""
+"""How long the demo waits while Neutron blocks the failover IP, to show that the client gets no replies."""
 AFTER_S = 5.0
 """How long the demo watches for OpenStack API calls after a failover.
 
-It covers the first check that a new coordinator makes, which comes after three seconds.
+A new coordinator node first checks the Neutron ports after three seconds, and this time is long enough to include that check.
 """
 REPAIR_S = 30.0
 FOREIGN = "10.9.0.0/16"

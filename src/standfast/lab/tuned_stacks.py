@@ -11,7 +11,10 @@ from standfast.lab.cluster_stacks import STACKS, Keepalived, Pacemaker, Stack, S
 
 
 class StandfastAt375(Standfast):
-    """Standfast with `early_takeover`, so that it takes over after 375 ms of silence, without further ARP probes."""
+    """Standfast configured to take over as soon as its peer has been silent for 375 ms.
+
+    The option `early_takeover` skips the ARP probes that would otherwise follow.
+    """
 
     name = "standfast-375"
     title = "Standfast, 375 ms"
@@ -19,8 +22,9 @@ class StandfastAt375(Standfast):
 
 
 class StandfastAt36(StandfastAt375):
-    """Standfast with a failure timeout of 36 ms (`token: 36`), which equals VRRP's timeout at its shortest advertisement
-    interval.
+    """Standfast configured to take over after 36 ms of silence (`token: 36`).
+
+    That equals the timeout of VRRP at its shortest advertisement interval.
     """
 
     name = "standfast-36"
@@ -54,7 +58,10 @@ class KeepalivedAt36(KeepalivedAt375):
 
 
 class TunedPacemaker(Pacemaker):
-    """Pacemaker with nearly the shortest token that Corosync accepts. Corosync's derived timers must be at least 30 ms."""
+    """Pacemaker with a Corosync token timeout of 220 ms, which is nearly the shortest possible.
+
+    Corosync derives other timers from the token timeout, and requires them to be at least 30 ms.
+    """
 
     name = "pacemaker-220"
     title = "Pacemaker, 220 ms"

@@ -65,7 +65,8 @@ class Node:
     maintenance: bool = False
     seen: bool = False
     expected_up: bool = False
-    calm_from_s: int = 0  # A node that has just rejoined the cluster is the last choice for resources until this Unix time.
+    # The Unix time at which a node that has just rejoined stops being the last choice for placing resources.
+    calm_from_s: int = 0
     unpacked: bool = False
     probes_allowed: bool = True
     attrs: dict[str, str] = field(default_factory=dict)
@@ -76,10 +77,13 @@ class Node:
     digests: dict[str, Digest] = field(default_factory=dict)
     probe_mode: ProbeMode = ProbeMode.ALWAYS
     remote: Resource | None = None
-    # True if this remote or guest node is being fenced by recovering its connection resource, VM or container.
+    # True if this remote or guest node is being fenced.
+    # Fencing such a node means restarting its connection resource, or the VM or container that it runs in.
     remote_reset: bool = False
     remote_fenced: bool = False
-    remote_maintenance: bool = False  # The maintenance mode recorded in a remote node's state. `maintenance` is the desired mode.
+    # True if the CIB's status section says that this remote node is in maintenance mode.
+    # The field `maintenance` says whether the node should be.
+    remote_maintenance: bool = False
 
     @property
     def launcher(self) -> Resource | None:
@@ -118,9 +122,9 @@ class AllowedNode:
 
 @dataclass(eq=False, slots=True)
 class ColocationScoreTraversal:
-    """The state of a traversal along chains of colocations.
+    """The working state for adding up the node scores of all resources that are colocated with the resource `target`.
 
-    `table` accumulates the node scores that the colocated resources contribute to the resource `target`.
+    The scheduler follows the colocation constraints from resource to resource, and accumulates the scores in `table`.
     """
 
     target: Resource
@@ -132,7 +136,10 @@ class ColocationScoreTraversal:
 
 @dataclass(eq=False, slots=True)
 class Resource:
-    """A primitive, group, clone, bundle or clone instance. `active_nodes` lists where the history shows it as active."""
+    """A resource: a primitive, group, clone, bundle or clone instance.
+
+    `active_nodes` lists the nodes on which the resource is active, according to the operation history.
+    """
 
     id: str
     variant: Variant
@@ -144,8 +151,9 @@ class Resource:
     methods: VariantMethods | None = None
     clone: CloneData | None = None
     history_id: str = ""
-    # If the scheduler does not plan an unchanged resource again, a placeholder stands in for the resource.
-    # Only a placeholder has this field set, to the side effects that planning the resource had in an earlier run.
+    # To save time, the scheduler skips a resource that has not changed, and uses a placeholder instead.
+    # In a placeholder, this field holds the side effects that planning the resource had in an earlier run.
+    # In all other resources, this field is None.
     settled: SkippedResourceEffects | None = None
     replicas: BundleData | None = None
     # The following fields describe remote connections, and resources that run inside other resources.
@@ -214,13 +222,16 @@ class Resource:
     this_with: list[Colocation] = field(default_factory=list)
     actions: list[Op] = field(default_factory=list)
     actions_by_key: dict[str, list[Op]] = field(default_factory=dict)
-    # For a group or clone, this caches the most recently created action of each member, by task.
+    # A cache for groups and clones: maps a task, such as "start", to each member's newest action for that task.
     # The cache is cleared when a member gets a new action.
     newest: dict[str, list[tuple[Resource, Op | None]]] = field(default_factory=dict)
     notifications: dict[str, CloneNotification] = field(default_factory=dict)
 
     def variant_methods(self) -> VariantMethods:
-        """Return the methods for this type of resource. They are set before constraints are unpacked."""
+        """Return the scheduling methods for this resource's type: primitive, group, clone or bundle.
+
+        The methods are available from the time when the scheduler starts to unpack the constraints.
+        """
         assert self.methods is not None
         return self.methods
 
@@ -233,7 +244,10 @@ class Resource:
         return self.agent == FAILOVER_IP and not is_false(self.meta.get("native", ""))
 
     def outermost_parent(self) -> Resource:
-        """Return the outermost group or clone that contains this resource, or the resource itself. Bundles are not included."""
+        """Return the outermost group or clone that contains this resource, or the resource itself if there is none.
+
+        The search stops below an enclosing bundle.
+        """
         rsc = self
         while rsc.parent is not None and rsc.parent.variant != Variant.BUNDLE:
             rsc = rsc.parent
@@ -313,7 +327,10 @@ class Op:
 
 @dataclass(eq=False, slots=True)
 class Ordering:
-    """An ordering that is resolved once all actions exist. Each side is an action, or a resource and an operation key."""
+    """A request to order one action before another, which the scheduler applies after it has created all actions.
+
+    Each of the two actions is given either directly, or by its resource and its operation key.
+    """
 
     flags: int
     first_rsc: Resource | None
@@ -340,9 +357,9 @@ class Colocation:
 
 
 ColocationDeltas = dict[Node, ScoreAdditionsSummary]
-"""For each node, the total score that a dependent resource adds to its colocation primary.
+"""Maps each node to the score that a colocated resource adds there to the resource that it follows (its primary).
 
-The total includes the scores of all resources that are colocated with the dependent, directly or indirectly.
+The score includes the contributions of all resources that are in turn colocated with the first one, directly or indirectly.
 """
 
 
@@ -439,25 +456,24 @@ class VariantMethods(Protocol):
         """Create probes of `rsc` on `node` where its state is unknown."""
 
     def internal_constraints(self, cluster: Cluster, rsc: Resource) -> None:
-        """Create the orderings and colocations that `rsc` implies."""
+        """Create the implicit orderings and colocations of `rsc`, such as those between the members of a group."""
 
     def colocate_with(self, cluster: Cluster, dependent: Resource, primary: Resource, colocation: Colocation) -> int:
-        """Apply a colocation constraint that places `dependent` relative to `primary`. Return the change in the dependent's
-        priority.
+        """Apply a colocation constraint that places `dependent` relative to `primary`.
 
-        The implementation is chosen by the resource type of `primary`.
+        Return the change in the dependent's priority. The resource type of `primary` selects the implementation.
         """
 
     def add_colocated_scores(
         self, cluster: Cluster, walk: ColocationScoreTraversal, source: Resource, colocation: Colocation | None, factor: float
     ) -> None:
-        """Add the node scores of `source`, and of the resources colocated with it, to `walk.table`."""
+        """Add the node scores of the resource `source`, and of all resources colocated with it, to `walk.table`."""
 
     def apply_location(self, cluster: Cluster, rsc: Resource, location: Location) -> None:
         """Add a location constraint's scores to the resource's allowed nodes."""
 
     def action_flags(self, op: Op, node: Node | None) -> int:
-        """Return the flags of the action `op`, such as optional and runnable, as ordering constraints see them."""
+        """Return the flags (optional, runnable and so on) that count for the action `op` when orderings are evaluated."""
 
     def update_ordered(
         self, cluster: Cluster, first: Op, then: Op, node: Node | None, flags: int, flag_mask: int, kind: int
@@ -472,14 +488,14 @@ class VariantMethods(Protocol):
 class SkippedCibParts:
     """The parts of the CIB that a scheduler run skips to save time, because they have not changed since the previous run.
 
-    `resources` maps each skipped resource's element to its placeholder. `constraints` holds the constraints that involve only
-    skipped resources.
+    `resources` maps each skipped resource's XML element to the placeholder that replaces it. `constraints` holds the
+    constraints that involve only skipped resources.
 
-    Unpacking an operation history uses up action ids, and later actions must get the same ids as in a full run. Two fields,
-    both keyed by node state, therefore count the ids of the skipped histories:
+    Unpacking an operation history consumes action ids, so skipping one would shift the ids of all later actions. To prevent
+    that, two fields count the skipped ids for each `node_state` element:
 
     - `histories` lists the histories that must still be unpacked, each with the number of ids skipped before it.
-    - `after` holds the number of ids skipped after the last of them.
+    - `after` holds the number of ids skipped after the last of those histories.
     """
 
     resources: dict[etree._Element, Resource] = field(default_factory=dict)
@@ -490,7 +506,10 @@ class SkippedCibParts:
 
 @dataclass(eq=False, slots=True)
 class Cluster:
-    """The complete state of one scheduler run. `now_s` is the wall-clock time in seconds. `root` is never modified."""
+    """The complete state of one scheduler run.
+
+    `root` is the CIB's XML, which is never modified. `now_s` is the wall-clock time in seconds.
+    """
 
     root: etree._Element
     now_s: int
@@ -512,8 +531,9 @@ class Cluster:
     start_failure_fatal: bool = True
     concurrent_fencing: bool = True
     connects: bool = True  # True if the nodes that execute the plan support Pacemaker Remote.
-    tells: bool = True  # True if the run must produce scores, reasons and status as well as actions.
-    sanitized: bool = False  # True for a saved CIB whose private parameters may have been blanked.
+    tells: bool = True  # True if this scheduler run must also record the scores, reasons and status that explain its actions.
+    # True if the input is a saved CIB from which passwords and other private parameters may have been removed.
+    sanitized: bool = False
     shutdown_lock: bool = False
     shutdown_lock_ms: int = 0
     node_pending_ms: int = 0
@@ -537,24 +557,27 @@ class Cluster:
     tickets: dict[str, Ticket] = field(default_factory=dict)
     history: dict[tuple[str, str], list[HistoryEntry]] = field(default_factory=dict)
     node_history: dict[str, list[ResourceHistory]] = field(default_factory=dict)
-    # Counts the action ids that the histories of unchanged, skipped resources would have used.
-    # Adding these counts keeps the action ids the same as in a run that skips nothing.
+    # The number of action ids to leave unused in place of each operation history that was skipped as unchanged.
+    # Later actions then get the same ids as in a scheduler run that skips nothing.
     numbers_before: dict[object, int] = field(default_factory=dict)
     failures: list[FailedOperation] = field(default_factory=list)
-    expired: set[HistoryEntry] = field(default_factory=set)  # Expired failures of recurring operations, to be rescheduled.
+    # The failures of recurring operations whose failure-timeout has passed.
+    # The scheduler starts those operations again.
+    expired: set[HistoryEntry] = field(default_factory=set)
     actions: list[Op] = field(default_factory=list)
     singletons: dict[str, Op] = field(default_factory=dict)
     orderings: list[Ordering] = field(default_factory=list)
     locations: list[Location] = field(default_factory=list)
     values: dict[str, dict[Node, str]] = field(default_factory=dict)  # Cached node attribute values, by attribute name and node.
     colocation_deltas: dict[Resource, dict[tuple[Colocation, float], ColocationDeltas | None]] = field(default_factory=dict)
-    # Maps each resource to the resources whose cached colocation scores become stale when its own scores change.
+    # For each resource, the other resources whose cached colocation scores were computed from its scores.
+    # Those cache entries must be dropped when its scores change.
     colocation_delta_users: dict[Resource, dict[Resource, None]] = field(default_factory=dict)
     known: ParseCache = field(default_factory=ParseCache)
     notes: SchedulerRunDependencies = field(default_factory=SchedulerRunDependencies)
     skipped: SkippedCibParts = field(default_factory=SkippedCibParts)
     recheck_by_s: int = 0
-    valid_until_s: int | None = None  # The plan stays valid until this time.
+    valid_until_s: int | None = None  # The time at which a cached copy of this run's plan expires, or None if it never does.
     next_action_id: int = 1
     scores: list[Score] = field(default_factory=list)
     loads: list[UtilizationRecord] = field(default_factory=list)
@@ -576,10 +599,10 @@ class Cluster:
         return [rsc for rsc in self.resources if rsc.settled is None]
 
     def iter_resources(self, resources: list[Resource] | None = None) -> Iterator[Resource]:
-        """Yield each of `resources` (all top-level resources by default), and mark it as the one being processed.
+        """Yield each of `resources` (by default all top-level resources), and record it as the resource being planned.
 
-        If the caller meanwhile adds a report or reads the current time, that is recorded against the marked resource. Later
-        scheduler runs then plan that resource again even if it is unchanged.
+        Later scheduler runs skip unchanged resources. That would be wrong if planning a resource added a report or read the
+        current time. Such a resource is identified by this record, and is not skipped.
         """
         for rsc in self.resources if resources is None else resources:
             self.notes.current_subject = rsc
@@ -593,7 +616,7 @@ class Cluster:
         self.is_time_reached(when_s)
 
     def is_time_reached(self, when_s: int) -> bool:
-        """Return True if the time `when_s` has been reached, and record that the plan is valid only while this answer holds.
+        """Return True if the time `when_s` has been reached. If not, make the plan expire at `when_s` at the latest.
 
         Plans are cached, so every use of the current time must go through this method or `mark_time_dependent`.
         """

@@ -1,7 +1,6 @@
-"""`crm resource why`, `crm what-if` and `commit --plan` explain and predict the scheduler's decisions without changing
-anything.
+"""The commands that explain and predict the scheduler's decisions: `crm resource why`, `crm what-if` and `commit --plan`.
 
-The scheduler is a pure function, so it runs in the shell's process, on a CIB from the manager or from CIB_file.
+They change nothing. The scheduler is a pure function, so it runs inside the shell, on a CIB from the manager or from CIB_file.
 """
 
 from __future__ import annotations
@@ -186,11 +185,12 @@ def predict_configuration_change(
 
 
 def analyse_current_single_faults(session: CommandContext, *, uses_evidence: bool = True) -> SingleFaultAnalysis:
-    """Compute the effect of each possible single failure on the current cluster.
+    """Predict what each possible single failure, such as the loss of one host, would do to the current cluster.
 
     The effects of network splits are slow to compute, so they are taken from the cluster manager's last analysis.
-    Nodes regularly test whether they could take over each resource. If `uses_evidence` is False, the results of those tests
-    are ignored.
+
+    Nodes regularly test whether they could take over each resource. The prediction uses the results of those tests, unless
+    `uses_evidence` is False.
     """
     from standfast.diagnosis.failure_proof import simulate_single_faults
 
@@ -214,8 +214,9 @@ def predict_all_single_failures(session: CommandContext, *, is_json: bool = Fals
 
 
 def warn_if_failures_worsen(session: CommandContext, configuration: etree._Element) -> bool:
-    """Warn about failures that are harmless today but harmful with `configuration`. Return True if losing a host is one of
-    them.
+    """Warn about each failure that the cluster tolerates now, but that would do harm under the new `configuration`.
+
+    Return True if the loss of a host is among those failures.
     """
     from standfast.diagnosis.explain.what_if import simulate_configuration_change
     from standfast.diagnosis.failure_proof import HOST, faults_worsened_by_change
@@ -245,7 +246,7 @@ def confirm_node_is_off(session: CommandContext, name: str) -> bool:
     """Ask the user to confirm that a lost node is powered off, showing what would start elsewhere. Return True to proceed.
 
     The user is not asked if -F (force) was given. Nor is the user asked about an online or unknown node, because the cluster
-    manager refuses that request anyway.
+    manager refuses to mark such a node as off anyway.
 
     Without a terminal, print a warning and proceed. crmsh would insist on -F, but scripts written for earlier Standfast
     releases do not pass it.

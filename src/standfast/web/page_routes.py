@@ -56,7 +56,9 @@ COMMON_RESPONSE_HEADERS = {
     "base-uri 'none'; frame-ancestors 'none'",
     "X-Frame-Options": "DENY",
     "X-Content-Type-Options": "nosniff",
-    "Referrer-Policy": "same-origin",  # With "no-referrer", browsers send `Origin: null` for forms (Fetch standard, 3.1).
+    # Do not use "no-referrer" here, because browsers then submit forms with `Origin: null` (Fetch standard, 3.1).
+    # The server would reject such a form as coming from another site.
+    "Referrer-Policy": "same-origin",
     "Cross-Origin-Opener-Policy": "same-origin",
     "Cross-Origin-Resource-Policy": "same-origin",
     "Cache-Control": "no-store",
@@ -115,8 +117,8 @@ class PageRoutes:
     def _cookie_name(self, request: PageRequest) -> str:
         """Return the name of the session cookie, which includes the port number.
 
-        Browsers share cookies across ports (RFC 6265, section 8.5), and a user may have an SSH tunnel to each node on
-        localhost.
+        A user may reach several nodes through SSH tunnels on different ports of localhost. Browsers share cookies across ports
+        (RFC 6265, section 8.5), so each port needs its own cookie name.
         """
         port = request.host.rpartition(":")[2]
         name = f"standfast-{port if port.isdecimal() else 'page'}"
@@ -208,7 +210,10 @@ async def _serve_preview_page(request: PageRequest, access: LoggedInUser, visito
 
 
 async def _configure(request: PageRequest, access: LoggedInUser, visitor: PageVisitor) -> Response:
-    """Handle the web form for crm definitions. Its `step` field says whether to preview, commit or keep editing the text."""
+    """Handle the web form in which the user adds resources or constraints in crm syntax.
+
+    The form's `step` field says whether to preview, commit or keep editing the text.
+    """
     text = request.form.get("text", "").replace("\r\n", "\n")
     step = request.form.get("step", "")
     if step == "edit":
@@ -227,7 +232,7 @@ async def _configure(request: PageRequest, access: LoggedInUser, visitor: PageVi
 
 
 async def _undo(request: PageRequest, access: LoggedInUser, visitor: PageVisitor) -> Response:
-    """Undo the user's latest commit. A stale form from an earlier commit is rejected."""
+    """Undo the user's latest configuration commit. Raise Refused if the submitted form refers to an earlier commit."""
     committed = access.committed
     if committed is None or committed.after.version != request.form.get("version", ""):
         raise Refused(error("web.undone", "that is not the latest commit", "", "see Add a resource or constraint"))

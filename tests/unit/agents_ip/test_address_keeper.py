@@ -87,12 +87,12 @@ def test_address_is_removed_and_stays_down_once_the_nodes_manager_is_declared_ab
     assert not host.has_address, "what was given up comes back by a start alone"
 
 
-def test_node_removes_the_address_at_once_if_its_peers_formed_a_view_without_it(host: Host) -> None:
+def test_node_removes_the_address_at_once_if_its_peers_formed_a_membership_without_it(host: Host) -> None:
     host.give(ConfirmedMembership(is_quorate=True, member_count=2, is_left_behind=True))
     assert not host.has_address
 
 
-def test_keeper_counts_lease_renewals_that_come_close_to_expiry(host: Host) -> None:
+def test_address_keeper_counts_lease_renewals_that_happen_shortly_before_the_lease_expires(host: Host) -> None:
     host.run(10 * S)
     assert host.keeper.late_renewals == 0
     for _ in range(3):
@@ -117,7 +117,7 @@ def test_address_without_quorum_follows_no_quorum_policy(host: Host, *, goes_on:
     assert host.has_address == goes_on
 
 
-def test_new_manager_gets_no_results_of_the_previous_one(host: Host) -> None:
+def test_restarted_manager_gets_no_results_of_operations_that_its_predecessor_requested(host: Host) -> None:
     host.operate(2, "stop")
     assert not host.has_address
     host.operate(3, "start")

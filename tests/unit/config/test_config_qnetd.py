@@ -56,7 +56,7 @@ def test_unused_quorum_device_is_accepted_with_a_notice_that_gives_the_reason(co
     assert next(report.why for report in config.notices if report.code == "config.device-unused").endswith(why)
 
 
-def test_device_votes_and_heuristics_get_notices_as_they_differ_from_corosync() -> None:
+def test_quorum_device_with_votes_and_heuristics_settings_gets_a_notice_for_each() -> None:
     config = conf(device="    votes: 3\n    heuristics {\n      mode: on\n      exec_ping: /bin/ping -c1 172.16.0.1\n    }\n")
     assert {"config.device-votes", "config.device-heuristics"} <= {report.code for report in config.notices}
 

@@ -139,7 +139,7 @@ def test_change_is_acknowledged_with_a_warning_if_a_peers_manager_dies_before_sa
     assert warned(answer(rig, "n1", asked)) == ["the change is applied, but n2 did not confirm saving it"]
 
 
-def test_change_needs_all_three_journals_when_three_of_five_nodes_remain() -> None:
+def test_change_is_acknowledged_only_after_all_three_remaining_nodes_of_five_have_saved_it() -> None:
     rig = cluster(5)
     rig.install(1, 2, 3)
     rig.run(2)
@@ -152,7 +152,7 @@ def test_change_needs_all_three_journals_when_three_of_five_nodes_remain() -> No
     assert warned(answer(rig, "n1", asked)) == []
 
 
-def test_last_of_two_nodes_acknowledges_a_change_with_a_no_quorum_warning() -> None:
+def test_sole_survivor_of_two_nodes_acknowledges_a_change_with_a_no_quorum_warning() -> None:
     rig = cluster(2)
     rig.host("n2").is_up = False
     rig.install(1)
@@ -202,7 +202,7 @@ def test_status_change_is_acknowledged_without_waiting_for_a_slow_disk() -> None
 
 
 @pytest.mark.thorough
-def test_thousand_changes_cause_fewer_than_fifty_extra_messages() -> None:
+def test_confirming_that_1000_changes_are_saved_takes_fewer_than_50_extra_messages() -> None:
     rig = cluster(2)
     rig.cast = 0
     asked = [change(rig, "n1", f"c{number}") for number in range(1000)]
@@ -211,7 +211,7 @@ def test_thousand_changes_cause_fewer_than_fifty_extra_messages() -> None:
     assert rig.cast < 1000 + 50, "one empty message at a time tells of all that was written since"
 
 
-def test_newer_changes_wait_behind_an_unsaved_one_until_the_timeout() -> None:
+def test_replies_to_newer_changes_wait_until_an_older_unsaved_change_times_out() -> None:
     answers = PendingAnswers()
     for number in range(1, 101):
         answers.register_change_waiter(number, Requester(1, number), {})

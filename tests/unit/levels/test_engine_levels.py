@@ -131,7 +131,7 @@ def test_peer_with_an_unsupported_release_is_refused(levels: ProtocolLevels) -> 
 
 
 @UNSUPPORTED
-def test_node_does_not_start_alone_while_it_hears_an_unsupported_release(levels: ProtocolLevels) -> None:
+def test_node_does_not_form_its_own_cluster_while_a_peer_runs_an_unsupported_release(levels: ProtocolLevels) -> None:
     """That one runs the services already, where a pair is upgraded one after the other."""
     cluster = CheckedEngines(1, 2)
     for node in (A, B):
@@ -176,7 +176,7 @@ def test_quorum_loss_caused_by_an_outdated_node_suggests_upgrading_that_node() -
     assert not {"links.old-release", "quorum.none"} & {fault.code for fault in cluster.faults(A)}
 
 
-def test_node_too_old_for_the_clusters_protocol_level_logs_that_itself() -> None:
+def test_node_too_old_for_the_clusters_protocol_level_logs_that_its_own_release_is_the_problem() -> None:
     cluster = Cluster(newest=NEXT)
     cluster.wipe(B)
     cluster.install(B, newest=LOWEST_PROTOCOL_LEVEL)
@@ -191,7 +191,7 @@ def test_engine_refuses_to_start_if_the_stored_protocol_level_is_too_new() -> No
         Engine(CheckedEngines(1, 1).config(A), bytes, {"level": b"%d\n" % (NEWEST_PROTOCOL_LEVEL + 1)})
 
 
-def test_unreadable_stored_protocol_level_is_learned_again() -> None:
+def test_node_with_a_corrupt_protocol_level_file_rejoins_at_the_clusters_level() -> None:
     cluster = Cluster(newest=NEWEST_PROTOCOL_LEVEL)
     cluster.hosts[B].disk["level"] = b"\0\0"
     cluster.install(B, newest=NEWEST_PROTOCOL_LEVEL)

@@ -63,7 +63,7 @@ def test_reconciler_makes_at_most_one_call_a_second_per_node() -> None:
         assert all(later - sooner >= US_PER_S for sooner, later in pairwise(times))
 
 
-def test_erased_pair_is_restored_within_thirty_seconds_and_foreign_pairs_are_kept() -> None:
+def test_erased_address_pair_is_restored_within_thirty_seconds_and_other_tools_pairs_are_kept() -> None:
     rig = Rig()
     rig.cloud.set_pairs(rig.nodes["a"], "10.9.0.0/16")
     rig.want(VIP)
@@ -78,7 +78,7 @@ def test_erased_pair_is_restored_within_thirty_seconds_and_foreign_pairs_are_kep
     assert "ignore_changes" in undone.remedy
 
 
-def test_pair_is_added_beside_a_foreign_one_with_the_same_address_but_another_mac() -> None:
+def test_address_pair_is_added_even_if_the_port_has_one_with_the_same_ip_but_another_mac() -> None:
     rig = Rig()
     port = rig.cloud.ports[rig.nodes["a"]]
     port["allowed_address_pairs"] = [{"ip_address": VIP, "mac_address": "00:00:5e:00:01:01"}]
@@ -99,7 +99,7 @@ def test_deleted_vip_port_is_created_again() -> None:
     assert rig.own_port() is not None
 
 
-def test_pairs_follow_added_nodes_and_added_or_changed_addresses() -> None:
+def test_address_pairs_are_updated_when_a_node_or_address_is_added_or_an_address_changes() -> None:
     rig = Rig()
     rig.want(VIP)
     rig.run(10)
@@ -113,7 +113,7 @@ def test_pairs_follow_added_nodes_and_added_or_changed_addresses() -> None:
     assert rig.own_port(VIP) is None
 
 
-def test_deleting_a_resource_removes_its_port_and_pairs_but_keeps_older_pairs() -> None:
+def test_deleting_a_resource_removes_its_vip_port_and_only_the_address_pairs_the_cluster_added() -> None:
     rig = Rig()
     rig.cloud.set_pairs(rig.nodes["b"], VIP)  # somebody's own, before us
     rig.want(VIP)
@@ -172,7 +172,7 @@ def test_manually_created_vip_port_is_used_and_never_deleted() -> None:
     assert rig.own_port() is not None
 
 
-def test_former_coordinator_makes_no_more_calls() -> None:
+def test_node_makes_no_openstack_api_calls_after_it_stops_being_coordinator() -> None:
     rig = Rig()
     rig.want(VIP)
     rig.run(1)
@@ -208,7 +208,7 @@ def test_address_pair_is_not_retried_on_a_port_without_port_security() -> None:
     assert hidden.codes.count("openstack.refused") == 0
 
 
-def test_slaac_address_is_allowed_without_a_reservation_and_removed_later() -> None:
+def test_ip_in_a_slaac_subnet_gets_address_pairs_that_the_next_coordinator_can_remove() -> None:
     """In a subnet with SLAAC a port can only have the address that is made from its MAC."""
     rig = Rig()
     rig.cloud.add_subnet(NET, "2001:db8::/64", "slaac")
@@ -245,7 +245,7 @@ OUTAGES = {
 
 
 @pytest.mark.parametrize("name", OUTAGES)
-def test_outage_causes_no_request_storm_and_is_repaired_within_a_minute(name: str) -> None:
+def test_reconciler_backs_off_during_an_api_outage_and_repairs_ports_within_a_minute_after_it(name: str) -> None:
     rig = Rig()
     rig.want(VIP)
     rig.run(10)
@@ -376,7 +376,7 @@ def test_obsolete_address_pairs_are_removed_from_a_port_at_its_pair_limit() -> N
     assert sorted(rig.pairs("b")) == ["172.16.0.101", "172.16.0.102"]
 
 
-def test_full_pair_list_is_reported_and_the_other_node_still_gets_its_pair() -> None:
+def test_port_at_its_address_pair_limit_is_reported_and_the_other_nodes_port_is_still_updated() -> None:
     rig = Rig()
     rig.cloud.set_pairs(rig.nodes["a"], *(f"10.0.0.{n}" for n in range(10)))
     rig.want(VIP)
@@ -434,7 +434,7 @@ def test_address_removed_during_stale_api_reads_is_cleaned_up_within_a_minute() 
         assert rig.own_port("172.16.0.101") is None
 
 
-def test_port_read_with_an_older_revision_is_not_acted_on() -> None:
+def test_reconciler_writes_nothing_when_neutron_briefly_returns_an_outdated_port_revision() -> None:
     rig = Rig()
     rig.want(VIP)
     rig.run(10)
@@ -576,7 +576,7 @@ def test_correcting_a_misspelt_cloud_name_logs_the_recovery() -> None:
     assert rig.codes.count("openstack.back") == 1
 
 
-def test_invisible_node_ports_are_reported_as_a_possible_wrong_project() -> None:
+def test_error_suggests_a_wrong_project_when_neutron_lists_none_of_the_nodes_ports() -> None:
     rig = Rig()
     desired = rig.desired(VIP)
     rig.cloud.ports.clear()
@@ -587,7 +587,7 @@ def test_invisible_node_ports_are_reported_as_a_possible_wrong_project() -> None
     assert "is it the right project?" in said.remedy
 
 
-def test_exclusive_ownership_is_cleared_when_the_node_stops_coordinating() -> None:
+def test_node_forgets_which_port_owns_each_fixed_ip_when_it_stops_being_coordinator() -> None:
     """A node that loses quorum and has it again would otherwise start the address by what it was shown minutes ago."""
     rig = Rig()
     rig.want(DesiredAddress(VIP, "ha-vip", holder="a"), mode=AddressAllowMode.EXCLUSIVE)

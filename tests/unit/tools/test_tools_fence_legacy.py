@@ -44,14 +44,16 @@ def run_device(monkeypatch: pytest.MonkeyPatch, plugin: str, action: str, **para
     ("action", "options"),
     [("reboot", "-T reset node2"), ("off", "-T off node2"), ("on", "-T on node2"), ("list", "-l"), ("monitor", "-S")],
 )
-def test_action_reaches_the_plugin_with_the_devices_parameters(stonith, monkeypatch, action: str, options: str) -> None:
+def test_fence_legacy_passes_the_action_and_the_device_parameters_to_the_stonith_plugin(
+    stonith, monkeypatch, action: str, options: str
+) -> None:
     assert effective_fence_agent("external/ec2") == "fence_legacy"
     assert run_device(monkeypatch, "external/ec2", action) == 0
     assert stonith.with_suffix(".call").read_text() == f"-t external/ec2 -E {options} tag=shop\n"
 
 
 @pytest.mark.usefixtures("stonith")
-def test_failure_of_the_plugin_is_never_taken_for_the_status_off(monkeypatch) -> None:
+def test_fence_legacy_exits_with_1_when_a_plugin_fails_with_2_which_would_mean_powered_off(monkeypatch) -> None:
     assert run_device(monkeypatch, "meatware", "off", fails_with="2") == 1
 
 

@@ -51,9 +51,12 @@ class TcpCheckTarget:
 class CheckParameters:
     """The parameters of a health check.
 
-    `target` is a shell command or a service, and `text` is the target without secrets. `fall` failures in a row mark a healthy
-    host as bad, and `rise` successes mark it as healthy again. The node attribute `attribute` holds the verdict, 1 or 0.
-    `elsewhere` lists HTTP statuses which mean that the service is on another host, not that this host is faulty.
+    `target` is what to check: a shell command or a TCP service. `text` describes the target in messages, with secrets masked.
+
+    `fall` failures in a row mark the host as unhealthy, and `rise` successes in a row mark it as healthy again. The node
+    attribute named `attribute` is 1 while the host is healthy, and 0 otherwise.
+
+    `elsewhere` lists the HTTP statuses which mean that the service is on another host, not that this host is faulty.
     """
 
     target: str | TcpCheckTarget
@@ -121,8 +124,9 @@ def _parse_http_statuses(text: str) -> frozenset[int]:
 
 @dataclass(frozen=True, slots=True)
 class CheckResult:
-    """The result of one run of a health check. `detail` describes a failure, and `status` is the HTTP status, or 0 if there is
-    none.
+    """The result of one run of a health check.
+
+    `detail` describes the failure, if any. `status` is the HTTP status, or 0 if there is none.
     """
 
     run: int
@@ -156,8 +160,10 @@ CheckEffect = RunAgent | ProbeTcpService | NativeOperationDone | SetAttribute
 class _HealthCheckState:
     """The state of one started health check.
 
-    `contrary_results` counts the consecutive results that disagree with the host's current healthy or unhealthy state.
-    `detail` is the last failure's message, or "" if that result only said that the service is on another host.
+    `is_good` says whether the host currently counts as healthy. `contrary_results` counts the consecutive results that
+    disagree with `is_good`.
+
+    `detail` is the message of the last failed check. It is "" if the HTTP status said that the service is on another host.
     """
 
     parameters: CheckParameters
@@ -169,8 +175,8 @@ class _HealthCheckState:
 class HealthChecks:
     """The state machine that runs this node's health checks.
 
-    Invariants (`check`): every run in progress belongs to a started check, and `contrary_results` stays below the threshold
-    that flips a verdict.
+    The method `check` asserts two invariants. Every run in progress belongs to a started health check. The count of
+    consecutive contrary results stays below the `fall` or `rise` threshold, whichever is larger.
     """
 
     def __init__(self, environment: tuple[tuple[str, str], ...] = ()) -> None:
@@ -209,7 +215,8 @@ class HealthChecks:
         except Refused as refused:
             return (NativeOperationDone(run_id, Rc.NOT_CONFIGURED, refused.reports[0].as_one_line()),)
         if request.action not in ("start", "monitor"):
-            return (NativeOperationDone(run_id, Rc.OK),)  # validate-all and reload only need valid parameters.
+            # The remaining actions, validate-all and reload, succeed because the parameters are valid.
+            return (NativeOperationDone(run_id, Rc.OK),)
         if request.action == "start":
             self._checks[request.resource] = _HealthCheckState(asked)
         else:
@@ -217,7 +224,7 @@ class HealthChecks:
         self._runs[run_id] = request.resource, request.action
         if isinstance(asked.target, TcpCheckTarget):
             return (ProbeTcpService(run_id, asked.target, asked.timeout_ms),)
-        # Wrap the command in timeout(1), which enforces the deadline even if this manager has exited by then.
+        # Run the command under timeout(1), so that a hung command is killed even if the cluster manager has exited.
         argv = ("/usr/bin/timeout", "--kill-after=1", f"{asked.timeout_ms / 1000:g}", "/bin/sh", "-c", asked.target)
         return (RunAgent(FIRST_CHECK_RUN_ID + run_id, argv, self._environment),)
 
@@ -234,7 +241,8 @@ class HealthChecks:
         if not check_result.is_good:
             found.detail = "" if check_result.status in found.parameters.elsewhere else check_result.detail
 
-        # Set the attribute every time, because a node loses its attributes while it is cut off.
+        # Set the node attribute even if its value has not changed.
+        # A node loses its attributes while it is cut off from the cluster, and this restores the value.
         attribute = SetAttribute(found.parameters.attribute, "1" if found.is_good else "0")
         if found.is_good or action == "start" or not found.detail:
             return (attribute, NativeOperationDone(check_result.run, Rc.OK))

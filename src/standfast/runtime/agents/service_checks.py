@@ -68,10 +68,9 @@ async def _check_service(service: TcpCheckTarget) -> tuple[str, int]:
 
 
 def _describe_error(fault: OSError | ValueError) -> str:
-    """Return the operating system's message for the error.
+    """Return the operating system's short message for a failed connection, such as "Connection refused".
 
-    The exception's own text is avoided, because asyncio rewords a refused connection and merges the errors of all addresses of
-    a host name.
+    The exception's own text is harder to read: asyncio rewords it, and joins the errors for all addresses of a host name.
     """
     if "Connect call failed" in str(fault) and (number := re.search(r"Errno (\d+)", str(fault))):
         return os.strerror(int(number[1]))

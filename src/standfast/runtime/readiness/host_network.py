@@ -52,7 +52,10 @@ class HostNetwork:
         return None
 
     def test_port(self, number: int, bind_address: str, resource: ResourceUnderTest) -> PortResult:
-        """Test a port that the service binds on the address `bind_address` ("" for all)."""
+        """Test whether a service could use the TCP port `number`: the port is free, and the firewall lets clients through.
+
+        `bind_address` is the address that the service listens on, or "" for all. The host must have that address too.
+        """
         listeners = [address for address, port in self._listening_tcp_sockets if port == number]
         is_taken = any(
             not bind_address or bind_address in ("0.0.0.0", "::", str(each)) or each.is_unspecified  # noqa: S104
@@ -69,10 +72,10 @@ class HostNetwork:
         return any(route["dst"] == "default" for route in self._routes_by_version[version])
 
     def forwards(self, version: int) -> bool | None:
-        """Return whether IP forwarding is enabled for this IP version, or None if that says nothing about the host's role.
+        """Return whether the host is set up to route packets of this IP version (4 or 6), or None if that cannot be told.
 
-        The result is None if the setting cannot be read, or if the host has a bridge for containers or virtual machines.
-        Such a host forwards packets for its guests even if it is no gateway.
+        The result is None if the IP forwarding setting cannot be read, or if the host has a bridge for containers or virtual
+        machines. Such a host has forwarding enabled for its guests even if it is not a gateway.
         """
         if any(name.startswith(_GUEST_BRIDGE_PREFIXES) for name in self._links):
             return None
@@ -123,7 +126,8 @@ class HostNetwork:
     def _listening_tcp_sockets(self) -> list[tuple[IPv4Address | IPv6Address, int]]:
         """Return the address and port of each listening TCP socket.
 
-        The kernel lists listening sockets before all connections (proc_net_tcp in its documentation).
+        Reading stops at the first socket that is not listening, because the kernel lists the listening ones first
+        (proc_net_tcp in its documentation).
         """
         found = []
         for path in ("/proc/net/tcp", "/proc/net/tcp6"):

@@ -75,8 +75,8 @@ def _report_disallowed_on_fail(cluster: Cluster, rsc: Resource, task: str, value
 def parse_on_fail(cluster: Cluster, rsc: Resource, task: str, interval: int, value: str | None) -> OnFail:
     """Return the operation's effective on-fail policy. The default depends on the task and on whether fencing is enabled."""
     lowered = (value or "").lower()
-    # Find the remote node of a connection resource, because a failure of an active connection must fence that node.
-    # A failed probe or start of the connection does not cause fencing.
+    # If `rsc` is the connection to a Pacemaker Remote node, find that node.
+    # A failure of an established connection must fence the node, but a failed probe or start must not.
     behind = cluster.find_node(rsc.id) if rsc.connection else None
     resets = behind is not None and behind.is_remote and task != "start" and not (task == "monitor" and interval == 0)
     if resets and not rsc.managed:

@@ -29,7 +29,6 @@ from standfast.crm_language.resource_attributes import AttributeSelector, delete
 META_ATTRIBUTES_TAG = "meta_attributes"
 INSTANCE_ATTRIBUTES_TAG = "instance_attributes"
 UTILIZATION_TAG = "utilization"
-"""The XML tag of a set of utilization attributes."""
 
 STOPPED_OR_UNMANAGED_VALUES = {"maintenance": "true", "is-managed": "false", "target-role": "Stopped"}
 """The meta attributes and values with which an administrator stops a resource or takes it out of the cluster's control."""
@@ -94,14 +93,13 @@ def remove_attribute(element: etree._Element, set_tag: str, name: str) -> etree.
 def set_meta_recursively(
     configuration: Configuration, name: str, attribute: str, value: str, *, is_forced: bool = False
 ) -> list[str]:
-    """Set a meta attribute on a resource the way `crm resource start` sets target-role. Return notes about conflicting values.
+    """Set a meta attribute on a resource, and remove the values inside it that would override it. Return notes for the user.
 
-    If `name` is a group member, the attribute is set on that member. For any other resource it is set on the outermost group
-    or clone, and removed from the resource inside a clone. If `name` is a tag, the attribute is set for all of the tag's
-    resources.
+    `crm resource start` sets target-role this way. If `name` is a group member, the attribute is set on that member. If `name`
+    is a tag, it is set for all of the tag's resources. Otherwise it is set on the outermost group or clone, and removed from
+    the cloned resource.
 
-    Resources inside the group or clone may have their own value, which would override the new one. Such values are removed.
-    The exception is a value that deliberately stops or unmanages a resource: it is removed only if `is_forced` is set.
+    An inner value that deliberately stops or unmanages a resource is removed only if `is_forced` is set.
     """
     item = configuration.find(name)
     if item is not None and item.keyword == "tag":
@@ -133,9 +131,9 @@ def set_meta_recursively(
 
 
 def _maintenance_override_notes(element: etree._Element, attribute: str, value: str, *, is_forced: bool) -> list[str]:
-    """Return notes about the `maintenance` or `is-managed` settings that would keep `attribute`=`value` from taking effect.
+    """Return a note for each `maintenance` or `is-managed` setting that would override setting `attribute` to `value`.
 
-    If `attribute` is itself `maintenance` or `is-managed`, `is_forced` also removes the conflicting settings.
+    These two attributes can also override each other. In that case `is_forced` removes the overriding setting.
     Settings in `rsc_defaults` are never removed.
     """
     if attribute == "target-role":
@@ -186,7 +184,7 @@ def _stops_or_unmanages(element: etree._Element, attribute: str) -> bool:
 
 
 def _inheritance_chain(element: etree._Element) -> Iterator[etree._Element]:
-    """Yield the elements from which a resource inherits meta attributes: its containers, then `rsc_defaults`."""
+    """Yield the elements from which a resource inherits meta attributes: the resources that enclose it, then `rsc_defaults`."""
     while (parent := parent_resource(element)) is not None:
         yield parent
         element = parent

@@ -105,7 +105,10 @@ def _print_data_protection_notices(root: Element, where: str) -> None:
 
 
 def _exit_code_and_output_lines(verdict: VerificationResult, *, is_verbose: bool) -> tuple[int, list[str]]:
-    """Return the exit code and lines for a verdict. As in Pacemaker, schema errors always appear; other details need -V."""
+    """Return the exit code and the lines to print for a verification result.
+
+    As in Pacemaker, schema errors are always printed, and other details only with -V.
+    """
     if verdict.is_clean:
         return 0, []
     lines = []
@@ -124,7 +127,10 @@ def _exit_code_and_output_lines(verdict: VerificationResult, *, is_verbose: bool
 
 
 def _format_report(report: Report) -> str:
-    """Format a report as `WHAT: WHY (REMEDY) [cib.xml:41]`. Pacemaker's wording comes first, so that searches for it match."""
+    """Format a report as `WHAT: WHY (REMEDY) [cib.xml:41]`.
+
+    WHAT is Pacemaker's own message. It comes first, so that a search for Pacemaker's message still matches the line.
+    """
     why = f": {report.why}" if report.why else ""
     remedy = f" ({report.remedy})" if report.remedy else ""
     return f"{report.what}{why}{remedy} [{report.where}]"
