@@ -95,23 +95,23 @@ def simulation_lines(simulation: Simulation, options: SimulateOptions = Simulate
     return lines
 
 
-def _status_lines(situation: ObservedClusterState, options: SimulateOptions) -> list[str]:
+def _status_lines(cluster_state: ObservedClusterState, options: SimulateOptions) -> list[str]:
     """Return crm_mon's status sections, indented by one more level."""
-    sections = [nodes_section(situation, FULL_VIEW), resources_section(situation, FULL_VIEW)]
-    sections += _optional_status_sections(situation, options)
+    sections = [nodes_section(cluster_state, FULL_VIEW), resources_section(cluster_state, FULL_VIEW)]
+    sections += _optional_status_sections(cluster_state, options)
     lines: list[str] = []
     for title, *items in filter(None, sections):
         lines += ["", f"  * {title}", *(f"  {item}" for item in items)]
     return lines[1:]
 
 
-def _status_warning_lines(situation: ObservedClusterState) -> list[str]:
+def _status_warning_lines(cluster_state: ObservedClusterState) -> list[str]:
     """Return the notices that crm_simulate prints above the status for maintenance mode and disabled or blocked resources."""
-    lines = maintenance_notice(situation) if cluster_option(situation, "maintenance-mode") == "true" else []
-    if situation.disabled or situation.blocked:
-        of_all = f"{situation.disabled} of {situation.instances} resource instances DISABLED"
+    lines = maintenance_notice(cluster_state) if cluster_option(cluster_state, "maintenance-mode") == "true" else []
+    if cluster_state.disabled or cluster_state.blocked:
+        of_all = f"{cluster_state.disabled} of {cluster_state.instances} resource instances DISABLED"
         lines += [""] if lines else []
-        lines.append(f"{of_all} and {situation.blocked} BLOCKED from further action due to failure")
+        lines.append(f"{of_all} and {cluster_state.blocked} BLOCKED from further action due to failure")
     return lines
 
 
@@ -245,7 +245,7 @@ def summary(simulation: Simulation) -> list[str]:
     return [] if simulation.plan is None else _summary_lines(simulation.plan)
 
 
-def _optional_status_sections(situation: ObservedClusterState, options: SimulateOptions) -> list[list[str]]:
+def _optional_status_sections(cluster_state: ObservedClusterState, options: SimulateOptions) -> list[list[str]]:
     """Return the requested status sections for node attributes, fail counts and failures."""
     if not options.attributes and not options.failures:
         return []
@@ -253,11 +253,11 @@ def _optional_status_sections(situation: ObservedClusterState, options: Simulate
     from standfast.compat.status_text import attributes_section, failures_section, history_section
     from standfast.compat.status_text_parts import StatusDisplayOptions
 
-    found = [attributes_section(situation, StatusDisplayOptions())] if options.attributes else []
+    found = [attributes_section(cluster_state, StatusDisplayOptions())] if options.attributes else []
     if options.failures:
         found += [
-            history_section(situation, StatusDisplayOptions(), ctime_text),
-            failures_section(situation, StatusDisplayOptions(detail=True), ctime_text),
+            history_section(cluster_state, StatusDisplayOptions(), ctime_text),
+            failures_section(cluster_state, StatusDisplayOptions(detail=True), ctime_text),
         ]
     return found
 

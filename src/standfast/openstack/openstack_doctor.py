@@ -440,10 +440,10 @@ def _on_or_off(values: Iterable[bool]) -> str:
 
 
 def _cloud_setting_consequences(
-    kind: Json, desired: DesiredState, snapshot: CloudSnapshot, *, has_third_vote: bool
+    cloud_settings: Json, desired: DesiredState, snapshot: CloudSnapshot, *, has_third_vote: bool
 ) -> Iterator[str]:
-    if kind["driver"] != "OVS" and len(desired.nodes) == 2:
-        who = "OVN answers" if kind["driver"] == "OVN" else "If this is OVN, it answers"
+    if cloud_settings["driver"] != "OVS" and len(desired.nodes) == 2:
+        who = "OVN answers" if cloud_settings["driver"] == "OVN" else "If this is OVN, it answers"
         blind = (
             f"{who} ARP on each hypervisor. A node notices that its hypervisor is cut off only if it has been talking to a third"
             " server in the nodes' IPv4 subnet that answers ping, and to none on its own hypervisor."
@@ -459,12 +459,12 @@ def _cloud_setting_consequences(
             "With distributed routers, Open vSwitch answers ARP on each hypervisor, so a node may not notice that it is cut off."
             " Use fencing or a third vote (quorum device, model openstack)."
         )
-    if kind["port_security"] in ("on", "partly on"):
+    if cloud_settings["port_security"] in ("on", "partly on"):
         where = "its holder's port" if desired.mode is AddressAllowMode.EXCLUSIVE else "every node's port"
         yield f"Neutron drops packets from a failover IP unless the port allows it. Standfast allows it on {where}."
-    if kind["port_security"] in ("off", "partly on"):
+    if cloud_settings["port_security"] in ("off", "partly on"):
         yield "A node without port security needs no pair, and can send from any address."
-        if kind["driver"] == "OVN":
+        if cloud_settings["driver"] == "OVN":
             yield "Without pairs OVN doesn't treat a failover IP as virtual. Test that its floating IP follows it."
-    if kind["dhcp"] in ("on", "partly on") and desired.mode is AddressAllowMode.EXCLUSIVE:
+    if cloud_settings["dhcp"] in ("on", "partly on") and desired.mode is AddressAllowMode.EXCLUSIVE:
         yield "DHCP serves one address per port and subnet, so the holder gets the failover IP as a pair, not as a fixed IP."

@@ -194,12 +194,17 @@ def _expression_error(expression: etree._Element) -> str:
     return ""
 
 
-def _comparison_passes(operation: str, actual: str | None, reference: str | None, order: int) -> bool:
+def _comparison_passes(operation: str, actual: str | None, reference: str | None, comparison_result: int) -> bool:
     if operation in ("eq", "ne"):
-        return (order == 0) == (operation == "eq")
+        return (comparison_result == 0) == (operation == "eq")
     if actual is None or reference is None:
         return False
-    return {"lt": order < 0, "lte": order <= 0, "gt": order > 0, "gte": order >= 0}[operation]
+    return {
+        "lt": comparison_result < 0,
+        "lte": comparison_result <= 0,
+        "gt": comparison_result > 0,
+        "gte": comparison_result >= 0,
+    }[operation]
 
 
 def _comparison_type(explicit_type: str | None, operation: str, actual: str | None, reference: str | None) -> str:

@@ -163,10 +163,10 @@ def _report_invalid_resource(cluster: Cluster, element: etree._Element, rsc_id: 
         cluster.add_report(error("scheduler.resource", f"More than one resource has the ID '{rsc_id}'", where=where))
 
 
-def _read_type_specific_settings(cluster: Cluster, rsc: Resource, number: str | None) -> bool:
+def _read_type_specific_settings(cluster: Cluster, rsc: Resource, instance_number: str | None) -> bool:
     """Unpack the settings and children that are specific to the resource's type. Return False if they are invalid."""
     if rsc.variant == Variant.GROUP:
-        return _read_members(cluster, rsc, number)
+        return _read_members(cluster, rsc, instance_number)
     if rsc.variant == Variant.CLONE:
         return (rsc.parent is None or rsc.parent.variant == Variant.BUNDLE) and _unpack_clone(cluster, rsc)
     if rsc.variant == Variant.BUNDLE:
@@ -249,7 +249,7 @@ def _force_anonymous(cluster: Cluster, clone: Resource, instance: Resource) -> N
         rsc.meta["globally-unique"] = "false"
 
 
-def _read_members(cluster: Cluster, group: Resource, number: str | None) -> bool:
+def _read_members(cluster: Cluster, group: Resource, instance_number: str | None) -> bool:
     group.ordered = parse_bool(group.meta.get("ordered")) is not False
     group.colocated = parse_bool(group.meta.get("collocated")) is not False
     for name, is_set in (("ordered", group.ordered), ("collocated", group.colocated)):
@@ -259,7 +259,7 @@ def _read_members(cluster: Cluster, group: Resource, number: str | None) -> bool
                 f"group {name}", warning("scheduler.deprecated", f"{what} (use a resource set instead)", where=group.id)
             )
     for element in group.xml.iterchildren("primitive"):
-        member = unpack_resource(cluster, element, group, number)
+        member = unpack_resource(cluster, element, group, instance_number)
         if member is not None:
             group.children.append(member)
     if not group.children:
@@ -399,9 +399,9 @@ def _meta_attribute_score(cluster: Cluster, rsc: Resource, name: str, default: i
     return value
 
 
-def _warn_invalid_meta_value(cluster: Cluster, rsc: Resource, name: str, value: str, fault: str) -> None:
+def _warn_invalid_meta_value(cluster: Cluster, rsc: Resource, name: str, value: str, reason: str) -> None:
     used, kind = ("INFINITY", "meta-attribute ") if name == "migration-threshold" else ("0", "")
-    what = f"Using default ({used}) for resource {rsc.id} {kind}{name} because '{value}' is not a valid value: {fault}"
+    what = f"Using default ({used}) for resource {rsc.id} {kind}{name} because '{value}' is not a valid value: {reason}"
     cluster.add_report(warning("scheduler.meta", what, where=rsc.id))
 
 

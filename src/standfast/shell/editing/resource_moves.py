@@ -156,9 +156,9 @@ def _ban_from_nodes(session: CommandContext, arguments: _MoveArguments, nodes: S
     return done
 
 
-def _write_constraints(session: CommandContext, placement: MoveOrBanRequest) -> bool:
+def _write_constraints(session: CommandContext, request: MoveOrBanRequest) -> bool:
     """Write the constraints for a move or ban, and tell the user how long they last and how to remove them."""
-    name, off = placement.resource, placement.off
+    name, off = request.resource, request.off
     if off:
         session.output.warn(
             f"Creating rsc_location constraint '{constraints.ban_constraint_id(name, off)}' with a score of -INFINITY"
@@ -167,19 +167,19 @@ def _write_constraints(session: CommandContext, placement: MoveOrBanRequest) -> 
             " or by editing the CIB with an appropriate tool\n"
             f"\tThis will be the case even if {off} is the last node in the cluster"
         )
-    made = placement.constraints()
+    made = request.constraints()
 
     ran = session.cluster.running_resource_ids() if session.should_wait(follows=True) else frozenset()
 
     def alter(document: Configuration) -> None:
         section = document.section("constraints")
         found = constraints.move_and_ban_constraints(section)
-        _remove_constraints(document, placement.superseded_ids(found))
+        _remove_constraints(document, request.superseded_ids(found))
         section.extend(deepcopy(made))
 
     done = session.change(alter, follows=True)
-    session.output.info(f"{'Move' if placement.to else 'Ban'} constraint created for {name} to {placement.to or off}")
-    stays = f"holds until {placement.until}" if placement.until else "stays until it is removed"
+    session.output.info(f"{'Move' if request.to else 'Ban'} constraint created for {name} to {request.to or off}")
+    stays = f"holds until {request.until}" if request.until else "stays until it is removed"
     for constraint in made:
         session.output.info(
             f"the constraint {constraint.get('id')} {stays}. Use `crm resource clear {quoted(name)}` to remove this constraint"

@@ -124,12 +124,12 @@ class RejectedDatagrams:
         self._last: dict[tuple[RejectReason, str], tuple[int, str]] = {}
         """The arrival time and detail text of the latest rejected datagram for each reason and source."""
 
-    def record(self, now_us: int, kind: RejectReason, source: str, detail: str = "") -> tuple[Report, ...]:
+    def record(self, now_us: int, reason: RejectReason, source: str, detail: str = "") -> tuple[Report, ...]:
         """Count a rejected datagram. Return a report unless the same reason and source were reported in the last minute."""
-        self.counters[kind] += 1
-        if kind not in _TEXTS:
+        self.counters[reason] += 1
+        if reason not in _TEXTS:
             return ()
-        key = (kind, source)
+        key = (reason, source)
         said_us = self._reported_us.get(key)
         if said_us is not None and now_us - said_us < LOG_INTERVAL_US:
             self._unreported[key] = self._unreported.get(key, 0) + 1
@@ -139,7 +139,7 @@ class RejectedDatagrams:
             return ()
         self._reported_us[key] = now_us
         self._last[key] = (now_us, detail)
-        return (self._report(kind, source, detail, self._unreported.pop(key, 0)),)
+        return (self._report(reason, source, detail, self._unreported.pop(key, 0)),)
 
     def recent_misconfiguration(self, now_us: int, source: str, accepted_us: int) -> Report | None:
         """Return a report if datagrams from `source` were recently rejected for a misconfiguration, such as a wrong authkey.
@@ -163,12 +163,12 @@ class RejectedDatagrams:
         return len(self._reported_us) < TRACKED_SOURCES_MAX
 
     @staticmethod
-    def _report(kind: RejectReason, source: str, detail: str, suppressed_count: int) -> Report:
-        severity, what, why, remedy = _TEXTS[kind]
+    def _report(reason: RejectReason, source: str, detail: str, suppressed_count: int) -> Report:
+        severity, what, why, remedy = _TEXTS[reason]
         why = why.format(source=source, detail=detail)
         if suppressed_count:
             why += f"; {suppressed_count} more since the last report"
-        return Report(f"links.{kind}", severity, what.format(source=source), why, remedy)
+        return Report(f"links.{reason}", severity, what.format(source=source), why, remedy)
 
     def check(self) -> None:
         assert len(self._reported_us) <= TRACKED_SOURCES_MAX
