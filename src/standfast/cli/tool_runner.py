@@ -50,25 +50,25 @@ AGENT_RESOURCE_VARIABLE = "OCF_RESOURCE_INSTANCE"
 """The environment variable that holds the resource's id when a resource agent calls one of the tools."""
 
 
-def print_error_reports(name: str, reports: Iterable[Report]) -> None:
+def print_error_reports(tool_name: str, reports: Iterable[Report]) -> None:
     """Print each report on stderr, prefixed with the tool's name and followed by its remedy on a separate line."""
     sys.stdout.flush()
     for report in map(add_missing_address_cause, reports):
         where = f"{report.where}: " if report.where else ""
         why = f": {report.why}" if report.why else ""
         remedy = f"\n  {report.remedy}" if report.remedy else ""
-        sys.stderr.write(f"{name}: {where}{report.what}{why}{remedy}\n")
+        sys.stderr.write(f"{tool_name}: {where}{report.what}{why}{remedy}\n")
 
 
 TOOLS_WITHOUT_OUTPUT_AS = ("cibadmin", "crm_diff", "crm_node", "crm_ticket", "iso8601")
 """The tools whose Pacemaker originals lack --output-as. They answer an unknown output format with exit code 64 (usage error)."""
 
 
-def _require_output_format(name: str, output_format: str, forms: Sequence[str]) -> None:
+def _require_output_format(tool_name: str, output_format: str, supported_formats: Sequence[str]) -> None:
     """Raise Refused, with the exit code that Pacemaker uses, if the tool does not support this output format."""
-    if output_format not in forms:
-        what, remedy = f"--output-as={output_format} is not known", f"one of: {', '.join(forms)}"
-        raise refusal("tool.form", what, "", remedy, exit_code=EXIT_USAGE if name in TOOLS_WITHOUT_OUTPUT_AS else EXIT_ERROR)
+    if output_format not in supported_formats:
+        what, remedy = f"--output-as={output_format} is not known", f"one of: {', '.join(supported_formats)}"
+        raise refusal("tool.form", what, "", remedy, exit_code=EXIT_USAGE if tool_name in TOOLS_WITHOUT_OUTPUT_AS else EXIT_ERROR)
 
 
 def _write(path: str, text: str, mode: str = "w") -> None:
@@ -97,12 +97,12 @@ OUTPUT_OPTIONS = (
 )
 
 
-def check_output_options(name: str, options: Options) -> None:
+def check_output_options(tool_name: str, options: Options) -> None:
     """Raise Refused if --output-as names an unknown format, or if the file of --output-to is not writable.
 
     The tool must have declared these options with OUTPUT_OPTIONS.
     """
-    _require_output_format(name, options.value("form", "text"), ("text", "xml", "none"))
+    _require_output_format(tool_name, options.value("form", "text"), ("text", "xml", "none"))
     _require_writable(options.value("to", "-"))
 
 

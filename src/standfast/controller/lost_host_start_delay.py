@@ -57,9 +57,9 @@ class LostHostStartGate:
         self._forwarding_since_us: int | None = None
         self._rejoin_until_us = 0
 
-    def on_view_installed(self, until_us: int) -> None:
-        """Handle a new cluster membership. A lost host may still be stopping its services until `until_us`."""
-        self.until_us = until_us
+    def on_view_installed(self, stopping_until_us: int) -> None:
+        """Handle a new cluster membership. A lost host may still be stopping its services until `stopping_until_us`."""
+        self.until_us = stopping_until_us
         self._rejoin_until_us = 0
 
     def set_isolated(self, *, is_cut_off: bool) -> None:

@@ -341,14 +341,14 @@ def explain_settings_error(cloud: str, fault: Exception) -> _SettingsError:
     return _SettingsError(f"no cloud {cloud} in {path}; it has {', '.join(has[:CLOUD_NAMES_SHOWN_MAX]) or 'none'}{more}")
 
 
-def _library_error_text(what: str, fault: Exception) -> str:
-    """Return the message for unusable OpenStack settings. `what` says where they are, such as an entry of clouds.yaml.
+def _library_error_text(settings_source: str, fault: Exception) -> str:
+    """Return the message for unusable OpenStack settings. `settings_source` says where they are, such as an entry of clouds.yaml.
 
     The text of `fault` is quoted only if it comes from the OpenStack libraries, whose messages are meant for users.
     """
     if type(fault).__module__.partition(".")[0] in ("openstack", "keystoneauth1"):
-        return f"{what} cannot be used: {' '.join(str(fault).split())}"
-    return f"{what} cannot be understood ({type(fault).__name__})"
+        return f"{settings_source} cannot be used: {' '.join(str(fault).split())}"
+    return f"{settings_source} cannot be understood ({type(fault).__name__})"
 
 
 def _read_cloud_names(path: Path) -> tuple[tuple[str, ...], str]:
@@ -419,10 +419,10 @@ def _is_physical_or_virtio_nic(device: Path, mac: str) -> bool:
 
 
 def read_config_drive(
-    drives: tuple[str, ...] = CONFIG_DRIVE_DEVICES, mounted: tuple[str, ...] = CONFIG_DRIVE_MOUNTS
+    drives: tuple[str, ...] = CONFIG_DRIVE_DEVICES, mount_points: tuple[str, ...] = CONFIG_DRIVE_MOUNTS
 ) -> MetadataDocuments:
     """Read the metadata from the config drive. If it is not mounted, mount it briefly and read-only, which requires root."""
-    for place in mounted:
+    for place in mount_points:
         documents = _read_metadata_files(Path(place))
         if documents[1]:
             return documents

@@ -176,12 +176,12 @@ class ServiceRecord:
     twice: tuple[str, ...] = ()
     was_promoted: bool = False
 
-    def update(self, now_us: int, active_nodes: tuple[str, ...], promoted: tuple[str, ...], cut_off: Set[str]) -> bool:
+    def update(self, now_us: int, active_nodes: tuple[str, ...], promoted: tuple[str, ...], unreachable_nodes: Set[str]) -> bool:
         """Record where the service is active and promoted now. Return True if its state has changed.
 
-        `cut_off` names the nodes that clients cannot reach.
+        `unreachable_nodes` names the nodes that clients cannot reach.
         """
-        is_away = cut_off >= set(promoted if self.was_promoted else active_nodes)
+        is_away = unreachable_nodes >= set(promoted if self.was_promoted else active_nodes)
         if (active_nodes, promoted, is_away) == (self.places, self.promoted, self.away_since_us is not None):
             return False
         self.places, self.promoted = active_nodes, promoted

@@ -37,8 +37,8 @@ def main(argv: Sequence[str] | None = None) -> int:
     return run_fence_agent(GLUE_AGENT, USAGE, _metadata, _run_plugin, argv)
 
 
-def _run_plugin(given: dict[str, str], _argv: Sequence[str]) -> int:
-    parameters = dict(given)
+def _run_plugin(agent_parameters: dict[str, str], _argv: Sequence[str]) -> int:
+    parameters = dict(agent_parameters)
     plugin = parameters.pop(GLUE_PLUGIN_PARAMETER, "")
     action = parameters.pop("action", "reboot")
     if not is_cluster_glue_plugin(plugin):

@@ -146,9 +146,9 @@ class Advisor:
             [self._confirm_nodes_off_remedy(suggested_changes.set_option("stonith-enabled", "false"))]
         )[0]
 
-    def services_interrupted_by_failback(self, names: Sequence[str]) -> tuple[str, ...]:
+    def services_interrupted_by_failback(self, node_names: Sequence[str]) -> tuple[str, ...]:
         """Return the services that would be interrupted by failing back when these nodes rejoin."""
-        steps = [self._start_node_remedy(name) for name in names if self._cluster.find_node(name) is not None]
+        steps = [self._start_node_remedy(name) for name in node_names if self._cluster.find_node(name) is not None]
         return self._simulate_remedy_steps(steps)[0].interrupts if steps else ()
 
     def has_restarted_manager(self, node: str) -> bool:

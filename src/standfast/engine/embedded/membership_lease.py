@@ -82,20 +82,20 @@ class HeartbeatAckTracker:
 
 
 def latest_time_acked_by_quorum(
-    local: NodeId, times_us: Mapping[NodeId, int], votes: Mapping[NodeId, int], votes_needed: int
+    local: NodeId, acked_us: Mapping[NodeId, int], votes: Mapping[NodeId, int], votes_needed: int
 ) -> int | None:
     """Return the send time of the latest heartbeat of the node `local` that a quorum of members has acknowledged.
 
-    `times_us` maps each other member to the latest time that it has acknowledged. The votes of `local` always count towards
+    `acked_us` maps each other member to the latest time that it has acknowledged. The votes of `local` always count towards
     the quorum. Return None if those votes are enough by themselves.
     """
-    if len(times_us) <= 1:
-        return min(times_us.values(), default=None)
+    if len(acked_us) <= 1:
+        return min(acked_us.values(), default=None)
     gathered = votes[local]
-    total = gathered + sum([votes[node] for node in times_us])
+    total = gathered + sum([votes[node] for node in acked_us])
     enough = min(max(total // 2 + 1, votes_needed), total)
     reached_us = None
-    for at_us, node in sorted([(at_us, node) for node, at_us in times_us.items()], reverse=True):
+    for at_us, node in sorted([(at_us, node) for node, at_us in acked_us.items()], reverse=True):
         if gathered >= enough:
             break
         gathered += votes[node]
@@ -201,13 +201,13 @@ class StallRecovery:
             self._pauses.append((now_us, paused_us - known_us))
         return paused_us
 
-    def peers_may_notice_stall(self, late_us: int, *, is_alone: bool) -> bool:
-        """Return True if this node's stall of `late_us` was long enough that a peer may have declared it down.
+    def peers_may_notice_stall(self, stall_us: int, *, is_alone: bool) -> bool:
+        """Return True if this node's stall of `stall_us` was long enough that a peer may have declared it down.
 
         A node that is the only member (`is_alone`) ignores stalls shorter than half the membership lease. Otherwise a shortage
         of CPU time could cost the last surviving node its lease.
         """
-        return late_us >= self.noticeable_us and not (is_alone and late_us < self._lease_us // 2)
+        return stall_us >= self.noticeable_us and not (is_alone and stall_us < self._lease_us // 2)
 
     def on_heartbeat_sent(self, now_us: int) -> None:
         """Record that this node sends a heartbeat at `now_us`, and remember any long gap since the previous one."""

@@ -354,13 +354,13 @@ def _option_as_set(options: dict[int, bytes], option: Option) -> frozenset[int]:
     return frozenset(int.from_bytes(value[at : at + 2], "big") for at in range(0, len(value), 2))
 
 
-def _enum_option(kinds: type[_E], options: dict[int, bytes], option: Option, size: int) -> _E | None:
+def _enum_option(enum_class: type[_E], options: dict[int, bytes], option: Option, size: int) -> _E | None:
     value = _int_option(options, option, size)
-    return None if value is None else _enum_member(kinds, value, option.name)
+    return None if value is None else _enum_member(enum_class, value, option.name)
 
 
-def _enum_member(kinds: type[_E], value: int, field: str) -> _E:
+def _enum_member(enum_class: type[_E], value: int, field: str) -> _E:
     try:
-        return kinds(value)
+        return enum_class(value)
     except ValueError:
         raise Malformed(field, f"{value} is unknown") from None
