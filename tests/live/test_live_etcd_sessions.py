@@ -110,7 +110,7 @@ async def administrator(etcd: Etcd) -> AsyncIterator[EtcdClient]:
     endpoint.close()
 
 
-def test_etcd_role_change_breaks_neither_requests_nor_watches(etcd: Etcd, tmp_path: Path) -> None:
+def test_etcd_requests_and_watches_keep_working_after_an_auth_role_is_added(etcd: Etcd, tmp_path: Path) -> None:
     """With tokens of the kind JWT every change of users or roles makes all tokens old ("revision of auth store is old")."""
     for user in ("root", "standfast"):
         (tmp_path / user).write_text("secret")
@@ -191,7 +191,7 @@ def test_etcd_session_survives_compaction_of_foreign_keys_and_a_restart(etcd: Et
     ("revoked", "tells_version"),
     [(2, True), pytest.param(1, True, marks=pytest.mark.timed), pytest.param(1, False, marks=pytest.mark.timed)],
 )
-def test_prematurely_revoked_etcd_leases_do_not_change_the_view(
+def test_cluster_membership_is_unchanged_if_etcd_revokes_the_nodes_leases_too_early(
     etcd: Etcd, tmp_path: Path, revoked: int, tells_version: bool
 ) -> None:
     """The test sends the requests of a deposed leader itself, because a frozen leader sends them only now and then.

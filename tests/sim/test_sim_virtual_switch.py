@@ -72,7 +72,7 @@ def test_surviving_node_holds_the_address_after_its_peer_loses_power(dead: int, 
 
 
 @pytest.mark.parametrize("dead", [1, 2])
-def test_survivor_without_reachable_neighbours_retakes_the_address_on_a_client_packet(dead: int) -> None:
+def test_survivor_that_reaches_no_other_host_brings_the_address_up_when_a_client_sends_to_it(dead: int) -> None:
     pair = Pair()
     pair.client_is(is_there=False)
     assert pair.holders_after(10, f"power {dead}") == []

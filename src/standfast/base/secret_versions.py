@@ -8,7 +8,10 @@ SECRETS_MAX = 1500
 """A node announces at most this many secrets, including deleted ones, so that the announcement fits into one message."""
 SECRET_BYTES_MAX = 64 * 1024
 NAME_BYTES_MAX = 240
-"""The longest resource id or parameter name of a secret. With its suffixes, it must fit into a file name."""
+"""The maximum length of a secret's resource id and of its parameter name.
+
+Both are used as file names, so the limit leaves room for a suffix such as `.sign`.
+"""
 DELETED_SECRET_DIGEST = "deleted"
 """The digest of a deleted secret. The deletion is remembered, so that a returning node does not bring the secret back."""
 

@@ -28,10 +28,10 @@ from standfast.cib.cib_document import VERSION_COUNTER_MAX, XML_BYTES_MAX, Versi
 
 
 class ViewInstalled(Struct, frozen=True):
-    """Tells the replica about a new cluster membership, or about the current one after a reconnect to the engine.
+    """Tells this node's CIB replica about a new cluster membership, or about the current one after a reconnect to the engine.
 
-    `seq` is the membership's increasing sequence number. `enough` is the smallest number of nodes that is sure to include a
-    node of every other quorate partition. If `enough` is 0, all of `members` are required.
+    `seq` is the membership's increasing sequence number. `enough` is a number of members: any that many of them share at least
+    one node with every other quorate partition. The value 0 stands for all of `members`.
     """
 
     seq: int
@@ -71,10 +71,10 @@ class MessageDelivered(Struct, frozen=True):
 
 
 class ChangeDelivered(Struct, frozen=True):
-    """Tells the replica that an encoded CIB change has been delivered, in the same order as on all other members.
+    """Tells this node's CIB replica that an encoded CIB change has been delivered, in the same order as on all other members.
 
-    `data` is empty for a controller message, which changes nothing but must be ordered among the changes. `number` is the
-    message's sequence number. It increases with each message since the sender started, and may have gaps.
+    `number` is the sender's sequence number for the message. It increases from the sender's start, and may have gaps. `data`
+    is empty if the message is not a CIB change but a controller message that must be ordered among the changes.
     """
 
     sender: NodeId
@@ -83,20 +83,20 @@ class ChangeDelivered(Struct, frozen=True):
 
 
 class WriteJournal(Struct, frozen=True):
-    """Asks this node's replica of the CIB to save the synchronized configuration in the journal on disk.
+    """Asks this node's CIB replica to save the configuration that the members have agreed on in the journal on disk.
 
-    With `anew`, the replica starts a new journal file. The record also holds the sequence number of the last quorate
-    membership that synchronized the CIB.
+    The journal record also names the last quorate membership that synchronized the CIB. With `anew`, the replica starts a new
+    journal file.
     """
 
     anew: bool = False
 
 
 class Reapplied(Struct, frozen=True):
-    """Tells the replica that it can discard the oldest of the overwritten CIBs that it keeps.
+    """Tells this node's CIB replica that the manager is done with the oldest saved copy of an overwritten CIB.
 
-    When a peer's CIB overwrites the local one, the old CIB is kept so that the manager can apply its changes again. The
-    manager has now done so, or has found that it cannot.
+    When another node's CIB overwrites the local one, the replica saves the old CIB so that the manager can apply the lost
+    changes again. The manager has now done so, or has found that it cannot, and the copy can be discarded.
     """
 
 
@@ -122,8 +122,9 @@ class Append(Struct, frozen=True):
 
 
 class Rewrite(Struct, frozen=True):
-    """A request to the runtime to replace the journal file atomically (write a temporary file, fsync, rename, fsync the
-    directory).
+    """A request to the runtime to replace the journal file atomically with `data`.
+
+    The runtime writes a temporary file, fsyncs it, renames it and fsyncs the directory.
     """
 
     data: bytes
@@ -132,9 +133,10 @@ class Rewrite(Struct, frozen=True):
 class KeepDropped(Struct, frozen=True):
     """A request to the runtime to back up the local CIB to a file, because another node's CIB replaces it.
 
-    An administrator can recover lost changes from that file. `is_behind` is True if the local CIB seems merely outdated. It
-    may still hold unique changes: the journal of an earlier release does not show changes that a node made while it had quorum
-    alone (`two_node`). The backup is therefore made in that case too.
+    An administrator can recover lost changes from that file.
+
+    `is_behind` is True if the local CIB seems merely outdated. The backup is made even then, because the CIB may hold changes
+    that this node made alone (`two_node`). A journal written by an earlier release does not reveal such changes.
     """
 
     xml: bytes
@@ -191,9 +193,9 @@ MachineEffect = Broadcast | Append | Rewrite | KeepDropped | Unsynced | Synced |
 KEPT_CONFIGURATION_STATES_MAX = 256
 KEPT_MERGE_BASES_MAX = 4
 KEPT_MERGE_BASES_BYTES_MAX = 2 * 1024 * 1024
-"""The maximum total size of the earlier configurations that are kept as bases for a later merge.
+"""The maximum total size of the earlier configurations that are kept as common ancestors for a merge after a split brain.
 
-The size matters because every journal record repeats those configurations while a node is absent.
+The limit is low because, while a node is absent, every journal record repeats those configurations.
 """
 
 Numbers = tuple[int, int, int]
@@ -201,7 +203,11 @@ Item = TypeVar("Item")
 
 
 class State(Struct, frozen=True, array_like=True):
-    """Identifies one state of the configuration by its CIB version and by the id of the last CIB synchronization before it."""
+    """Identifies one state in the history of the cluster configuration.
+
+    `version` is the CIB version. `agreement` is the id of the last occasion before that state on which the members
+    synchronized their CIBs.
+    """
 
     agreement: int
     version: Numbers
@@ -268,9 +274,9 @@ class Past(Struct, frozen=True):
     def with_states_known_to_peers(self, peer_histories: Iterable[tuple[State, ...]], current_state: State) -> Past:
         """Return this history of configuration states, extended with the states in `peer_histories` and with `current_state`.
 
-        `peer_histories` holds the histories of other nodes that have the same configuration. Releases before 0.3.0 stored no
-        state ids, so each upgraded host generates its own id for that configuration. All hosts must then adopt the same
-        `current_state`. Otherwise they would not recognize the configuration later as their common ancestor.
+        `peer_histories` comes from other nodes that have the same configuration, but may know it under another state id. That
+        happens after an upgrade from a release before 0.3.0, when each host generates its own id. All hosts must adopt the
+        same `current_state`, or they would not recognize the configuration later as their common ancestor.
         """
         others: list[State] = []
         for states in peer_histories:
@@ -279,11 +285,10 @@ class Past(Struct, frozen=True):
         return Past(_add_states(self.states, [*others, current_state]), self.forks)
 
     def without_ancestor_xml(self, current_states: Iterable[State]) -> Past:
-        """Return a copy of this history of states without the XML of earlier configurations.
+        """Return a copy of this history of configuration states without the saved XML of earlier configurations.
 
-        That XML serves as the base for merging with a node that has diverged. It is no longer needed once every configured
-        node has taken part in a CIB synchronization. The ids of the earlier states are kept, for a node that is restored from
-        a backup.
+        That XML is needed only to merge with a node that has diverged. No node can have diverged once all configured nodes
+        have synchronized their CIBs. The ids of the earlier states are kept, in case a node is restored from a backup.
         """
         return Past(_add_states(self.states, [*current_states, self.current_state]))
 
@@ -305,9 +310,9 @@ class Past(Struct, frozen=True):
 
 
 def state_history_from_xml_hash(configuration: bytes) -> Past:
-    """Make up a history of states for a configuration that a release before 0.3.0 stored without one.
+    """Create a history of states for a configuration that has none, because a release before 0.3.0 stored it.
 
-    The history has a single state, which is identified by a hash of the XML.
+    The new history has a single state, whose id is a hash of the configuration's XML.
     """
     return Past((State(int.from_bytes(hashlib.sha256(configuration).digest()[:8], "big"), (0, 0, 0)),))
 
@@ -318,10 +323,10 @@ def includes_state(states: Iterable[State], state: State) -> bool:
 
 
 def may_share_ancestor(first_states: Iterable[State], second_states: Iterable[State]) -> bool:
-    """Return True if two CIBs' histories of states may have more in common than the initial empty configuration.
+    """Return True if two CIBs may descend from a common configuration other than the initial empty one.
 
-    That is the case if both took part in the same CIB synchronization, or if both begin with an unknown state stored by a
-    release before 0.3.0.
+    The arguments list the states that each CIB has gone through. A common ancestor is possible if both CIBs took part in the
+    same synchronization. It is also possible if both were first stored by a release before 0.3.0, which recorded no states.
     """
     ours = {state.agreement for state in first_states}
     theirs = {state.agreement for state in second_states}
@@ -340,9 +345,9 @@ def common_ancestor(first_history: Past, second_history: Past) -> bytes | None:
 
 
 def _add_states(states: tuple[State, ...], newer: Iterable[State]) -> tuple[State, ...]:
-    """Return the list of configuration states `states` with the `newer` states added at its end.
+    """Return the history of configuration states `states`, with the `newer` states appended.
 
-    Of the states that follow the same CIB synchronization, only the one with the highest version is kept.
+    The history keeps one state for each synchronization of the members' CIBs: the state with the highest version.
     """
     found = {state.agreement: state for state in states}
     for state in newer:
@@ -363,7 +368,7 @@ def _trim_kept_merge_bases(forks: tuple[Fork, ...]) -> tuple[Fork, ...]:
 
 
 def _keep_first_and_last_items(items: tuple[Item, ...], max_items: int) -> tuple[Item, ...]:
-    """Shorten `items` to at most `max_items` items by keeping its first item and its last items."""
+    """Shorten `items` to at most `max_items` by dropping the items that follow the first one."""
     if len(items) <= max_items:
         return items
     return (*items[:max_items][:1], *items[len(items) - max_items + 1 :])
@@ -381,9 +386,9 @@ UINT64_MAX = 2**64 - 1
 
 
 class Taken(Struct, frozen=True, array_like=True):
-    """The sequence number of the last processed CIB change that one node's manager has sent.
+    """Records the last CIB change from `node` that has been processed, so that a change delivered twice can be detected.
 
-    `session` identifies the run of that manager. The number is used to detect changes that are delivered twice.
+    `number` is the change's sequence number. `session` identifies the run of the manager daemon that sent it.
     """
 
     node: int
@@ -489,8 +494,9 @@ def decode_message(data: bytes) -> Message:
 
 
 def encode_snapshot(snapshot: Snapshot, *, is_whole: bool) -> bytes:
-    """Encode and compress a CIB for sending to other nodes. Its earlier configurations are included only if `is_whole` is
-    true.
+    """Encode and compress a CIB for sending to other nodes.
+
+    With `is_whole`, the earlier configurations that a merge may need are included.
     """
     return compress_if_large(_ENCODE_MSGPACK(snapshot) if is_whole else snapshot.xml)
 

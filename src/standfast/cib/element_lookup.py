@@ -28,13 +28,19 @@ BOOTSTRAP_OPTIONS_SET_ID = "cib-bootstrap-options"
 
 
 def tag_name(element: Element) -> str:
-    """Return the element's tag as a string. lxml's types also allow bytes and functions, but `parse_xml` never produces those."""
+    """Return the element's tag, typed as a string.
+
+    lxml's type hints also allow bytes and functions as tags, but `parse_xml` never produces those.
+    """
     assert isinstance(element.tag, str)
     return element.tag
 
 
 def find_by_id(root: Element, element_id: str) -> Element | None:
-    """Return the configuration element with this id, or None. Nodes and references to other elements are skipped."""
+    """Return the element of the CIB's configuration section that has this id, or None.
+
+    `node`, `obj_ref` and `resource_ref` elements never match.
+    """
     found = _ELEMENT_BY_ID_XPATH(root, id=element_id)
     assert isinstance(found, list)
     for item in found:
@@ -120,7 +126,10 @@ def _primitive_ids_of_resource(resource: Element, *, whole: bool) -> list[str]:
 
 
 def is_history_of_resources(history_id: str, resource_ids: tuple[str, ...]) -> bool:
-    """Return True if the id of a resource history is in `resource_ids`, or names a clone instance or replica of one of them."""
+    """Return True if the `lrm_resource` entry with the id `history_id` belongs to one of the resources in `resource_ids`.
+
+    The entries of their clone instances and bundle replicas count too.
+    """
     matches = (pattern.fullmatch(history_id) for pattern in (_CLONE_INSTANCE_ID_PATTERN, _BUNDLE_REPLICA_ID_PATTERN))
     return history_id in resource_ids or any(match is not None and match["of"] in resource_ids for match in matches)
 
@@ -169,9 +178,9 @@ def simple_path_steps(expression: str) -> list[tuple[str, str]] | None:
 
 
 def check_xpath_protocol_level(expression: str, level: int) -> None:
-    """Raise Refused if the XPath uses a feature that version `level` of the managers' protocol lacks.
+    """Raise Refused if the XPath uses a feature that a cluster member with an older release does not support.
 
-    Nodes that run different releases must all get the same result from the XPath.
+    `level` is the protocol version that all members support. Every node evaluates the XPath, and all must get the same result.
     """
     newer = ((2, "::", "axes"), (3, "translate", "translate()"))
     for since, mark, what in newer:
@@ -211,9 +220,9 @@ def _check_xpath(expression: str) -> None:
 
 
 def _abbreviate_axes(expression: str, tokens: list[str]) -> list[str]:
-    """Return the XPath's tokens with each spelled-out axis replaced by its abbreviation, such as `descendant::` by `//`.
+    """Return the XPath's tokens without named axes: `descendant::` becomes `//`, and the other allowed axes are dropped.
 
-    The limits on expensive expressions then need to know only the abbreviated forms.
+    The check for expensive expressions then has to look only for `//`. Raise Refused for an axis that is not allowed.
     """
     short: list[str] = []
     for token in tokens:

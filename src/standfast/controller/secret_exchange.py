@@ -16,10 +16,11 @@ from standfast.base.secret_versions import SECRET_BYTES_MAX, SECRETS_MAX, Secret
 from standfast.base.side_messages import SideMessageCodec
 
 RESEND_INTERVAL_US = 5 * US_PER_S
-"""A message that has had no effect within this time is sent again."""
+"""How long to wait before resending a list of secrets that was not delivered, or a secret that a member still lacks."""
 SECRET_SEND_ATTEMPTS_MAX = 5
-"""A secret is sent at most this many times, until a member asks again. Without a limit, it would be sent forever to a member
-that cannot store it because its disk is full.
+"""How many times a secret is sent to members that lack it. The count restarts when a member asks for the lists of secrets.
+
+Without a limit, the secret would be sent forever to a member that cannot store it because its disk is full.
 """
 BATCH_SECRETS_MAX = 8
 """The most secrets in one batch. This many fit into one message even if all have the maximum size."""
@@ -29,7 +30,10 @@ TIMESTAMP_US_MAX = 2**62
 
 
 class Announcement(msgspec.Struct, frozen=True, tag="announcement"):
-    """Lists the sender's secrets without their values. With `asks`, every other member replies with its own list."""
+    """A message that lists the names and versions of the sender's secrets, without their values.
+
+    If `asks` is True, every other member replies with its own list.
+    """
 
     versions: tuple[tuple[SecretKey, SecretVersion], ...]
     asks: bool = False
@@ -104,10 +108,10 @@ class SecretExchange:
     # ---- events ----
 
     def on_view(self, now_us: int, members: tuple[NodeId, ...], joined: tuple[NodeId, ...]) -> None:
-        """Handle a membership change: forget which secrets the members that left or restarted had, and exchange lists if a
-        node has joined.
+        """Handle a membership change. Forget what is known about the secrets of members that have left or restarted.
 
-        If no node has joined, nothing is sent, so that the failover that follows is not delayed.
+        If a node has joined, ask all members for their lists of secrets. Otherwise send nothing, so that the failover that
+        follows is not delayed.
         """
         self._members = members
         stayed = [node for node in members if node not in joined]
@@ -160,8 +164,9 @@ class SecretExchange:
     # ---- what to send ----
 
     def due_announcement(self, now_us: int) -> Announcement | None:
-        """Return the list of this node's secret versions if it is due to be broadcast, or None. It is resent until it has been
-        delivered.
+        """Return the list of this node's secret versions if it is due to be broadcast, or None.
+
+        The list is due again every RESEND_INTERVAL_US until it has been delivered.
         """
         if self._announce_us is None or now_us < self._announce_us or len(self._members) < 2:
             return None
@@ -190,17 +195,21 @@ class SecretExchange:
     # ---- queries ----
 
     def is_up_to_date(self, now_us: int) -> bool:
-        """Return True unless a newer secret may be on its way to this node."""
+        """Return True if this node has the newest version of every secret, and is not waiting for any member's list of
+        secrets.
+
+        Without encrypted links no secret can arrive, so the result is always True.
+        """
         return not self.is_encrypted or not (self._awaits_announcements(now_us) or self._has_outdated_secrets(self._local))
 
     def is_replication_complete(self, now_us: int) -> bool:
-        """Return True if the members have replied, and no secret remains to be sent to any of them."""
+        """Return True if this node is not waiting for any member's list of secrets, and no secret remains to be sent."""
         if self._awaits_announcements(now_us):
             return False
         return not self.is_encrypted or not any(map(self._has_outdated_secrets, self._versions))
 
     def current_secrets_by_member(self) -> dict[NodeId, tuple[SecretKey, ...]]:
-        """Return the secrets of which each member has the newest version. Members that have announced nothing are omitted."""
+        """Map each member to the secrets that it has in their newest version. Members that have sent no list are omitted."""
         newest = self._newest_versions()
         return {
             node: tuple(key for key, version in known.items() if not version.is_deleted and not _is_older(version, newest[key]))
@@ -208,7 +217,7 @@ class SecretExchange:
         }
 
     def conflicts(self) -> tuple[SecretKey, ...]:
-        """Return the secrets of which members have different values, none of which is newer."""
+        """Return the secrets whose newest timestamp belongs to different values on different members."""
         return tuple(
             key
             for key, newest in self._newest_versions().items()

@@ -29,7 +29,7 @@ from standfast.crm_language.statement_parser import parse
 DEFAULT_MASK_PATTERNS = ("passw*", ALL_SECRETS_MASK_PATTERN)
 """The default glob patterns for the names whose values `show` masks. crmsh's default is `passw*` alone."""
 MERGE_CONFLICTS_SET_ID = "merge-conflicts"
-"""The id of the property set that records the changes that were overruled when a network split healed.
+"""The id of the property set that lists the configuration changes that lost in a merge after a split brain.
 
 Each such merge conflict is a `conflict-*` property. Users see the conflicts as messages, not as properties.
 """
@@ -45,7 +45,7 @@ def show(
     chosen = configuration.objects() if objects is None else list(objects)
     plain = FormatContext(referenced_ids(configuration.root), (), len(configuration.node_names()), providers)
     masked = FormatContext(plain.referenced, tuple(masked_patterns), plain.nodes, providers)
-    used: set[str] = set()  # All ids of the document, collected lazily because few objects need them.
+    used: set[str] = set()  # All XML ids of the CIB. The set is filled on first use, because few objects need it.
     return "\n".join(_format_as_crm_or_xml(configuration, item, plain, masked, used) for item in chosen)
 
 
@@ -63,7 +63,8 @@ def format_as_xml(
     _mask_values(shown, tuple(masked_patterns))
     clean = etree.fromstring(etree.tostring(root), etree.XMLParser(remove_blank_text=True))
     for container in clean.iter("group", "clone", "master"):
-        container.extend(list(container.iterchildren(*grammar_tables.CONTAINER_MEMBER_TAGS)))  # Members go last, as in crmsh.
+        # Move members to the end, as crmsh does.
+        container.extend(list(container.iterchildren(*grammar_tables.CONTAINER_MEMBER_TAGS)))
     text = etree.tostring(clean, pretty_print=True, encoding="unicode")
     return f'<?xml version="1.0" ?>\n{text}'
 
@@ -111,7 +112,10 @@ _SIMPLE_CONSTRAINT_ATTRIBUTES = {
     "colocation": (["id", "rsc", "score", "with-rsc"], ("rsc", "with-rsc")),
     "order": (["first", "id", "kind", "then"], ("first", "then")),
 }
-"""For each kind of simple constraint: the XML attributes that it has, and which of those attributes refer to other objects."""
+"""Describes the simplest form of each kind of constraint, whose crm statement is certain to parse back to the same XML.
+
+Each value is (all XML attributes of that form, the attributes that name a resource or node).
+"""
 _RESERVED_WORDS = frozenset(("params", "meta", "attributes", "utilization", "operations", "op", "rule", "description"))
 """Words that the parser would read as keywords, not as names."""
 
@@ -233,8 +237,8 @@ def round_trips_as_crm_text(
 
     if item.keyword == "fencing_topology":
         element = expand_fencing_levels(element, configuration.node_names())
-    # Temporarily take this object's ids out of `ids_in_use`, so that the newly parsed element can get the same ids.
-    # Working on a copy of that set for each object would be too slow.
+    # The parsed element must get the same XML ids as the original, so mark the original's ids as free for a moment.
+    # `ids_in_use` is changed in place and then restored, because copying it for each object would be too slow.
     own = used_ids(item.element)
     ids_in_use -= own
     taken = used_ids(element) & ids_in_use

@@ -1,8 +1,8 @@
-"""The embedded engine's input events and output effects, and the buffer that collects the effects of one step.
+"""The input events and output effects of the embedded membership engine, and the buffer that collects one event's effects.
 
-The order of effects is guaranteed. Effects come in the order in which the engine's parts requested them, followed by all
-datagrams. Each part requests Persist before it sends, so state is durable before it becomes visible (SendDatagram, ToClient).
-The runtime performs the effects in order, and the simulator checks this.
+The order of effects is guaranteed: first the effects in the order in which they were requested, then all datagrams. The engine
+requests a disk write (Persist) before the messages that depend on it (SendDatagram, ToClient). State is therefore on disk
+before another process learns of it. The runtime performs the effects in order, and the simulator checks this.
 """
 
 from __future__ import annotations
@@ -101,7 +101,10 @@ class Requested(Struct, frozen=True):
 
 
 class ClientGone(Struct, frozen=True):
-    """Event: the manager's connection closed without a Leave. `is_restart` is True if the manager announced a restart."""
+    """Event: the cluster manager has disconnected from the engine without asking to leave the cluster.
+
+    `is_restart` is True if the manager had announced that it is restarting.
+    """
 
     is_restart: bool = False
 
@@ -150,9 +153,9 @@ class ReloadedSettings(Struct, frozen=True):
 class ReloadAsked(Struct, frozen=True):
     """Event: an operator on this node has requested a reload of corosync.conf (`corosync-cfgtool -R`).
 
-    Without `text`, `draft` holds the settings of this node's own validated file. With `text`, `draft` holds the settings of
-    that text, which is to replace the file on every member. If `confirm_s` is not 0, the change is rolled back unless it is
-    confirmed within that many seconds.
+    `text` is a new corosync.conf that is to replace the file on every member, or "" to reload the existing files. `draft`
+    holds the validated settings from `text`, or else from this node's file. If `confirm_s` is not 0, the change is rolled back
+    unless it is confirmed within that many seconds.
     """
 
     draft: ReloadedSettings
@@ -193,7 +196,9 @@ class NodesFound(Struct, frozen=True):
 
 
 OperatorInput = OperatorCommand | ReloadAsked | FileRead | FilesWanted | FileFound | NodesFound
-"""Operator requests, and the replies that the engine needs to carry them out."""
+"""The engine's input events that concern administration: an operator's requests, and the runtime's replies about
+corosync.conf.
+"""
 
 
 class LinkCheckResult(Struct, frozen=True):
@@ -219,8 +224,8 @@ EngineInput = (
 )
 """All input events of the embedded engine.
 
-ConfirmedMembership is normally an output. It is an input only after an engine restart, when the process that holds the
-failover IPs (the address keeper) returns the last one that it received.
+ConfirmedMembership is normally an output, sent to the process that holds the failover IPs. After an engine restart, that
+process sends its last copy back as an input.
 """
 
 # ---- effects --------------------------------------------------------------------------------------------------------
@@ -268,16 +273,19 @@ class ToClient(Struct, frozen=True):
 
 
 class ToKeeper(Struct, frozen=True):
-    """Effect: send the membership state to the address keeper, as soon as it is connected. Only the latest state matters."""
+    """Effect: send the membership state to the process that holds the failover IPs (the address keeper).
+
+    If that process is not connected, only the latest state is sent when it connects.
+    """
 
     membership: ConfirmedMembership
 
 
 class AskThirdVote(Struct, frozen=True):
-    """Effect: ask the quorum device to vote for this node in `view`, because the other of the two nodes has been lost.
+    """Effect: ask the quorum device for its vote, because this node has lost its peer in a two-node cluster.
 
-    `free_us` is the time by which the lost node will have stopped its services, or None if that is unknown. `nodes` lists all
-    configured nodes.
+    `view` identifies the current membership. `free_us` is the time by which the lost node will have stopped its services, or
+    None if that is unknown. `nodes` lists all configured nodes.
     """
 
     free_us: int | None
@@ -286,7 +294,7 @@ class AskThirdVote(Struct, frozen=True):
 
 
 class ReleaseThirdVote(Struct, frozen=True):
-    """Effect: release the quorum device's vote, because all configured `nodes` are members of `view`."""
+    """Effect: give up the quorum device's vote, because all configured `nodes` are together again in the membership `view`."""
 
     view: ViewId
     nodes: tuple[NodeId, ...]
@@ -345,11 +353,10 @@ class ChangeSettled(Struct, frozen=True):
 
 
 class Halt(Struct, frozen=True):
-    """Effect: end the engine process, because the node has left or cannot continue. A supervisor decides whether to restart
-    it.
+    """Effect: end the engine process, because the node has left the cluster or cannot continue.
 
-    `newer_file` is a corosync.conf that the other nodes adopted while this host was offline. If it is set, the engine restarts
-    immediately with that file.
+    A supervisor decides whether to restart the engine. `newer_file` is a corosync.conf that the other nodes adopted while this
+    host was offline. If it is set, the engine restarts immediately with that file.
     """
 
     report: Report
@@ -402,18 +409,21 @@ class MembershipSummary:
         return False
 
     def set_manager_absent(self, *, absent: bool) -> bool:
-        """Record whether the manager has been announced as absent. Return True if the membership record changed."""
+        """Record whether the peers are being told that this node's cluster manager is gone. Return True if that is a change."""
         return self._update_record(structs.replace(self.current, is_manager_absent=absent))
 
     def set_suspects(self, suspicion_us: int, *, has_suspects: bool) -> bool:
-        """Record whether any peer is suspect. Return True if the membership record changed."""
+        """Record whether a silent peer may be about to be declared down. Return True if that is a change.
+
+        `suspicion_us` is the shortest time from suspecting a peer to declaring it down.
+        """
         # This method runs for every heartbeat, so avoid copying the membership record if nothing has changed.
         if has_suspects == self.current.has_suspects:
             return False
         return self._update_record(structs.replace(self.current, has_suspects=has_suspects, suspicion_us=suspicion_us))
 
     def mark_excluded_from_view(self) -> bool:
-        """Record that the other nodes have formed a view without this node. Return True if the membership record changed."""
+        """Record that the other nodes have formed a new membership without this node. Return True if that is a change."""
         return self._update_record(structs.replace(self.current, until_us=0, is_left_behind=True))
 
     def set_peers(self, addresses: tuple[str, ...]) -> bool:
@@ -423,8 +433,8 @@ class MembershipSummary:
     def _with_quorum(self, quorum: Quorum) -> ConfirmedMembership:
         """Return a copy of the current membership summary with the new `quorum`.
 
-        If this partition has no majority of the votes, the summary also says that a split brain is possible. The partition
-        then runs only because no-quorum-policy, two_node or auto_tie_breaker allows it, and another may do the same.
+        If this partition has no majority of the votes, the copy is marked as a possible split brain. Such a partition runs
+        services only because of no-quorum-policy, two_node or auto_tie_breaker. Another partition may be doing the same.
         """
         is_minority = 2 * quorum.votes <= quorum.expected_votes and not quorum.is_sole
         return structs.replace(self.current, is_quorate=quorum.quorate, is_split_possible=not quorum.quorate or is_minority)
@@ -452,11 +462,13 @@ class StepOutput:
         self._all_links_records: dict[NodeId, list[bytes]] = {}
         self.has_client = False
         self.client_event_count = 0
-        """How many events other than membership confirmations were sent to the manager."""
+        """The number of events sent to the cluster manager, not counting the periodic confirmations of this node's membership."""
         self.level = LOWEST_PROTOCOL_LEVEL
 
     def send(self, node: NodeId, record: Record) -> None:
-        """Queue `record` for `node` on its best link, unless the cluster's protocol level is too old for the record."""
+        """Queue the protocol message `record` for `node` on its best link. Drop it if the cluster's protocol version is too
+        old.
+        """
         if SINCE_LEVEL.get(type(record), LOWEST_PROTOCOL_LEVEL) <= self.level:
             self._records.setdefault(node, []).append(write_record(record))
 
@@ -465,7 +477,9 @@ class StepOutput:
         self._records.setdefault(node, []).append(record)
 
     def send_on_all_links(self, node: NodeId, record: Record) -> None:
-        """Queue `record` for `node` on all of its links, unless the cluster's protocol level is too old for the record."""
+        """Queue the protocol message `record` for `node` on all its links. Drop it if the cluster's protocol version is too
+        old.
+        """
         if SINCE_LEVEL.get(type(record), LOWEST_PROTOCOL_LEVEL) <= self.level:
             self._all_links_records.setdefault(node, []).append(write_record(record))
 
@@ -478,7 +492,10 @@ class StepOutput:
         self._effects.extend(datagrams)
 
     def notify_client(self, event: ClientEvent) -> None:
-        """Send `event` to the manager if it is attached, and update the address keeper if the membership state changes."""
+        """Send `event` to the cluster manager, if one is connected.
+
+        If the event changes the membership state, also tell the process that holds the failover IPs.
+        """
         if self._deferred_events is not None and not isinstance(event, MembershipConfirmed):
             self._deferred_events.append(event)
             return
@@ -489,7 +506,10 @@ class StepOutput:
             self.client_event_count += not isinstance(event, MembershipConfirmed)
 
     def confirm_to_keeper_only(self, event: MembershipConfirmed) -> None:
-        """Extend the address keeper's lease without waking the manager."""
+        """Confirm this node's membership to the process that holds the failover IPs, so that it may keep them longer.
+
+        The cluster manager is not told, so that it can stay asleep.
+        """
         if self._membership.on_event(event):
             self._effects.append(ToKeeper(self._membership.current))
 
@@ -502,13 +522,17 @@ class StepOutput:
             self._effects.append(ToKeeper(self._membership.current))
 
     def set_suspects(self, suspicion_us: int, *, has_suspects: bool) -> None:
-        """Notify the address keeper when the first peer becomes suspect, and when no peer is suspect any more."""
+        """Tell the process that holds the failover IPs whether a silent peer may be about to be declared down.
+
+        That process can then prepare a takeover. It is told only when `has_suspects` changes.
+        """
         if self._membership.set_suspects(suspicion_us, has_suspects=has_suspects):
             self._effects.append(ToKeeper(self._membership.current))
 
     def mark_excluded_from_view(self) -> None:
-        """Notify the process that holds the failover IPs that the other nodes have dropped this node and may have taken those
-        IPs.
+        """Tell the process that holds the failover IPs that the other nodes have dropped this node from the membership.
+
+        Those nodes may already have taken over the failover IPs.
         """
         if self._membership.mark_excluded_from_view():
             self._effects.append(ToKeeper(self._membership.current))
@@ -519,17 +543,19 @@ class StepOutput:
             self._effects.append(ToKeeper(self._membership.current))
 
     def defer_client_events(self) -> None:
-        """Start holding back events for the manager, until `release_deferred_events` is called.
+        """Hold back events for the cluster manager until `release_deferred_events` is called.
 
-        Membership confirmations are still sent. Flow control limits how many events accumulate.
+        This is used while the node waits for the quorum device's vote. The periodic confirmations of this node's membership
+        are still sent. Flow control limits how many events accumulate.
         """
         if self._deferred_events is None:
             self._deferred_events = []
 
     def release_deferred_events(self, quorum: Quorum | None) -> None:
-        """Send the manager the events that were held back. A new view among them is reported with `quorum`.
+        """Send the cluster manager the events that `defer_client_events` has held back.
 
-        If `quorum` is None, the events are out of date and are discarded instead.
+        A membership change among them is sent with the up-to-date `quorum`. If `quorum` is None, the events are out of date
+        and are discarded instead.
         """
         kept = self._deferred_events or []
         self._deferred_events = None
@@ -541,7 +567,7 @@ class StepOutput:
                     self.notify_client(event)
 
     def add_effect(self, effect: EngineEffect) -> None:
-        """Queue an effect for the runtime, such as a request to the quorum device, to read a file or to check the links."""
+        """Queue an effect for the runtime to perform, such as reading a file or asking the quorum device for its vote."""
         self._effects.append(effect)
 
     def log(self, report: Report) -> None:

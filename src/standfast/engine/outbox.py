@@ -1,7 +1,7 @@
-"""The queue of this node's broadcast messages that have not been delivered yet. All three engines use it.
+"""The queue of this node's broadcast messages that have not been delivered yet, used with every membership engine.
 
-A message leaves the outbox only when it has been delivered locally. When a new view begins, all queued messages are sent
-again. Messages delivered in the old view have already been removed, so members that move together never get a duplicate.
+A message leaves the queue only when it has been delivered on this node. After a membership change, all queued messages are
+sent again. Messages delivered before the change have already been removed, so nodes that stay together never get a duplicate.
 """
 
 from __future__ import annotations
@@ -18,9 +18,9 @@ QUEUED_MESSAGES_MAX = 4096
 QUEUED_BYTES_MAX = 16 << 20
 CONGESTION_HIGH_WATER_FRACTION = 0.5
 CONGESTION_LOW_WATER_FRACTION = 0.25
-"""A manager that was told to pause its broadcasts may resume when the send queue has drained to this fraction of its limits.
+"""The fraction of its limits to which a congested send queue must drain before the manager may broadcast again.
 
-It is told to pause when the queue is half full, by message count or by size.
+The manager is told to pause when the queue is half full, by message count or by size.
 """
 
 SEGMENTS_IN_FLIGHT_MAX = 64
@@ -29,7 +29,10 @@ SEGMENTS_IN_FLIGHT_MAX = 64
 
 @dataclass(frozen=True, slots=True)
 class Segment:
-    """A piece of a message that has been submitted for ordering. `number` starts at 1 in each view."""
+    """A piece of a broadcast message that has been sent off to be put in total order.
+
+    `number` restarts at 1 after each membership change.
+    """
 
     number: int
     kind: EntryKind
@@ -45,7 +48,7 @@ class MessageQueue:
         self._bytes = 0
 
     def add(self, kind: EntryKind, payload: bytes) -> None:
-        """Append a message. Raise Full, leaving the queue unchanged, if the message does not fit."""
+        """Append a message. Raise QueueFull, leaving the queue unchanged, if the message does not fit."""
         if len(self._messages) >= QUEUED_MESSAGES_MAX or self._bytes + len(payload) > QUEUED_BYTES_MAX:
             raise QueueFull(self._backlog_description())
         self._messages.append((kind, payload))
@@ -119,8 +122,8 @@ class Outbox(MessageQueue):
     def mark_delivered(self, number: int) -> bool:
         """Record that this node's own message segment `number` has been delivered.
 
-        Return False if it is not the oldest segment in flight. Segments must be delivered in order, so the coordinator is then
-        faulty.
+        Return False if that is not the oldest undelivered segment. Segments must be delivered in order, so the node that
+        orders the messages is then faulty.
         """
         if not self.in_flight or self.in_flight[0].number != number:
             return False

@@ -24,8 +24,8 @@ _LSB_STATUS: dict[int, Rc] = {
     1: Rc.NOT_RUNNING,  # The service is dead, but its pid file exists.
     2: Rc.NOT_RUNNING,  # The service is dead, but its lock file exists.
     3: Rc.NOT_RUNNING,
-    # Pacemaker defines codes 150 and 151 in the range that LSB reserves for applications (services_lsb.h).
-    # LSB's code 4 means "unknown" and has no entry.
+    # The next two codes are Pacemaker's own (services_lsb.h), from the range that LSB reserves for applications.
+    # LSB's code 4, "status unknown", is not listed and so becomes a generic error.
     150: Rc.NOT_INSTALLED,
     151: Rc.INSUFFICIENT_PRIV,
 }
@@ -33,7 +33,7 @@ _LSB_STATUS: dict[int, Rc] = {
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """The status and exit code of a finished run. `reason` is one line of explanation, or "" if there is none."""
+    """The status and exit code of a finished resource operation. `reason` is one line of explanation, or "" if there is none."""
 
     status: OpStatus
     rc: int
@@ -78,7 +78,10 @@ def outcome_of_exit(standard: AgentClass, action: str, exited: AgentExited) -> O
 
 
 def _last_error_line(rc: int, stderr: bytes) -> str:
-    """Return a failed agent's last stderr line as a fallback exit reason. Return "" if `rc` only says running or not running."""
+    """Return the last line of a failed agent's stderr, for use when the agent gave no exit reason.
+
+    Return "" if the exit code `rc` is not an error, but only means "running" or "not running".
+    """
     if is_running_exit_code(rc) or rc == Rc.NOT_RUNNING:
         return ""
     return printable_line(last_error_line(stderr))
@@ -101,7 +104,10 @@ _FAULTS: dict[ProcessFault, tuple[OpStatus, Rc]] = {
 
 
 def outcome_of_refusal(report: Report) -> Outcome:
-    """Return the outcome of an operation that was rejected for an invalid name or value. It would fail on any other node too."""
+    """Return the outcome of an operation that was refused, before its agent ran, for an invalid name or value.
+
+    Such an operation would fail on any other node too.
+    """
     rc = Rc.UNIMPLEMENT_FEATURE if report.code == "executor.action" else Rc.NOT_CONFIGURED
     return Outcome(OpStatus.ERROR, rc, printable_line(report.as_one_line()))
 

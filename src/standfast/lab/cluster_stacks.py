@@ -21,7 +21,10 @@ from standfast.lab.lab_network import VIP, Host, Lab, path_of_commands, wait_unt
 
 ONLINE_S = 90.0
 PREEMPTING_PRIORITY = 254
-"""The highest VRRP priority that a host may use. 255 is reserved for a host whose own permanent address is the failover IP."""
+"""The VRRP priority that makes a keepalived host take over the failover IP.
+
+It is the highest one available, because VRRP reserves 255 for a host that owns the address permanently.
+"""
 REAL_TIME_LAUNCHER = ("chrt", "--rr", "2")
 
 
@@ -79,9 +82,9 @@ class Stack:
         """Undo the configuration change that `move` made."""
 
     def one_shot(self) -> list[str]:
-        """Return the stack's command for setting a node attribute, with which the benchmark times a command-line tool.
+        """Return a command line that sets a node attribute, or [] if this HA software has none.
 
-        The caller appends the value. Return [] if the stack has no such command.
+        The benchmark runs it to measure how fast a command-line tool is. The caller appends the attribute's value.
         """
         return []
 
@@ -136,8 +139,9 @@ class Standfast(_CorosyncConfStack):
         self._first_host().type(f"crm configure load update {engine_clusters.CRM_PATH}")
 
     def is_settled(self) -> bool:
-        """Return True if every manager sees all nodes online. Raise RuntimeError, with its last output, if a daemon has
-        exited.
+        """Return True if the manager on every host sees all nodes online.
+
+        If a daemon has exited, raise RuntimeError with the end of its log.
         """
         if all(len(online(host)) == len(self.lab.hosts) for host in self.lab.hosts.values()):
             return True
@@ -172,7 +176,10 @@ class OnCorosync(Standfast):
         return engine_clusters.missing(cls.engine)
 
     def prepare(self) -> None:
-        """Write the files with a `standfast { }` section that selects the engine, and start etcd if it is needed."""
+        """Write the configuration files, adding a `standfast { }` section to corosync.conf that selects the membership engine.
+
+        Start etcd too if that is the engine.
+        """
         super().prepare()
         place = self.lab.others[engine_clusters.STORE].address if engine_clusters.STORE in self.lab.others else ""
         text = engine_clusters.COROSYNC_CONF + engine_clusters.own_section(self.engine, place)
@@ -204,18 +211,20 @@ class Pacemaker(_CorosyncConfStack):
     name = "pacemaker"
     title = "Pacemaker + Corosync"
     manager_process = "pacemaker-controld"
-    heartbeat_s = 0.56  # Corosync holds its token for this long when idle, which acts as its heartbeat interval.
+    heartbeat_s = 0.56  # The time for which an idle Corosync holds its token, which is in effect its heartbeat.
 
     @classmethod
     def missing(cls) -> str:
-        """Return why Pacemaker cannot run here, or "" if it can. It needs Debian's packages and a separate user id for its
-        daemons.
+        """Return why Pacemaker cannot run on this machine, or "" if it can.
+
+        Pacemaker needs Debian's packages and a separate user id for its daemons.
         """
         lacking = [name for name in ("corosync", "pacemakerd", "crm") if not _is_installed(name)]
         if lacking:
             return f"{', '.join(lacking)} not found: apt-get install corosync pacemaker crmsh resource-agents"
         with contextlib.suppress(OSError):
-            # uid_map has the columns: first uid inside, first uid outside, count.
+            # Check that more users than root exist in this user namespace.
+            # The columns of uid_map are: first uid inside the namespace, first uid outside it, number of uids.
             mapped = [int(word) for word in Path("/proc/self/uid_map").read_text().split()]
             if len(mapped) == 3 and mapped[0] <= 1 < mapped[0] + mapped[2]:
                 return ""
@@ -234,8 +243,9 @@ class Pacemaker(_CorosyncConfStack):
         host.start(["sh", "-c", "corosync; sleep 0.5; exec pacemakerd"], self.log(host))
 
     def configure(self) -> None:
-        """Wait for all nodes, then load the configuration. Force it, because crmsh warns about options that Pacemaker sets
-        itself.
+        """Wait until all nodes are online, then load the cluster configuration.
+
+        The load is forced, because crmsh warns about options that Pacemaker sets itself.
         """
         wait_until("all nodes online", self.is_settled, ONLINE_S, 0.1)
         self._first_host().type(f"crm -F configure load update {engine_clusters.CRM_PATH}")

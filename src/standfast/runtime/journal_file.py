@@ -26,16 +26,16 @@ PRIVATE_FOLDER_MODE = 0o700
 JOURNAL_PREALLOCATED_BYTES = 4 << 20
 """The disk space reserved for future journal entries. It is enough for hundreds of changes to a typical configuration."""
 DISK_FREE_BYTES_MIN = 256 << 10
-"""The least disk space to leave free when preallocating space for the journal.
+"""The disk space that must stay free after space has been preallocated for the journal.
 
-The engine cannot start without creating a few files.
+The membership engine needs that space, because it cannot start without creating a few files.
 """
 SECTOR_BYTES = 512
-"""A disk writes this many bytes atomically."""
+"""The size of a disk sector, which a disk writes atomically."""
 _DISK_FULL_ERRNOS = (errno.ENOSPC, errno.EDQUOT)
 _UNWRITABLE_ERRNOS = (*_DISK_FULL_ERRNOS, errno.EROFS, errno.EIO)
 _FALLOC_FL_KEEP_SIZE = 1  # FALLOC_FL_KEEP_SIZE of fallocate(2). Python's posix_fallocate lacks this flag.
-_fallocate = ctypes.CDLL(None, use_errno=True).fallocate  # Loaded once: each CDLL leaves a class behind as cyclic garbage.
+_fallocate = ctypes.CDLL(None, use_errno=True).fallocate  # Load libc once: each CDLL leaves cyclic garbage behind.
 
 
 def make_folder(folder: Path, mode: int = PRIVATE_FOLDER_MODE) -> None:
@@ -50,8 +50,9 @@ def make_folder(folder: Path, mode: int = PRIVATE_FOLDER_MODE) -> None:
 
 
 def read_file(path: Path, limit_bytes: int) -> bytes | None:
-    """Return the file's contents, or None if it does not exist. Raise Refused if it is unreadable or larger than
-    `limit_bytes`.
+    """Return the file's contents, or None if it does not exist.
+
+    Raise Refused if the file is unreadable or larger than `limit_bytes`.
     """
     try:
         with path.open("rb") as file:
@@ -159,7 +160,11 @@ class JournalFile:
         self._reserve_space()
 
     def rewrite(self, data: bytes) -> None:
-        """Replace the whole journal durably. If the disk is full, append instead, because the last record wins on recovery."""
+        """Replace the whole journal durably with `data`.
+
+        If the disk has no room for a new file, append `data` instead. The result is the same, because recovery uses the last
+        record.
+        """
         self._raise_if_failed()
         try:
             try:
@@ -187,8 +192,9 @@ class JournalFile:
         return os.open(self.path, os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_NOFOLLOW | os.O_CLOEXEC, PRIVATE_FILE_MODE)
 
     def _reserve_space(self) -> None:
-        """Preallocate blocks beyond the end of the file without changing its size. Some file systems, such as NFS, ignore
-        this.
+        """Preallocate disk blocks for future journal entries, without changing the file's size.
+
+        Some file systems, such as NFS, ignore the request.
         """
         file, disk = os.fstat(self._handle), os.fstatvfs(self._handle)
         missing_bytes = file.st_size + JOURNAL_PREALLOCATED_BYTES - file.st_blocks * SECTOR_BYTES

@@ -1,5 +1,6 @@
-"""The I/O of the daemon on a remote node: its TCP port, its local API and its agents. remote/remote_daemon.py makes the
-decisions.
+"""The I/O of the daemon on a Pacemaker Remote node: its TCP port, its local API and its resource agents.
+
+The daemon's decisions are made in remote/remote_daemon.py.
 """
 
 from __future__ import annotations
@@ -53,7 +54,7 @@ from standfast.runtime.remote_tls import (
 
 
 class RemoteDaemonHost:
-    """Runs the decision logic of the daemon on a Pacemaker Remote node on an asyncio loop, and performs its I/O."""
+    """Runs the daemon of a Pacemaker Remote node on an asyncio loop: feeds events to its state machine and performs its I/O."""
 
     def __init__(
         self,
@@ -253,7 +254,7 @@ class RemoteListener:
         assert self._listener is not None
         try:
             connection, address = self._listener.accept()
-        except OSError:  # The peer has gone, or descriptors ran out. The next accept may work.
+        except OSError:  # The client has already gone, or file descriptors ran out. The next accept may work.
             return
 
         if len(self._handshake_timers) >= PENDING_HANDSHAKES_MAX:
@@ -285,7 +286,7 @@ class RemoteListener:
         elif isinstance(event, ConnectionClosed):
             self._drop_connection(event.line, in_order=False)
             if is_stranger:
-                if event.reason:  # Do not log a plain hang-up. Nodes and health checks do that to test the port.
+                if event.reason:  # Do not log a peer that merely disconnects, as nodes and health checks do to test the port.
                     self._tell(warning("remote.refused", f"{where} is rejected", event.reason, _KEY_MISMATCH_REMEDY))
                 return
         self._said(event, where)

@@ -1,4 +1,4 @@
-"""Builds the description of a cluster to rehearse from a corosync.conf and a CIB.
+"""Builds the description of a user's cluster, from its corosync.conf and CIB, for simulating failures (a rehearsal).
 
 Node names, votes, quorum rules and timeouts are the user's. Node ids and networks are replaced by the simulator's own.
 """
@@ -26,16 +26,21 @@ from standfast.sim.cluster.simulated_processes import SIMULATED_FENCE_AGENT
 NODES_MAX = 16
 SERVICES_MAX = 500
 SUBNET_HOST_BITS_MIN = 8
-"""The minimum number of host bits assumed for a failover IP's subnet, so a /32 or missing netmask becomes /24 (or /120)."""
+"""A failover IP's subnet is assumed to have at least this many host bits.
+
+A netmask that is missing or longer, such as /32, is therefore taken as /24 for IPv4 and /120 for IPv6.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Service:
-    """A primitive resource as the rehearsal sees it.
+    """A primitive resource of the user's configuration, reduced to what the failure simulation needs.
 
-    `address` is set only for a failover IP. `copies_max` is the number of nodes on which it may be active (0 for a clone), and
-    `promoted_max` is 0 unless it is promotable. `tasks` lists the operations that can be made to fail, and `unit` is its
-    systemd unit.
+    - `address` is set only for a failover IP.
+    - `copies_max` is the number of nodes on which the resource may be active, or 0 for a clone.
+    - `promoted_max` is 0 unless the resource is promotable.
+    - `tasks` lists the operations that the simulation can make fail.
+    - `unit` is the resource's systemd unit, if it has one.
     """
 
     id: str
@@ -51,7 +56,8 @@ class Service:
 class RehearsedCluster:
     """The description of a cluster to simulate. `names` and `votes` are keyed by simulated node id.
 
-    `shared` is true if clients use the network of link 0. A nonzero `fencing_ms` adds a power switch with that latency.
+    `shared` is True if the clients use the same network as the cluster's link 0. If `fencing_ms` is not 0, the cluster has a
+    simulated fencing device that takes that long.
     """
 
     names: dict[NodeId, str]

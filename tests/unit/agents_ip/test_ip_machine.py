@@ -157,7 +157,7 @@ def test_ipv6_address_starts_with_the_prefix_of_its_network() -> None:
 
 
 @pytest.mark.parametrize("is_handover", [True, False])
-def test_start_replaces_an_ipv6_copy_with_another_prefix_length(is_handover: bool) -> None:
+def test_start_replaces_the_same_ipv6_address_if_it_is_up_with_another_prefix_length(is_handover: bool) -> None:
     rig = Rig()
     rig.up[("eth0", VIP6, 128)] = None
     rig.run(10 * MS)
@@ -235,7 +235,7 @@ def test_start_fails_without_announcing_if_a_foreign_host_has_the_address() -> N
     assert not any("put" in line for line in rig.log)
 
 
-def test_switch_that_answers_for_a_dead_host_does_not_block_the_start() -> None:
+def test_start_succeeds_if_only_a_switch_still_answers_arp_for_the_dead_previous_holder() -> None:
     """EVPN with ARP suppression: who asks the host itself gets no answer."""
     rig = Rig()
     rig.run(10 * MS)
@@ -247,7 +247,7 @@ def test_switch_that_answers_for_a_dead_host_does_not_block_the_start() -> None:
 
 
 @pytest.mark.parametrize(("says", "rc"), [(PEER, 0), (FOREIGN, 1)])
-def test_start_is_delayed_by_one_address_lifetime_if_a_switch_answers_unicast_arp_for_a_host(says: bytes, rc: int) -> None:
+def test_start_waits_one_address_lifetime_if_arp_replies_may_come_from_a_switch_not_the_holder(says: bytes, rc: int) -> None:
     """OVN before 24.09. Another node that lets every lease end and sends no echo is dead; a stranger may just refuse ICMP."""
     rig = Rig()
     rig.known = (Neighbour(PEERS[0], PEER, 0),)
@@ -285,7 +285,7 @@ def test_start_is_blocked_if_a_host_that_was_silent_during_probing_announces_the
     assert run not in rig.done, "it was silent when it was asked, and has the address now"
 
 
-def test_failover_ip_is_added_again_so_that_the_hosts_own_address_stays_primary() -> None:
+def test_failover_ip_is_removed_and_added_again_if_the_hosts_own_address_became_secondary() -> None:
     """`netplan apply` and `networkctl reconfigure` take it away for a moment, and the failover IP becomes the first."""
     rig = Rig().started((("ip", VIP), ("cidr_netmask", "24")))
     rig.is_reconfigured = True
@@ -407,7 +407,7 @@ def test_address_is_removed_when_the_confirmed_membership_expires() -> None:
 
 
 @pytest.mark.parametrize("pause_ms", [2_100, 5_000, 60_000])
-def test_address_is_not_restored_after_a_pause_longer_than_the_lease(pause_ms: int) -> None:
+def test_expired_address_is_not_added_again_after_a_freeze_longer_than_its_lifetime(pause_ms: int) -> None:
     rig = Rig().started()
     rig.frozen = True
     rig.run(pause_ms * MS)
@@ -430,7 +430,7 @@ def test_address_that_expired_during_a_long_pause_is_not_restored_by_a_new_membe
     assert [c.rc for c in rig.changed] == [7]
 
 
-def test_address_survives_a_short_pause() -> None:
+def test_address_stays_up_if_the_process_freezes_for_less_than_a_second() -> None:
     rig = Rig().started()
     rig.now += 800 * MS
     rig.run(5 * S)
@@ -504,7 +504,7 @@ def test_address_survives_netplan_apply_every_second() -> None:
     assert rig.told == ["ip.deleted"] * 5
 
 
-def test_address_fails_after_too_many_deletions() -> None:
+def test_failover_ip_is_given_up_if_another_program_keeps_deleting_it() -> None:
     rig = Rig().started()
     for _ in range(51):
         rig.run(30 * MS)
@@ -553,7 +553,9 @@ def test_check_link_status_false_ignores_carrier_loss() -> None:
         ((("ip", VIP), ("mac", "01:00:00:00:00:01")), 6, "parameter mac"),
     ],
 )
-def test_invalid_start_fails_with_the_right_code_and_reason(parameters: tuple[tuple[str, str], ...], rc: int, words: str) -> None:
+def test_start_with_invalid_parameters_fails_with_a_matching_ocf_code_and_exit_reason(
+    parameters: tuple[tuple[str, str], ...], rc: int, words: str
+) -> None:
     rig = Rig()
     rig.run(10 * MS)
     run = rig.operate("start", parameters)
@@ -620,7 +622,7 @@ def test_stop_of_a_second_resource_leaves_the_shared_address_up() -> None:
 
 
 @pytest.mark.parametrize("action", ["start", "monitor", "stop"])
-def test_address_of_a_deleted_resource_passes_to_the_next_requester(action: str) -> None:
+def test_address_of_a_deleted_resource_is_taken_over_by_a_new_resource_with_the_same_ip(action: str) -> None:
     rig = Rig().started()
     rig.log.clear()
     rig.give(RunIpOperation(99, "new", action, SEED, 20_000))
@@ -644,7 +646,7 @@ def test_address_passed_to_a_renamed_resource_is_removed_if_no_start_follows() -
 # ---- after a restart of the manager ---------------------------------------------------------------------------------
 
 
-def test_restarted_keeper_adopts_the_address_without_an_outage() -> None:
+def test_restarted_daemon_takes_charge_of_its_failover_ip_without_an_outage() -> None:
     rig = Rig().started()
     rig.confirming = False
     rig = reborn(rig)
@@ -660,7 +662,7 @@ def test_restarted_keeper_adopts_the_address_without_an_outage() -> None:
     assert rig.is_up
 
 
-def test_adoption_does_not_renew_an_address_that_has_just_expired() -> None:
+def test_restarted_daemon_does_not_bring_back_a_failover_ip_that_has_just_expired() -> None:
     """The kernel ended the lease, and the confirmation is heard before netlink's word of it."""
     rig = Rig().started()
     rig.confirming = False
@@ -690,7 +692,7 @@ def test_adopted_address_is_removed_if_the_cluster_does_not_ask_for_it() -> None
     assert "did not ask for it" in rig.changed[0].reason
 
 
-def test_start_of_an_adopted_address_keeps_it_up() -> None:
+def test_start_after_a_daemon_restart_does_not_interrupt_an_address_that_is_still_up() -> None:
     rig = Rig().started()
     rig.confirming = False
     rig = reborn(rig)

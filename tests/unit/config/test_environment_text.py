@@ -19,7 +19,7 @@ from standfast.config.service_defaults import read_environment, set_variable
         ("AA=1\n", 'AA=1\nA="/a;/b"\n'),
     ],
 )
-def test_set_variable_rewrites_the_effective_assignment(before: str, after: str) -> None:
+def test_set_variable_replaces_the_last_assignment_or_adds_one_if_there_is_none(before: str, after: str) -> None:
     assert set_variable(before, "A", "/a;/b") == after
 
 

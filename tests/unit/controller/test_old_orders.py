@@ -247,7 +247,7 @@ def test_resumed_frozen_host_does_not_run_a_stale_stop_of_a_remote_connection() 
     assert state.find("transient_attributes") is not None
 
 
-def test_resumed_frozen_host_does_not_take_an_address_from_a_stale_handover() -> None:
+def test_resumed_frozen_host_does_not_take_a_failover_ip_that_was_moved_to_it_while_frozen() -> None:
     """A handover skips the probe for duplicate addresses, so a stale one would be especially dangerous."""
     rig = FreezingRig(3)
     rig.configure_all(

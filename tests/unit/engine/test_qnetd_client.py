@@ -68,7 +68,7 @@ def test_expired_qnetd_vote_is_regained_on_reconnection_and_counts_only_after_a_
     assert node.votes[-1].from_us > 3_100 * US_PER_MS + 2 * US_PER_S
 
 
-def test_new_vote_never_counts_if_qnetd_falls_silent_just_before_the_wait_ends() -> None:
+def test_qnetd_vote_never_counts_if_the_server_falls_silent_just_before_the_hold_time_ends() -> None:
     node = Node(hold_ms=10_000)
     node.step(qnetd.PeerLost(ALONE, None))
     node.wait(9_500)
@@ -78,14 +78,14 @@ def test_new_vote_never_counts_if_qnetd_falls_silent_just_before_the_wait_ends()
     assert all(vote.until_us <= vote.from_us for vote in node.votes)
 
 
-def test_new_vote_counts_as_soon_as_qnetd_answers_after_the_wait() -> None:
+def test_qnetd_vote_counts_as_soon_as_the_server_confirms_it_after_the_hold_time() -> None:
     node = Node(hold_ms=10_000)
     node.step(qnetd.PeerLost(ALONE, None))
     node.wait(10_200)
     assert node.votes[-1].from_us <= node.now_us < node.votes[-1].until_us
 
 
-def test_wait_for_a_new_vote_starts_again_after_a_lost_connection() -> None:
+def test_hold_time_before_a_qnetd_vote_counts_restarts_after_a_lost_connection() -> None:
     node = Node(hold_ms=10_000)
     node.step(qnetd.PeerLost(ALONE, None))
     node.wait(5_000)
@@ -94,7 +94,7 @@ def test_wait_for_a_new_vote_starts_again_after_a_lost_connection() -> None:
     assert node.votes[-1].from_us > 15 * US_PER_S
 
 
-def test_node_running_services_tells_qnetd_heuristics_passed_only_with_the_default_tie_breaker() -> None:
+def test_active_node_reports_passed_heuristics_to_qnetd_only_if_the_tie_breaker_is_lowest() -> None:
     for breaker, said in (
         (LOWEST_NODE, Heuristics.PASSED),
         (HIGHEST_NODE_TIE_BREAKER, Heuristics.UNDEFINED),
@@ -123,14 +123,14 @@ def test_client_that_requires_tls_disconnects_from_a_server_without_it() -> None
     assert "Disconnect" in node.did
 
 
-def test_bytes_of_another_protocol_end_the_connection() -> None:
+def test_client_reports_a_protocol_error_if_the_server_is_not_a_qnetd() -> None:
     node = Node()
     node.step(TOGETHER)
     node.step(qnetd.BytesReceived(b"HTTP/1.1 400 Bad Request\r\n\r\n"))
     assert "the corosync-qnetd protocol" in node.reports[-1].why
 
 
-def test_old_qnetd_with_slow_failure_detection_is_reported_once() -> None:
+def test_client_reports_an_outdated_qnetd_version_only_once() -> None:
     node = Node()
     node.server = SimulatedQnetd(is_old=True)
     node.step(TOGETHER)

@@ -250,7 +250,7 @@ def test_neutron_errors_cause_no_request_storm_and_grant_no_quorum_lock(answer: 
 
 @pytest.mark.parametrize("calls", range(8))
 @pytest.mark.parametrize("how", ["together", "restart", "silence"])
-def test_lock_is_eventually_acquired_after_an_interruption_at_any_call(calls: int, how: str) -> None:
+def test_node_gets_a_dead_peers_quorum_lock_even_if_any_neutron_request_is_interrupted(calls: int, how: str) -> None:
     dead = Talk(node="b")
     dead.lose_peer()
     dead.run(0.1)

@@ -69,7 +69,7 @@ def test_cib_file_copy_is_updated_on_each_change_and_readable_only_by_its_owner(
 
 
 @pytest.mark.parametrize("change", ["key", "name"])
-def test_destroyed_cluster_starts_empty_and_its_configuration_is_kept(host: Host, change: str) -> None:
+def test_node_of_a_destroyed_cluster_starts_empty_and_backs_up_its_old_configuration(host: Host, change: str) -> None:
     (host.state / "engine").mkdir()
     for name in ("quorum", "view-seq"):
         (host.state / "engine" / name).touch()
@@ -95,7 +95,7 @@ def test_configuration_survives_either_a_new_authkey_or_a_deleted_cib_file(host:
 
 
 @pytest.mark.parametrize("is_destroyed", [False, True])
-def test_restored_backup_replaces_the_configuration_once(host: Host, is_destroyed: bool) -> None:
+def test_cib_xml_restored_from_a_backup_is_loaded_at_the_next_start_only(host: Host, is_destroyed: bool) -> None:
     backup = host.file.read_bytes()
     host.configure("second")
     if is_destroyed:
@@ -131,7 +131,7 @@ def test_cib_file_copy_is_not_loaded_after_the_state_directory_was_emptied(host:
     assert host.start() is None
 
 
-def test_copy_that_cannot_be_updated_is_deleted_and_reported_once(host: Host) -> None:
+def test_cib_xml_that_cannot_be_updated_is_deleted_and_the_error_is_reported_once(host: Host) -> None:
     obstacle = host.file.with_name("cib.xml.new")
     obstacle.mkdir()
     host.configure("second")

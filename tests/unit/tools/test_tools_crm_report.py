@@ -94,7 +94,9 @@ def test_report_passes_its_options_on_to_the_other_nodes(tmp_path: Path, monkeyp
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("quick")
-def test_report_replace_overwrites_only_an_earlier_report(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_crm_report_with_replace_overwrites_an_earlier_report_but_no_other_folder(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     target = str(tmp_path / "report")
     assert [crm_report.main(["-S", "--replace", target]) for _ in range(2)] == [0, 0]
     assert [crm_report.main(["-S", "-d", "--replace", target]) for _ in range(2)] == [0, 0]

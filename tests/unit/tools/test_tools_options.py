@@ -88,13 +88,13 @@ def options_in(text: str) -> set[str]:
         ("crm_mon", "--show-d", "detail"),
     ],
 )
-def test_abbreviated_option_keeps_its_meaning_from_the_first_release(tool: str, short: str, key: str) -> None:
+def test_option_abbreviation_keeps_its_meaning_when_later_releases_add_similar_options(tool: str, short: str, key: str) -> None:
     module = import_module("standfast.tools.pacemaker.crm_mon") if tool == "crm_mon" else import_command_module(tool)
     command = module.COMMAND
     assert parse_options([short], command.options(), first=command.first).given[0][0] == key
 
 
-def test_abbreviated_option_that_was_always_ambiguous_is_refused() -> None:
+def test_option_abbreviation_that_matches_several_long_standing_options_is_refused() -> None:
     command = import_command_module("cibadmin").COMMAND
     with pytest.raises(Refused, match="it is ambiguous"):
         parse_options(["--s=nodes"], command.options(), first=command.first)

@@ -95,8 +95,10 @@ from standfast.base.quoting import quoted
 from standfast.base.report import LogReport, Refused, Report, error, notice, warning
 
 MEMBERSHIP_WAIT_US_MAX = 10 * US_PER_S
-"""How long a start waits for this node's membership to be confirmed. The wait is long because a node that is short of CPU is
-confirmed late, and a failed start bans the address from the node.
+"""How long a start operation waits for confirmation that this node is a cluster member.
+
+The wait is long for two reasons. The confirmation comes late on an overloaded host, and a failed start bans the failover IP
+from this node.
 """
 
 START_TIMEOUT_MARGIN_US = US_PER_S
@@ -132,7 +134,7 @@ time, that address is given up.
 """
 
 ORPHANED_ADDRESS_TIMEOUT_US = 120 * US_PER_S
-"""After the manager restarts, an address is removed as orphaned if the manager does not ask about it within this time."""
+"""How long a failover IP stays up after a restart of the cluster manager, if the new manager never starts or monitors it."""
 
 ORPHAN_TIMEOUT_AFTER_RENAME_US = 10 * US_PER_S
 """After a resource is renamed, its address is removed as orphaned if the new resource does not ask for it within this time.
@@ -140,21 +142,21 @@ The cluster probes a new resource within milliseconds.
 """
 
 SUSPENDED_ADDRESS_GRACE_US = 5 * US_PER_S
-"""After a network split ends, the cluster has this long to start or monitor a failover IP that this node removed during the
-split. Otherwise the address is reported as not running.
+"""How long a failover IP that this node removed during a network split waits for a cluster operation after the split ends.
+
+If no operation arrives in this time, the address is reported as not running.
 """
 
 PREPARED_START_TIMEOUT_US = US_PER_S
-"""A failover IP that was added early, during a takeover, is removed again if its start operation does not arrive within this
-time.
-"""
+"""How long a failover IP that was added early, to speed up a takeover, may stay up without the cluster's start operation."""
 
 PROBE_PAUSE_US = US_PER_S
-"""The pause between ARP probes for a failover IP that this node has removed because another host holds it."""
+"""How long this node waits before it checks again, by ARP, whether another host still holds a suspended failover IP."""
 
 ANNOUNCING_PEER_ALIVE_TIMEOUT_US = 2 * ANNOUNCEMENT_PERIOD_US + US_PER_S
-"""A peer that announced the address counts as alive for this long, even if it answers no ping. The time covers two
-announcement periods, because one announcement may be lost.
+"""How long another node counts as alive after its gratuitous ARP for the failover IP, even if it answers no ping.
+
+The time covers two periods of these announcements, because one may be lost.
 """
 
 ANNOUNCEMENTS_UNTIL_REACHABLE = 5
@@ -181,7 +183,7 @@ ANY_PHASE = ~PHASE_UNCHANGED
 PHASES_WITH_DEADLINE = PROBING | ADDING | ADOPTING | SUSPENDED | REMOVING
 LEASED_PHASES = ADDING | HELD
 PHASES_WITH_INTERFACE = ~(STOPPED | REMOVING)
-"""The phases in which the address has an interface and parameters."""
+"""The phases in which a network interface has been chosen for the failover IP, and its parameters are known."""
 
 
 class FailoverIp:
@@ -208,18 +210,18 @@ class FailoverIp:
         self._run: int | None = None
         self._down_reason = ""
         # The time at which the current phase times out.
-        # While the address is SUSPENDED, the deadline is the end of the pause between ARP probes, or 0 without a pause.
+        # In the SUSPENDED phase, this is the time until which ARP probing is paused, or 0 if it is not paused.
         self._deadline_us = 0
         self._orphan_us: int | None = None
-        # How long to wait for the cluster's start operation after the address was added early, during a takeover.
-        # The deadline is cleared as soon as the cluster requests an operation on the address.
+        # During a takeover, the failover IP may be added before the cluster's start operation arrives.
+        # This field is the deadline for that operation, or None if no start is awaited.
         self._start_awaited_until_us: int | None = None
 
         # The following fields are used while this node acquires the address.
         self._probes: ProbeRound | None = None
         self._is_handover = False
-        # True if the failover IP was already on this host, as a permanent address, when the start began.
-        # In that case no other host should have the failover IP.
+        # True if the start operation found the failover IP already on this host, with an unlimited lifetime.
+        # No other host should have the address then, so the start skips its ARP probes.
         self._was_configured = False
         self._has_reread_kernel = False
 
@@ -363,12 +365,13 @@ class FailoverIp:
             and places.address_on_chosen_interface(place, context.network)
         ):
             self._raw_parameters = operation.parameters
-            self._placement = (start.parameters, place)  # The new parameters apply from the next renewal.
+            # The start's new parameters take effect when the address's lifetime is next renewed.
+            self._placement = (start.parameters, place)
             self._report_operation_result(Rc.OK)
             return
 
-        # If the address is already on this host, only a permanent one is evidence that no other host has it.
-        # An address with a limited lifetime may expire at any moment.
+        # Find out whether this host already has the failover IP with an unlimited lifetime.
+        # Only then can the check for other holders be skipped, because a limited lifetime may end at any moment.
         is_permanent = any(copy.valid_s is None for copy in places.address_copies_on_host(place.ip, context.network))
         self._was_configured = self._phase is STOPPED and is_permanent
         if self._phase in LEASED_PHASES | UNMANAGED:
@@ -378,7 +381,7 @@ class FailoverIp:
         if fault and not context.isolation.is_split_possible:
             self._fail_operation(
                 fault, Rc.NOT_INSTALLED
-            )  # This failure bans the address from the node until the link is back (controller/keeper_requests.py).
+            )  # The failure bans the failover IP from this node until the link is back (controller/keeper_requests.py).
             return
 
         self._enter_phase_on_interface(PROBING, operation.parameters, start.parameters, place)
@@ -422,9 +425,9 @@ class FailoverIp:
         self._await_removal(context)
 
     def _on_stop(self, context: AddressStepContext, stop: Stop) -> None:
-        """Remove the address from every interface, and complete the stop operation once the kernel reports that it is gone.
+        """Remove the failover IP from every interface. The stop operation completes when the kernel reports the address gone.
 
-        If the address was not on this node, the result says so, because such a stop is no evidence that the address is free.
+        If this node did not have the address, the stop's exit reason says so. Another host may then still hold the address.
         """
         self._begin_operation(stop.operation.run, "the resource was stopped")
         ips = sorted({self.ip, stop.ip} - {""})
@@ -461,8 +464,8 @@ class FailoverIp:
     def _on_monitor_stopped(self, context: AddressStepContext, monitor: Monitor) -> None:
         """Answer a monitor operation while the resource is stopped on this node.
 
-        If the address is up anyway, because the IPaddr2 shell agent or a stop during maintenance left it there, take charge of
-        it.
+        The address may be up anyway, left by the IPaddr2 shell agent or by a stop during maintenance. This state machine then
+        takes charge of the address.
         """
         operation = monitor.operation
         found = places.address_copies_on_host(str(monitor.parameters.ip), context.network)
@@ -500,7 +503,7 @@ class FailoverIp:
         if claimant := self._claims.recent_claimant(context.now_us):
             self._emit(
                 SendAddressProbe(self.placement.interface, self.placement.ip, claimant)
-            )  # Probe the other host again, so that the status reports its claim for as long as it replies.
+            )  # Probe the host that also claims the failover IP, so that the status shows the conflict while that host replies.
             remark = exit_reasons.address_also_claimed_reason(mac_text(claimant))
         self._emit(
             ReadNetworkState(), NativeOperationDone(monitor.operation.run, Rc.OK, remark)
@@ -582,7 +585,7 @@ class FailoverIp:
         elif context.isolation.is_cut_off(interface, is_announced=False):
             self._suspend(context, context.isolation.cut_off_reason(interface))
         elif not context.is_member:
-            # Discard the ARP probes, because their result would be stale by the time the membership is confirmed.
+            # Discard the ARP probes sent so far: their result would be stale once this node is confirmed as a member.
             self._probes = None
             if context.now_us >= self._deadline_us:
                 self._fail_operation("the cluster layer does not confirm this node's membership, so it may not hold addresses")
@@ -612,9 +615,9 @@ class FailoverIp:
         self._on_reachability_result(context, survey)
 
     def _restart_probes_after_isolation(self, context: AddressStepContext, survey: ReachabilitySurveyDone) -> None:
-        """Begin the ARP probes for the failover IP anew if the network has only just become reachable.
+        """Restart the ARP probes for the failover IP if this node has just regained contact with the network.
 
-        The earlier probes may never have reached a host that holds the address, so their lack of replies shows nothing.
+        Probes that were sent while the node was cut off reached nobody, so they do not show that the address is free.
         """
         has_healed = survey.interface == self.placement.interface and survey.was_silent
         if has_healed and self._probes is not None and self._probes.first_answer_us is None:
@@ -645,7 +648,8 @@ class FailoverIp:
 
     def _on_frame_while_probing(self, context: AddressStepContext, frame: NeighbourHeard) -> None:
         link = self._link(context)
-        # validate-all does not add the address, so it need not wait for another host that is only probing for it.
+        # A start may have to give way to another host that is probing for the same address; the MACs decide which.
+        # validate-all never adds the address, so it passes an empty MAC and never gives way.
         own_mac = b"" if link is None or self._phase is VALIDATING else link.mac
         if not prevents_takeover(frame.kind, frame.mac, own_mac):
             return
@@ -661,8 +665,9 @@ class FailoverIp:
             self._learn_peer_macs(context)
 
     def _learn_peer_macs(self, context: AddressStepContext) -> None:
-        """Send ARP requests to the other nodes to learn their MACs. While a split is possible, the isolation check sends these
-        requests anyway.
+        """Learn the MAC addresses of the other cluster nodes by sending them ARP requests.
+
+        Do nothing while the cluster may be split, because isolation_check.py is then sending such requests already.
         """
         if not context.isolation.is_split_possible:
             self._emit(
@@ -680,7 +685,7 @@ class FailoverIp:
         self._has_yielded = False
         self._emit(
             PersistHeldAddress(self._resource, self._raw_parameters)
-        )  # Save the record before adding the address, so that a restart after a crash finds every address that was added.
+        )  # Record the address on disk before adding it, so that a restart after a crash finds every added address.
         if not self._parameters.is_v6 and self.placement.prefix < 32:
             self._emit(EnablePromoteSecondaries(self.placement.interface))
         if self._parameters.address_label is not None:
@@ -725,7 +730,7 @@ class FailoverIp:
         if self._is_handover and places.is_ethernet(self._link(context)):
             self._emit(
                 SendAddressProbe(self.placement.interface, self.placement.ip)
-            )  # The start skipped its ARP probes because the previous holder's stop was confirmed, so probe once now.
+            )  # In a planned handover, the start skips the ARP check for a duplicate address, so send one probe afterwards.
 
     def _on_timer_adding(self, context: AddressStepContext, _event: TimerFired) -> None:
         if context.now_us < self._deadline_us:
@@ -745,7 +750,7 @@ class FailoverIp:
         try:
             place = places.choose_address_placement(recover.parameters, context.network)
         except Refused:
-            # No interface is on the failover IP's network any more, so the failover IP must have gone too.
+            # The failover IP cannot still be up, because no interface of this host is in its subnet any more.
             self._report_expired()
             return
         copy = next(
@@ -767,10 +772,10 @@ class FailoverIp:
         self._emit(PersistHeldAddress(self._resource, None), NativeResourceChanged(self._resource, Rc.NOT_RUNNING, reason))
 
     def _on_membership_while_adopting(self, context: AddressStepContext, _event: object = None) -> None:
-        """Read the kernel's addresses again before taking charge of a failover IP that the previous process left up.
+        """Read the kernel's addresses again once this node is confirmed as a member, before adopting the failover IP.
 
-        This happens once this node's membership is confirmed. The address may have expired during that wait, and renewing it
-        from outdated information would bring it back.
+        The address may have expired while this node waited for the confirmation. Renewing it from outdated information would
+        bring it back.
         """
         if context.is_member and not self._has_reread_kernel:
             self._reread_network_state()
@@ -858,14 +863,14 @@ class FailoverIp:
         if context.isolation.is_peer(dispute.mac):
             self._emit(SendAddressProbe(self.placement.interface, self.placement.ip))
             if not self._was_isolated(context):
-                # Also send a gratuitous ARP: the other node answers that even if its firewall drops pings.
+                # Also send a gratuitous ARP. A node that holds the same IP answers it even if its firewall drops pings.
                 self._announce(context)
 
     def _on_announce_again(self, context: AddressStepContext, _event: AnnounceAgain) -> None:
         """Restart the series of gratuitous ARP announcements for the failover IP.
 
-        A node that was cut off until a moment ago skips the first one. Another node may have taken the address meanwhile, and
-        this node is still waiting to find out.
+        If this node was cut off from the network until a moment ago, the first announcement is skipped. That leaves time to
+        find out whether another node has taken the address meanwhile.
         """
         self._restart_announcements(context, skips_first=self._was_isolated(context))
 
@@ -876,10 +881,10 @@ class FailoverIp:
             self._announce(context)
 
     def _announce(self, context: AddressStepContext) -> None:
-        """Send gratuitous ARP for the failover IP, unless this node may be cut off from the network.
+        """Send a gratuitous ARP for the failover IP, unless this node may be cut off from the network.
 
-        Another node may be serving the clients during such a cut. If the network came back at that moment, the frame would
-        draw them away from that node.
+        While this node is cut off, another node may be serving the clients. If the network returned just then, the gratuitous
+        ARP would draw the clients away from that node.
         """
         link = self._link(context)
         self._announced_mac = b"" if link is None else link.mac
@@ -901,9 +906,10 @@ class FailoverIp:
             self._emit(SendAddressProbe(self.placement.interface, self.placement.ip))
 
     def _on_split_changed_held(self, context: AddressStepContext, split: SplitSuspected) -> None:
-        """Probe for a duplicate of the held address when a network split ends during which this node was isolated.
+        """Handle the start or end of a suspected network split while this node holds the failover IP.
 
-        Usually there is no duplicate, so the address stays up meanwhile.
+        If the split has ended and this node was cut off, send an ARP probe to check whether another node has the address too.
+        That is rare, so the address stays up during the check.
         """
         self._on_split_changed(context, split)
         if not split.is_alone and self._was_isolated(context):
@@ -964,7 +970,8 @@ class FailoverIp:
         if now_us < dispute.since_us + delay_us:
             self._dispute = replace(dispute, recheck_us=dispute.since_us + delay_us)
             if is_new and not was_isolated:
-                # The peer may be the node that must give the address up, so send a gratuitous ARP to tell it of the conflict.
+                # Both nodes hold the failover IP, and it may be the other node that must give it up.
+                # Send a gratuitous ARP so that the other node notices the conflict.
                 self._announce(context)
             return True
         if not was_isolated and dispute.announcer != claim.mac:
@@ -994,8 +1001,8 @@ class FailoverIp:
         """Give an unmanaged address an unlimited lifetime. The cluster will not start the address on another node, so it must
         not expire on this one.
         """
-        # The cluster does not know of an address that was added ahead of its start operation, and would never stop it.
-        # Such an address must therefore keep its limited lifetime.
+        # Keep the limited lifetime of a failover IP that was added early and whose start operation has not arrived.
+        # The cluster does not know that this address is up, and would never stop it.
         if self._start_awaited_until_us is not None:
             return
         assert self._lease is not None
@@ -1003,18 +1010,18 @@ class FailoverIp:
         self._emit(
             *places.add_address_effects(self.placement, replace(self._parameters, lease_s=0), context.network, 0, before_us)
         )
-        # The failover IP is now permanent, so delete the record on disk that lists it as held by this node.
-        # After a restart, the daemon that manages failover IPs would find that record and make the address expire again.
+        # Delete the file that lists this failover IP as held, because the address is now permanent.
+        # Otherwise a restarted daemon would adopt the address and give it a limited lifetime again.
         self._emit(PersistHeldAddress(self._resource, None))
         self._phase = UNMANAGED
         self._orphan_us = None
         self._clear_held_state()
 
     def _on_unmanaged_changed(self, context: AddressStepContext, _event: UnmanagedChanged) -> None:
-        """Give the address a limited lifetime again when its resource becomes managed, once this node's membership is
-        confirmed.
+        """Begin to take charge of the failover IP again if its resource is no longer unmanaged.
 
-        Remove the address if no confirmation comes.
+        The address gets a limited lifetime once this node is confirmed as a cluster member. If no confirmation comes, the
+        address is removed.
         """
         if self._resource in context.unmanaged:
             return
@@ -1065,7 +1072,7 @@ class FailoverIp:
             self._emit(NativeResourceChanged(self._resource, Rc.DEGRADED, f"{what}: {reason}"))
 
     def _yield_address_to_peer(self, context: AddressStepContext, reason: str) -> None:
-        """Remove the address for the time being, so that another node can have it."""
+        """Remove the failover IP so that another node can have it. This node adds it again if it later becomes free."""
         self._suspend(context, reason)
         self._has_yielded = True
         self._echo_exempt_until_us = context.now_us + ANNOUNCING_PEER_ALIVE_TIMEOUT_US
@@ -1089,7 +1096,7 @@ class FailoverIp:
             return
         self._deadline_us = 0
         if not context.is_member or not self._is_network_usable(context):
-            # Discard the ARP probes, because their result would be stale by the time the address may be added.
+            # Discard the ARP probes sent so far: their result would be stale when this node may add the address again.
             self._probes = None
         elif (verdict := self._send_probe_if_due(context)) is ProbeVerdict.FREE:
             self._add_address(context)
@@ -1119,7 +1126,10 @@ class FailoverIp:
         self._try_retake_address(context, survey)
 
     def _on_network_change_while_suspended(self, context: AddressStepContext, event: NetworkChanged) -> None:
-        """Remove the suspended address again if the kernel still has it or it has come back, up to REMOVAL_ATTEMPTS_MAX times."""
+        """Check that the suspended failover IP is gone from the kernel, and if so, see whether it can be added again.
+
+        If the kernel still has the address, repeat the removal, up to REMOVAL_ATTEMPTS_MAX times.
+        """
         remaining = places.address_copies_on_host(self.placement.ip, context.network)
         if not remaining:
             self._removals = 1
@@ -1142,7 +1152,10 @@ class FailoverIp:
     # ---- Failing and REMOVING ----
 
     def _fail_operation(self, reason: str, rc: int = Rc.UNKNOWN_ERROR) -> None:
-        """Fail the pending operation, which has not added the address. A removal that is under way continues."""
+        """End the pending operation with `rc` before it has added the failover IP, and go to STOPPED.
+
+        If the address is being removed, the phase stays REMOVING.
+        """
         if self._phase is not REMOVING:
             self._release_placement()
             self._phase = STOPPED
@@ -1172,7 +1185,7 @@ class FailoverIp:
         self._down_reason = ""
 
     def _remove_from_all_interfaces(self, context: AddressStepContext, other_ip: str = "") -> None:
-        """Remove every copy of this address and of `other_ip`."""
+        """Remove the failover IP from every interface that has it. If `other_ip` is given, remove that address too."""
         self._removing = tuple(sorted({*self._removing, self.ip, other_ip} - {""}))
         removals: list[IpEffect] = [*self._address_removal_effects(context, self._removing)]
         if self._placement is not None and self._parameters.address_label is not None:
@@ -1196,7 +1209,8 @@ class FailoverIp:
     def _on_network_change_while_removing(self, context: AddressStepContext, _event: NetworkChanged) -> None:
         if not self._address_removal_effects(context, self._removing):
             self._finish_removal(Rc.OK, "")
-        # The address is still there after the first removal, which missed a copy not yet reported. Retry at once.
+        # The first removal may have missed the address on an interface that netlink had not reported yet.
+        # So retry the first removal at once, without waiting for the timer.
         elif self._removals == 1:
             self._retry_removal(context)
 
@@ -1235,8 +1249,9 @@ class FailoverIp:
     def _enter_phase_on_interface(
         self, phase: Phase, raw_parameters: RawParameters, parameters: Parameters, placement: AddressPlacement
     ) -> None:
-        """Reset the state and enter `phase` with the address assigned to an interface. Start listening for other hosts' frames
-        about the address.
+        """Reset the state, record the interface chosen for the failover IP, and enter `phase`.
+
+        Also start listening on that interface for other hosts' ARP or NDP frames about the address.
         """
         self._clear_held_state()
         self._phase = phase

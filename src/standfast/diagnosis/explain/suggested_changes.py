@@ -113,8 +113,9 @@ def set_meta_attribute(names: Iterable[str], key: str, value: str) -> Edit:
 
 
 def set_node_attribute(node: str, key: str, value: str) -> Edit:
-    """Return an edit that sets a permanent node attribute, like `crm node standby`, and removes a transient one of the same
-    name.
+    """Return an edit that sets a permanent node attribute, as `crm node standby` does.
+
+    The edit also removes a transient attribute of the same name.
     """
 
     def apply(root: etree._Element) -> None:

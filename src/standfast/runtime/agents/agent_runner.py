@@ -42,9 +42,9 @@ _DECODE_AGENT_EXITED = msgspec.msgpack.Decoder(AgentExited).decode
 
 
 class AgentRunner:
-    """The manager's connection to the helper process that starts agents.
+    """The manager's connection to the helper process that starts resource agents.
 
-    Invariant: until `serve` returns, every `run` causes exactly one call of `exited`.
+    Invariant: while `serve` is running, it reports exactly one exit for every call of `run`.
     """
 
     def __init__(self, connection: socket.socket) -> None:
@@ -94,9 +94,8 @@ class AgentRunner:
 def fork_agent_runner(orphans_folder: Path) -> AgentRunner:
     """Fork the helper process that starts agents, and return the connection to it.
 
-    Call this before any event loop, thread or large document exists. If the manager dies, the helper records the operations
-    that
-    are still running in the given folder.
+    Call this before any event loop, thread or large document exists. If the manager dies, the helper records the unfinished
+    operations in `orphans_folder`.
     """
     ours, theirs = socket.socketpair()
     if os.fork() == 0:
@@ -172,7 +171,7 @@ class OrphanedOperationFiles:
         self._files: dict[int, Path] = {}
 
     def write(self, running: Sequence[tuple[RunAgent, int]]) -> None:
-        """Write a file for each running resource operation, so that the next manager waits for it."""
+        """Write a file for each running resource operation, so that a restarted manager waits for that operation to end."""
         for effect, pid in running:
             if not effect.resource:
                 continue
@@ -205,9 +204,9 @@ def read_orphaned_operations(folder: Path) -> tuple[InheritedOperation, ...]:
 
 
 class OrphanedProcessWatcher:
-    """Watches agent processes that an earlier manager started.
+    """Watches resource agents that were started before the manager restarted, and reports when they exit.
 
-    Invariant: every `watch` causes exactly one call of `exited`, never from inside `watch`.
+    Invariant: every call of `watch` causes exactly one call of the `on_exit` callback, and never before `watch` has returned.
     """
 
     def __init__(self, loop: asyncio.AbstractEventLoop, on_exit: Callable[[AgentExited], None]) -> None:

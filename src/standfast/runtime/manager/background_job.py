@@ -1,5 +1,7 @@
-"""Runs a command at idle priority without blocking the manager's loop. The analysis of single failures (proof_process.py) and
-the readiness tests (readiness_process.py) use this.
+"""Runs a command at idle priority without blocking the cluster manager's event loop.
+
+It is used to analyse what any single failure would do (proof_process.py), and to test whether a standby could take over
+(readiness_process.py).
 """
 
 from __future__ import annotations
@@ -20,7 +22,10 @@ IDLE_PRIORITY_TIMEOUT_S = 15.0
 
 
 class JobResult(NamedTuple):
-    """The last line of a job's output, its exit code and its CPU time. The line of a cancelled job must be ignored."""
+    """The result of a background job: the last line of its output, its exit code and its CPU time.
+
+    If `is_cancelled` is True, `line` must be ignored.
+    """
 
     line: bytes
     exit_code: int
@@ -95,7 +100,7 @@ class BackgroundJob:
         assert process.stdout is not None
         with process.stdout:
             output = process.stdout.read(OUTPUT_BYTES_MAX)
-        os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOWAIT)  # Do not reap yet: the loop may still signal this pid.
+        os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOWAIT)  # Do not reap the child yet: `cancel` may still use its pid.
         self._pid = None
         _, status, usage = os.wait4(process.pid, 0)
         process.returncode = os.waitstatus_to_exitcode(status)

@@ -60,7 +60,7 @@ def instances_in_assignment_order(cluster: Cluster, instances: list[Resource]) -
 
 
 def _parent_allowed_entry(instance: Resource, node: Node) -> AllowedNode | None:
-    """Return the node's entry in the allowed nodes of the instance's parent clone or bundle."""
+    """Return the score and instance count that the instance's clone or bundle has for `node`, or None if it has none."""
     owner = instance.parent or instance
     return owner.allowed.get(node.id)
 
@@ -196,8 +196,8 @@ def _increment_instance_count(instance: Resource, node: Node | None) -> None:
 def _try_assign_to_current_node(cluster: Cluster, instance: Resource, current: Node, per_node: int, available: int) -> bool:
     """Try to assign a clone instance to `current`, the node on which it runs, and return True on success.
 
-    If another node scores higher, that node is assumed to get a different instance. One instance slot is reserved there, and
-    the assignment is tried again.
+    The assignment may choose another node, because that node scores higher. A place on that node is then reserved for some
+    other instance, and the assignment is tried again.
     """
     entry = instance.allowed.get(current.id)
     if entry is None or entry.score < 0 or not current.is_available():
@@ -222,8 +222,8 @@ def _try_assign_to_current_node(cluster: Cluster, instance: Resource, current: N
             instance.unassigned = True
             break
         unassign_resource(instance)
-        # The instance was just unassigned from a node other than its current one.
-        # The parent's temporary node table still counts the instance there, which reserves that slot for another instance.
+        # The instance was assigned to a node on which it is not running, and that has just been undone.
+        # The clone's instance count for that node stays raised, which reserves the place for another instance.
         chosen = None
 
     parent.allowed = parent_table
@@ -249,7 +249,11 @@ def instances_of(rsc: Resource) -> list[Resource]:
 
 
 def instance_node(instance: Resource, role: Role, current: bool) -> Node | None:
-    """Return the instance's current or assigned node if it has exactly one and has `role` (UNKNOWN matches any role)."""
+    """Return the node on which a clone instance runs (with `current`) or to which it is assigned.
+
+    Return None unless there is exactly one such node, and the instance has `role` and is not blocked. UNKNOWN matches any
+    role.
+    """
     if role not in (Role.UNKNOWN, highest_role(instance, current)) or has_flag_recursive(instance, "blocked"):
         return None
     places = resource_nodes(instance, current=current, assigned=not current)
@@ -287,7 +291,11 @@ def compatible_instance(
 
 
 def assign_bundle(cluster: Cluster, bundle: Resource, prefer: Node | None, stop_if_fail: bool) -> Node | None:
-    """Assign a bundle's containers, then each replica's IP address, connection and inner resource, and finally their roles."""
+    """Assign all parts of a bundle to nodes.
+
+    The containers come first. Then come each replica's IP address, remote connection and the resource inside the container.
+    The roles of those inner resources are chosen last.
+    """
     data = bundle.bundle_data()
     bundle.assigning = True
     record_scores(cluster, bundle, "pcmk__bundle_assign")
@@ -310,8 +318,8 @@ def _assign_replica(cluster: Cluster, replica: Replica, prefer: Node | None, sto
     host = replica.container.assigned
     if replica.remote is not None:
         if host is not None and host.kind == "remote" and host.remote is not None:
-            # A remote node accepts only one connection at a time.
-            # If the container runs on a remote node, the connections to both must therefore come from the same cluster node.
+            # The container runs on a Pacemaker Remote node, which accepts only one connection at a time.
+            # So one cluster node must run both connections: to the remote node, and to the container on it.
             new_colocation(cluster, "#replica-remote-with-host-remote", INFINITY, replica.remote, host.remote, explicit=False)
         replica.remote.variant_methods().assign(cluster, replica.remote, prefer, stop_if_fail)
 
@@ -331,14 +339,18 @@ def _assign_replica(cluster: Cluster, replica: Replica, prefer: Node | None, sto
 
 
 def _bundle_node_host(node: Node | None) -> Node | None:
-    """Return the assigned host of a bundle node. Any other node is returned unchanged."""
+    """Return the node to which a bundle node's container is assigned. If `node` is not a bundle node, return it unchanged."""
     if node is not None and node.is_bundle_node and node.launcher is not None:
         return node.launcher.assigned
     return node
 
 
 def _compatible_container(cluster: Cluster, dependent: Resource, bundle: Resource) -> Resource | None:
-    """Return the bundle's container on the dependent's node or, if the dependent is unassigned, on its best allowed node."""
+    """Return the container of `bundle` with which the resource `dependent` should be colocated, or None.
+
+    That is the container on the node to which `dependent` is assigned. If it is not assigned yet, its allowed nodes are tried,
+    best first.
+    """
     chosen = _bundle_node_host(assigned_node(dependent))
     nodes = (
         [chosen]
@@ -349,7 +361,11 @@ def _compatible_container(cluster: Cluster, dependent: Resource, bundle: Resourc
 
 
 def colocate_with_bundle(cluster: Cluster, dependent: Resource, bundle: Resource, colocation: Colocation) -> int:
-    """Apply a colocation whose primary is a bundle, using its containers' nodes and its inner resources' roles."""
+    """Apply a colocation that places the resource `dependent` with `bundle`.
+
+    The nodes of the bundle's containers decide the placement. A role in the colocation refers to the resource inside each
+    container.
+    """
     if bundle.unassigned:
         return 0
     if colocation.dependent.variant > Variant.GROUP:
@@ -392,7 +408,10 @@ def restrict_to_nodes(
 
 
 def apply_bundle_location(cluster: Cluster, bundle: Resource, location: Location) -> None:
-    """Apply a bundle's location constraint to its containers and IP addresses, and to its inner clone if it names a role."""
+    """Apply a bundle's location constraint to the bundle's containers and IP addresses.
+
+    If the constraint names a role, also apply it to the clone that runs inside the containers.
+    """
     apply_location(cluster, bundle, location)
     data = bundle.bundle_data()
     for replica in data.all:

@@ -33,7 +33,8 @@ Only probes sent while other traffic arrives from the peer are counted.
 TINY_REPLIES_UNTIL_PATH_UNUSABLE = 24
 """A path counts as unusable once this many tiny MTU probes were answered while every normal-sized probe was lost.
 
-That takes six seconds. Even with one third of all datagrams lost, it happens by chance only about once in a million times.
+Reaching this count takes six seconds. A working path that loses a third of all datagrams reaches it by chance only about once
+in a million times.
 """
 
 PROBE_INTERVAL_US = 100 * US_PER_MS
@@ -101,11 +102,10 @@ class PathMtu:
         return self.probed_size
 
     def on_datagram_sent(self, now_us: int, size: int) -> int:
-        """Record that a datagram of `size` bytes is being sent. Return the size of an MTU probe to send with it, or 0 for
-        none.
+        """Record that a datagram of `size` bytes is being sent. Return the size of an MTU probe to send along, or 0 for none.
 
-        The probe verifies that the path still carries the size in use. If that was verified very recently, the probe is left
-        to a later heartbeat.
+        The probe checks that the path MTU has not shrunk. If that was checked very recently, the probe is left to a later
+        heartbeat.
         """
         self._was_used |= size > self.smallest
         if self.probed_size or size <= self.smallest or now_us - self._answered_us < MTU_REVERIFY_AFTER_US:
@@ -122,8 +122,8 @@ class PathMtu:
             self._tiny += self.probed_size == self.smallest
             return False
         self._answered_us = now_us
-        # `_lost` is the smallest size that was believed to be too large for the path.
-        # Forget it if a probe that large has passed after all, or if the peer had answered no probe at all until now.
+        # Reset `_lost`, the smallest size believed to be too large for the path, if that belief is unfounded.
+        # That is so if a probe of that size has now passed, or if the peer had not been answering any probes.
         if size >= self._lost or not self._passed:
             self._lost = self.allowed + 1
         self._passed = max(self._passed, size)
