@@ -270,9 +270,9 @@ class _SchemaTableParser:
             assert not tokens, f"{name}: {tokens[-1]} is left over"
         return found
 
-    def _is_in_version_range(self, guard: str) -> bool:
+    def _is_in_version_range(self, version_range: str) -> bool:
         """Return True if this schema version is in a range such as `[2.6-]`, `[-2.10]` or `[3.0]`."""
-        low, dash, high = guard.strip("[]").partition("-")
+        low, dash, high = version_range.strip("[]").partition("-")
         if not dash:
             high = low
         at = self._order[self._version]

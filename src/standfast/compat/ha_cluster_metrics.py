@@ -121,9 +121,9 @@ def sbd_metric_families(readable: Mapping[str, bool]) -> list[MetricFamily]:
 
 
 def _build_metric_family(
-    name: str, text: str, lines: Sequence[tuple[Mapping[str, str], float]], group: str = "pacemaker"
+    name: str, help_text: str, samples: Sequence[tuple[Mapping[str, str], float]], group: str = "pacemaker"
 ) -> MetricFamily:
-    return MetricFamily(f"ha_cluster_{group}_{name}", text, [Sample(labels, float(value)) for labels, value in lines])
+    return MetricFamily(f"ha_cluster_{group}_{name}", help_text, [Sample(labels, float(value)) for labels, value in samples])
 
 
 def _node_samples(status: etree._Element) -> list[tuple[dict[str, str], float]]:
@@ -168,12 +168,12 @@ def _resource_samples(status: etree._Element) -> list[tuple[dict[str, str], floa
     return list(found.values())
 
 
-def _resource_history_samples(status: etree._Element, name: str) -> list[tuple[dict[str, str], float]]:
+def _resource_history_samples(status: etree._Element, attribute_name: str) -> list[tuple[dict[str, str], float]]:
     found = []
     for node in status.iterfind("node_history/node"):
         for record in node.iterfind("resource_history"):
-            value = int(record.get(name) or 0)
-            is_endless = name == "fail-count" and value >= INFINITY
+            value = int(record.get(attribute_name) or 0)
+            is_endless = attribute_name == "fail-count" and value >= INFINITY
             labels = {"node": node.get("name", ""), "resource": record.get("id", "")}
             found.append((labels, float("inf") if is_endless else float(value)))
     return found

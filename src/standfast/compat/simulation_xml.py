@@ -83,12 +83,12 @@ def _add_allocation_elements(tree: XmlBuilder, simulation: Simulation, options: 
                 tree.add_empty_element("node_weight", function=item.function, node=item.node, score=points, id=item.resource)
 
 
-def _add_utilization_element(tree: XmlBuilder, load: UtilizationRecord) -> None:
-    if load.resource:
-        tree.open("utilization", resource=load.resource, node=load.node, function=load.step)
+def _add_utilization_element(tree: XmlBuilder, record: UtilizationRecord) -> None:
+    if record.resource:
+        tree.open("utilization", resource=record.resource, node=record.node, function=record.step)
     else:
-        tree.open("capacity", node=load.node, comment=load.step)
-    for name, value in load.values:
+        tree.open("capacity", node=record.node, comment=record.step)
+    for name, value in record.values:
         tree.text(name, value)
     tree.close()
 

@@ -174,9 +174,9 @@ def _unavailable_services_in(resource: ResourceStatus) -> Iterator[UnavailableSe
                 yield UnavailableService(each.id, f"is promoted on {english_list(promoted)} at once", each.id)
 
 
-def headline(status: Mapping[str, Any], situation: ObservedClusterState, wrong: Sequence[Finding]) -> str:
+def headline(status: Mapping[str, Any], situation: ObservedClusterState, problem_findings: Sequence[Finding]) -> str:
     """Return the first line of `crm status` and of the web interface, which says whether all services are running."""
-    here, found, problems = str(status["local_node"]), unavailable_services(situation), len(wrong)
+    here, found, problems = str(status["local_node"]), unavailable_services(situation), len(problem_findings)
     if down := [lack.resource for lack in found if lack.what == NOWHERE]:
         place = f" on {here}, which is alone" if is_local_node_isolated(status, situation) else ""
         return f"{_service_names_phrase(down)} not running{place}"
@@ -382,10 +382,10 @@ def findings(
 
 
 def _readiness_findings(
-    readiness: Sequence[Mapping[str, Any]], others: Sequence[Finding], situation: ObservedClusterState
+    readiness: Sequence[Mapping[str, Any]], other_findings: Sequence[Finding], situation: ObservedClusterState
 ) -> Iterator[Finding]:
-    """Yield the problems that would keep a node from taking over a resource, unless one of the `others` already shows them."""
-    known = {(each.resource, each.node) for each in others}
+    """Yield the problems that would keep a node from taking over a resource, unless `other_findings` already shows them."""
+    known = {(each.resource, each.node) for each in other_findings}
     online = {node.name for node in situation.nodes if node.online}
     lagging = {each.resource for each in _unusable_replica_findings(situation)}
     replicas = {
@@ -563,13 +563,15 @@ def _resource_findings(situation: ObservedClusterState, adviser: Adviser) -> Ite
         yield _failed_operation_finding(where, result, adviser, is_connected=resource in connected)
 
 
-def _failed_operation_finding(failures: list[OperationStatus], result: str, adviser: Adviser, *, is_connected: bool) -> Finding:
+def _failed_operation_finding(
+    failures: list[OperationStatus], failure_reason: str, adviser: Adviser, *, is_connected: bool
+) -> Finding:
     """Return one finding for an operation that has failed for the same reason on one or more nodes.
 
     `is_connected` is True if the failed resource is the connection to a Pacemaker Remote node that is online again.
     """
     resource, nodes = failures[0].resource, sorted({failure.node for failure in failures})
-    if exit_reasons.is_retried_connection_failure(result, failures[0].rc) and not is_connected:
+    if exit_reasons.is_retried_connection_failure(failure_reason, failures[0].rc) and not is_connected:
         advice = Advice(
             f"start its host, with pacemaker_remote (or standfast-remote): members connect to {resource} by themselves"
         )
@@ -578,7 +580,7 @@ def _failed_operation_finding(failures: list[OperationStatus], result: str, advi
     else:
         advice = Advice(f"repair what made {resource} fail", (f"crm resource cleanup {quoted(resource)}",))
     what, node = f"{failures[0].task} of {resource} failed on {english_list(nodes)}", nodes[0] if len(nodes) == 1 else ""
-    return Finding.from_advice(what, result, advice, resource, node)._replace(
+    return Finding.from_advice(what, failure_reason, advice, resource, node)._replace(
         at_s=max(each.last_rc_change_s for each in failures)
     )
 
@@ -632,13 +634,13 @@ def _findings_without_failed_operation(situation: ObservedClusterState, adviser:
                     yield _started_outside_cluster_finding(name, agents[name], node)
 
 
-def _was_surplus_copy_stopped_after_probe(probe: OperationStatus, on_its_node: Sequence[OperationStatus]) -> bool:
+def _was_surplus_copy_stopped_after_probe(probe: OperationStatus, node_history: Sequence[OperationStatus]) -> bool:
     """Return True if a resource was already running when its node started up, and the cluster stopped it soon after.
 
-    `probe` is the probe that found the resource running. `on_its_node` is the operation history of the same node.
+    `probe` is the probe that found the resource running. `node_history` is the operation history of the same node.
     """
-    own = [op for op in on_its_node if op.resource == probe.resource and op.task == "stop" and op.call > probe.call]
-    is_first = probe.call <= len({op.resource for op in on_its_node}) + 1
+    own = [op for op in node_history if op.resource == probe.resource and op.task == "stop" and op.call > probe.call]
+    is_first = probe.call <= len({op.resource for op in node_history}) + 1
     return is_first and any(op.last_rc_change_s - probe.last_rc_change_s <= DUPLICATE_STOP_AFTER_PROBE_MAX_S for op in own)
 
 

@@ -273,11 +273,13 @@ def _generate_metadata(
     ).encode()
 
 
-def _run_agent_for_output(agent: Agent, argv: tuple[str, ...], values: dict[str, str], deadline_s: float) -> bytes:
+def _run_agent_for_output(agent: Agent, argv: tuple[str, ...], environment: dict[str, str], deadline_s: float) -> bytes:
     """Run the agent and return its output. If it takes too long or prints too much, kill its process group. Raises Refused."""
     try:
         pipe, nothing = subprocess.PIPE, subprocess.DEVNULL
-        process = subprocess.Popen(argv, stdin=nothing, stdout=pipe, stderr=nothing, env=values, cwd="/", start_new_session=True)
+        process = subprocess.Popen(
+            argv, stdin=nothing, stdout=pipe, stderr=nothing, env=environment, cwd="/", start_new_session=True
+        )
     except (FileNotFoundError, NotADirectoryError):
         raise _not_installed_error(agent) from None
     except OSError as failed:

@@ -68,10 +68,10 @@ class HostNetwork:
         is_provided = bind_address in resource.cluster_addresses and bind_address not in resource.later_addresses
         return PortResult(number, is_taken, is_closed, lacks_address=not is_provided and not _can_bind(bind_address))
 
-    def has_default_route(self, version: int) -> bool:
-        return any(route["dst"] == "default" for route in self._routes_by_version[version])
+    def has_default_route(self, ip_version: int) -> bool:
+        return any(route["dst"] == "default" for route in self._routes_by_version[ip_version])
 
-    def forwards(self, version: int) -> bool | None:
+    def forwards(self, ip_version: int) -> bool | None:
         """Return whether the host is set up to route packets of this IP version (4 or 6), or None if that cannot be told.
 
         The result is None if the IP forwarding setting cannot be read, or if the host has a bridge for containers or virtual
@@ -80,7 +80,7 @@ class HostNetwork:
         if any(name.startswith(_GUEST_BRIDGE_PREFIXES) for name in self._links):
             return None
         try:
-            with open(FORWARDING_FILES[version], encoding="ascii") as setting:
+            with open(FORWARDING_FILES[ip_version], encoding="ascii") as setting:
                 return setting.read().strip() != "0"
         except OSError:
             return None

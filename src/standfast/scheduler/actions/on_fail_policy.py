@@ -67,8 +67,10 @@ def _report_invalid_on_fail(cluster: Cluster, rsc: Resource, task: str, value: s
         cluster.add_report(error("scheduler.on-fail", what, where=rsc.id))
 
 
-def _report_disallowed_on_fail(cluster: Cluster, rsc: Resource, task: str, value: str | None, where: str) -> None:
-    what = f"Resetting 'on-fail' for {rsc.id} {task} action to default value because '{value}' is not allowed for {where}"
+def _report_disallowed_on_fail(cluster: Cluster, rsc: Resource, task: str, value: str | None, disallowed_for: str) -> None:
+    what = (
+        f"Resetting 'on-fail' for {rsc.id} {task} action to default value because '{value}' is not allowed for {disallowed_for}"
+    )
     cluster.add_report(error("scheduler.on-fail", what, where=rsc.id))
 
 
