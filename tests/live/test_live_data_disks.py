@@ -51,7 +51,7 @@ def can_write(host: Host) -> bool:
 
 
 @pytest.mark.thorough
-def test_aborted_file_system_is_reported_and_remounted(cluster: Rig, disk: str) -> None:
+def test_file_system_that_refuses_writes_after_an_io_error_is_reported_and_remounted(cluster: Rig, disk: str) -> None:
     """`abort` is what ext4 does after an I/O error: it stays mounted, and refuses every write."""
     hosts = list(cluster.lab.hosts.values())
     hosts[0].type(f"crm script run filesystem id=data device={disk} directory={DATA} fstype=ext4")

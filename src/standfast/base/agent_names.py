@@ -19,10 +19,9 @@ NATIVE_AGENTS: Final = {
     HEALTH_CHECK_AGENT: "standfast.agents.check",
     REMOTE_CONNECTION_AGENT: "standfast.remote",
 }
-"""Maps each agent that Standfast implements itself to the Python package that holds the agent's metadata.xml.
+"""Maps each resource agent that is built into Standfast to the Python package that holds its metadata.xml.
 
-An IPaddr2 resource with the meta-attribute `native=false` uses the shell agent instead. The health check and the remote
-connection have no shell agent.
+Only IPaddr2 also exists as a working shell script. A resource selects that script with the meta-attribute `native=false`.
 """
 
 ADDRESS_AGENTS: Final = ("IPaddr2", "IPaddr", "IPv6addr")
@@ -37,7 +36,10 @@ For a device with this agent, Standfast runs fence_sbd instead and translates th
 """
 SBD_AGENT: Final = "fence_sbd"
 GLUE_AGENT: Final = "fence_legacy"
-"""The agent that runs all fence plugins of cluster-glue except external/sbd. Pacemaker has an agent of the same name."""
+"""The fence agent that wraps the old stonith plugins of cluster-glue, such as external/ipmi. Pacemaker uses the same name.
+
+The plugin external/sbd is the exception: fence_sbd replaces it.
+"""
 GLUE_PLUGIN_PARAMETER: Final = "plugin"
 _BUILT_IN_GLUE_PLUGINS = frozenset((
     "apcmaster", "apcmastersnmp", "apcsmart", "baytech", "bladehpi", "cyclades", "drac3", "ibmhmc", "ipmilan", "meatware", "null",
@@ -47,7 +49,10 @@ _GLUE_SCRIPT_PATTERN = r"(external|rhcs)/[A-Za-z0-9_][A-Za-z0-9_.+-]{0,127}"
 OWN_FENCE_AGENTS: Final = ("fence_openstack", SBD_AGENT, GLUE_AGENT)
 """Fence agents that ship with Standfast. They take precedence over agents of the same name in the fence-agents package."""
 FENCE_WATCHDOG: Final = "fence_watchdog"
-"""The agent for watchdog-only fencing. It does nothing itself: its resource only lists the nodes that may be fenced that way."""
+"""The fence agent for watchdog-only fencing, in which a lost node resets itself.
+
+The agent does nothing. Its stonith resource only lists the nodes that may be fenced by their watchdog.
+"""
 SBD_DISKS_PARAMETER: Final = "devices"
 """The fence_sbd parameter that lists the disks, separated by commas."""
 SBD_PLUGIN_DISKS_PARAMETER: Final = "sbd_device"
@@ -60,7 +65,10 @@ def is_cluster_glue_plugin(agent: str) -> bool:
 
 
 def effective_fence_agent(agent: str) -> str:
-    """Return the fence agent to run for a stonith resource of this type. It differs only for the plugins of cluster-glue."""
+    """Return the name of the fence agent to run for a stonith resource of the type `agent`.
+
+    Normally that is `agent` itself. A plugin of cluster-glue is run by fence_legacy, or replaced by fence_sbd.
+    """
     if agent == SBD_PLUGIN:
         return SBD_AGENT
     return GLUE_AGENT if is_cluster_glue_plugin(agent) else agent

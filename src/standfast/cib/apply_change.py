@@ -48,8 +48,9 @@ WHOLE_DOCUMENT_SCOPES = ("", "cib", "all")
 CLUSTER_MAINTAINED_ATTRIBUTES = ("have-quorum", "dc-uuid")
 """Root attributes that the cluster maintains. Replacing the whole document does not change them."""
 _USER_SETTABLE_VERSION_MAX = Version(VERSION_COUNTER_MAX, VERSION_COUNTER_MAX // 2, VERSION_COUNTER_MAX)
-"""The highest CIB version that a user may set. Higher epochs are reserved, so that the cluster can still increment the version
-afterwards.
+"""The highest CIB version that a user may set.
+
+The upper half of the epochs is reserved, so that the cluster can always increment the version after a user has set it.
 """
 
 
@@ -93,8 +94,10 @@ def apply(
 ) -> ChangeOutcome:
     """Apply the operations of a change to the CIB in order. If one fails, roll all of them back and raise Refused.
 
-    If the list `written` is passed, each written (element, attribute) is appended to it. `is_accepted` skips schema
-    validation, for a change that the cluster has already validated and applied to the same CIB.
+    If the caller passes a list as `written`, an (element, attribute name) pair is appended to it for each write.
+
+    `is_accepted` means that the cluster has already validated this change and applied it to the same CIB. Schema validation is
+    then skipped.
     """
     edit = CibTransaction(cib.root)
     before = cib.version
@@ -245,16 +248,14 @@ def _parse_input(operation: Operation) -> Element:
 
 
 def _objects_in_input(input_xml: Element, section: Element) -> list[Element]:
-    """Return the objects in a request's `input_xml`: its children if it is a whole section, otherwise the element
-    itself.
-    """
+    """Return the objects in a request's XML: the children if `input_xml` is a whole section, otherwise `input_xml` itself."""
     if input_xml.tag == section.tag:
         return list(input_xml)
     return [input_xml]
 
 
 def _input_section(input_xml: Element, scope: str) -> Element:
-    """Return the section `scope` of the input if the input is a whole CIB. Otherwise return the input unchanged."""
+    """Extract the CIB section named `scope` from a request's XML, if that XML is a whole CIB. Return other XML unchanged."""
     if input_xml.tag != "cib" or scope in WHOLE_DOCUMENT_SCOPES:
         return input_xml
     is_top_level = scope in {"configuration", "status"}
@@ -271,7 +272,7 @@ def _find_cib_section(cib: Cib, scope: str) -> Element | None:
     if scope in WHOLE_DOCUMENT_SCOPES:
         return cib.root
     if scope in {"configuration", "status"}:
-        return cib.root.find(scope)  # may be missing if ACLs hide it from the user
+        return cib.root.find(scope)  # The section may be missing, because ACLs can hide it from the user.
     if scope not in CONFIGURATION_SECTION_TAGS:
         raise refused(
             "unknown-scope",
@@ -301,9 +302,10 @@ def _find_targets(cib: Cib, edit: CibTransaction, operation: Operation) -> list[
 
 
 def _find_elements_by_path_steps(root: Element, edit: CibTransaction, steps: list[tuple[str, str]]) -> list[Element]:
-    """Return the elements at a path of (tag, id) steps, without evaluating XPath.
+    """Return the elements that a simple XPath selects, given as (tag, id) steps from the root.
 
-    This is a fast path: every operation result is recorded under such a path, and thousands may arrive at once.
+    This avoids the slower XPath engine. Every result of a resource operation is written with such a path, and thousands of
+    results may arrive at once.
     """
     name, own = steps[0]
     if root.tag != name or own not in ("", root.get("id")):
@@ -443,8 +445,8 @@ def _validate_and_bump_version(
         return before
     _check_sections_and_counters(root, edit.changed_sections)
     given = version_of(root)
-    # A patchset sets the resulting version and author itself.
-    # Incrementing the version as well would produce a different document than the patchset describes.
+    # A patchset (a diff from crm_diff) already contains the new CIB version and the author.
+    # For a patchset the version is not incremented again, or the CIB would differ from the diff's target.
     is_patch = all(operation.kind is OpKind.PATCH for operation in change.operations)
     if is_patch and (given.admin_epoch, given.epoch) == (before.admin_epoch, before.epoch):
         # A patchset from `crm_diff --no-version` may carry an old num_updates, which must not lower the CIB version.
@@ -494,13 +496,14 @@ def _check_sections_and_counters(root: Element, sections: tuple[str, ...]) -> No
 
 
 def _record_author(root: Element, edit: CibTransaction, origin: Origin) -> None:
-    """Record in the root element who changed the configuration, and when. An attribute whose new value is unknown is removed,
-    because it would still name the previous author.
+    """Record in the root element who changed the configuration, and when.
+
+    If the node, client or user is unknown, its attribute is removed. Otherwise it would still name the previous author.
     """
     # Use ctime format (`Sun Aug 23 10:00:00 2026`) in UTC, so that all nodes write the same text.
     values = (datetime.fromtimestamp(origin.now_s, UTC).ctime(), origin.node, origin.client, origin.user)
-    # As in Pacemaker, omit the attributes that name a change's author if the CIB's schema is too old to have them.
-    # Older Standfast releases (protocol level 1) always write those attributes, so do the same for their changes.
+    # The schemas pacemaker-1.0 and 1.1 have no attributes for the author of a change, so Pacemaker omits them.
+    # A change from an older Standfast release (protocol level 1) gets the attributes anyway, as it does on that release.
     knows_client = origin.level < 2 or root.get("validate-with") not in ("pacemaker-1.0", "pacemaker-1.1")
     for name, value in zip(LAST_CHANGE_ATTRIBUTES, values, strict=True):
         if value and (knows_client or name == "cib-last-written"):

@@ -27,10 +27,11 @@ def has_trailing_comment(value: str) -> bool:
 
 
 class CheckedCorosyncConf:
-    """A corosync.conf whose known keys have been converted to typed values.
+    """A corosync.conf whose known keys have been checked and converted to typed values.
 
-    Any entry in `errors` rejects the file, whereas `notices` are passed on with the result. `values[path]` lists (item, value)
-    for each occurrence of a key, in file order. The last occurrence wins.
+    The file is invalid if `errors` is not empty. `notices` holds warnings and remarks, which do not make it invalid.
+
+    `values` maps a key's dotted path to a (line, value) pair for each occurrence, in file order. The last occurrence wins.
     """
 
     def __init__(self, file: str, tree: Section, grammar_reports: list[Report]) -> None:
@@ -95,7 +96,9 @@ class CheckedCorosyncConf:
                 self._keep_unknown_section(item, inner)
 
     def _keep_unknown_section(self, section: Section, path: str) -> None:
-        """Keep all keys of an unknown section as unknown keys, without reporting each one."""
+        """Add all keys of an unknown section to `self.unknown`. No warning is added, because the section itself already has
+        one.
+        """
         for item in section.items:
             if isinstance(item, KeyValueLine):
                 self.unknown.append((f"{path}.{item.key}", item.value))

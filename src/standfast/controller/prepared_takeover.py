@@ -1,12 +1,14 @@
-"""Tells the address keeper which failover IPs to add at the moment when the other node of a pair is declared down.
+"""Speeds up failover in a two-node cluster by deciding in advance which failover IPs to add if the peer is declared down.
 
     keeper                    manager                        scheduler
     TakeoverExpected   --->   AskPlan(after_change)   --->   looks up the precomputed plan for the loss of the peer
                        <---   PrepareTakeover         <---   the starts of failover IPs that wait for nothing
 
-The manager needs about 10 ms from a new view to the start of an address. The keeper saves that time by adding the address
-first, and the ordinary start then finds it up. The question is asked anew for each suspicion, so a manager that hangs, or that
-lags behind the cluster, prepares nothing.
+After a membership change, the manager needs about 10 ms to start a failover IP. The address keeper, the process that adds
+failover IPs, saves that time by adding the address at once. The ordinary start operation then finds the address up.
+
+The keeper asks again each time the peer falls silent. So a manager that hangs, or that lags behind the cluster, prepares
+nothing.
 """
 
 from __future__ import annotations
@@ -26,7 +28,10 @@ from standfast.scheduler.plan_result import Action
 
 @dataclass(frozen=True, slots=True)
 class _PeerLossScenario:
-    """The CIB change that would record the peer as lost. It is valid only for the CIB `version` and the membership `view`."""
+    """The hypothetical CIB change that marks the other node as lost. It identifies the plan precomputed for that case.
+
+    It is valid only while the CIB has this `version` and the membership is this `view`.
+    """
 
     change: bytes
     version: Version
@@ -34,10 +39,12 @@ class _PeerLossScenario:
 
 
 class PreparedTakeover:
-    """Tells the address keeper in advance which failover IPs to start if an unresponsive peer is declared down.
+    """Tells the address keeper in advance which failover IPs to add if the silent peer is declared down.
 
-    The addresses come from a plan that the scheduler has precomputed for the loss of that peer. Invariant: after each step,
-    the starts that were sent match the current membership and the current version of the CIB.
+    The address keeper is the process that adds failover IPs. The addresses come from a plan that the scheduler has precomputed
+    for the loss of the peer.
+
+    Invariant: after each event, the addresses that the keeper was given are right for the current membership and CIB version.
     """
 
     def __init__(self, managers: PresentManagers, replica: ReplicatedCib, out: OutgoingMessages) -> None:
@@ -49,15 +56,13 @@ class PreparedTakeover:
         self._prepared_suspicion: int | None = None
 
     def on_plans_precomputed(self, changes: tuple[bytes, ...]) -> None:
-        """Remember which precomputed plan applies if the other node of a two-node cluster is lost.
+        """Remember which of the scheduler's precomputed plans applies if the other node of a two-node cluster is lost.
 
-        `changes` are the hypothetical CIB changes for which the scheduler has precomputed plans. In a two-node cluster there
-        are up to two: the loss of the other node with quorum kept, and with quorum lost.
+        Each entry of `changes` is a hypothetical CIB change that has a plan. There are up to two: the peer is lost and quorum
+        is kept, or the peer and quorum are both lost. Only the first is remembered. It is right with two_node, and with
+        no-quorum-policy=ignore. With other settings, no takeover is prepared.
 
-        Only the first is remembered. It is the one that applies with two_node, and both plans are equal if no-quorum-policy is
-        ignore. With other settings, no takeover is prepared in advance.
-
-        Nothing is remembered in OpenStack, where the start of a failover IP may have to wait for the cloud.
+        On OpenStack nothing is remembered, because the start of a failover IP may have to wait for the cloud.
         """
         view = self._managers.view
         cib = self._replica.cib
@@ -70,8 +75,9 @@ class PreparedTakeover:
             self._out.add(AskPlan(suspicion_number, self._out.now.wall_s, after_change=self._loss.change))
 
     def on_address_starts(self, suspicion_number: int, starts: tuple[Action, ...]) -> None:
-        """Tell the address keeper which failover IPs the scheduler would start on this node if the peer were lost. Do nothing
-        if the cluster has changed since the scheduler was asked.
+        """Pass the scheduler's answer on to the address keeper: the failover IPs to add on this node if the peer is lost.
+
+        The answer is dropped if the cluster has changed since the scheduler was asked.
         """
         own_starts = [start for start in starts if start.node_id == str(self._managers.local)]
         if suspicion_number != self._asked_suspicion or not own_starts:
@@ -81,9 +87,7 @@ class PreparedTakeover:
         self._out.add(PrepareTakeover(suspicion_number, addresses))
 
     def withdraw_if_outdated(self) -> None:
-        """Cancel the takeover that was prepared for the loss of the peer, if the membership or the CIB has changed since it
-        was planned.
-        """
+        """Cancel the prepared takeover of failover IPs if the membership or the CIB has changed since it was planned."""
         if self._loss is None or self._is_scenario_current(self._loss):
             return
         if self._prepared_suspicion is not None:

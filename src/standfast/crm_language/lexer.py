@@ -28,7 +28,7 @@ NAME_CHARS_MAX = 255
 _ORDINARY_CHARS_PATTERN = re.compile(r"[^\s'\"\\]+")
 """Characters without a special meaning outside of quotes."""
 _OPENING_QUOTE_PATTERN = re.compile(r"(?:[^\s'\"=]*=)?(['\"])")
-"""Matches an opening quote at the start of an argument or of its value."""
+"""Matches an argument that begins with a quote (`"x`), or whose value begins with a quote (`name="x`)."""
 _PASTED_PROMPT_PATTERN = re.compile(r"^[ \t]*crm\([^()\n]*\)[a-z ]*# ?", re.MULTILINE)
 """Matches the crm prompt at the start of a line that was copied from a terminal."""
 _TYPOGRAPHIC_VARIANTS_BY_ASCII = {
@@ -143,10 +143,10 @@ def iter_statements_or_errors(text: str, source: str) -> Iterator[Statement | Re
 
 
 def unquote_arguments(arguments: Sequence[str]) -> list[str]:
-    """Remove the quotes that remain in command-line arguments, and rejoin quoted values that were split at spaces.
+    """Remove the quotes that no shell has removed from command-line arguments, and rejoin quoted values that were split.
 
-    crmsh joins its arguments and parses them again, and programs that run crm without a shell rely on that.
-    For example, they pass `ip="192.0.2.10"` with its quotes, or `fake='one two'` as two arguments.
+    Programs that run crm without a shell pass `ip="192.0.2.10"` with its quotes, or `fake='one two'` as two arguments. That
+    works in crmsh, which joins its arguments and parses them again, so it must work here too.
 
     A quote is removed only if it opens a value, so `it's` stays unchanged. XML and arguments that contain a space also stay
     unchanged.
@@ -224,7 +224,7 @@ def _logical_lines(text: str) -> Iterator[_LogicalLine]:
 def _tokenize_statement(logical_line: _LogicalLine, source: str, comments: tuple[str, ...]) -> Statement:
     first = logical_line.text.split(None, 1)[0]
     tokens = [Token(first, *logical_line.position(0))] if first.lower() == "xml" else list(_iter_tokens(logical_line, source))
-    if not tokens:  # The statement holds only empty quotes, or only blanks before a backslash.
+    if not tokens:
         refuse(source, *logical_line.position(0), "an empty word cannot start a statement")
     return Statement(tuple(tokens), logical_line.text, source, logical_line.position(len(logical_line.text)), comments)
 
@@ -366,7 +366,10 @@ class Cursor:
         return found
 
     def expect(self, pattern: re.Pattern[str], expected: str) -> re.Match[str]:
-        """Consume the next word and return its match, or raise a syntax error saying that `expected` was expected."""
+        """Consume the next word and return its match with `pattern`.
+
+        If the word does not match, raise a syntax error. `expected` describes the wanted word in that error.
+        """
         if not self.accept(pattern):
             found = self.peek()
             self.refuse(f"{expected} expected" if found is None else f"{expected} expected, found {found!r}")

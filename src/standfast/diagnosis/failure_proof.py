@@ -1,13 +1,14 @@
 """Predicts the effect of the next failure: the loss of each host, each link between hosts, and each service.
 
-The prediction has two stages. The simulator runs the cluster layer with the real corosync.conf (sim/rehearsal_world.py). Its
-`PartitionsAfterFault` says which nodes stay together, which side has quorum, and when it may act. The scheduler then plans
-for each side on the real CIB, so promotion scores, fail counts and node attributes are considered. An outage time is the
-simulated time plus the longest chain of planned operations, each with its measured duration in this cluster. Nothing is
-estimated.
+The prediction has two stages. First, sim/rehearsal_world.py simulates membership and quorum with the real corosync.conf. The
+result, a `PartitionsAfterFault`, says which nodes stay together, which partition has quorum, and when that partition may act.
+Second, the scheduler plans for each partition on the real CIB, so promotion scores, fail counts and node attributes count.
 
-A step of a plan counts as successful only on evidence from the node that would run it (evidence.py). With evidence against a
-step, the fault is harmful. Without any evidence, it is unproven.
+An outage lasts the simulated time plus the longest chain of planned operations. Each operation counts with the duration that
+was measured in this cluster, never with a guess.
+
+A planned operation counts as successful only if its node has evidence for that, such as a passed readiness test (evidence.py).
+With evidence against an operation, the fault is called harmful. Without any evidence, the recovery is called unproven.
 """
 
 from __future__ import annotations
@@ -55,9 +56,12 @@ their clients until they have noticed the loss themselves.
 _WATCHDOG_OPTIONS = ("stonith-watchdog-timeout", "fencing-watchdog-timeout")
 WHAT_IF_ALL_COMMAND = "crm what-if all"
 DETECTION_TIMEOUT_ROUNDING_MS = 25
-"""The failure detection timeout is rounded down to a multiple of this, so that small changes do not trigger a new simulation."""
+"""The step to which the adaptive timeout for declaring a peer down is rounded down, before it enters the simulation.
+
+Without rounding, every small change of that timeout would trigger a new simulation.
+"""
 FREEZE_OUTAGE_SHOWN_RATIO_MIN = 1.25
-"""The outage after a host freezes is shown only if it is at least this many times as long as the outage after a power cut."""
+"""How many times longer than after a power cut the outage after a host freezes must be, to be reported separately."""
 SUMMARY_FAULTS_PER_KIND_MAX = 32
 """The maximum number of harmful faults of each kind in the summary, which is part of every status reply."""
 
@@ -68,10 +72,11 @@ Fault = tuple[str, str]
 
 @dataclass(frozen=True, slots=True)
 class MembershipSimulationInput:
-    """The inputs of the cluster layer simulation, other than corosync.conf.
+    """The live cluster state that is needed, besides corosync.conf, to simulate membership and quorum after a fault.
 
-    `nodes` are (id, name) pairs. `pulled` has a (name, link) pair for each link that is down. `bound_ms` is the engine's
-    current adaptive timeout for declaring a peer down.
+    - `nodes`: (id, name) of each node.
+    - `pulled`: (node name, link number) of each link that is already down.
+    - `bound_ms`: how long a peer may currently be silent before it is declared down.
     """
 
     nodes: tuple[tuple[str, str], ...]
@@ -92,15 +97,16 @@ class Partition:
 
 @dataclass(frozen=True, slots=True)
 class PartitionsAfterFault:
-    """The partitions that the cluster layer forms after losing a host or link.
+    """The partitions that remain after one host or link fails, and how soon they can take over.
 
-    Three times are counted from the loss of a host, and are None if they were not simulated. After `address_ms` a failover IP
-    is up again. After `service_ms` other services may start without fencing. After `fencing_ms` the host may be fenced.
+    Three delays are counted from the loss of a host, and are None if they were not simulated:
 
-    `frozen_ms` is how much later the failover IP is up if the host's processes freeze, because that host's kernel keeps the
-    address until its lifetime ends.
+    - `address_ms`: until a failover IP is up again.
+    - `service_ms`: until other services may start, in a cluster without fencing.
+    - `fencing_ms`: until the host may be fenced.
 
-    `addresses` are the members' addresses on a link that fails.
+    If the host's processes only freeze, its kernel keeps the failover IP until the address expires. `frozen_ms` is that extra
+    delay. For a failed link, `addresses` are the members' addresses on that link.
     """
 
     kind: str
@@ -115,15 +121,14 @@ class PartitionsAfterFault:
 
 @dataclass(frozen=True, slots=True)
 class FaultPrediction:
-    """The predicted effect of one fault. An empty `effect` means that the fault is harmless.
+    """What would happen to the services if one host, link or service failed.
 
-    `resources` are the affected services, and `why` explains the effect on the first of them.
-
-    `cost_ms` is the longest outage among the services that recover. `unmeasured` lists the recovery operations whose duration
-    is unknown. If there are any, the real outage is longer than `cost_ms`. `frozen_cost_ms` is the outage if the host freezes
-    instead of going down.
-
-    `unproven` says why some steps of the recovery are not known to work, although nothing shows that they would fail.
+    - `effect`: the harm, such as "stays down". Empty if the fault is harmless.
+    - `resources`: the harmed services. `why` explains the harm to the first one.
+    - `cost_ms`: the longest outage among the services that recover.
+    - `unmeasured`: the recovery operations of unknown duration, which make the real outage longer than `cost_ms`.
+    - `frozen_cost_ms`: the outage if the host freezes instead of going down.
+    - `unproven`: why some steps of the recovery are not known to work, although nothing shows that they would fail.
     """
 
     kind: str
@@ -161,10 +166,11 @@ class FaultPrediction:
 
 @dataclass(frozen=True, slots=True)
 class SingleFaultAnalysis:
-    """The predicted effects of losing each host, link and service, in that order.
+    """The predictions for all single failures: first of each host, then of each link, then of each service.
 
-    `left_out` are the faults that were not simulated because the time ran out. `down` are the services that are down already.
-    `findings` lists, as JSON, the known reasons why some resource might not work on some node.
+    - `left_out`: the faults that were not simulated because the time ran out.
+    - `down`: the services that are down already.
+    - `findings`: the known reasons why a resource might not work on a node, as JSON.
     """
 
     losses: tuple[FaultPrediction, ...]
@@ -261,7 +267,10 @@ def partitions_from_json(entries: Sequence[Mapping[str, Any]]) -> tuple[Partitio
 
 
 def membership_simulation_input(scheduler_input: SchedulerInput, engine: Mapping[str, Any]) -> MembershipSimulationInput:
-    """Collect the inputs for simulating the cluster layer. `engine` is EngineStatus as JSON, or empty if that is unavailable."""
+    """Collect the cluster state that is needed to simulate membership and quorum after a fault.
+
+    `engine` is the membership engine's EngineStatus as JSON, or empty if that is unavailable.
+    """
     cluster = scheduler_input.unpack()
     nodes = {node.id: node.name for node in cluster.nodes if node.kind == "member"}
     members = _online_members(cluster)
@@ -294,12 +303,15 @@ def simulate_single_faults(
     *,
     uses_evidence: bool = True,
 ) -> SingleFaultAnalysis:
-    """Predict the effect of each single failure of a host, link or service, once the cluster's pending actions are complete.
+    """Predict what would happen to the services if any one host, link or service failed.
 
-    `only` restricts the faults to simulate, and the simulation stops when `should_continue` returns False. `fencings` is the
-    fencing history. `partitions_by_fault` gives the partitions after each fault. If it does not match the current members, each
-    node counts as one vote. Without `uses_evidence`, every operation is assumed to succeed, which shows what the configuration
-    alone would cause.
+    The simulation starts from the state after all pending actions, and stops when `should_continue` returns False.
+
+    - `partitions_by_fault`: the partitions after each fault. If they are outdated, quorum is computed with one vote per node.
+    - `fencings`: the fencing history, which shows how long fencing takes.
+    - `only`: the faults to simulate, or None for all.
+    - `uses_evidence`: if False, every operation is assumed to succeed. The result then shows what the configuration alone
+      causes.
     """
     evidence = TakeoverEvidence(scheduler_input) if uses_evidence else None
     start = _FaultSimulator(scheduler_input, fencings, evidence)
@@ -333,9 +345,9 @@ def faults_worsened_by_change(
     partitions_by_fault: Sequence[PartitionsAfterFault],
     should_continue: Callable[[], bool],
 ) -> tuple[tuple[FaultPrediction, ...], int]:
-    """Return the faults that would do more harm with the `changed` CIB than with the current one.
+    """Return the single faults that would do more harm with the proposed CIB `changed` than with the current CIB.
 
-    The simulation stops when `should_continue` returns False. The second result is the number of faults left unsimulated.
+    Also return how many faults were skipped because `should_continue` returned False.
     """
     after = simulate_single_faults(
         replace(scheduler_input, root=changed), partitions_by_fault, (), should_continue, uses_evidence=False
@@ -373,8 +385,8 @@ Places = dict[str, dict[str, bool]]
 class _PartitionOutcome(NamedTuple):
     """The predicted final state of one partition after a simulated fault.
 
-    `obstacle` is a reason, unknown to the scheduler, why the partition cannot take the services over. `doubts` lists the
-    reasons why the partition might be unable to fence the lost nodes.
+    `obstacle` says why the partition cannot take over although the scheduler plans it, for example because no fence device
+    works. `doubts` says why the partition might be unable to fence the lost nodes.
     """
 
     places: Places
@@ -385,7 +397,7 @@ class _PartitionOutcome(NamedTuple):
 
 
 class _FaultSimulator:
-    """Simulates individual faults, starting from the state in which the cluster has settled."""
+    """Predicts the effect of one fault at a time, starting from the cluster's state after all pending actions."""
 
     def __init__(
         self, scheduler_input: SchedulerInput, fencings: Sequence[Mapping[str, Any]], evidence: TakeoverEvidence | None
@@ -400,7 +412,9 @@ class _FaultSimulator:
             rsc.xml_id: rsc
             for rsc in sorted(_running_service_primitives(self.cluster), key=lambda rsc: rsc.role == Role.PROMOTED)
         }
-        """One running instance of each primitive, preferably the promoted one."""
+        """Maps the id of each running primitive to one of its instances. For a promotable clone, the promoted instance is
+        chosen.
+        """
         clones = {name for name, places in self.services.items() if len(places) > 1}
         self._timer = OutageEstimator(operation_durations(scheduler_input.root, fencings), self._parallel_action_limits(), clones)
         self._recovering: set[str] | None = None
@@ -423,7 +437,8 @@ class _FaultSimulator:
             return replace(fault, effect=DOWN, resources=tuple(self.services), why="no other host is online")
         sides = sorted(partitions.sides, key=lambda side: not side.is_quorate)
         if self.cluster.fencing_enabled and sides[0].is_quorate:
-            # Only one partition survives, because one with quorum fences the others. If two have quorum, the faster one wins.
+            # A partition with quorum fences all others, so only one partition survives.
+            # If two partitions have quorum, the survivor is the one that fences first.
             sides = sides[:1]
         endings = [self._outcome_without_other_nodes(side) for side in sides]
         loss = self._with_worst_effect_on_services(fault, endings, partitions.addresses)
@@ -458,10 +473,11 @@ class _FaultSimulator:
         return self._simulate_partition_outcome(simulate_monitor_failures(self._question, self.cluster, resources), ())
 
     def _primitives_known_to_recover(self) -> set[str]:
-        """Return the primitives that would certainly recover from a failure, so that they need no scheduler run of their own.
+        """Return the ids of the primitives that would certainly recover from a failure.
 
-        Most primitives are simply restarted on their node, which needs no simulation. Among the rest, those that no constraint
-        links to another resource cannot affect each other. Their failures are simulated together, in one run.
+        This saves one scheduler run for each of them. Most primitives are simply restarted on their node, and need no
+        simulation. Other primitives cannot affect each other if no constraint links them to another resource. Their failures
+        are simulated together, in one scheduler run.
         """
         root = self._question.root
         is_calm = root.get("have-quorum") in ("1", "true") or self.cluster.option("no-quorum-policy") == "ignore"
@@ -512,10 +528,9 @@ class _FaultSimulator:
         return ending._replace(doubts=tuple(filter(None, doubts)))
 
     def _fencing_obstacle_and_doubt(self, plan: Plan, target: str, side: Partition) -> tuple[str, str]:
-        """Return (obstacle, doubt) about whether the nodes of the partition `side` can fence the node `target`.
+        """Check whether the nodes of the partition `side` can fence the node `target`.
 
-        The obstacle is a reason why they cannot. The doubt is a reason why that is unknown. Both are "" if fencing is known to
-        work.
+        Return (why fencing would fail, why it is unknown whether fencing works). Both are "" if fencing is known to work.
         """
         ways = []
         for chain in fencing_alternatives(plan.fencing, target, "reboot"):
@@ -524,8 +539,8 @@ class _FaultSimulator:
                 for each, _ in chain
             ]
             if all(devices):
-                # Take the best node for each fence device, because any node may run the device.
-                # Then take the worst device, because a fencing level needs all of its devices.
+                # A fence device needs to work on only one node, so rate each device by its best node (min).
+                # A fencing level needs all of its devices, so rate the level by its worst device (max).
                 ways.append(max(map(min, devices)))
         if not ways:
             return f"no fencing device that the other hosts may use can fence {target}", ""
@@ -543,8 +558,11 @@ class _FaultSimulator:
         return "", self._evidence.missing_evidence_message(device, node)
 
     def _apply_readiness_evidence(self, prediction: FaultPrediction, outcome: _PartitionOutcome) -> FaultPrediction:
-        """Return `prediction`, adjusted for the evidence on whether the starts and promotions that it plans
-        would succeed.
+        """Check whether the starts and promotions that follow a host's loss would succeed, and return the updated
+        `prediction`.
+
+        The evidence comes from the nodes that would run these operations. A known obstacle marks the fault as harmful. Missing
+        evidence marks the recovery as unproven.
         """
         if self._evidence is None:
             return prediction
@@ -576,10 +594,11 @@ class _FaultSimulator:
     def _clone_instances_relied_on(
         self, evidence: TakeoverEvidence, takeovers: Sequence[tuple[str, str]]
     ) -> list[tuple[str, str]]:
-        """Return (primitive, node) for each running clone instance that a moved resource relies on.
+        """Return (primitive id, node) for each running clone instance that a resource needs on the node to which it fails
+        over.
 
-        A failover IP often leads clients to a cloned service without any constraint between the two. So a failover IP that has
-        no colocation constraint is assumed to rely on every clone that has none either.
+        A failover IP often leads clients to a cloned service without any constraint between the two. So a failover IP without
+        a colocation constraint is assumed to need every clone without a colocation constraint.
         """
         clones = {
             name
@@ -599,9 +618,7 @@ class _FaultSimulator:
         return list(found)
 
     def _self_recovering_databases(self, node: str) -> list[str]:
-        """Return the resources on the node that run or monitor a database which fails over by itself, such as Galera or
-        Patroni.
-        """
+        """Return the node's resources that run or monitor a database with its own failover, such as Galera or Patroni."""
         names = [name for name, rsc in self.primitives.items() if rsc.agent[2] in _SELF_RECOVERING_AGENTS]
         return [
             *(name for name in names if node in self.services.get(name, ())),
@@ -616,9 +633,10 @@ class _FaultSimulator:
     def _with_worst_effect_on_services(
         self, fault: FaultPrediction, outcomes: Sequence[_PartitionOutcome], link: Sequence[str] = ()
     ) -> FaultPrediction:
-        """Return `fault` with its worst effect on the services, given the final state of each partition in `outcomes`.
+        """Return a copy of the prediction `fault` that names the services which would run twice or, if none would, stay down.
 
-        If the fault is a failed link, `link` has that link's addresses.
+        `outcomes` holds the final state of each partition. If a link has failed, `link` holds the members' addresses on that
+        link.
         """
         found: dict[str, list[str]] = {TWICE: [], DOWN: []}
         whys = {TWICE: "both sides keep running, and neither is fenced"}
@@ -644,10 +662,10 @@ class _FaultSimulator:
         return sides > 1 and promoted > sum(self.services[resource_id].values()) > 0
 
     def _follows_ip_on_other_network(self, resource_id: str, link: Sequence[str]) -> bool:
-        """Return True if the service depends on a failover IP that is on a different network than the failed cluster link.
+        """Return True if the service depends on a failover IP whose network is not affected by the failed cluster link.
 
-        That other network still works. So the partition without the failover IP still gets ARP replies from its holder, and
-        starts neither the failover IP nor the service.
+        Such a service does not run twice in a split brain. The other partition still gets ARP replies for the failover IP, so
+        it starts neither the IP nor the service.
         """
         rsc = self.primitives.get(resource_id) if self._evidence is None else self._evidence.primitive_instance(resource_id)
         if rsc is None or not link or rsc.outermost_parent().clone is not None:
@@ -676,8 +694,9 @@ def _is_colocated(rsc: Resource | None) -> bool:
 
 
 def _may_share_network(parameters: Mapping[str, str], addresses: Sequence[str]) -> bool:
-    """Return True if a failover IP with these parameters is on the same network as one of `addresses`, or if its network is
-    unknown.
+    """Return True if the failover IP with these parameters shares a network with one of `addresses`.
+
+    Also return True if the network of the failover IP is unknown.
     """
     try:
         network = ip_network(f"{parameters['ip']}/{parameters['cidr_netmask']}", strict=False)
@@ -687,8 +706,9 @@ def _may_share_network(parameters: Mapping[str, str], addresses: Sequence[str]) 
 
 
 def _restarts_in_place(rsc: Resource) -> bool:
-    """Return True if a failed monitor would only restart the resource on its current node, so that the failure cannot leave it
-    stopped.
+    """Return True if the resource would simply be restarted on its current node after a failed monitor.
+
+    Such a failure cannot leave the resource stopped.
     """
     has_policy = any(op.get("on-fail") or op.find(".//nvpair[@name='on-fail']") is not None for op in rsc.ops_xml)
     if has_policy or rsc.outermost_parent().promotable or rsc.bundle() is not None or rsc.launched or not rsc.managed:

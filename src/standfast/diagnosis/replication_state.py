@@ -1,7 +1,7 @@
-"""Judges what the servers of Redis, Galera, RabbitMQ and Patroni say about their replication.
+"""Decides from the replication status of Redis, Galera, RabbitMQ and Patroni whether a failover would work.
 
-The agents of these databases report a server as healthy although it could not take over. runtime/readiness/replication_tests.py
-asks the servers.
+This is needed because the resource agents of these databases can report a server as healthy although it could not take over.
+runtime/readiness/replication_tests.py queries the servers.
 """
 
 from __future__ import annotations
@@ -36,7 +36,10 @@ PATRONI_LAG_BYTES_DEFAULT = 1024 * 1024
 
 
 def unknown_replication_problem(node: str, command: str) -> Problem:
-    """Return the problem of a server whose answer is missing or cannot be read. `command` asks that server by hand."""
+    """Return a Problem which says that the database server on `node` did not report a readable replication status.
+
+    `command` is the shell command that the message suggests for querying the server.
+    """
     text = f"its server on {node} does not say how it replicates"
     return Problem(ProblemCode.REPLICATION_UNKNOWN, text, f"to see why, run on {node}: {command}")
 
@@ -49,8 +52,10 @@ def redis_problems(output: str, node: str) -> Iterator[Problem]:
 
 
 def galera_problems(output: str, node: str, *, has_two_node_mode: bool = False) -> Iterator[Problem]:
-    """Yield the problems in one server's answer to GALERA_QUERY. `has_two_node_mode` is True if the galera agent's parameter
-    `two_node_mode` is set, with which the agent restores a lost Galera quorum itself.
+    """Yield the replication problems that one Galera server's answer to GALERA_QUERY shows.
+
+    `has_two_node_mode` is the galera agent's parameter `two_node_mode`. With that parameter, the agent restores a lost Galera
+    quorum itself.
     """
     values = dict(line.partition("\t")[::2] for line in output.splitlines())
     command = "mysql -e \"show status like 'wsrep_%'\""
@@ -83,7 +88,10 @@ def _holds_half_of_galera_weight(values: Mapping[str, str]) -> bool:
 
 
 def rabbitmq_problems(output: str, node: str) -> Iterator[Problem]:
-    """Yield the problems in one server's answer to RABBITMQ_QUERY. Queues are only counted, so their names stay on the host."""
+    """Yield what would break if the RabbitMQ server on `node` were lost, judging by its `output` for RABBITMQ_QUERY.
+
+    The problems give only numbers of queues, so that queue names do not leave the host.
+    """
     counts = {name: int(number) for name, number in re.findall(r"\{(\w+),(\d{1,9})\}", output)}
     if not counts.keys() >= {"unmirrored", "quorum_critical", "running", "members"}:
         yield unknown_replication_problem(node, "rabbitmqctl cluster_status")
@@ -106,7 +114,10 @@ def _queue_count_text(count: int, kind: str) -> str:
 
 
 class PatroniPosition(Struct, frozen=True):
-    """A position in the write-ahead log, in bytes. A leader has `location`, and a replica has the other two."""
+    """A PostgreSQL server's position in the write-ahead log, in bytes, as Patroni reports it.
+
+    A leader reports `location`. A replica reports `received_location` and `replayed_location`.
+    """
 
     location: int | None = None
     received_location: int | None = None
@@ -114,14 +125,17 @@ class PatroniPosition(Struct, frozen=True):
 
 
 class PatroniSender(Struct, frozen=True):
-    """One row of the leader's pg_stat_replication. `application_name` is the name of the member."""
+    """One replica's connection to the Patroni leader: a row of PostgreSQL's pg_stat_replication.
+
+    `application_name` is the replica's name in Patroni.
+    """
 
     application_name: str = ""
     state: str = ""
 
 
 class PatroniStatus(Struct, frozen=True):
-    """One member's answer to `GET /patroni`."""
+    """One Patroni member's role and replication status, from `GET /patroni` of its REST API."""
 
     role: str = ""
     xlog: PatroniPosition = PatroniPosition()
@@ -133,7 +147,7 @@ class PatroniStatus(Struct, frozen=True):
 
 
 class PatroniMember(Struct, frozen=True):
-    """One member in the answer to `GET /cluster`. `lag` is in bytes, or "unknown"."""
+    """One member of a Patroni cluster, from `GET /cluster` of the REST API. `lag` is in bytes, or "unknown"."""
 
     name: str
     role: str = ""
@@ -144,14 +158,14 @@ class PatroniMember(Struct, frozen=True):
 
 
 class PatroniCluster(Struct, frozen=True):
-    """The answer to `GET /cluster`."""
+    """The members of a Patroni cluster and whether its failover is paused, from `GET /cluster` of the REST API."""
 
     members: tuple[PatroniMember, ...]
     pause: bool = False
 
 
 class PatroniSettings(Struct, frozen=True):
-    """The answer to `GET /config`."""
+    """The Patroni settings that decide which replica may be promoted, from `GET /config` of the REST API."""
 
     maximum_lag_on_failover: int | str = PATRONI_LAG_BYTES_DEFAULT
     synchronous_mode: bool | str = False
@@ -162,7 +176,7 @@ class PatroniSettings(Struct, frozen=True):
 
 
 def patroni_problems(leader: PatroniStatus, cluster: PatroniCluster, settings: PatroniSettings, node: str) -> Iterator[Problem]:
-    """Yield a problem if no replica would replace the leader on `node`, or only one that lacks data."""
+    """Yield a problem if Patroni could not replace its leader on `node`, or could only promote a replica that lacks data."""
     if cluster.pause:
         yield Problem(ProblemCode.LOSS_ENDS_SERVICE, "Patroni is paused, so it promotes no replica", "run: patronictl resume")
         return

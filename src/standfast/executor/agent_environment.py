@@ -52,9 +52,10 @@ _AGENT_PACKAGE_HINTS = {
 class Settings:
     """Settings that apply to all agents on this node.
 
-    If `rsctmp` is empty, agents use their default, /run/resource-agents. `extra` holds additional environment variables, which
-    override the basic ones. `own_fence_agents` has the name and path of each fence agent that ships with Standfast. These take
-    precedence over `fence_dir`. `patience_ms` extends every timeout, for operations whose timeout is enforced by another host.
+    - `rsctmp`: the agents' directory for temporary state. If empty, they use /run/resource-agents.
+    - `extra`: additional environment variables, which override the standard ones.
+    - `own_fence_agents`: (name, path) of each fence agent that ships with Standfast. These take precedence over `fence_dir`.
+    - `patience_ms`: added to every timeout, for operations on a remote node, which enforces the timeout itself.
     """
 
     node: str
@@ -122,10 +123,9 @@ def fence_agent_path(agent: Agent, settings: Settings) -> str:
 
 
 def fence_agent_stdin(request: Request) -> bytes:
-    """Return the fence agent's standard input for a start or monitor of its device. Both only check that the device is
-    reachable.
+    """Return the standard input for a fence agent when its stonith resource is started or monitored.
 
-    Raise Refused if a parameter contains a line break.
+    Both operations only check that the fence device is reachable. Raise Refused if a parameter contains a line break.
     """
     given = dict(parameters_for_agent(request.agent.type, request.parameters))
     lines = {"action": given.get("pcmk_monitor_action", "monitor")}
@@ -158,7 +158,7 @@ def package_hint(agent: Agent) -> str:
 
 
 def with_install_hint(request: Request, outcome: Outcome) -> Outcome:
-    """If the agent is not installed, add the package to install to the outcome's reason."""
+    """Return `outcome` with advice on which package to install, if the operation failed because the agent is missing."""
     if outcome.status is not OpStatus.NOT_INSTALLED:
         return outcome
     return replace(outcome, reason=printable_line(f"{outcome.reason} ({package_hint(request.agent)})"))
@@ -178,7 +178,7 @@ def base_environment(settings: Settings) -> tuple[tuple[str, str], ...]:
     if settings.rsctmp:
         values["HA_RSCTMP"] = settings.rsctmp
     if settings.log_facility:
-        # ocf_log reads the upper-case variable, and Pacemaker's tools read the lower-case ones.
+        # The agents' ocf_log function reads HA_LOGFACILITY, whereas Pacemaker's tools read the other two spellings.
         values |= dict.fromkeys(("HA_LOGFACILITY", "HA_logfacility", "PCMK_logfacility"), settings.log_facility)
 
     if settings.log_file:

@@ -1,10 +1,12 @@
 """Builds Neutron and Nova requests, parses their responses, and classifies their status codes.
 
-Neutron treats a repeated query filter as "any of". An invalid response raises Malformed and counts as no response. An unclear
-response counts as an outage, and never shows that an object is absent.
+If a query repeats a filter, Neutron returns the objects that match any of the values.
 
-For a write, HTTP 200 does not guarantee that traffic already follows the change. After a 5xx or a timeout, the outcome is
-unknown. HTTP 409 means that another client wrote first, or that the port needs no allowed address pairs.
+An invalid response raises Malformed, and is treated as if no response had come. An unclear response is treated as an outage of
+the cloud, never as proof that an object is absent.
+
+After a write, HTTP 200 does not guarantee that the network already applies the change. After a 5xx or a timeout, the outcome
+is unknown. HTTP 409 means that another client wrote first, or that the port needs no allowed address pairs.
 """
 
 from __future__ import annotations
@@ -27,7 +29,7 @@ FILTERS_PER_REQUEST_MAX = 100
 """The most filters in one list request. 100 UUIDs keep the URL under 5 KB, which every server accepts."""
 
 _FOREIGN_PORT_FIELDS = ("id", "project_id", "mac_address", "device_owner", "device_id", "allowed_address_pairs")
-"""The fields requested for ports that belong to no node. A network can have thousands of them."""
+"""The only fields that are requested when all ports of a network are listed, because there can be thousands of ports."""
 
 
 def list_ports(filter_name: str, values: Iterable[str], *more: tuple[str, str], lane: str = "") -> HttpRequest:
@@ -41,12 +43,13 @@ def list_ports_with_addresses(addresses: Iterable[str]) -> HttpRequest:
 
 
 def list_network_ports(networks: Iterable[str]) -> HttpRequest:
-    """Build a request for all ports of these networks, to find any that already allow a failover IP as an address pair.
+    """Build a request that lists all ports of these networks.
 
-    All ports are listed because Neutron cannot filter by pair (400, "invalid attribute for filtering").
+    The list shows whether another port already has a failover IP among its allowed address pairs. Neutron cannot filter by
+    those pairs (400, "invalid attribute for filtering").
 
-    A new failover IP cannot be set up until this call returns. So the call has its own rate-limit bucket (`lane`), where other
-    calls do not delay it.
+    A new failover IP cannot be set up until the list arrives. The request therefore has its own rate limit (`lane`), so that
+    other requests do not delay it.
     """
     return list_ports("network_id", networks, *(("fields", name) for name in _FOREIGN_PORT_FIELDS), lane="strangers")
 
@@ -68,16 +71,20 @@ def list_servers(names: Iterable[str]) -> HttpRequest:
 
 
 def create_vip_port_request(network: str, ip: str, cluster: str, name: str, description: str) -> HttpRequest:
-    """Build a request that creates a VIP port, which reserves the address, carries its floating IP and makes it virtual in
-    OVN.
+    """Build a request that creates the Neutron port which reserves a failover IP (the VIP port).
 
-    `ip` is empty in a subnet that does not allow choosing an address. The port's description then only records the address.
+    A floating IP is attached to this port. The port also makes OVN treat the address as a virtual IP, which may move between
+    hosts.
+
+    Pass an empty `ip` if the subnet does not allow choosing an address. The failover IP is then only noted in `description`.
     """
     return _create_port_request(network, ip, name, VIP_DEVICE_OWNER, cluster, description)
 
 
 def _create_port_request(network: str, ip: str, name: str, owner: str, device: str, description: str) -> HttpRequest:
-    """Build a request that creates an unbound, disabled port, as Octavia does for its VIPs."""
+    """Build a request that creates a disabled port without a server. Octavia, OpenStack's load balancer, reserves VIPs that
+    way.
+    """
     port: Json = {
         "network_id": network,
         "fixed_ips": [{"ip_address": ip}] if ip else [],
@@ -104,8 +111,9 @@ def set_port_addresses_request(
     fixed_ips: tuple[FixedIp, ...] | None = None,
     **more: object,
 ) -> HttpRequest:
-    """Build a request that replaces a port's allowed address pairs, its fixed IPs or both. Neutron can only replace a whole
-    list.
+    """Build a request that replaces a port's allowed address pairs, its fixed IPs or both.
+
+    Pass complete lists, because Neutron cannot add or remove a single entry.
     """
     fields: Json = {}
     if pairs is not None:
@@ -125,9 +133,10 @@ def delete_port(port: Port) -> HttpRequest:
 
 
 def create_lock_port_request(network: str, ip: str, holder: str, text: str) -> HttpRequest:
-    """Build a request that creates the lock port, whose owner gets the tie-breaking third vote of a two-node cluster.
+    """Build a request that takes the tie-breaker lock of a two-node cluster by creating a Neutron port.
 
-    The port works as a lock because Neutron allows only one port with the address `ip` in a network.
+    The node that holds the lock gets a third quorum vote. The port works as a lock because Neutron allows only one port with
+    the address `ip` in a network.
     """
     return _create_port_request(network, ip, "standfast-lock", LOCK_DEVICE_OWNER, holder, text)
 
@@ -137,7 +146,7 @@ def find_lock_port_request(network: str, ip: str) -> HttpRequest:
 
 
 def renew_lock_port_request(port_id: str, text: str) -> HttpRequest:
-    """Build a request that renews the lock by updating the description of the lock port with the id `port_id`.
+    """Build a request that renews the tie-breaker lock by updating the description of the Neutron port that represents it.
 
     The request is a write, because a read could be answered by a database replica that lags behind. It needs no revision
     check: a node that takes the lock over creates a new port, which has another id.
@@ -146,9 +155,9 @@ def renew_lock_port_request(port_id: str, text: str) -> HttpRequest:
 
 
 def delete_lock_port_request(port_id: str) -> HttpRequest:
-    """Build a request that releases the cluster's lock by deleting the Neutron port that represents it, whose id is `port_id`.
+    """Build a request that releases the tie-breaker lock by deleting the Neutron port that represents it.
 
-    If another node has taken the lock since, its port has another id and is not affected.
+    This is safe even if another node has taken the lock meanwhile, because that node's port has another id.
     """
     return HttpRequest(Service.NETWORK, "DELETE", f"{PORTS_PATH}/{port_id}")
 
@@ -158,7 +167,10 @@ def delete_lock_port_request(port_id: str) -> HttpRequest:
 
 RESPONSE_LIST_ITEMS_MAX = 10_000
 VIP_DEVICE_OWNER = "standfast:vip"
-"""The device_owner of the ports that Standfast makes. It must not begin with `network:` (Neutron's rule:network_device)."""
+"""The device_owner of the ports that reserve failover IPs.
+
+It must not begin with `network:`, because Neutron's policy restricts such owners (rule:network_device).
+"""
 
 ADDRESS_NOTE_PATTERN = re.compile(r" ?\[standfast has ([0-9A-Fa-f.:]{2,45})\]")
 """Matches the note `[standfast has ADDRESS]`, with which Standfast records in a port's description that it uses the address."""
@@ -171,8 +183,9 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class AllowedAddressPair:
-    """An entry of a port's allowed_address_pairs: an IP address or a CIDR, and a MAC. Neutron uses the port's own MAC if none
-    is given.
+    """One entry of a port's allowed_address_pairs: an IP address or CIDR, and a MAC.
+
+    If `mac` is empty, Neutron uses the port's own MAC.
     """
 
     ip: str
@@ -209,10 +222,10 @@ class Port:
 
     @property
     def addresses(self) -> tuple[str, ...]:
-        """Return the port's fixed IPs in canonical form.
+        """Return the IP addresses that this port has or reserves, in canonical form.
 
-        A port that reserves a failover IP cannot always have it as a fixed IP, and then names it in its description. For such
-        a port, return that failover IP instead.
+        Normally these are the fixed IPs. If a port that reserves a failover IP could not get it as a fixed IP, its description
+        notes the failover IP. The noted address is then returned instead.
         """
         noted = ADDRESS_NOTE_PATTERN.findall(self.description) if self.owner == VIP_DEVICE_OWNER else ()
         return tuple(canonical_address(ip) for ip in noted or (fixed.ip for fixed in self.fixed_ips))
@@ -222,16 +235,17 @@ class Port:
         return any(canonical_address(fixed.ip) == address for fixed in self.fixed_ips)
 
     def has_address_pair_for(self, address: str) -> bool:
-        """Return True if exactly this address or CIDR is among the port's allowed address pairs, with the port's own MAC.
+        """Return True if the port's allowed address pairs list exactly this address or CIDR, with the port's own MAC.
 
-        A wider CIDR does not count, because OVN makes an address virtual only for an exact match
-        (ovn_client._set_unset_virtual_port_type).
+        A wider CIDR that contains the address does not count. OVN treats an address as a movable virtual IP only if it is
+        listed exactly (ovn_client._set_unset_virtual_port_type).
         """
         return any(canonical_address(pair.ip) == address and pair.mac in ("", self.mac) for pair in self.pairs)
 
     def allowed_cidrs_containing(self, address: str) -> tuple[str, ...]:
-        """Return the CIDRs among the port's allowed address pairs that contain the address or network `address` and are larger
-        than it.
+        """Return the CIDRs in the port's allowed address pairs that contain `address` and are wider than it.
+
+        `address` may be a single address or a network.
         """
         inner = ip_interface(address).network
         outer = {pair.ip: ip_interface(pair.ip).network for pair in self.pairs}
@@ -252,8 +266,9 @@ class Port:
 
 @dataclass(frozen=True, slots=True)
 class Subnet:
-    """A Neutron subnet and its allocation pools. `is_automatic` means that addresses cannot be chosen (SLAAC, stateless
-    DHCPv6).
+    """A Neutron subnet and its allocation pools.
+
+    `is_automatic` means that a port's address cannot be chosen (SLAAC, stateless DHCPv6).
     """
 
     id: str
@@ -448,7 +463,7 @@ _VERDICT_BY_HTTP_STATUS = {
     429: ResponseVerdict.BUSY,
 }
 OUTAGE_VERDICTS = frozenset({ResponseVerdict.REFUSED, ResponseVerdict.BUSY, ResponseVerdict.UNKNOWN})
-"""The verdicts that indicate an outage, after which all calls to the cloud back off."""
+"""The kinds of response that mean the OpenStack API is unusable for now. After one of them, all requests back off."""
 
 
 def classify_response(request: HttpRequest, reply: Reply) -> ResponseVerdict:
@@ -465,8 +480,8 @@ def classify_response(request: HttpRequest, reply: Reply) -> ResponseVerdict:
     if reply.status == 503 and reply.retry_after_s is not None:
         return ResponseVerdict.BUSY
     if reply.status == 401 and (request.is_write or request.service is Service.COMPUTE):
-        # The token is valid, because keystoneauth has renewed it and reading the ports has succeeded.
-        # A 401 therefore means that no access rule of the credential permits this request (keystonemiddleware).
+        # This 401 is not caused by a bad token: keystoneauth has renewed the token, and reading the ports has worked.
+        # The cause is that no access rule of the application credential permits the request (keystonemiddleware).
         return ResponseVerdict.FORBIDDEN
     return _VERDICT_BY_HTTP_STATUS.get(
         reply.status, ResponseVerdict.BAD if 400 <= reply.status < 500 else ResponseVerdict.UNKNOWN

@@ -99,7 +99,7 @@ def _run(options: argparse.Namespace, variables: dict[str, str]) -> int:
 
     run_dir = Path(options.run_dir)
     proof = read_credentials()
-    # Create a throwaway TLS session, so that a missing library or key is reported at startup.
+    # Load the key into GnuTLS once and discard the result, so that a missing library or key is reported at startup.
     TlsCredentials(GnuTls(), proof, is_server=True).free()
     port = _parse_port(options.port)
     set_process_name("remote")
@@ -156,9 +156,10 @@ def _logging_config() -> LoggingConfig:
 
 
 def _agent_settings(run_dir: Path, variables: dict[str, str]) -> Settings:
-    """Return the environment settings for resource agents.
+    """Return the settings from which the environment of resource agents on this remote node is built.
 
-    Standfast's tools come first in PATH, and reach the cluster through this daemon.
+    Standfast's tools come first in PATH. An agent that calls such a tool, for example crm_attribute, reaches the cluster
+    through this daemon.
     """
     commands = Path(sys.argv[0]).resolve().parent
     tools = str(tools_folder(commands))

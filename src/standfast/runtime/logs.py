@@ -239,7 +239,7 @@ class Log:
 def _device_and_inode(fd: int) -> str:
     try:
         status = os.fstat(fd)
-    except OSError:  # The file descriptor is closed.
+    except OSError:  # The descriptor is not open, as when the daemon was started without stderr.
         return ""
     return f"{status.st_dev}:{status.st_ino}"
 
@@ -332,9 +332,10 @@ class _Syslog:
 
 
 def _level_thresholds(target: LogTarget) -> tuple[int, int, int]:
-    """Return the most verbose level to log for (file, syslog, stderr).
+    """Return the most verbose log level that each destination accepts, as (log file, syslog, stderr).
 
-    `debug` overrides both configured priorities, and stderr uses the file's priority, as in logsys.c.
+    As in Corosync's logsys.c, the `debug` setting overrides the configured priorities, and stderr uses the log file's
+    priority.
     """
     if target.debug != "off":
         level = _TRACE_LEVEL if target.debug == "trace" else _DEBUG_LEVEL
@@ -344,8 +345,9 @@ def _level_thresholds(target: LogTarget) -> tuple[int, int, int]:
 
 
 def _sanitize_log_text(text: str) -> str:
-    """Truncate the text and escape control characters, so that a peer or an agent cannot forge log lines or control the
-    terminal.
+    """Truncate a log message and escape its control characters.
+
+    Otherwise a peer or an agent could forge log lines, or control the reader's terminal.
     """
     short = text if len(text) <= TEXT_CHARS_MAX else text[:TEXT_CHARS_MAX] + "..."
     if short.isprintable():

@@ -133,11 +133,14 @@ _REPORT_OPTIONS = (
     *(option("", letter) for letter in "MDQsvC"),
     *(option("", name) for name in ("corosync", "sos-mode")),
 )
-"""The options of `crm report`. Each has the key of the crm_report option that it maps to, or "" if it is ignored."""
+"""The options of `crm report`. The first field of each is the equivalent option of crm_report, or "" if it is ignored."""
 
 
 class SbdArguments(NamedTuple):
-    """The SBD arguments of `cluster init`. `is_alone` is True for `init sbd`, which adds SBD to a running cluster."""
+    """The SBD arguments of `cluster init`.
+
+    `is_alone` is True for `cluster init sbd`, which only adds SBD to a running cluster and creates no new one.
+    """
 
     disks: tuple[str, ...] = ()
     watchdog: str = ""
@@ -190,7 +193,8 @@ class JoinArguments(NamedTuple):
 def parse_join_arguments(words: Sequence[str], usage: str) -> JoinArguments:
     """Parse the arguments of `cluster join`. Raise Refused if they are invalid.
 
-    `-i` is ignored: for each link, the host uses its address in the same network as the other nodes.
+    crmsh's option `-i` (interface) is accepted but ignored. For each link, the joining host picks its address in the other
+    nodes' network.
     """
     given = parse_options(words, _JOIN_OPTIONS)
     if given.rest and given.rest[0] in CRMSH_JOIN_STAGES and "member" in given:

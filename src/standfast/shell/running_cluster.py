@@ -33,8 +33,9 @@ class ManagerConnection(Protocol):
 
 
 Connect = Callable[[float], ManagerConnection]
-"""A function that connects to the manager with a reply timeout in seconds. It raises Refused (exit code 102) if none is
-running.
+"""A function that connects to the manager. Its argument is the timeout for replies, in seconds.
+
+It raises Refused (exit code 102) if the manager is not running.
 """
 
 
@@ -143,8 +144,7 @@ class RunningCluster:
     def running_managed_resources(self) -> frozenset[str]:
         """Return the ids of the running resources that would stop at once if they were deleted.
 
-        The result is empty in maintenance mode, and when the shell works on a CIB file or shadow CIB instead of the live
-        cluster.
+        The result is empty in maintenance mode. It is also empty if the shell works on a CIB file or a shadow CIB.
         """
         if selected_cib_file():
             return frozenset()
@@ -162,8 +162,9 @@ class RunningCluster:
         return frozenset(str(item["id"]).partition(":")[0] for item in found)
 
     def promotion_by_active_node(self, resource: str) -> dict[str, bool]:
-        """Map each node where the resource is active to whether it is promoted there. Raise Refused (exit code 105) if it is
-        unknown.
+        """Return {node: whether the resource is promoted there} for each node where the resource is active.
+
+        Raise Refused (exit code 105) if there is no such resource.
         """
         found = [item for item in self.resources() if str(item["id"]).partition(":")[0] == resource or item["id"] == resource]
         if not found:
@@ -180,7 +181,10 @@ def _active_resource_ids(situation: Json) -> frozenset[str]:
 
 
 def _is_active(item: Json) -> bool:
-    """Return True if the resource or any member is active. The status marks a group or clone active only if all members are."""
+    """Return True if a resource is active or, for a group or clone, if any of its members is.
+
+    The `active` field of a group or clone cannot be used, because it is true only if all members are active.
+    """
     children = item.get("children") or ()
     return any(map(_is_active, children)) if children else bool(item["active"])
 

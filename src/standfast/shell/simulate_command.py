@@ -68,8 +68,9 @@ def simulate(session: CommandContext, cib: etree._Element, words: Sequence[str],
 
 
 def schema_and_scheduler_problems(session: CommandContext, configuration: Configuration) -> list[Report]:
-    """Return the configuration's schema errors or, if there are none, the scheduler's errors and warnings. The status is
-    ignored.
+    """Return the configuration's schema errors or, if there are none, the scheduler's errors and warnings.
+
+    The CIB's status section is ignored.
     """
     from standfast.cib.schema_validation import schema_reports
     from standfast.compat.simulation_text import Injections, SimulateOptions, configuration_problems, run
@@ -87,10 +88,9 @@ def schema_and_scheduler_problems(session: CommandContext, configuration: Config
 def newly_ignored_resource_errors(
     session: CommandContext, before: Configuration, after: Configuration, only_ids: Collection[str]
 ) -> tuple[Report, ...]:
-    """Return the errors that a configuration change introduces and that would make the scheduler ignore a resource.
+    """Return the new errors in the configuration `after` that would make the scheduler ignore, and so stop, a resource.
 
-    An ignored resource would be stopped. An example of such an error is a promotable clone of an LSB script, which crmsh also
-    refuses.
+    An example is a promotable clone of an LSB script, which crmsh also refuses. Errors that `before` already has are left out.
     Only the resources whose ids are in `only_ids` are checked.
     """
     from standfast.compat.simulation_text import unpacking_errors

@@ -24,9 +24,12 @@ MILLION = 1_000_000
 class EngineHost:
     """The simulated machine on which one membership engine runs.
 
-    `life` counts the starts of the engine process. `clock_us` is the offset of the host's monotonic clock from the
-    simulation's time, and `ppm` is its drift. `stepped_us` is the local time of the engine's last event. Invariants: `engine`
-    is None exactly while the process is not running, and events for a paused engine wait in `queue`.
+    - `life`: how often the engine process has been started.
+    - `clock_us`: the offset of the host's monotonic clock from the simulation's time.
+    - `ppm`: the drift of that clock, in parts per million.
+    - `stepped_us`: the host's time when the engine last handled an event.
+
+    Invariants: `engine` is None exactly while the process is not running. Events for a paused engine wait in `queue`.
     """
 
     id: NodeId
@@ -67,7 +70,7 @@ class EngineHost:
 
 
 class SimulationWorld(Protocol):
-    """The interface that simulated components need from their world: the clock, the hosts and event scheduling."""
+    """What a simulated component may use of the surrounding simulation: the clock, the hosts and the scheduling of events."""
 
     now_us: int
     times: EngineTimeouts
@@ -94,7 +97,7 @@ class NetworkConditions:
 
 
 class SimulatedNetwork:
-    """Simulates the links between all hosts, with its own random streams."""
+    """Simulates the links between all hosts. It has its own random number generators for loss, delay and corruption."""
 
     def __init__(self, stream: SeededRandom, probes: SeededRandom, conditions: NetworkConditions) -> None:
         self._chance = stream
@@ -125,8 +128,10 @@ class SimulatedNetwork:
     ) -> list[int]:
         """Decide what happens to a datagram, and return one delay for each copy of it that arrives.
 
-        The result is empty if the datagram is lost, and has two delays if it is duplicated. MTU probes use a separate random
-        stream, so that their number does not affect other traffic.
+        The result is empty if the datagram is lost, and has two delays if it is duplicated.
+
+        MTU probes (`is_probe`) use their own random number generator. So sending more or fewer probes does not change the fate
+        of other datagrams.
         """
         wire, good = (source, target, link), self.conditions
         loss = self.lossy.get(wire, good.loss) if self.lossy else good.loss
@@ -138,9 +143,7 @@ class SimulatedNetwork:
         return [good.delay_us + chance.below(good.jitter_us + 1) for _ in range(copies)]
 
     def maybe_corrupt(self, data: bytes) -> bytes:
-        """Return the datagram unchanged or, at the configured corruption rate, altered, truncated or extended with random
-        bytes.
-        """
+        """Return the datagram, which is corrupted at the configured rate: a byte is changed, or it is truncated or extended."""
         if not self._chance.happens(self.conditions.corruption):
             return data
         at = self._chance.below(len(data))

@@ -12,10 +12,10 @@ from standfast.lab.side_by_side import FalseFailovers
 from standfast.lab.tuned_stacks import EQUAL_SILENCE_PAIRS
 
 Values = dict[tuple[str, str], list[float | None]]
-"""The measured values for each (stack, measure). None means that the service never recovered."""
+"""The measured outages, by (name of the benchmarked setup, kind of measurement). None means that the service never recovered."""
 
 OUTAGE_RATIO_GOALS = {"cut": 1.0, "move": 0.5}
-"""The largest allowed ratio of Standfast's median outage to keepalived's, for each measure."""
+"""The benchmark's goals: the highest acceptable ratio of Standfast's median outage to keepalived's, by kind of measurement."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,13 +33,13 @@ class OutageRatio:
 
 
 def median(values: Sequence[float | None]) -> float | None:
-    """Return the median of the values. None means "never recovered", and counts as infinitely long."""
+    """Return the median of measured outages. In the input and the result, None stands for an outage that never ended."""
     number = statistics.median(math.inf if value is None else value for value in values)
     return None if number == math.inf else number
 
 
 def outage_ratios(values: Values) -> list[OutageRatio]:
-    """Return the ratios for the pairs of stacks that were both measured."""
+    """Return Standfast's median outage relative to keepalived's, for each two measured setups with equal detection timeouts."""
     ratios = []
     for measure, goal in OUTAGE_RATIO_GOALS.items():
         for pair in EQUAL_SILENCE_PAIRS:
@@ -51,10 +51,9 @@ def outage_ratios(values: Values) -> list[OutageRatio]:
 
 
 def false_failover_limits(results: Mapping[str, FalseFailovers]) -> dict[str, int]:
-    """Return how many false failovers each benchmarked Standfast setup may have, by the setup's name.
+    """Return how many false failovers the benchmark tolerates for each Standfast setup, by the setup's name.
 
-    The setup with default timeouts may have none. A setup with the same timeout as a keepalived setup may have as many as
-    keepalived had.
+    With default timeouts, Standfast may have none. With the same timeout as keepalived, it may have as many as keepalived had.
     """
     limits = {pair.ours: results[pair.theirs].count for pair in EQUAL_SILENCE_PAIRS if pair.theirs in results}
     limits[Standfast.name] = 0

@@ -69,7 +69,7 @@ def test_address_stays_up_when_its_resource_is_renamed_back_and_forth() -> None:
     assert renamed(rig) == "n1"
 
 
-def test_renamed_address_stays_up_when_its_old_name_is_refreshed_in_maintenance_mode() -> None:
+def test_ip_stays_up_when_its_renamed_resource_is_refreshed_in_maintenance_mode() -> None:
     rig = served()
     maintenance(rig, is_on=True)
     rename(rig)
@@ -91,7 +91,7 @@ def test_address_renamed_and_moved_in_one_change_stops_before_it_starts_elsewher
     assert rig.where() == {"new": "n2"}
 
 
-def test_deleting_a_resource_removes_its_address_even_if_a_stopped_resource_shares_it() -> None:
+def test_deleting_an_ip_resource_removes_the_ip_even_if_a_stopped_resource_has_the_same_ip() -> None:
     rig = served()
     stopped = '<meta_attributes id="t"><nvpair id="r" name="target-role" value="Stopped"/></meta_attributes>'
     rig.configure("n1", "resources", NEW.replace("<operations>", f"{stopped}<operations>"), "create")

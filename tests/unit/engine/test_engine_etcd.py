@@ -260,7 +260,7 @@ def told(host: Host, kind: type) -> list[Any]:
     return [event for _, event in host.told.events if isinstance(event, kind)]
 
 
-def test_three_managers_form_one_view_and_deliver_in_the_same_order() -> None:
+def test_three_nodes_form_one_membership_and_receive_messages_in_the_same_order() -> None:
     world = cluster()
     payloads = [host.say() for host in world.hosts.values() for _ in range(5)]
     world.run(200 * MS)
@@ -282,7 +282,7 @@ def test_lone_surviving_node_is_quorate_while_etcd_is_available() -> None:
     world.history.check()
 
 
-def test_etcd_outage_ends_the_session_before_the_lease_expires() -> None:
+def test_node_cut_off_from_etcd_leaves_the_cluster_before_its_etcd_lease_expires() -> None:
     world = cluster()
     world.run(2000 * MS)
     host = world.hosts[A]
@@ -306,7 +306,7 @@ def test_graceful_leave_removes_the_node_from_the_view_immediately() -> None:
     assert world.views() == {A: (A, B), B: (A, B)}
 
 
-def test_restarted_member_appears_in_both_joined_and_left() -> None:
+def test_restarted_node_is_reported_as_both_left_and_joined_in_one_membership_change() -> None:
     world = cluster()
     world.hosts[B].kill()
     world.hosts[B].start()
@@ -428,7 +428,7 @@ def test_arbitrary_etcd_value_decodes_or_raises_malformed(data: bytes) -> None:
 
 
 @given(st.text(max_size=40))
-def test_arbitrary_etcd_key_is_classified_as_a_known_kind_or_as_foreign(key: str) -> None:
+def test_any_etcd_key_is_parsed_as_a_cluster_key_or_as_unrelated_without_raising(key: str) -> None:
     for text in (key, f"{PREFIX}/{key}", f"{PREFIX}/nodes/{key}"):
         assert etcd_effects.parse_key(PREFIX, text)[0] in {"", "view", "nodes", "said"}
     assert etcd_effects.parse_key(PREFIX, etcd_effects.message_key(PREFIX, B)) == ("said", B)

@@ -8,7 +8,7 @@ from standfast.executor.executor import Executor
 from tests.unit.executor.executor_lab import Lab, request, show
 
 
-def test_start_that_waited_in_the_queue_is_handed_back_and_runs_only_if_resubmitted() -> None:
+def test_start_that_had_to_wait_in_the_queue_runs_only_if_it_is_requested_again() -> None:
     lab = Lab()
     lab.executor = Executor(Settings("n1"), 1, returns_waited_starts=True)
 

@@ -15,7 +15,7 @@ from standfast.fencing.fencing_effects import Job
 @pytest.mark.parametrize(
     ("text", "ms"), [("60", 60_000), ("5s", 5_000), ("1min", 60_000), ("500ms", 500), ("soon", 7), ("", 7), (None, 7), ("-1", 7)]
 )
-def test_device_duration_is_parsed_or_falls_back_to_the_default(text: str | None, ms: int) -> None:
+def test_fence_device_duration_parameter_is_parsed_or_falls_back_to_the_default(text: str | None, ms: int) -> None:
     assert fencing_devices.parse_duration_ms(text, 7) == ms
 
 
@@ -114,7 +114,7 @@ def test_metadata_parser_never_raises_on_arbitrary_bytes(data: bytes) -> None:
     device_actions.parse_capabilities(data)
 
 
-def test_agent_abilities_are_parsed_without_expanding_xml_entities() -> None:
+def test_fence_agent_metadata_is_parsed_without_expanding_xml_entities() -> None:
     parameters, actions = b'<parameters><parameter name="port"/></parameters>', b'<actions><action name="off"/></actions>'
     xml = b"<resource-agent>" + parameters + actions + b"</resource-agent>"
     assert device_actions.parse_capabilities(xml) == device_actions.AgentCapabilities(frozenset({"off"}), "port")

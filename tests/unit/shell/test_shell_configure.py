@@ -72,7 +72,7 @@ def test_a_file_may_name_a_resource_before_it_is_defined() -> None:
     assert shell.manager.find("resources/group[@id='g']/primitive[@id='f']") is not None
 
 
-def test_command_file_stops_after_a_failure_only_if_switching_the_cib_failed() -> None:
+def test_command_file_continues_after_errors_but_stops_if_cib_use_fails() -> None:
     shell = configured()
     good, _, err = shell.file("resource stop nosuch\nconfigure primitive d Dummy\nconfigure node\n")
     assert not good
@@ -113,7 +113,7 @@ def test_strict_mode_stops_at_the_first_failure_without_committing() -> None:
     assert applied(shell) == []
 
 
-def test_command_file_can_switch_between_levels() -> None:
+def test_command_file_can_switch_between_the_configure_and_node_levels() -> None:
     shell = configured()
     text = "# comment\nconfigure\nprimitive d Dummy\ncommit\nup\nresource stop d\nnode\nstandby test-node-1\n"
     good, _, err = shell.file(text)
@@ -373,7 +373,7 @@ def test_set_modgroup_and_rename_edit_single_objects() -> None:
     assert shell.run("configure", "get-property", "cluster-name")[1] == "test-cluster\n"
 
 
-def test_erase_must_be_typed_in_full_and_keeps_the_nodes() -> None:
+def test_configure_erase_cannot_be_abbreviated_and_keeps_the_nodes() -> None:
     shell = configured()
     assert not shell.run("configure", "era")[0]
     assert not shell.run("configure", "erase")[0], "a resource runs"
@@ -558,7 +558,7 @@ def test_property_name_without_a_value_prints_the_current_value(line: str) -> No
         ("property expected-quorum-votes=2", "quorum.expected_votes in corosync.conf"),
     ],
 )
-def test_misleading_configure_statement_is_refused_and_changes_nothing(line: str, words: str) -> None:
+def test_statement_with_a_missing_or_invalid_value_is_refused_and_changes_nothing(line: str, words: str) -> None:
     shell = configured()
     good, _, err = shell.run("configure", *line.split())
     assert not good
@@ -578,7 +578,7 @@ def test_misleading_configure_statement_is_refused_and_changes_nothing(line: str
         ("primitive s stonith:meatware", "plugin of cluster-glue", "primitive s stonith:meatware"),
     ],
 )
-def test_suspicious_configure_statement_is_applied_with_a_message(line: str, words: str, shows: str) -> None:
+def test_statement_with_a_misspelt_or_outdated_name_is_applied_with_a_hint(line: str, words: str, shows: str) -> None:
     shell = configured()
     good, _, err = shell.run("configure", *line.split())
     assert good, err
@@ -590,7 +590,7 @@ def test_suspicious_configure_statement_is_applied_with_a_message(line: str, wor
     ("is_router", "more", "warns"),
     [(True, (), True), (True, ("lease=0",), False), (True, ("lease=2",), False), (False, (), False)],
 )
-def test_leased_ipv6_address_on_a_router_gets_a_warning_that_names_lease_0(monkeypatch, is_router, more, warns) -> None:
+def test_ipv6_failover_ip_on_a_router_gets_a_warning_to_set_lease_to_0(monkeypatch, is_router, more, warns) -> None:
     monkeypatch.setattr("standfast.shell.editing.configuration_faults.is_ipv6_router", lambda: is_router)
     _, _, err = configured().run("configure", "primitive", "gw", "IPaddr2", "params", "ip=2001:db8::1", *more)
     assert ("set lease=0" in err) is warns
@@ -652,6 +652,6 @@ def test_show_xml_of_one_object_prints_a_complete_configuration_element() -> Non
         ("xpath:\"//nvpair[@value='@name=x]']\"", False),
     ],
 )
-def test_role_whose_xpath_has_lost_its_quotes_gets_a_warning(rule: str, is_warned: bool) -> None:
+def test_acl_role_whose_xpath_lacks_quotes_gets_a_warning_that_it_matches_nothing(rule: str, is_warned: bool) -> None:
     _, _, err = configured().file(f"role auditor deny {rule}\ncommit\n", "configure")
     assert ("matches nothing" in err) == is_warned, err

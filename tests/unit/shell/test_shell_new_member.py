@@ -150,7 +150,7 @@ def test_cluster_init_parses_the_command_line_options_of_crmsh(typed: str, meant
         ("--nosuch", "unknown option --nosuch"),
     ],
 )
-def test_unsupported_init_option_is_refused_with_an_alternative(typed: str, remedy: str) -> None:
+def test_unsupported_cluster_init_option_is_refused_with_a_hint_at_what_to_use(typed: str, remedy: str) -> None:
     with pytest.raises(Refused, match=remedy):
         crmsh_options.parse_init_arguments(typed.split(), "c")
 
@@ -225,7 +225,7 @@ def test_join_refuses_an_invalid_or_unreadable_token_file(session: CommandContex
         cluster_members.join_cluster(session, str(tmp_path / "none"), is_replacing=False)
 
 
-def test_with_systemd_the_units_are_enabled_and_started_in_their_order(
+def test_systemd_units_are_enabled_and_started_engine_first_then_manager(
     session: CommandContext, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, systemctl: Path
 ) -> None:
     """A manager left by a previous cluster must be stopped before its files are moved away."""
@@ -240,7 +240,9 @@ def test_with_systemd_the_units_are_enabled_and_started_in_their_order(
     assert (tmp_path / "corosync.conf").read_text() == "totem {\n}\n"
 
 
-def test_background_node_is_tracked_by_its_pid_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_daemon_started_in_the_background_is_found_by_its_pid_file_and_not_started_twice(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     program = tmp_path / "standfast"
     program.write_text("#!/bin/sh\nsleep 60\n")
     program.chmod(0o755)
@@ -261,7 +263,7 @@ def test_background_node_is_tracked_by_its_pid_file(tmp_path: Path, monkeypatch:
         node_services.stop_background_node()
 
 
-def test_exit_reason_of_a_node_is_its_logged_error_rather_than_its_last_line(
+def test_reason_for_a_daemon_exit_is_taken_from_its_logged_error_not_its_last_log_line(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(node_services, "RUN_DIR", str(tmp_path))

@@ -35,7 +35,7 @@ def ids(placement: MoveOrBanRequest) -> list[str | None]:
         ("", False, ["cli-ban-web-on-n1"]),
     ],
 )
-def test_move_creates_prefer_and_ban_constraints_depending_on_node_and_force(
+def test_move_prefers_the_target_and_bans_the_current_node_if_forced_or_without_target(
     node: str, is_forced: bool, wanted: list[str]
 ) -> None:
     assert ids(build_move_request("web", node, ["n1"], is_forced=is_forced)) == wanted
@@ -46,7 +46,7 @@ def test_moving_a_resource_that_runs_on_several_nodes_creates_no_ban() -> None:
     assert ids(build_move_request("web", "", ["n1", "n2"], is_forced=False)) == []
 
 
-def test_move_of_a_promotable_clone_leaves_its_promoted_node() -> None:
+def test_promotable_clone_is_moved_away_from_the_node_where_it_is_promoted() -> None:
     assert move_source_nodes({"n1": False, "n2": True}) == ["n2"]
     assert move_source_nodes({"n1": False, "n2": False}) == ["n1", "n2"]
     assert move_source_nodes({"n1": False, "n2": False}, "Promoted") == []

@@ -70,7 +70,7 @@ def test_unused_login_ticket_is_dropped() -> None:
     assert dropped == ["late"]
 
 
-def test_oldest_ticket_and_session_are_dropped_at_the_limit() -> None:
+def test_oldest_login_ticket_and_oldest_session_are_dropped_when_there_are_too_many() -> None:
     dropped: list[str] = []
     held = logins(dropped)
     for number in range(SESSIONS_MAX + 1):
@@ -83,14 +83,14 @@ def test_oldest_ticket_and_session_are_dropped_at_the_limit() -> None:
     assert len(dropped) == SESSIONS_MAX + TICKETS_MAX + 2
 
 
-def test_refresh_delay_grows_with_the_cost_of_the_last_refresh() -> None:
+def test_web_page_refreshes_less_often_when_the_last_refresh_took_longer() -> None:
     assert refresh_delay_s(0.005) == 0.03
     assert all(refresh_delay_s(took_s) >= 2 * took_s for took_s in (0.1, 0.5, 1.0))
     assert refresh_delay_s(60) == 2
 
 
 @pytest.mark.parametrize("name", ACTIONS)
-def test_each_web_interface_action_round_trips_through_its_displayed_crm_command(name: str) -> None:
+def test_crm_command_shown_for_a_web_action_parses_back_to_the_same_action(name: str) -> None:
     given = action_from_form({"action": name, "resource": "ha-vip", "node": "node-1"})
     assert action_of_command(given.command) == given
     assert "RSC" not in given.label + given.command
@@ -98,7 +98,7 @@ def test_each_web_interface_action_round_trips_through_its_displayed_crm_command
 
 
 @pytest.mark.parametrize("name", ["", "-f", "--all", "a b", "a\nb", "a;b", "x" * 300])
-def test_action_rejects_names_that_look_like_options(name: str) -> None:
+def test_web_action_refuses_a_node_name_that_is_invalid_or_looks_like_an_option(name: str) -> None:
     with pytest.raises(Refused):
         action_from_form({"action": "standby", "node": name})
 

@@ -42,38 +42,41 @@ from standfast.base.ids import US_PER_MS, US_PER_S
 REPLY, ECHO, PROXY = "reply", "echo", "proxy"
 
 ADDRESS_CLAIM_FRAME_KINDS = (REPLY, "request", "announcement", "advertisement")
-"""The kinds of NeighbourHeard which say that another host has the address."""
+"""The kinds of ARP or neighbour discovery frame (see NeighbourHeard) which show that their sender has the address."""
 
 ANNOUNCEMENT_FRAME_KINDS = ("announcement", "advertisement")
-"""The kinds of ARP or neighbour discovery frame with which a program claims an address. A kernel that merely has an IPv4
-address never sends such an announcement by itself.
+"""The kinds of ARP or neighbour discovery frame that announce an address, such as a gratuitous ARP.
+
+For IPv4, such a frame shows that a program is claiming the address, because a kernel never sends one by itself.
 """
 
 PROBE_FRAME_KINDS = ("probe", "solicitation")
 """The kinds of ARP or neighbour discovery frame with which a host checks that an address is free before taking it."""
 
 UNICAST_CHECK_REPLY_KINDS = (ECHO, PROXY)
-"""The kinds of reply that occur only when a single host is checked by unicast, to see whether it really has the failover IP.
+"""The kinds of reply that a host sends when it is tested by unicast for really having the failover IP.
 
-ECHO is a ping reply. PROXY is an ARP reply for this node's own address, which exposes the host as an ARP proxy.
+ECHO is the reply to a ping. PROXY is an ARP reply for an address that belongs to this node, which shows that the host is an
+ARP proxy.
 """
 
 PROBES_PER_ROUND = 8
 PROBE_INTERVAL_US = 10 * US_PER_MS
 
 PROBE_INTERVAL_AFTER_YIELD_US = 200 * US_PER_MS
-"""The interval between ARP probes for a failover IP that this node has given up to another cluster node.
+"""The interval between ARP probes after this node has given the failover IP up to another cluster node.
 
-That node is known to be alive. If it is a virtual machine short of CPU time, it often misses eight quick probes, and the
-address would wrongly seem free. So the interval is long.
+The interval is long because the other node may be a virtual machine that is short of CPU time. Such a node is alive but often
+misses eight quick probes, and the address would wrongly seem free.
 """
 
 PROBE_INTERVAL_AFTER_REPLY_US = 50 * US_PER_MS
 """The delay before the next ARP probe if another host answered the previous one."""
 
 STALL_THRESHOLD_US = 100 * US_PER_MS
-"""If a probe timer fires more than this late, the process is assumed to have stalled. Load alone hardly ever delays a timer
-this much.
+"""How late an ARP probe's timer may fire before this process counts as stalled, and the probing starts again.
+
+Load alone hardly ever delays a timer this much.
 """
 
 PROBE_ROUND_RESTARTS_MAX = 5
@@ -82,10 +85,10 @@ always late would never take the address.
 """
 
 PROXY_ARP_MACS_MAX = 4
-"""The maximum number of remembered MACs that answer ARP on behalf of other hosts. A network has one or two such devices."""
+"""How many ARP proxies are remembered, so that their replies can be ignored. A network usually has one or two."""
 
 KERNEL_LATE_EXPIRY_MARGIN_US = 1_500 * US_PER_MS
-"""A margin for the kernel, which removes an address up to 1.25 s after its lifetime has ended."""
+"""The extra time to wait for another host's address to expire. Linux removes an address up to 1.25 s after its lifetime ends."""
 
 ADDRESS_DEFENCE_INTERVAL_US_MIN = 10 * US_PER_S
 """The minimum time between two announcements that defend an address against another host's claim. Otherwise two defending
@@ -108,11 +111,10 @@ class ProbeVerdict(Enum):
 
 @dataclass(frozen=True, slots=True)
 class ProbeRound:
-    """The state of one series of ARP or neighbour discovery probes, called a round, which finds out whether another host has
-    an address.
+    """The state of one series of ARP or neighbour discovery probes, which finds out whether another host has an address.
 
-    Invariant: the verdict is FREE only after PROBES_PER_ROUND broadcast probes in a row were sent on time and got no valid
-    reply.
+    Invariant: the address counts as FREE only after PROBES_PER_ROUND broadcast probes in a row were sent on time and got no
+    valid reply.
     """
 
     due_us: int
@@ -123,12 +125,12 @@ class ProbeRound:
     restarts: int = 0
     first_answer_us: int | None = None
     claimant: bytes = b""  # The MAC that claimed the address last.
-    # The MAC of the host that claimed the address and is being verified by unicast, or b"" while probes are broadcast.
+    # The MAC of a host that replied and is now tested by unicast for really having the address. Empty if there is none.
     examined: bytes = b""
     examined_since_us: int = 0
     unicast_replies: int = 0
     has_echoed: bool = False
-    ignored: tuple[bytes, ...] = ()  # The MACs whose ARP replies are ignored, because they reply for other hosts.
+    ignored: tuple[bytes, ...] = ()  # The MACs of ARP proxies and switches, whose replies are ignored.
 
     @classmethod
     def begin(cls, now_us: int, lease_s: int, *, is_patient: bool = False) -> ProbeRound:
@@ -139,21 +141,23 @@ class ProbeRound:
     def timeout_us(self) -> int:
         """Return how long another host may keep answering the ARP probes before the address counts as in use.
 
-        If the address keeper on that host has died, its kernel keeps the address until the address's lifetime runs out. The
-        timeout allows two lifetimes, in case the process died in the middle of a renewal.
+        Replies alone do not prove that the other host's daemon is alive. If the daemon has died, the kernel keeps replying
+        until the address's lifetime ends. The timeout covers two lifetimes, in case the daemon died while it was renewing the
+        address.
         """
         return 2 * self.lease_us + KERNEL_LATE_EXPIRY_MARGIN_US
 
     @property
     def is_claim_confirmed(self) -> bool:
-        """Return True if the host that is being probed by unicast really has the address, and is not an ARP proxy.
+        """Return True if the host that is tested by unicast has shown that it really has the address.
 
-        Two replies confirm that, because a proxy would have been exposed after its first reply.
+        That takes two replies. After its first reply a host is tested for being an ARP proxy, so a proxy never gets to a
+        second one.
         """
         return self.unicast_replies > 1
 
     def verdict(self, now_us: int) -> ProbeVerdict | None:
-        """Return the next step, or None if the next probe is not due yet."""
+        """Return whether to send another probe, or whether the address is free or in use. Return None if no probe is due yet."""
         if now_us < self.due_us:
             return None
         if self._is_probe_timer_late(now_us):
@@ -165,10 +169,11 @@ class ProbeRound:
         return ProbeVerdict.PROBE
 
     def with_probe_sent(self, now_us: int, *, must_echo: bool = False) -> ProbeRound:
-        """Return this state updated for an ARP probe that is sent at `now_us`.
+        """Return a copy of this state that records an ARP probe sent at `now_us`.
 
-        With `must_echo`, the host that is being probed by unicast must also answer pings to count as having the address. The
-        interval until the next probe counts from `now_us`, so that a late timer does not shorten the time for a reply.
+        The next probe is timed from `now_us`, so that a late timer does not shorten the wait for a reply.
+
+        With `must_echo`, a host that replies to ARP counts as having the address only if it also answers pings.
         """
         is_late = self._is_probe_timer_late(now_us)
         has_failed_examination = self.unanswered >= PROBES_PER_ROUND or (must_echo and self._is_ping_reply_overdue(now_us))
@@ -180,7 +185,7 @@ class ProbeRound:
         return replace(self, unanswered=1, silent_since_us=now_us, restarts=self.restarts + is_late, due_us=now_us + interval_us)
 
     def with_conflicting_frame(self, now_us: int, mac: bytes, kind: str = REPLY) -> ProbeRound:
-        """Return this state updated for a frame from `mac` that claims the address, or that probes for it in order to take it."""
+        """Return a copy of this state that records a frame from another host, `mac`, which has or wants the address."""
         if kind == ECHO:
             return replace(self, has_echoed=True) if mac == self.examined else self
         if kind == PROXY:
@@ -195,15 +200,14 @@ class ProbeRound:
             after = replace(after, examined=examined, examined_since_us=now_us, unicast_replies=0, has_echoed=False)
         elif kind == REPLY:
             after = replace(after, unicast_replies=self.unicast_replies + 1)
-        # Only the first answer postpones the next probe. Otherwise a stream of answers would postpone it forever.
+        # After the first reply from another host, wait longer before the next probe.
+        # Later replies do not extend that wait, or a stream of replies would postpone the probe forever.
         if self.first_answer_us is None:
             after = replace(after, first_answer_us=now_us, due_us=now_us + PROBE_INTERVAL_AFTER_REPLY_US)
         return after
 
     def _is_ping_reply_overdue(self, now_us: int) -> bool:
-        """Return True if the host that answers ARP for the address has ignored pings for longer than the address's lifetime in
-        the kernel.
-        """
+        """Return True if the host that replies to ARP has not answered a ping for a whole lifetime of the address."""
         return not self.has_echoed and now_us - self.examined_since_us > self.lease_us + KERNEL_LATE_EXPIRY_MARGIN_US
 
     def _new_round_ignoring_mac(self, now_us: int, mac: bytes) -> ProbeRound:
@@ -225,8 +229,7 @@ class ProbeRound:
 
 
 def prevents_takeover(kind: str, mac: bytes, own_mac: bytes) -> bool:
-    """Return True if an ARP or neighbour discovery frame of this `kind` from `mac` means that this node must not take the
-    address yet.
+    """Return True if a received ARP or neighbour discovery frame forbids this node to take the address for now.
 
     If two hosts probe for the address at the same time, the one with the lower MAC goes first.
     """
@@ -236,12 +239,13 @@ def prevents_takeover(kind: str, mac: bytes, own_mac: bytes) -> bool:
 def check_for_second_holder(
     unicast_probes: ProbeRound | None, now_us: int, mac: bytes, kind: str, *, is_peer: bool
 ) -> tuple[ProbeRound | None, ProbeVerdict]:
-    """Decide whether an ARP or neighbour discovery frame from `mac` proves that another host has this node's failover IP too.
+    """Decide whether a received ARP or neighbour discovery frame proves that the host `mac` also has this node's failover IP.
 
-    A switch may reply on behalf of other hosts, so a reply is verified by probing `mac` by unicast. `unicast_probes` is the
-    state of those probes, or None. Return their new state and a verdict, which is PROBE if another unicast probe is needed.
+    An ARP reply alone proves nothing, because a switch may reply for other hosts. Its sender is therefore tested with unicast
+    probes. A cluster node (`is_peer`) must in addition answer a ping, unless it claims the address unasked.
 
-    If the sender is a cluster node (`is_peer`), only a ping reply or an unsolicited claim is conclusive.
+    `unicast_probes` is the state of that test, or None. Return the new state and a verdict, which is PROBE if another unicast
+    probe is needed.
     """
     if kind not in (REPLY, *UNICAST_CHECK_REPLY_KINDS):
         return unicast_probes, ProbeVerdict.IN_USE if kind in ADDRESS_CLAIM_FRAME_KINDS else ProbeVerdict.FREE
@@ -250,12 +254,12 @@ def check_for_second_holder(
     if now_us > probes.due_us:
         probes = replace(ProbeRound.begin(now_us, 0), ignored=probes.ignored)
     elif probes.examined and probes.examined != mac and kind == REPLY:
-        # Another MAC is being verified by unicast probes, so ignore the reply from this one.
-        # If each reply began a new check, two replying hosts would keep either check from finishing.
+        # Ignore this ARP reply, because a different host is still being tested by unicast.
+        # If every reply started a new test, two replying hosts would keep each other's test from finishing.
         return unicast_probes, ProbeVerdict.FREE
     probes = probes.with_conflicting_frame(now_us, mac, kind)
     if probes.has_echoed or (probes.is_claim_confirmed and not is_peer):
-        # Return the finished probes instead of None, so that a late reply to them is not taken for a new conflict.
+        # Keep the state of the finished unicast test, so that a late reply is not taken for a new conflict.
         return probes, ProbeVerdict.IN_USE
     if kind == REPLY and probes.examined and not probes.is_claim_confirmed:
         return probes, ProbeVerdict.PROBE
@@ -287,8 +291,9 @@ class AddressConflictHistory:
     mac: bytes = b""
 
     def with_claim_and_response(self, now_us: int, mac: bytes) -> tuple[AddressConflictHistory, AddressConflictResponse]:
-        """Record that the host `mac` has claimed this node's failover IP. Return the updated history, and how this node should
-        respond.
+        """Record that the host `mac` has claimed this node's failover IP.
+
+        Return the updated history, and how this node should respond.
         """
         is_new = self.claimed_us is None or now_us - self.claimed_us >= CONFLICT_EXPIRY_US
         should_defend = is_new or self.defended_us is None or now_us - self.defended_us >= ADDRESS_DEFENCE_INTERVAL_US_MIN

@@ -79,8 +79,8 @@ class ReloadOutcome(NamedTuple):
 class ConfigSource(NamedTuple):
     """The path of corosync.conf and the functions that parse it.
 
-    `load` parses the given text, or the file if the text is empty. It may block, and raises Refused. `settings` extracts the
-    engine's nodelist and quorum settings.
+    - `load` parses the given text, or reads the file if the text is empty. It may block, and raises Refused.
+    - `settings` extracts the nodelist and the quorum settings from a parsed configuration.
     """
 
     path: Path
@@ -102,12 +102,12 @@ class ConfigSource(NamedTuple):
 
     @property
     def outdated_copy_path(self) -> Path:
-        """Return the path at which the outdated file is kept when this host catches up on a change that it missed."""
+        """Return the backup path for this host's old corosync.conf, used when it fetches a newer one after being offline."""
         return self._sibling_path(".replaced")
 
     @property
     def mode(self) -> int:
-        """Return the current file's permissions. New versions keep them, because the file may contain the cluster key
+        """Return the permissions of corosync.conf. A replacement gets the same, because the file may hold a secret
         (totem.key).
         """
         try:
@@ -121,11 +121,12 @@ class ConfigSource(NamedTuple):
 
 
 def recover_interrupted_change(source: ConfigSource, state_dir: Path) -> Report | None:
-    """At engine start, complete or undo a change of corosync.conf that a crash interrupted. Return a report if there was one.
+    """Complete or undo a change of corosync.conf that a crash interrupted. Return a report, or None if there was no such
+    change.
 
-    Each change has a version number, and is committed by storing that number in `state_dir`. A committed change is completed,
-    and any other change is undone. Afterwards the file matches the stored number, so the nodes can compare numbers to tell
-    which of them has the newer file.
+    This runs when the engine starts. A change is committed by storing its version number in `state_dir`. A committed change is
+    completed, and any other change is undone. The stored number then describes the file, so nodes can compare their numbers to
+    find the newest file.
     """
     try:
         if _complete_committed_change(source, state_dir / VERSION_FILE):
@@ -159,8 +160,8 @@ def _complete_committed_change(source: ConfigSource, version_path: Path) -> bool
         return True
     if not source.rollback_copy_path.exists() or not version_matches_content(version, source.path.read_bytes()):
         return False
-    # A leftover staged file means that the daemon crashed just before it installed a new corosync.conf.
-    # That uninstalled version is discarded.
+    # If a staged corosync.conf still exists, the daemon crashed before that change was committed.
+    # The caller then undoes the change.
     is_installed = not source.staged_path.exists()
     if is_installed:
         source.rollback_copy_path.unlink()
@@ -253,7 +254,10 @@ class ConfigReloader:
         confirm_s: int = 0,
         user: str = "a host that joins",
     ) -> None:
-        """Ask all members to reload their files, or to replace them with `text`. Call `done` with the outcome."""
+        """Ask all members to reload corosync.conf or, if `text` is not empty, to replace it with `text`.
+
+        `done` is called with the outcome.
+        """
         if self._waiting is None:
             self._waiting, self._changed, self._changed_by = done, (), user
             self._tasks.start_task(self._request_reload(text, confirm_s, step))
@@ -329,10 +333,10 @@ class ConfigReloader:
             step(FileRead(effect.number, draft))
 
     def _parse_proposed_config(self, text: str) -> tuple[ClusterConfig, ReloadedSettings]:
-        """Parse `text`, or the file if `text` is empty. Return the configuration and the engine's settings with the file's
-        digests.
+        """Parse a proposed corosync.conf: `text`, or the file on disk if `text` is empty. Raise Refused if it cannot be used.
 
-        Raises Refused.
+        Return the whole configuration, and the settings that the membership engine needs. These settings include digests of
+        the file on disk.
         """
         config = self._source.load(text)
         node = config.node(self._node)

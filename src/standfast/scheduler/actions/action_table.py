@@ -30,7 +30,10 @@ from standfast.scheduler.no_quorum_policy import _apply_quorum
 def new_action(
     cluster: Cluster, rsc: Resource | None, key: str, task: str, node: Node | None, optional: bool, interval_ms: int = 0
 ) -> Op:
-    """Create an action that is initially runnable. An action without a resource is registered as a singleton under `key`."""
+    """Create a runnable action, and add it to the cluster's actions.
+
+    An action without a resource, such as fencing, exists only once. It is stored in `cluster.singletons` under `key`.
+    """
     flags = RUNNABLE | (OPTIONAL if optional else 0) | (ON_DC if task == "lrm_delete" else 0)
     config: etree._Element | None = None
     meta: dict[str, str] = {}
@@ -111,8 +114,9 @@ def newest_member_actions(group: Resource, task: str, node: Node | None) -> list
 
 
 def order_actions(first: Op, then: Op, flags: int) -> bool:
-    """Order `first` before `then`. Return False without a change if `flags` is 0 or they are already ordered by any of the
-    flags.
+    """Order the action `first` before the action `then`, and return True if an ordering was added.
+
+    Nothing is added if `flags` is 0, or if an existing ordering of the two actions has any of these flags.
     """
     if flags == 0:
         return False
@@ -155,7 +159,7 @@ def _task_name(op: Op | None, key: str) -> str:
 
 
 def _order_migrations(cluster: Cluster, order: Ordering) -> None:
-    """Extend an ordering of starts or stops to the live migrations that may replace those actions."""
+    """Add the orderings that keep `order` in force if one of its resources is live-migrated instead of stopped and started."""
     first, then = order.first_rsc, order.then_rsc
     if first is None or then is None or first is then or first.is_inside(then) or then.is_inside(first):
         return
@@ -188,8 +192,10 @@ def get_action(
 ) -> Op:
     """Return the resource's action with this task, interval and node, creating it if necessary.
 
-    `key_task` replaces `task` in the operation key. With optional=False the action becomes required, unless it is a
-    non-recurring action of an unmanaged resource.
+    `key_task` is the task to name in the operation key, if it differs: a cancel action has the key of the monitor that it
+    cancels.
+
+    With optional=False the action becomes required. The exception is a non-recurring action of an unmanaged resource.
     """
     return get_action_by_key(cluster, rsc, op_key(rsc.id, key_task or task, interval_ms), task, node, optional, interval_ms)
 
@@ -199,7 +205,7 @@ def get_action_by_key(
 ) -> Op:
     """Return the resource's action with the operation key `key`, creating it if necessary.
 
-    Notify actions are looked up this way, because their keys do not have the usual form.
+    Use this instead of `get_action` for notify actions, whose keys do not have the form RESOURCE_TASK_INTERVAL.
     """
     found = find_actions_by_key(rsc, key, node)
     op = found[0] if found else new_action(cluster, rsc, key, task, node, optional, interval_ms)
@@ -302,7 +308,10 @@ def fence_op(cluster: Cluster, node: Node, operation: str = "", *, optional: boo
 
 
 def _add_device_digests(cluster: Cluster, op: Op, node: Node) -> bool:
-    """Record the digests of all unfencing devices in `op`. Return True if a device changed since the node was unfenced."""
+    """Store a parameter digest of each unfencing device in the meta-attributes of the fencing action `op`.
+
+    Return True if a device's definition has changed since the node was last unfenced, so that it must be unfenced again.
+    """
     devices = [rsc for top in reversed(cluster.resources) for rsc in reversed(list(primitives(top))) if is_unfencing_device(rsc)]
     changed = False
     everything = secure = ""
@@ -334,8 +343,8 @@ def fence_node(cluster: Cluster, node: Node, reason: str, priority_delay: bool =
             fence_op(cluster, node, optional=True, reason=reason, delay=priority_delay)
             _report_unclean_node(cluster, node, "Cluster", reason)
     elif node.remote is not None and node.remote.removed_launched:
-        # This guest node's VM or container is no longer configured, so the guest is already down.
-        # Marking its connection as failed stops the connection without fencing anything.
+        # This is a guest node whose VM or container was removed from the configuration, so the guest is already down.
+        # No fencing is needed: marking the guest's remote connection as failed makes the scheduler stop that connection.
         node.remote.failed = node.remote.stop_if_failed = True
     else:
         if node.remote is not None and not node.remote.managed:
@@ -354,8 +363,9 @@ def _report_unclean_node(cluster: Cluster, node: Node, kind: str, reason: str) -
 
 
 def _recover_guest_vm_or_container(cluster: Cluster, node: Node, launcher: Resource, reason: str) -> None:
-    """Fence a guest node by recovering its VM or container. The guest is not marked unclean, so it can run resources
-    afterwards.
+    """Fence a guest node by recovering its VM or container.
+
+    The guest is not marked unclean, so it can run resources afterwards.
     """
     if launcher.failed:
         return

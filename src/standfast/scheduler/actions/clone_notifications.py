@@ -34,7 +34,10 @@ def add_notification_actions(cluster: Cluster, clone: Resource, task: str, op: O
 
 
 def order_notifications(clone: Resource, first: str, then: str) -> None:
-    """Order the last notification of the task `first` before the first notification of the task `then`."""
+    """Order a clone's notifications for two tasks, such as stop and start.
+
+    The post-notifications of the task `first` must be complete before the pre-notifications of the task `then` begin.
+    """
     if first in clone.notifications and then in clone.notifications:
         done, pre = clone.notifications[first].post_done, clone.notifications[then].pre
         if done is not None and pre is not None:
@@ -60,7 +63,10 @@ def _notification_pseudo_action(cluster: Cluster, rsc: Resource, op: Op, task: s
 def _action_notifications(
     cluster: Cluster, rsc: Resource, task: str, op: Op | None, completion_op: Op | None
 ) -> CloneNotification:
-    """Create a clone's pre- and post-notification pseudo-actions for `task`: before `op` and after `completion_op`."""
+    """Create the pseudo-actions that mark the beginning and end of a clone's notifications for `task`, such as "start".
+
+    The pre-notifications are ordered before the action `op`, and the post-notifications after the action `completion_op`.
+    """
     made = CloneNotification(task)
     if op is not None:
         made.pre = _notification_pseudo_action(cluster, rsc, op, "notify", "pre", task)
@@ -97,7 +103,10 @@ def create_notifications(cluster: Cluster, clone: Resource) -> None:
 
 
 def _add_to_notification_lists(rsc: Resource, notification: CloneNotification, activity: bool) -> None:
-    """Add a primitive to the notification lists for its current role and, if `activity` is true, for its planned actions."""
+    """Add a clone instance to the lists that agents receive in notify variables, such as `notify_active_resource`.
+
+    The instance is listed under its current role. If `activity` is true, it is also listed under each action planned for it.
+    """
     lists = notification.lists
     entry: NotificationEntry = (rsc, rsc.active_nodes[0] if rsc.active_nodes else None)
     if rsc.role == Role.STOPPED:
@@ -209,7 +218,10 @@ def _create_post_notify_action(cluster: Cluster, rsc: Resource, node: Node, noti
 
 
 def notify_after_fencing(cluster: Cluster, stop: Op, rsc: Resource, fencing: Op) -> None:
-    """Notify the clone's other instances, after the fencing, that fencing has stopped this instance."""
+    """Create the post-stop notifications for a clone instance that is stopped by fencing its node.
+
+    The clone's other instances are notified once the fencing is complete.
+    """
     if not rsc.notify or stop.node is None:
         return
     notification = _action_notifications(cluster, rsc, "stop", None, fencing)

@@ -25,9 +25,10 @@ RC_NOT_RUNNING, RC_PROMOTED, RC_FAILED_PROMOTED, RC_DEGRADED, RC_DEGRADED_PROMOT
 
 @dataclass(eq=False, slots=True)
 class HistoryEntry:
-    """One operation in a resource's history. The object is cached between scheduler runs and must not be modified.
+    """One operation in a resource's history (`lrm_rsc_op`). It is cached between scheduler runs, so do not modify it.
 
-    `rc` and `status` are None if they cannot be parsed. `target_rc` and `last_change_s` are -1 if unknown.
+    `rc` (the agent's exit code) and `status` are None if they cannot be parsed. `target_rc` (the expected exit code) and
+    `last_change_s` are -1 if unknown.
     """
 
     id: str
@@ -75,7 +76,10 @@ def _target_rc(key: str | None) -> int:
 
 
 def _parse_transition_magic(magic: str | None) -> tuple[str, int] | None:
-    """Return (controller uuid, transition number) from a transition magic, "STATUS:RC;ACTION:TRANSITION:RC:UUID"."""
+    """Return (the DC's UUID, transition number) from a `transition-magic` attribute, or None if it is invalid.
+
+    The attribute has the form "STATUS:RC;ACTION:TRANSITION:RC:UUID".
+    """
     _, semicolon, key = (magic or "").partition(";")
     parts = key.split(":", 3)
     if not semicolon or len(parts) < 4:
@@ -125,7 +129,8 @@ class ResourceHistory:
     The object is cached between scheduler runs and must not be modified.
 
     - `entries`: the operations in document order.
-    - `ordered`: the same operations, oldest first. `active_range` holds indexes into this list.
+    - `ordered`: the same operations, oldest first.
+    - `active_range`: the indexes in `ordered` of the last start and the last stop.
     - `has_recurring`: true if any operation is recurring.
     - `is_only_negative_probe`: true if the only entry is a probe that found the resource stopped.
     """
@@ -184,11 +189,15 @@ def compare_age(a: HistoryEntry, b: HistoryEntry) -> int:
 
 
 def _compare_age_of_pending_entry(a: HistoryEntry, b: HistoryEntry) -> int:
-    """Compare the age of two entries, one of them pending, by transition number. On a tie, the pending entry is newer."""
+    """Compare two history entries like `compare_age`, when one is still pending and so has no call id.
+
+    The entry from the later transition is newer. Within one transition, the pending entry is newer.
+    """
     if a.transition is None or b.transition is None:
         return 0
     if a.transition[0].lower() != b.transition[0].lower() or a.transition[1] == b.transition[1]:
-        # The transition numbers are equal or come from different DCs, so assume that the pending operation is newer.
+        # Transition numbers cannot order two operations from the same transition or from different DCs.
+        # In that case, assume that the pending operation is the newer one.
         if b.call == -1:
             return -1
         return 1 if a.call == -1 else 0
@@ -220,7 +229,10 @@ def glib_merge_sort(items: list[T], compare: Callable[[T, T], int]) -> list[T]:
 
 
 def _last_start_and_stop_indexes(entries: Sequence[HistoryEntry]) -> tuple[int, int]:
-    """Return the indexes in `entries` of the operation that last made the resource active and of its last successful stop."""
+    """Return the indexes in `entries` of the resource's last start and of its last completed stop, or -1 for none.
+
+    If there is no start, another operation that shows the resource as active takes its place, such as a successful monitor.
+    """
     stop = start = monitor = promoted = -1
     for index, entry in enumerate(entries):
         if entry.task == "stop" and entry.raw_status == "0":
@@ -238,13 +250,14 @@ def _last_start_and_stop_indexes(entries: Sequence[HistoryEntry]) -> tuple[int, 
 
 
 class ParseCache:
-    """Caches the parsed operation histories and the digests of CIB elements until those elements change.
+    """Caches parsed operation histories and digests of CIB elements, so that a scheduler run parses only what has changed.
 
-    The code that edits the CIB must report each write to the cache, and passes the cache to `plan.unpack`. The cache keeps
-    references to the elements, so that lxml returns the same proxy objects each time.
+    The code that edits the CIB owns the cache. That code must call `on_element_changed` for each write, and passes the cache
+    to `plan.unpack`. Elements can serve as keys because lxml returns the same Python object for an element as long as it is
+    referenced.
 
-    Invariant: a cached value equals the result of parsing its element again. The size is bounded by that of the CIB: only
-    existing histories and node states are kept, and only the most recently requested digests.
+    Invariant: a cached value equals the result of parsing its element again. The cache cannot outgrow the CIB: it keeps only
+    existing histories and node states, and only the most recently requested digests.
     """
 
     __slots__ = ("_digests", "_fresh", "_states")
@@ -276,7 +289,7 @@ class ParseCache:
         return list(self._digests.values())
 
     def retain_only_node_states(self, states: Iterable[etree._Element]) -> None:
-        """Evict the cached histories of all node states except `states`."""
+        """Drop the cached histories of every `node_state` element that is not in `states`."""
         wanted = set(states)
         for state in [state for state in self._states if state not in wanted]:
             del self._states[state]
