@@ -249,14 +249,14 @@ class Past(Struct, frozen=True):
     def current_state(self) -> State:
         return self.states[-1]
 
-    def extended_with_change(self, state: State, before: bytes) -> Past:
+    def extended_with_change(self, state: State, previous_xml: bytes) -> Past:
         """Return this history of configuration states extended by `state`, the result of a change.
 
-        `before` is the configuration XML before that change.
+        `previous_xml` is the configuration XML before that change.
         """
         forks = self.forks
         if self.current_state.agreement != state.agreement:
-            forks = _trim_kept_merge_bases((*forks, Fork(self.current_state, before)))
+            forks = _trim_kept_merge_bases((*forks, Fork(self.current_state, previous_xml)))
         return Past(_add_states(self.states, [state]), forks)
 
     def with_current_state(self, state: State) -> Past:

@@ -57,10 +57,10 @@ def children_with_id(parents: Iterable[Element], path: str, element_id: str) -> 
     return [element for parent in parents for element in parent.iterfind(path) if element.get("id") == element_id]
 
 
-def nvpair_value(holder: Element, name: str) -> str | None:
-    """Return the value of `name` in the nvpair sets under `holder`, ignoring sets that depend on a rule."""
+def nvpair_value(parent: Element, name: str) -> str | None:
+    """Return the value of `name` in the nvpair sets under `parent`, ignoring sets that depend on a rule."""
     # Preselect the sets that contain `name` by XPath, which is much faster than merging all sets.
-    sets = _SETS_WITH_NVPAIR_XPATH(holder, name=name)
+    sets = _SETS_WITH_NVPAIR_XPATH(parent, name=name)
     assert isinstance(sets, list)
     return merge_attribute_sets(sets_without_rules(sets), BOOTSTRAP_OPTIONS_SET_ID).get(name)
 

@@ -75,15 +75,15 @@ def _mask_values(element: etree._Element, patterns: tuple[str, ...]) -> None:
             found.set("value", value_masked_by_patterns(name_for_secret_masking(found), value, patterns))
 
 
-def _copy_objects(configuration: Configuration, shown: etree._Element, objects: list[ConfigObject]) -> None:
+def _copy_objects(configuration: Configuration, destination: etree._Element, objects: list[ConfigObject]) -> None:
     wanted = {id(item.element) for item in objects}
     for section in configuration.configuration.iterchildren(etree.Element):
         if id(section) in wanted:
-            shown.append(copy.deepcopy(section))
+            destination.append(copy.deepcopy(section))
             continue
         found = [child for child in section.iterchildren(etree.Element) if wanted & {id(inner) for inner in child.iter()}]
         if found or section.tag in grammar_tables.REQUIRED_SECTIONS:
-            target = etree.SubElement(shown, section.tag)
+            target = etree.SubElement(destination, section.tag)
             target.extend(copy.deepcopy(child) for child in found)
 
 
@@ -311,28 +311,30 @@ def select(configuration: Configuration, filters: Sequence[str], changed: frozen
 
 
 def _objects_matching_filter(
-    configuration: Configuration, x: list[ConfigObject], word: str, changed: frozenset[str]
+    configuration: Configuration, objects: list[ConfigObject], filter_text: str, changed: frozenset[str]
 ) -> list[ConfigObject]:
-    kind, colon, name = word.partition(":")
-    if word == "changed":
-        return [item for item in x if item.ident in changed]
+    kind, colon, name = filter_text.partition(":")
+    if filter_text == "changed":
+        return [item for item in objects if item.ident in changed]
     if colon and kind == "type":
         written = name.lower().replace("-", "_")
         keyword = grammar_tables.KEYWORD_ALIASES.get(written, written)
         if keyword not in grammar_tables.SHOW_ORDER_BY_KEYWORD:
             remedy = ", ".join(grammar_tables.SHOW_ORDER_BY_KEYWORD)
             raise Refused(error("crm.no-type", f"there is no type of object {name!r}", "", remedy))
-        return [item for item in x if item.keyword == keyword]
+        return [item for item in objects if item.keyword == keyword]
     if colon and kind == "tag":
         tag = configuration.find(name)
         named = [found.get("id") for found in tag.element.iterchildren("obj_ref")] if tag is not None else []
-        return [item for item in x if item.ident in named]
+        return [item for item in objects if item.ident in named]
     if colon and kind == "related":
-        return [item for item in x if _is_related_to_name(item, name)]
+        return [item for item in objects if _is_related_to_name(item, name)]
 
-    found = [item for item in x if fnmatch.fnmatchcase(item.name, word) or fnmatch.fnmatchcase(item.ident, word)]
-    if not found and not any(char in word for char in "*?["):
-        raise unknown_object_error(configuration, word)
+    found = [
+        item for item in objects if fnmatch.fnmatchcase(item.name, filter_text) or fnmatch.fnmatchcase(item.ident, filter_text)
+    ]
+    if not found and not any(char in filter_text for char in "*?["):
+        raise unknown_object_error(configuration, filter_text)
 
     return found
 

@@ -278,14 +278,14 @@ def _template_or_self(configuration: etree._Element, element: etree._Element) ->
     return next((one for one in configuration.iterfind("resources/template") if name and one.get("id") == name), element)
 
 
-def _service_from_primitive(element: etree._Element, source: etree._Element) -> Service:
-    standard, kind = source.get("class", ""), source.get("type", "")
+def _service_from_primitive(element: etree._Element, template_or_self: etree._Element) -> Service:
+    standard, kind = template_or_self.get("class", ""), template_or_self.get("type", "")
     clone = next((one for one in element.iterancestors("clone", "master")), None)
     is_ip = clone is None and uses_builtin_ipaddr2(element)
     address, network = _failover_ip_and_network(element) if is_ip else ("", "")
     is_promotable = clone is not None and (clone.tag == "master" or is_true(_meta_attribute_value(clone, "promotable")))
     most = "" if clone is None else _meta_attribute_value(clone, "promoted-max") or _meta_attribute_value(clone, "master-max")
-    ops = [*element.iterfind("operations/op"), *source.iterfind("operations/op")]
+    ops = [*element.iterfind("operations/op"), *template_or_self.iterfind("operations/op")]
     has_monitor = any(op.get("name") == "monitor" and op.get("interval", "0") not in ("0", "0s") for op in ops)
     return Service(
         element.get("id", ""),

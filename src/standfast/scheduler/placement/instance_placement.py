@@ -193,7 +193,9 @@ def _increment_instance_count(instance: Resource, node: Node | None) -> None:
         entry.count += 1
 
 
-def _try_assign_to_current_node(cluster: Cluster, instance: Resource, current: Node, per_node: int, available: int) -> bool:
+def _try_assign_to_current_node(
+    cluster: Cluster, instance: Resource, current: Node, per_node: int, unassigned_count: int
+) -> bool:
     """Try to assign a clone instance to `current`, the node on which it runs, and return True on success.
 
     The assignment may choose another node, because that node scores higher. A place on that node is then reserved for some
@@ -211,7 +213,7 @@ def _try_assign_to_current_node(cluster: Cluster, instance: Resource, current: N
     parent.allowed = copy_allowed_nodes(parent_table)
     chosen: Node | None = None
     written = len(cluster.reasons)
-    for _ in range(available):
+    for _ in range(unassigned_count):
         chosen = _assign_instance(cluster, instance, current, per_node)
         if chosen is current:
             break

@@ -79,11 +79,11 @@ class PathMtu:
         """Return True if a completed search has found a path MTU below the allowed size. A search in progress does not count."""
         return self.usable < self._too_large <= min(self.allowed, self.usable + MTU_SEARCH_PRECISION_BYTES)
 
-    def next_probe_size(self, now_us: int, heard_us: int) -> int:
+    def next_probe_size(self, now_us: int, peer_last_heard_us: int) -> int:
         """Return the size of the MTU probe to send with this heartbeat, or 0 for none. Call this for every heartbeat.
 
-        `heard_us` is when the peer was last heard on this link. While the peer is silent, an unanswered probe is no evidence
-        that the probed size is too large.
+        `peer_last_heard_us` is when the peer was last heard on this link. While the peer is silent, an unanswered probe is
+        no evidence that the probed size is too large.
         """
         if not self.probed_size:
             is_old = now_us - self._searched_us >= MTU_SEARCH_INTERVAL_US
@@ -93,7 +93,7 @@ class PathMtu:
         if self._asked_us is not None:
             if now_us - self._asked_us < PROBE_INTERVAL_US:
                 return 0
-            self._unanswered += heard_us > self._asked_us
+            self._unanswered += peer_last_heard_us > self._asked_us
             if self._unanswered >= PROBE_ATTEMPTS and self.probed_size > self.smallest:
                 self._on_probe_failed()
         self._asked_us = now_us
