@@ -266,16 +266,18 @@ def partitions_from_json(entries: Sequence[Mapping[str, Any]]) -> tuple[Partitio
     )
 
 
-def membership_simulation_input(scheduler_input: SchedulerInput, engine: Mapping[str, Any]) -> MembershipSimulationInput:
+def membership_simulation_input(scheduler_input: SchedulerInput, engine_status: Mapping[str, Any]) -> MembershipSimulationInput:
     """Collect the cluster state that is needed to simulate membership and quorum after a fault.
 
-    `engine` is the membership engine's EngineStatus as JSON, or empty if that is unavailable.
+    `engine_status` is the membership engine's EngineStatus as JSON, or empty if that is unavailable.
     """
     cluster = scheduler_input.unpack()
     nodes = {node.id: node.name for node in cluster.nodes if node.kind == "member"}
     members = _online_members(cluster)
     peers = [
-        peer for peer in engine.get("peers", ()) if peer["node"] != engine["local"] and nodes.get(str(peer["node"])) in members
+        peer
+        for peer in engine_status.get("peers", ())
+        if peer["node"] != engine_status["local"] and nodes.get(str(peer["node"])) in members
     ]
     pulled = [(nodes[str(peer["node"])], link) for peer in peers for link, (_, is_up) in enumerate(peer["links"]) if not is_up]
     return MembershipSimulationInput(
@@ -283,7 +285,7 @@ def membership_simulation_input(scheduler_input: SchedulerInput, engine: Mapping
         members,
         option_value(scheduler_input.root, "no-quorum-policy"),
         tuple(sorted(pulled)),
-        has_third_vote=(engine.get("device") or {}).get("state", "Connected") == "Connected",
+        has_third_vote=(engine_status.get("device") or {}).get("state", "Connected") == "Connected",
         bound_ms=max((peer["bound_ms"] for peer in peers), default=0)
         // DETECTION_TIMEOUT_ROUNDING_MS
         * DETECTION_TIMEOUT_ROUNDING_MS,
@@ -341,16 +343,16 @@ def _services_down(scheduler_input: SchedulerInput) -> tuple[str, ...]:
 
 def faults_worsened_by_change(
     scheduler_input: SchedulerInput,
-    changed: etree._Element,
+    proposed_cib: etree._Element,
     partitions_by_fault: Sequence[PartitionsAfterFault],
     should_continue: Callable[[], bool],
 ) -> tuple[tuple[FaultPrediction, ...], int]:
-    """Return the single faults that would do more harm with the proposed CIB `changed` than with the current CIB.
+    """Return the single faults that would do more harm with `proposed_cib` than with the current CIB.
 
     Also return how many faults were skipped because `should_continue` returned False.
     """
     after = simulate_single_faults(
-        replace(scheduler_input, root=changed), partitions_by_fault, (), should_continue, uses_evidence=False
+        replace(scheduler_input, root=proposed_cib), partitions_by_fault, (), should_continue, uses_evidence=False
     )
     harmful = {(loss.kind, loss.subject): loss for loss in after.harmful_faults()}
     before = (
@@ -502,9 +504,9 @@ class _FaultSimulator:
             found |= independent.keys() - set(together.resources)
         return found
 
-    def _outcome_without_other_nodes(self, side: Partition) -> _PartitionOutcome:
+    def _outcome_without_other_nodes(self, partition: Partition) -> _PartitionOutcome:
         root = deepcopy(self._question.root)
-        lost = [name for name in _online_members(self.cluster) if name not in side.nodes]
+        lost = [name for name in _online_members(self.cluster) if name not in partition.nodes]
         for name in lost:
             (injected_events.inject_node_failure if self.cluster.fencing_enabled else injected_events.inject_node_shutdown)(
                 root, name
@@ -513,29 +515,29 @@ class _FaultSimulator:
             for pair in injected_events.node_state(root, successor).iterfind("transient_attributes//nvpair"):
                 if pair.get("name") == check.attribute:
                     pair.set("value", "1")
-        root.set("have-quorum", str(int(side.is_quorate)))
-        root.set("dc-uuid", next((node.id for node in self.cluster.nodes if node.name in side.nodes), ""))
+        root.set("have-quorum", str(int(partition.is_quorate)))
+        root.set("dc-uuid", next((node.id for node in self.cluster.nodes if node.name in partition.nodes), ""))
         ending = self._simulate_partition_outcome(root, lost)
         is_anything_managed = any(rsc.managed for rsc in walk_resources(self.cluster.resources) if not rsc.children)
         if self.cluster.fencing_enabled and not is_anything_managed:
             return ending._replace(obstacle=f"no resource is managed, so the cluster does not fence {english_list(lost)}")
         doubts = []
         for plan, target in _planned_fencings(root, ending.plans):
-            obstacle, doubt = self._fencing_obstacle_and_doubt(plan, target, side)
+            obstacle, doubt = self._fencing_obstacle_and_doubt(plan, target, partition)
             if obstacle:
                 return _PartitionOutcome(_nodes_by_service(self.cluster, lost), self._question, (), obstacle)
             doubts.append(doubt)
         return ending._replace(doubts=tuple(filter(None, doubts)))
 
-    def _fencing_obstacle_and_doubt(self, plan: Plan, target: str, side: Partition) -> tuple[str, str]:
-        """Check whether the nodes of the partition `side` can fence the node `target`.
+    def _fencing_obstacle_and_doubt(self, plan: Plan, target: str, partition: Partition) -> tuple[str, str]:
+        """Check whether the nodes of `partition` can fence the node `target`.
 
         Return (why fencing would fail, why it is unknown whether fencing works). Both are "" if fencing is known to work.
         """
         ways = []
         for chain in fencing_alternatives(plan.fencing, target, "reboot"):
             devices = [
-                [self._fence_device_obstacle_and_doubt(each.id, node) for node in each.nodes if node in side.nodes]
+                [self._fence_device_obstacle_and_doubt(each.id, node) for node in each.nodes if node in partition.nodes]
                 for each, _ in chain
             ]
             if all(devices):
@@ -631,12 +633,11 @@ class _FaultSimulator:
         return _PartitionOutcome(_nodes_by_service(question.unpack(), lost_nodes), question, plans)
 
     def _with_worst_effect_on_services(
-        self, fault: FaultPrediction, outcomes: Sequence[_PartitionOutcome], link: Sequence[str] = ()
+        self, fault: FaultPrediction, outcomes: Sequence[_PartitionOutcome], link_addresses: Sequence[str] = ()
     ) -> FaultPrediction:
         """Return a copy of the prediction `fault` that names the services which would run twice or, if none would, stay down.
 
-        `outcomes` holds the final state of each partition. If a link has failed, `link` holds the members' addresses on that
-        link.
+        `outcomes` holds the final state of each partition. `link_addresses` are the members' addresses on a failed link.
         """
         found: dict[str, list[str]] = {TWICE: [], DOWN: []}
         whys = {TWICE: "both sides keep running, and neither is fenced"}
@@ -645,33 +646,35 @@ class _FaultSimulator:
             promoted = [node for places in sides for node, is_promoted in places.items() if is_promoted]
             if not sides or (any(before.values()) and not promoted):
                 found[DOWN].append(name)
-            elif self._would_run_twice(name, len(sides), len(promoted)) and not self._follows_ip_on_other_network(name, link):
+            elif self._would_run_twice(name, len(sides), len(promoted)) and not self._follows_ip_on_other_network(
+                name, link_addresses
+            ):
                 found[TWICE].append(name)
         effect, names = next(((effect, names) for effect, names in found.items() if names), ("", []))
         if effect == DOWN and fault.subject:
             whys[DOWN] = outcomes[0].obstacle or _outage_reason(outcomes[0].question, names[0], fault.subject)
         return replace(fault, effect=effect, resources=tuple(names), why=whys.get(effect, ""))
 
-    def _would_run_twice(self, resource_id: str, sides: int, promoted: int) -> bool:
+    def _would_run_twice(self, resource_id: str, partition_count: int, promoted_count: int) -> bool:
         """Return True if the service would run, or be promoted, in several partitions at once. A failover IP never would,
         because it checks by ARP that no other host has the address before it starts.
         """
         rsc = self.primitives.get(resource_id)
         if rsc is not None and rsc.outermost_parent().clone is None:
-            return sides > 1 and not rsc.uses_builtin_ipaddr2
-        return sides > 1 and promoted > sum(self.services[resource_id].values()) > 0
+            return partition_count > 1 and not rsc.uses_builtin_ipaddr2
+        return partition_count > 1 and promoted_count > sum(self.services[resource_id].values()) > 0
 
-    def _follows_ip_on_other_network(self, resource_id: str, link: Sequence[str]) -> bool:
+    def _follows_ip_on_other_network(self, resource_id: str, link_addresses: Sequence[str]) -> bool:
         """Return True if the service depends on a failover IP whose network is not affected by the failed cluster link.
 
         Such a service does not run twice in a split brain. The other partition still gets ARP replies for the failover IP, so
         it starts neither the IP nor the service.
         """
         rsc = self.primitives.get(resource_id) if self._evidence is None else self._evidence.primitive_instance(resource_id)
-        if rsc is None or not link or rsc.outermost_parent().clone is not None:
+        if rsc is None or not link_addresses or rsc.outermost_parent().clone is not None:
             return False
         for address in prerequisites(rsc, is_mandatory=True):
-            if address.agent == FAILOVER_IP and not _may_share_network(rsc_params(self.cluster, address, None), link):
+            if address.agent == FAILOVER_IP and not _may_share_network(rsc_params(self.cluster, address, None), link_addresses):
                 return True
         return False
 

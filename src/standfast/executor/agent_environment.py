@@ -233,8 +233,8 @@ def ocf_environment(request: Request, settings: Settings) -> tuple[tuple[str, st
     return tuple(sorted(values.items()))
 
 
-def _check_name(kind: str, grammar: re.Pattern[str], name: str, where: str) -> None:
-    if grammar.fullmatch(name) is None:
+def _check_name(kind: str, pattern: re.Pattern[str], name: str, where: str) -> None:
+    if pattern.fullmatch(name) is None:
         what = f"the {kind} name {name[:80]!r} is not allowed"
         why = "letters, digits and a few symbols only, and no path"
         raise Refused(error("executor.name", what, why, "correct the name in the configuration", where[:80]))

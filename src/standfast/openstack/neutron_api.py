@@ -132,26 +132,26 @@ def delete_port(port: Port) -> HttpRequest:
     return HttpRequest(Service.NETWORK, "DELETE", f"{PORTS_PATH}/{port.id}")
 
 
-def create_lock_port_request(network: str, ip: str, holder: str, text: str) -> HttpRequest:
+def create_lock_port_request(network: str, ip: str, holder: str, description: str) -> HttpRequest:
     """Build a request that takes the tie-breaker lock of a two-node cluster by creating a Neutron port.
 
     The node that holds the lock gets a third quorum vote. The port works as a lock because Neutron allows only one port with
     the address `ip` in a network.
     """
-    return _create_port_request(network, ip, "standfast-lock", LOCK_DEVICE_OWNER, holder, text)
+    return _create_port_request(network, ip, "standfast-lock", LOCK_DEVICE_OWNER, holder, description)
 
 
 def find_lock_port_request(network: str, ip: str) -> HttpRequest:
     return HttpRequest(Service.NETWORK, "GET", PORTS_PATH, (("network_id", network), ("fixed_ips", f"ip_address={ip}")))
 
 
-def renew_lock_port_request(port_id: str, text: str) -> HttpRequest:
+def renew_lock_port_request(port_id: str, description: str) -> HttpRequest:
     """Build a request that renews the tie-breaker lock by updating the description of the Neutron port that represents it.
 
     The request is a write, because a read could be answered by a database replica that lags behind. It needs no revision
     check: a node that takes the lock over creates a new port, which has another id.
     """
-    return HttpRequest(Service.NETWORK, "PUT", f"{PORTS_PATH}/{port_id}", body={"port": {"description": text}})
+    return HttpRequest(Service.NETWORK, "PUT", f"{PORTS_PATH}/{port_id}", body={"port": {"description": description}})
 
 
 def delete_lock_port_request(port_id: str) -> HttpRequest:

@@ -180,13 +180,13 @@ def _active_resource_ids(situation: Json) -> frozenset[str]:
     return frozenset(str(item["id"]).partition(":")[0] for item in _flatten_resources(situation["resources"]) if _is_active(item))
 
 
-def _is_active(item: Json) -> bool:
+def _is_active(resource_status: Json) -> bool:
     """Return True if a resource is active or, for a group or clone, if any of its members is.
 
     The `active` field of a group or clone cannot be used, because it is true only if all members are active.
     """
-    children = item.get("children") or ()
-    return any(map(_is_active, children)) if children else bool(item["active"])
+    children = resource_status.get("children") or ()
+    return any(map(_is_active, children)) if children else bool(resource_status["active"])
 
 
 def _flatten_resources(resources: Sequence[Json]) -> Iterator[Json]:

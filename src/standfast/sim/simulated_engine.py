@@ -118,10 +118,10 @@ class SimulatedNetwork:
         self.lossy.clear()
         self.conditions = NetworkConditions()
 
-    def limit_mtu(self, node: int, others: Iterable[int], link: int, carries_bytes: int) -> None:
+    def limit_mtu(self, node: int, others: Iterable[int], link: int, mtu_bytes: int) -> None:
         """Limit the MTU between `node` and `others` on a link, so that larger datagrams are lost in both directions."""
         for other in others:
-            self.mtu_bytes[node, other, link] = self.mtu_bytes[other, node, link] = carries_bytes
+            self.mtu_bytes[node, other, link] = self.mtu_bytes[other, node, link] = mtu_bytes
 
     def delivery_delays_us(
         self, source: int, target: int, link: int, size_bytes: int = 0, *, is_probe: bool = False

@@ -33,13 +33,13 @@ def add_notification_actions(cluster: Cluster, clone: Resource, task: str, op: O
         clone.notifications[task] = _action_notifications(cluster, clone, task, op, completion_op)
 
 
-def order_notifications(clone: Resource, first: str, then: str) -> None:
+def order_notifications(clone: Resource, first_task: str, then_task: str) -> None:
     """Order a clone's notifications for two tasks, such as stop and start.
 
-    The post-notifications of the task `first` must be complete before the pre-notifications of the task `then` begin.
+    The post-notifications of `first_task` must be complete before the pre-notifications of `then_task` begin.
     """
-    if first in clone.notifications and then in clone.notifications:
-        done, pre = clone.notifications[first].post_done, clone.notifications[then].pre
+    if first_task in clone.notifications and then_task in clone.notifications:
+        done, pre = clone.notifications[first_task].post_done, clone.notifications[then_task].pre
         if done is not None and pre is not None:
             order_actions(done, pre, Order.ORDERED)
 
