@@ -398,15 +398,15 @@ class _Preprocessor:
                 _refuse_overlong_line(len(line), _format_source_position(path, str(number)))
             yield from self._expand_line(line, where)
 
-    def _expand_line(self, line: str, where: str, depth: int = 0) -> Iterator[tuple[str, str]]:
+    def _expand_line(self, line: str, line_number: str, depth: int = 0) -> Iterator[tuple[str, str]]:
         if depth > NESTING_DEPTH_MAX:
             what = f"the variables are nested deeper than the limit of {NESTING_DEPTH_MAX}"
-            raise Refused(error("keepalived.names", what, "", _SELF_REFERENCE_HINT, f"line {where}"))
+            raise Refused(error("keepalived.names", what, "", _SELF_REFERENCE_HINT, f"line {line_number}"))
         condition = _HOST_CONDITION_PATTERN.match(line)
         if condition is not None:
-            self._conditions.setdefault(condition[2], where)
+            self._conditions.setdefault(condition[2], line_number)
             if (condition[2] == self._host) is not bool(condition[1]):
-                yield from self._expand_line(condition[3], where, depth + 1)
+                yield from self._expand_line(condition[3], line_number, depth + 1)
             return
         definition = re.match(_VARIABLE_DEFINITION_PATTERN.pattern, line, re.DOTALL)
         if definition is not None:
@@ -416,18 +416,18 @@ class _Preprocessor:
             len(self._names.get(found[1] or found[2], found[0])) - len(found[0])
             for found in _VARIABLE_REFERENCE_PATTERN.finditer(line)
         )
-        _refuse_overlong_line(len(line) + growth, f"line {where}")
+        _refuse_overlong_line(len(line) + growth, f"line {line_number}")
         meant = (
             _VARIABLE_REFERENCE_PATTERN.sub(lambda found: self._names.get(found[1] or found[2], found[0]), line)
             if self._names
             else line
         )
         if meant == line:
-            yield where, line
+            yield line_number, line
             return
         for part in meant.split("\n"):
-            self._count_line_against_limits(len(part), f"line {where}")
-            yield from self._expand_line(part, where, depth + 1)
+            self._count_line_against_limits(len(part), f"line {line_number}")
+            yield from self._expand_line(part, line_number, depth + 1)
 
     def _count_line_against_limits(self, chars: int, position: str) -> None:
         """Count one input line towards the limits on the size of the input. Raise Refused if a limit is exceeded."""
@@ -561,9 +561,7 @@ class _KeepalivedConverter:
         self._whole: dict[str, str] = {}
         """Maps each VRRP instance's name to the id of the resource made from it: one failover IP, or a group of them."""
         self._last: dict[str, str] = {}
-        """Maps each VRRP instance's name to the resource id of the last address in its list. Notify alerts watch that
-        resource.
-        """
+        """Maps each VRRP instance's name to the resource id of its last address, which the notify alert watches."""
 
     def lines(self) -> Iterator[str]:
         """Yield the crm statements, then comments about settings that have no equivalent."""
@@ -626,8 +624,8 @@ class _KeepalivedConverter:
                 yield from self._track_script_statements(instance, base, cable, tracked)
         yield from self._notify_alert(instance.notify, ("instance", instance.name), members[-1], [instance])
 
-    def _preferred_host_constraint(self, instance: VrrpInstance, address: str) -> Iterator[str]:
-        """Yield a location constraint that makes the failover IP `address` prefer the host with the highest VRRP priority.
+    def _preferred_host_constraint(self, instance: VrrpInstance, resource_id: str) -> Iterator[str]:
+        """Yield a location constraint that makes the failover IP `resource_id` prefer the host with the highest VRRP priority.
 
         If that host has keepalived's `nopreempt` option, the score is so low that it decides only where the IP first starts.
         """
@@ -636,10 +634,10 @@ class _KeepalivedConverter:
         if len(ranks) > 1 and everywhere[ranks[0]].priority > everywhere[ranks[1]].priority:
             score = NOPREEMPT_SCORE if everywhere[ranks[0]].is_nopreempt else PREFERRED_HOST_SCORE
             self._warn_of_guessed_host_name(ranks[0])
-            yield f"location {self._unique_id(f'{address}-at-home')} {address} {score}: {quote(ranks[0])}"
+            yield f"location {self._unique_id(f'{resource_id}-at-home')} {resource_id} {score}: {quote(ranks[0])}"
 
     def _track_script_statements(
-        self, instance: VrrpInstance, address: str, script: CheckScript, tracked: TrackedScriptOrInterface
+        self, instance: VrrpInstance, resource_id: str, script: CheckScript, tracked: TrackedScriptOrInterface
     ) -> Iterator[str]:
         name = script.name
         if name not in self._checks:
@@ -651,8 +649,8 @@ class _KeepalivedConverter:
         check = self._checks[name]
         is_reverse = script.is_reverse if tracked.weight is None else tracked.is_reverse
         wanted = 0 if is_reverse else 1
-        location_id = self._unique_id(f"{address}-where-{check}")
-        yield f"location {location_id} {address} rule {HEALTH_CHECK_LOCATION_SCORE}: {check} eq {wanted}"
+        location_id = self._unique_id(f"{resource_id}-where-{check}")
+        yield f"location {location_id} {resource_id} rule {HEALTH_CHECK_LOCATION_SCORE}: {check} eq {wanted}"
         self._remarks += self._check_difference_remarks(
             instance, script, script.weight if tracked.weight is None else tracked.weight
         )
@@ -675,19 +673,19 @@ class _KeepalivedConverter:
             yield f"{where}: with keepalived {script.name} could not move {name}: {why}. Here it does"
 
     def _notify_alert(
-        self, notify: Sequence[tuple[str, str]], whose: tuple[str, str], resource: str, instances: Sequence[VrrpInstance]
+        self, notify: Sequence[tuple[str, str]], owner: tuple[str, str], resource: str, instances: Sequence[VrrpInstance]
     ) -> Iterator[str]:
         if notify:
             weights = {script.name: script.weight for script in self._conf.scripts}
             tracked = [weights.get(it.name, 1) if it.weight is None else it.weight for one in instances for it in one.tracked]
             scripts = " ".join(format_name_value(event, command) for event, command in notify)
             fault = " failed_check=FAULT" if 0 in tracked else ""
-            ranks = {host: one.priority for host, one in self._instance_per_host(instances[0])} if whose[0] == "instance" else {}
+            ranks = {host: one.priority for host, one in self._instance_per_host(instances[0])} if owner[0] == "instance" else {}
             rank = f" {format_name_value('priority', self._format_host_priorities(ranks))}" if len(ranks) > 1 else ""
-            attributes = f"attributes resource={resource} {format_name_value(*whose)}{rank}{fault} {scripts}"
-            yield f"alert {self._unique_id(f'{whose[1]}-notify')} {self._notify_agent} {attributes}"
+            attributes = f"attributes resource={resource} {format_name_value(*owner)}{rank}{fault} {scripts}"
+            yield f"alert {self._unique_id(f'{owner[1]}-notify')} {self._notify_agent} {attributes}"
             self._remarks.append(
-                f"the notify scripts of {whose[1]} run as the user hacluster: use sudo for anything that needs root"
+                f"the notify scripts of {owner[1]} run as the user hacluster: use sudo for anything that needs root"
             )
 
     def _format_host_priorities(self, priority_by_host: Mapping[str, int]) -> str:
@@ -753,15 +751,15 @@ def _health_check_lines(name: str, script: CheckScript) -> Iterator[str]:
     yield f"clone {name}-everywhere {name}"
 
 
-def _unsupported_remark(words: str) -> str:
-    if words.startswith("virtual_server"):
-        return f"{words}: keep keepalived for LVS, or use a load balancer such as HAProxy"
-    if words.startswith("use_vmac"):
-        return f"{words}: an address has no MAC of its own here"
-    if words.startswith(("vrrp_track_process", "track_process")):
-        return f'{words}: a check as well, ocf:standfast:check with check="pidof PROCESS"'
-    if words.startswith(("notification_email", "smtp_")):
-        return f"{words}: standfast-alert-mail sends mail here (crm configure help alert)"
-    if words.startswith("user "):
-        return f"{words}: checks run as root here"
-    return words
+def _unsupported_remark(statement_text: str) -> str:
+    if statement_text.startswith("virtual_server"):
+        return f"{statement_text}: keep keepalived for LVS, or use a load balancer such as HAProxy"
+    if statement_text.startswith("use_vmac"):
+        return f"{statement_text}: an address has no MAC of its own here"
+    if statement_text.startswith(("vrrp_track_process", "track_process")):
+        return f'{statement_text}: a check as well, ocf:standfast:check with check="pidof PROCESS"'
+    if statement_text.startswith(("notification_email", "smtp_")):
+        return f"{statement_text}: standfast-alert-mail sends mail here (crm configure help alert)"
+    if statement_text.startswith("user "):
+        return f"{statement_text}: checks run as root here"
+    return statement_text

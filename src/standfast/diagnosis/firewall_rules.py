@@ -93,9 +93,7 @@ class Firewall:
         return ""
 
     def _packet_matches_statement(self, table: tuple[str, str], statement: Json, port: int) -> bool | None:
-        """Return whether a new TCP connection to `port` meets the condition in an nftables statement, or None if that is
-        unknown.
-        """
+        """Return whether a new TCP connection to `port` matches an nftables statement, or None if that is unknown."""
         if "xt" in statement:
             extension = statement["xt"] or {}
             if extension.get("type") == "target" or extension.get("name") == "comment":

@@ -150,15 +150,15 @@ def _managed_resource_ids(resources: Sequence[Mapping[str, Any]]) -> set[str]:
     return found.union(*(_managed_resource_ids(each["children"]) for each in resources))
 
 
-def _config_exists(config: str) -> bool:
+def _config_exists(config_path: str) -> bool:
     try:
-        with Path(config).open("rb"):
+        with Path(config_path).open("rb"):
             return True
     except FileNotFoundError:
         return False
     except OSError as fault:
-        remedy = f"setfacl -m u:hacluster:rx {Path(config).parent}; setfacl -m u:hacluster:r {config}"
-        raise Refused(error("patroni.config", f"{config} cannot be read", fault.strerror or str(fault), remedy)) from fault
+        remedy = f"setfacl -m u:hacluster:rx {Path(config_path).parent}; setfacl -m u:hacluster:r {config_path}"
+        raise Refused(error("patroni.config", f"{config_path} cannot be read", fault.strerror or str(fault), remedy)) from fault
 
 
 def _query_resources_section() -> etree._Element:
@@ -178,12 +178,12 @@ def _is_lost_host_unable_to_serve(node: str, resource: str) -> bool:
     return True
 
 
-def _release_leader_key(environment: Mapping[str, str], config: str, node: str) -> None:
+def _release_leader_key(environment: Mapping[str, str], config_path: str, node: str) -> None:
     patroni = Path(environment.get("patroni") or PATRONI)
     try:
         python = re.sub(r"^#!\s*", "", patroni.read_text(errors="replace").partition("\n")[0]).split()
         done = subprocess.run(
-            [*python, "-c", LEADER_RELEASE_SCRIPT, config, node],
+            [*python, "-c", LEADER_RELEASE_SCRIPT, config_path, node],
             capture_output=True,
             text=True,
             timeout=LEADER_RELEASE_TIMEOUT_S,
@@ -194,7 +194,7 @@ def _release_leader_key(environment: Mapping[str, str], config: str, node: str) 
         raise Refused(error("patroni.command", f"{patroni} does not answer", str(fault), remedy)) from fault
     said = (done.stdout + done.stderr).strip().splitlines()[-1:]
     if done.returncode or said == [f"leader: {node}"]:
-        remedy = f"as hacluster: patronictl -c {config} list"
+        remedy = f"as hacluster: patronictl -c {config_path} list"
         raise Refused(error("patroni.leader", f"{node} is still Patroni's leader", " ".join(said), remedy))
 
 

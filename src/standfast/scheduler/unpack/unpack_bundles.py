@@ -238,43 +238,45 @@ def _add_implicit_resource(cluster: Cluster, config: _BundleConfig, element: etr
     return made
 
 
-def _primitive_xml(config: _BundleConfig, offset: int, name: str, agent: str, values: dict[str, str | None]) -> etree._Element:
+def _primitive_xml(
+    config: _BundleConfig, replica_index: int, name: str, agent: str, values: dict[str, str | None]
+) -> etree._Element:
     """Return the generated <primitive> element for a replica's IP address or container."""
     name = f"{config.bundle.id}-{name}".replace(":", ".").replace("#", ".")
     made = etree.Element("primitive", {"id": name, "class": "ocf", "provider": "heartbeat", "type": agent})
-    add_nvpair_set(made, "instance_attributes", f"{config.bundle.id}-attributes-{offset}", values)
+    add_nvpair_set(made, "instance_attributes", f"{config.bundle.id}-attributes-{replica_index}", values)
     add_op_element(etree.SubElement(made, "operations"), name, "monitor", "60s", None)
     return made
 
 
-def _address_xml(config: _BundleConfig, offset: int, address: str) -> etree._Element:
+def _address_xml(config: _BundleConfig, replica_index: int, address: str) -> etree._Element:
     values = {
         "ip": address,
         "nic": config.network_attribute("host-interface"),
         "cidr_netmask": config.network_attribute("host-netmask") or "32",
     }
-    return _primitive_xml(config, offset, f"ip-{address}", "IPaddr2", values)
+    return _primitive_xml(config, replica_index, f"ip-{address}", "IPaddr2", values)
 
 
-def _container_xml(config: _BundleConfig, offset: int, address: str | None, has_primitive: bool) -> etree._Element:
-    own = [f"{mount.source}/{config.bundle.id}-{offset}" for mount in config.mounts if mount.is_per_replica]
+def _container_xml(config: _BundleConfig, replica_index: int, address: str | None, has_primitive: bool) -> etree._Element:
+    own = [f"{mount.source}/{config.bundle.id}-{replica_index}" for mount in config.mounts if mount.is_per_replica]
     values = {
         "image": config.container.get("image"),
         "allow_pull": "true",
         "force_kill": "false",
         "reuse": "false",
-        "run_opts": _run_options(config, offset, address),
+        "run_opts": _run_options(config, replica_index, address),
         "mount_points": ",".join(own),
         "run_cmd": config.container.get("run-command") or (PACEMAKER_REMOTED_PATH if has_primitive else None),
         # Only check that the container runs, because the resource inside it has its own monitor.
         "monitor_cmd": "/bin/true",
     }
-    return _primitive_xml(config, offset, f"{config.agent}-{offset}", config.agent, values)
+    return _primitive_xml(config, replica_index, f"{config.agent}-{replica_index}", config.agent, values)
 
 
-def _run_options(config: _BundleConfig, offset: int, address: str | None) -> str:
+def _run_options(config: _BundleConfig, replica_index: int, address: str | None) -> str:
     """Return the container engine's run options. They must match Pacemaker's exactly, or every container would restart."""
-    name, network = f"{config.bundle.id}-{offset}", config.container.get("network")
+    name, network = f"{config.bundle.id}-{replica_index}", config.container.get("network")
     words = " --restart=no" if config.agent == "docker" else ""
     if config.network_attribute("ip-range-start") is not None:
         words += f" -h {name}"

@@ -218,40 +218,40 @@ class SbdLevel(Level):
             self.output.warn(what, "crm configure help primitive")
         edit.commit(self.cluster)
 
-    def _change_settings(self, times: dict[str, int], watchdog: str) -> bool:
+    def _change_settings(self, timeouts_s: dict[str, int], watchdog_device: str) -> bool:
         hosts = sbd_setup.all_hosts(self.cluster)
-        sbd_setup.check_watchdog(hosts, watchdog)
+        sbd_setup.check_watchdog(hosts, watchdog_device)
         disks, on_disk = (
             read_settings().devices,
-            {name: seconds for name, seconds in times.items() if name != CRASHDUMP_TIMEOUT_OPTION},
+            {name: seconds for name, seconds in timeouts_s.items() if name != CRASHDUMP_TIMEOUT_OPTION},
         )
         if on_disk and not disks:
             what = "this host has no SBD disk, to store the timeouts on"
             raise Refused(error("sbd.no-disk", what, "", "crm cluster init sbd -s DISK"))
         before = {disk: dict(sbd_command.read_header(disk)[0]) for disk in disks}
-        new = _new_disk_timeouts(before[disks[0]], times, self._crashdump_timeout_s()) if disks else {}
-        if times.get(CRASHDUMP_TIMEOUT_OPTION):
+        new = _new_disk_timeouts(before[disks[0]], timeouts_s, self._crashdump_timeout_s()) if disks else {}
+        if timeouts_s.get(CRASHDUMP_TIMEOUT_OPTION):
             self._warn_without_crash_kernel(hosts)
 
         def change(hosts: sbd_setup.ClusterHostNames, undo: ExitStack) -> None:
-            for disk in disks if times else ():
+            for disk in disks if timeouts_s else ():
                 undo.callback(sbd_command.create_disk, disk, before[disk])
                 sbd_command.create_disk(disk, new)
-            if watchdog:
-                sbd_setup.update_settings_files(hosts, lambda _: {"SBD_WATCHDOG_DEV": watchdog}, undo)
-            if CRASHDUMP_TIMEOUT_OPTION in times:
+            if watchdog_device:
+                sbd_setup.update_settings_files(hosts, lambda _: {"SBD_WATCHDOG_DEV": watchdog_device}, undo)
+            if CRASHDUMP_TIMEOUT_OPTION in timeouts_s:
                 sbd_setup.update_settings_files(
                     hosts,
                     lambda given: (
-                        variables_to_enable_crashdump(given, times[CRASHDUMP_TIMEOUT_OPTION])
-                        if times[CRASHDUMP_TIMEOUT_OPTION]
+                        variables_to_enable_crashdump(given, timeouts_s[CRASHDUMP_TIMEOUT_OPTION])
+                        if timeouts_s[CRASHDUMP_TIMEOUT_OPTION]
                         else variables_to_disable_crashdump(given)
                     ),
                     undo,
                 )
 
         sbd_setup.apply_change_and_restart_watchers(self.session, change)
-        if times and disks:
+        if timeouts_s and disks:
             self._increase_fencing_timeout(new["msgwait"])
         return True
 
@@ -277,16 +277,16 @@ class SbdLevel(Level):
                 f"stonith-timeout is {min_fencing_timeout_s(msgwait_s)} s now, which a message of {msgwait_s} s needs"
             )
 
-    def _print_sbd_settings(self, parts: Sequence[str]) -> bool:
+    def _print_sbd_settings(self, sections: Sequence[str]) -> bool:
         write = self.output.write
-        if "disk_metadata" in parts:
+        if "disk_metadata" in sections:
             for disk in read_settings().devices:
                 times, uuid = sbd_command.read_header(disk)
                 write(f"{disk} (UUID {uuid})")
                 write("".join(f"  {name}-timeout={seconds}\n" for name, seconds in times.items()))
-        if "sysconfig" in parts and (file := settings_file()) is not None:
+        if "sysconfig" in sections and (file := settings_file()) is not None:
             write("".join(f"{name}={value}\n" for name, value in read_environment(file.read_text(errors="replace")).items()))
-        if "property" in parts:
+        if "property" in sections:
             configuration = self.cluster.configuration()
             options = options_by_pacemaker2_name(configuration.root)
             write("".join(f"{name}={options[name]}\n" for name in _SBD_CLUSTER_PROPERTIES if name in options))
@@ -296,34 +296,34 @@ class SbdLevel(Level):
         return True
 
 
-def _new_disk_timeouts(before: Mapping[str, int], requested: Mapping[str, int], dump_s: int) -> dict[str, int]:
+def _new_disk_timeouts(before: Mapping[str, int], requested: Mapping[str, int], crashdump_s: int) -> dict[str, int]:
     """Return the timeouts to write to the SBD disks: the current ones (`before`), updated with those in `requested`.
 
-    The timeouts must satisfy msgwait >= 2 * watchdog + `dump_s`, where `dump_s` is the time allowed for a crash dump. If the
+    The timeouts must satisfy msgwait >= 2 * watchdog + `crashdump_s` (the time allowed for a crash dump). If the
     user changes only msgwait or only watchdog, this formula gives the other. Raise Refused if msgwait is too short.
     """
-    dump_s = requested.get(CRASHDUMP_TIMEOUT_OPTION, dump_s)
+    crashdump_s = requested.get(CRASHDUMP_TIMEOUT_OPTION, crashdump_s)
     new = {
         **before,
         **{name.removesuffix("-timeout"): seconds for name, seconds in requested.items() if name != CRASHDUMP_TIMEOUT_OPTION},
     }
     if "msgwait-timeout" not in requested and not requested.keys().isdisjoint(("watchdog-timeout", CRASHDUMP_TIMEOUT_OPTION)):
-        new["msgwait"] = 2 * new["watchdog"] + dump_s
+        new["msgwait"] = 2 * new["watchdog"] + crashdump_s
     elif "msgwait-timeout" in requested and "watchdog-timeout" not in requested:
-        new["watchdog"] = max((new["msgwait"] - dump_s) // 2, TIMEOUT_MINIMUMS["watchdog-timeout"])
-    needed_s = 2 * new["watchdog"] + dump_s
+        new["watchdog"] = max((new["msgwait"] - crashdump_s) // 2, TIMEOUT_MINIMUMS["watchdog-timeout"])
+    needed_s = 2 * new["watchdog"] + crashdump_s
     if new["msgwait"] < needed_s:
-        dump = f" and a dump of {dump_s} s" if dump_s else ""
+        dump = f" and a dump of {crashdump_s} s" if crashdump_s else ""
         what = f"msgwait-timeout={new['msgwait']} is too short for watchdog-timeout={new['watchdog']}{dump}"
         why = "a host may keep running while its services start elsewhere"
         raise Refused(error("sbd.msgwait", what, why, f"msgwait-timeout={needed_s}"))
     return new
 
 
-def _require_readable_disks(current_disks: Sequence[str], new: Sequence[str], *, is_only: bool) -> None:
+def _require_readable_disks(current_disks: Sequence[str], new_disks: Sequence[str], *, is_only: bool) -> None:
     """Raise Refused if one of the SBD disks already in use (`current_disks`) is unreadable.
 
-    Otherwise, adding the disks in `new` could also reinitialise the unreadable disk, which the user did not name.
+    Otherwise, adding the disks in `new_disks` could also reinitialise the unreadable disk, which the user did not name.
 
     `is_only` means that the cluster has just one SBD disk. The error then suggests setting up SBD again with the new disks,
     instead of removing the unreadable one.
@@ -334,7 +334,7 @@ def _require_readable_disks(current_disks: Sequence[str], new: Sequence[str], *,
         except Refused as refused:
             if refused.exit_code == EXIT_NOT_INSTALLED:
                 raise
-            quoted_disks = " ".join(f"-s {quoted(each)}" for each in new)
+            quoted_disks = " ".join(f"-s {quoted(each)}" for each in new_disks)
             remedy = f"crm cluster init sbd {quoted_disks}" if is_only else f"crm sbd device remove {quoted(disk)}"
             what, why = f"{disk}, which the cluster uses for fencing, cannot be read", refused.reports[0].why
             raise Refused(error("sbd.lost-disk", what, why, f"to continue without it: {remedy}")) from refused
