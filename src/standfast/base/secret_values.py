@@ -32,6 +32,8 @@ _TOTEM_TOKEN_KEY_PATTERN = r"(?:^|\.)totem\.\w*token\w*$"
 """Matches corosync.conf keys such as `totem.token`. They hold protocol timeouts, and are not secret although their names
 contain "token".
 """
+_RESOURCE_RECORD_PREFIXES = ("master-", "fail-count-", "last-failure-")
+"""Prefixes of the node attributes that hold a number about a resource. The resource's name follows the prefix."""
 _SECRET_URL_QUERY_NAMES = ("key", "sig", "signature", "auth", "code")
 _SHELL_WORD_PATTERN = r"""("(?:\\.|[^"\\\n])*"\S*|'[^'\n]*'\S*|\S+)"""
 _ASSIGNMENT_PATTERN = r"(?<![\w.-])(?:(?P<name>[\w.-]{1,80})=|(?P<option>--[\w-]{1,80})[ \t]+(?!-))"
@@ -98,12 +100,15 @@ def masked_value(name: str, value: str) -> str:
 def masked_node_attribute(name: str, value: str) -> str:
     """Return a node attribute's value with its secrets masked.
 
-    Agents put their resource's name into attribute names, as in `master-vault-token`, which can make a harmless attribute look
-    secret. Therefore only the part of the name after the last hyphen is judged, and a numeric value or score is never masked.
+    Attribute names often contain a resource's name, as in `secrets-db-status`, which can make a harmless attribute look secret.
+    Therefore only the end of the name is judged. Promotion scores and failure records are never masked.
     """
-    if value.lstrip("+-").isdecimal() or value.endswith("INFINITY"):
+    is_score = value.lstrip("+-").isdecimal() or value.endswith("INFINITY")
+    if is_score and name.startswith(_RESOURCE_RECORD_PREFIXES):
         return value
-    return masked_value(name.rpartition("-")[2], value)
+    word_count = 2 if name.lower().endswith("-key") else 1  # "key" alone names no secret, but "api-key" does.
+    ending = "-".join(name.split("-")[-word_count:])
+    return masked_value(ending, value)
 
 
 def may_contain_secrets(xml: str) -> bool:

@@ -120,7 +120,15 @@ def test_saved_copy_of_a_cib_is_private_if_it_holds_a_secret(name, value, tmp_pa
 
 @pytest.mark.parametrize(
     ("name", "value", "shown"),
-    [("bmc-password", "MARK", "******"), ("master-vault-token", "-100", "-100"), ("secrets-db-status", "PRI", "PRI")],
+    [
+        ("bmc-password", "MARK", "******"),
+        ("bmc-password", "4711", "******"),
+        ("cloud-api-key", "MARK", "******"),
+        ("master-vault-token", "-100", "-100"),
+        ("fail-count-vault-token#monitor_10000", "INFINITY", "INFINITY"),
+        ("secrets-db-status", "PRI", "PRI"),
+        ("secrets-status", "PRI", "PRI"),
+    ],
 )
 def test_node_attribute_is_masked_unless_it_is_only_named_after_a_resource(name, value, shown):
     assert masked_node_attribute(name, value) == shown
