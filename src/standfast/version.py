@@ -1,7 +1,9 @@
-"""The version that this copy of Standfast reports. A copy that is not a release also names its commit.
+"""Determines the version that this copy of Standfast reports. A development version includes its git commit.
 
-Only the commit of a release has a plain number in `RELEASE`; the next commit appends ".dev0" to the next number. No git tag is
-needed. Every command imports this module, so it reads git's files itself instead of starting git. setuptools loads it too,
+`RELEASE` is a plain number only in the commit of a release. The following commit sets it to the next number plus ".dev0". No
+git tag is needed.
+
+Every command imports this module, so it reads the files in .git directly instead of starting git. setuptools loads it too,
 which is how a wheel and `pip install git+URL` get their version.
 """
 
@@ -16,8 +18,9 @@ HASH_DIGITS = 8
 
 
 def version_of(release: str, package_folder: str) -> str:
-    """Return the full version (PEP 440) of the package in `package_folder`. `release` is the value of `RELEASE` in that
-    package's source.
+    """Return the full version (PEP 440) of the Standfast package in `package_folder`.
+
+    `release` is the value of `RELEASE` in that package's source.
     """
     if not release.endswith(".dev0"):
         return release

@@ -38,7 +38,7 @@ def exclusive(driver: str, ip: str, *, knows_dhcp: bool) -> Rig:
 
 
 @KNOWS_DHCP
-def test_real_dnsmasq_gives_the_ip_holder_the_dhcp_lease_that_the_simulated_cloud_predicts(*, knows_dhcp: bool) -> None:
+def test_simulated_cloud_and_real_dnsmasq_give_the_same_dhcp_lease_to_the_vip_holder(*, knows_dhcp: bool) -> None:
     if not (lab_network.is_possible() and shutil.which("dnsmasq") and shutil.which("busybox")):
         pytest.skip("needs root, and the packages dnsmasq-base and busybox")
     rig = exclusive("ovs", "172.16.0.222", knows_dhcp=knows_dhcp)
@@ -110,9 +110,7 @@ def arp_answer(ovn: Central, rig: Rig, ip: str, to: str = EVERYBODY) -> str:
 
 
 @KNOWS_DHCP
-def test_real_ovn_offers_the_ip_holder_the_dhcp_address_that_the_simulated_cloud_predicts(
-    ovn: Central, *, knows_dhcp: bool
-) -> None:
+def test_simulated_cloud_and_real_ovn_offer_the_same_dhcp_address_to_the_vip_holder(ovn: Central, *, knows_dhcp: bool) -> None:
     rig = exclusive("ovn", VIP, knows_dhcp=knows_dhcp)
     mirror(ovn, rig.cloud)
     flows = ovn.run("ovn-sbctl", f"--db=unix:{ovn.folder}/sb.sock", "lflow-list", NET).splitlines()
@@ -120,7 +118,7 @@ def test_real_ovn_offers_the_ip_holder_the_dhcp_address_that_the_simulated_cloud
     assert list(offered) == rig.cloud.offered(rig.nodes["a"]) == [OWN if knows_dhcp else VIP]
 
 
-def test_ovn_stops_answering_arp_for_the_vip_once_its_reservation_port_may_be_updated(ovn: Central) -> None:
+def test_ovn_stops_answering_arp_for_the_vip_once_the_cloud_permits_updating_the_vip_port(ovn: Central) -> None:
     rig = Rig()
     rig.cloud.driver, rig.cloud.forbidden = "ovn", ("port_security_enabled",)
     for port in rig.nodes.values():
@@ -147,7 +145,7 @@ def test_ovn_answers_arp_for_an_unreachable_peer_and_gateway(ovn: Central) -> No
     assert arp_answer(ovn, rig, VIP) == rig.cloud.answers_arp(NET, VIP) == ""
 
 
-def test_without_port_security_ovns_router_uses_arp_only_if_the_vip_port_is_disabled(ovn: Central) -> None:
+def test_ovn_router_without_port_security_finds_the_vip_by_arp_only_if_the_vip_port_is_disabled(ovn: Central) -> None:
     """Otherwise it sends to that port's MAC, whoever holds the address."""
     rig = Rig()
     for port in rig.nodes.values():

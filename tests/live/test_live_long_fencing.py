@@ -126,7 +126,7 @@ def test_shared_disk_never_has_two_writers_under_any_fault(count: int, agent: st
 
 
 @pytest.mark.timed
-def test_shared_disk_never_has_two_writers_when_the_helper_dies() -> None:
+def test_shared_disk_never_has_two_writers_when_the_node_running_the_fence_agent_dies() -> None:
     with shared_disk(3, "fence_power") as disk:
         check(disk, helper_dies)
 

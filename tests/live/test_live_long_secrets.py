@@ -95,7 +95,7 @@ OUTPUTS = (
 )
 
 
-def test_planted_secrets_appear_in_no_output(lab):
+def test_passwords_in_the_configuration_appear_in_no_command_output(lab):
     one, _ = lab.hosts.values()
     one.type("groupadd -f standfast-watch; crm cluster init --vip 172.16.0.100/24 --yes")
     one.type("cat > /srv/loud; chmod 755 /srv/loud", stdin=LOUD_AGENT)

@@ -190,8 +190,9 @@ def _remove_unreadable(element: Element, permissions_by_element: PermissionsByEl
 
 
 def keep_only_id(element: Element) -> None:
-    """Remove all of the element's attributes except its id. The root element keeps its version and schema, because tools need
-    them to make a change.
+    """Remove all of the element's attributes except its id.
+
+    The root element keeps its version and schema, because tools need them to make a change.
     """
     kept = (*VERSION_COUNTERS, *SCHEMA_ATTRIBUTES) if element.getparent() is None else ("id",)
     for name in [name for name in element.attrib if name not in kept]:
@@ -234,7 +235,7 @@ def _differences(old: Element, new: Element) -> Iterator[tuple[Element | None, E
 
 
 def permission_error(caller: Caller, verb: str, element: Element) -> Refused:
-    """Return the error for a caller who may not do `verb` to the element."""
+    """Return the "Permission denied" error for an element. `verb` is the denied action, such as "create" or "delete"."""
     own = element.get("id")
     what = f"<{element.tag!s}>" if own is None else f"<{element.tag!s} id={own!r}>"
     why = f"the cluster's access rules do not let {caller.user} {verb} {what}"

@@ -11,7 +11,10 @@ _RESOURCE_TAGS = frozenset(("primitive", "group", "clone", "master", "bundle"))
 
 
 def paired_children(old: Element, new: Element) -> tuple[list[tuple[Element | None, Element]], list[Element]]:
-    """Pair children by tag and id. Return (old child or None, new child) in the new order, and the unpaired old children."""
+    """Match the children of two versions of an element by tag and id, and return (pairs, deleted children).
+
+    Each pair is (old child, new child), in the new order. The old child is None if the new one was created.
+    """
     waiting: dict[tuple[object, str | None], deque[Element]] = {}
     for child in old:
         waiting.setdefault((child.tag, child.get("id")), deque()).append(child)
@@ -25,8 +28,7 @@ def paired_children(old: Element, new: Element) -> tuple[list[tuple[Element | No
 def is_reordered(parent: Element, children: Sequence[Element]) -> bool:
     """Return True if `children` are not in the order that they have in `parent`.
 
-    Only orders that have a meaning are compared: the order among resources, and the order among other elements with the same
-    tag.
+    Order matters only among resources, and among other elements with the same tag. Other differences in order are ignored.
     """
     positions = {child: position for position, child in enumerate(parent)}
     latest: dict[object, int] = {}

@@ -1,7 +1,7 @@
-"""The input events and output effects of a Node (processes/manager.py), including those of its parts.
+"""The events that the resource manager reacts to, and the effects (I/O requests) that it returns (processes/manager.py).
 
-The order of effects matters. A `Store` comes before the `ToEngine` and `Answer` effects that depend on it, and the runtime
-delays those until the stored data is on disk. Timers and requests to the address keeper never wait for the disk.
+The order of effects matters. A journal write (`Store`) comes before the messages that depend on it (`ToEngine`, `Answer`). The
+runtime delays those messages until the data is on disk. Timers and requests to the address keeper never wait for the disk.
 """
 
 from __future__ import annotations
@@ -65,7 +65,7 @@ class ClientRequested(Struct, frozen=True):
 
 
 class ClientDisconnected(Struct, frozen=True):
-    """A client has disconnected."""
+    """A client of the local API has disconnected."""
 
     connection: int
 
@@ -85,9 +85,10 @@ class WatchdogStatus(Struct, frozen=True):
 
 
 class FailureProofUpdated(Struct, frozen=True):
-    """The latest prediction of what each single failure would do to the cluster, in the format of the `status` reply.
+    """Event: there is a new prediction of what each single failure would do to the cluster.
 
-    `is_news` is True if the set of harmful failures has changed.
+    `proof` holds the prediction, in the format of the `status` reply. `is_news` is True if the set of harmful failures has
+    changed.
     """
 
     proof: Json
@@ -95,10 +96,12 @@ class FailureProofUpdated(Struct, frozen=True):
 
 
 class PlanMade(Struct, frozen=True):
-    """The scheduler's reply to the AskPlan request with the same `number`.
+    """Event: the scheduler has answered the AskPlan request that has the same `number`.
 
-    If planning failed, `fault` says why. `lost` is True if the scheduler has no copy of the CIB. If the request set
-    `only_situation`, there is no plan, and `situation` holds the cluster status as JSON, which the manager forwards unchanged.
+    If planning failed, `fault` says why. `lost` is True if the scheduler has no copy of the CIB.
+
+    A request with `only_situation` asks for the cluster status instead of a plan. `situation` then holds that status as JSON,
+    which the manager forwards unchanged.
     """
 
     number: int
@@ -108,9 +111,9 @@ class PlanMade(Struct, frozen=True):
     only_situation: bool = False
     situation: bytes = b""
     address_starts: tuple[Action, ...] | None = None
-    """The start actions of the failover IPs that would move at once if a node that has fallen silent were declared down.
+    """The failover IP starts that would run immediately if a currently silent node were declared down.
 
-    This field is set only in the reply to an AskPlan with `after_change`. Such a reply contains no plan.
+    Only the reply to an AskPlan with `after_change` sets this field. Such a reply contains no plan.
     """
 
 
@@ -125,7 +128,10 @@ class DiskFailed(Struct, frozen=True):
 
 
 class DiskRecovered(Struct, frozen=True):
-    """The disk accepts writes again. The journal must be rewritten in full, because it is unknown which records it lacks."""
+    """Event: the disk accepts writes again after a failure.
+
+    The journal of CIB changes must now be rewritten in full, because it is unknown which records are missing.
+    """
 
 
 class Terminate(Struct, frozen=True):
@@ -164,8 +170,9 @@ class Store(Struct, frozen=True):
 
 
 class SaveDroppedCib(Struct, frozen=True):
-    """Save a configuration that was discarded when partitions merged to the file `name`, so that an administrator can inspect
-    it. A failure to save it is only logged.
+    """Save a CIB configuration to the file `name`, because it was discarded when two partitions merged.
+
+    An administrator can inspect the file later. A failure to write it is only logged.
     """
 
     name: str
@@ -175,8 +182,8 @@ class SaveDroppedCib(Struct, frozen=True):
 class Answer(Struct, frozen=True, repr_omit_defaults=True):
     """Send one JSON line to a client of the local API.
 
-    `at_once` marks a read-only reply that need not wait for pending disk writes. `confirms` marks a reply that reports a
-    change as saved, and so relies on this node's pending journal write.
+    A reply normally waits until pending journal writes are on disk. `at_once` skips that wait, for replies to read-only
+    requests. `confirms` means that the reply reports a change as saved, which is untrue if the pending write fails.
     """
 
     connection: int
@@ -202,7 +209,7 @@ class Follow(Struct, frozen=True):
 
 
 class PreparePlans(Struct, frozen=True):
-    """Send the scheduler likely future CIB changes, so that it can precompute a plan for each while it is idle."""
+    """Ask the scheduler to precompute, while it is idle, a plan for each of these CIB changes that may happen later."""
 
     changes: tuple[bytes, ...]
 

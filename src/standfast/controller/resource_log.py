@@ -24,9 +24,9 @@ if TYPE_CHECKING:
 LOG_LINES_MAX = 20
 """The most lines in a reply. They cover a failure and its recovery, and fit on one screen."""
 LOG_LINE_CHARS_MAX = 1000
-"""A longer line is shortened, so that a reply stays small enough to be sent to all members."""
+"""The longest log line in a reply. Longer lines are cut, because the reply is broadcast to all members."""
 LOG_REQUEST_PROTOCOL_LEVEL = 4
-"""The protocol level from which all managers answer a LogRequest."""
+"""The lowest cluster protocol level (version) that supports LogRequest. Nodes at a lower level may not answer it."""
 
 _RESOURCE_TAGS = ("primitive", "group", "clone", "master", "bundle")
 _OPERATION_SUFFIX_PATTERN = r"(?:_(?:start|stop|monitor|promote|demote|notify|reload|migrate_to|migrate_from)_\d+)?"
@@ -76,10 +76,10 @@ def secrets_in_resources(root: Element) -> list[str]:
 
 
 def last_lines_mentioning(lines: Sequence[str], names: Iterable[str], secrets: Sequence[str]) -> tuple[str, ...]:
-    """Return the last LOG_LINES_MAX lines that have one of the names as a whole word, oldest first.
+    """Return the last LOG_LINES_MAX lines that contain one of `names` as a whole word, oldest first.
 
-    Agents write to the log themselves, so the lines are masked here. That happens before a line is shortened, because half of a
-    secret would not be recognized.
+    Resource agents write to the log directly and may print passwords, so `secrets` are masked here. Masking comes before a
+    long line is cut, because half of a secret would not be recognized.
     """
     alternatives = "|".join(map(re.escape, names))
     pattern = re.compile(rf"(?<![\w.-])(?:{alternatives}){_OPERATION_SUFFIX_PATTERN}(?![\w-]|\.\w)")

@@ -19,10 +19,11 @@ _PING_AGENT = ("ocf", "pacemaker", "ping")
 
 
 class FollowedCheck(NamedTuple):
-    """A health check or ping resource. It stores its result in a node attribute, where 0 means failure, so that location rules
-    can refer to it.
+    """A health check or ping resource, whose result location rules can use.
 
-    `finds_leader` means that the check has the parameter `elsewhere`. Such a check succeeds on only one node: the leader that
+    The check stores its result in a node attribute, where 0 means failure.
+
+    `finds_leader` is True if the check has the parameter `elsewhere`. Such a check succeeds on only one node: the leader that
     other software, such as Patroni, has elected.
     """
 
@@ -70,18 +71,19 @@ class FollowedChecks:
         return any(check.finds_leader for check in self.checks_followed_by(rsc))
 
     def fails_on(self, check: FollowedCheck, node: Node) -> bool:
-        """Return True if the check fails on the node. A check that only reports that another node is the leader does not count
-        as failing.
+        """Return True if the check fails on the node.
+
+        A check for an elected leader, such as Patroni's, does not count as failing merely because another node is the leader.
         """
         if node.attrs.get(check.attribute) != "0":
             return False
         return not check.finds_leader or (check.resource, node.name) in self._degraded
 
     def elections(self, lost_nodes: Collection[str]) -> Iterator[tuple[FollowedCheck, str]]:
-        """Yield (check, successor) for each health check that tracks an elected leader, such as Patroni's, whose leader is on
-        one of `lost_nodes`.
+        """Predict the leader elections that losing `lost_nodes` would cause in other software, such as Patroni.
 
-        `successor` is a surviving node that could be elected next.
+        Yield (check, successor) for each election. `check` is the health check that shows which node is the leader.
+        `successor` is a surviving node that could be elected.
         """
         survivors = [node for node in self._cluster.nodes if node.online and node.name not in lost_nodes]
         for check in self.checks:

@@ -1,6 +1,6 @@
-"""Decides which resources a node tests for readiness, and collects what the tests need from the CIB.
+"""Selects the resources for a node's readiness tests, which check in advance that a resource could start on that node.
 
-runtime/readiness/ runs the tests.
+This module also collects what the tests need from the CIB. runtime/readiness/ runs the tests.
 """
 
 from __future__ import annotations
@@ -40,21 +40,23 @@ STORAGE_AGENTS = frozenset(
         "mpathpersist",
     )
 )
-"""Agents that make files or devices appear on the node where they run."""
+"""The resource agents that provide storage, whose files or devices exist only on the node where the agent runs."""
 _LIFECYCLE_TASKS = ("start", "stop", "promote", "demote", "migrate_to", "migrate_from")
 _DIGEST_CHARS = 8
 
 
 @dataclass(frozen=True, slots=True)
 class ResourceUnderTest:
-    """One resource as a node's readiness tests see it.
+    """The facts about one resource that a node needs to test whether the resource could start there.
 
-    `definition` is the digest of its agent and parameters, and `tested` also covers the test settings. `started_s` is when it
-    was started on this node, or None if it does not run here. `has_run_with_current_parameters` means that the CIB shows a
-    run with this definition.
-    `mounts` are the directories whose contents move between the nodes. `waits_for_storage` means that the resource needs storage
-    that is on another node. `addresses` are the failover IPs that it runs with. `cluster_addresses` are all failover IPs, and
-    `later_addresses` are those that start only after this resource. `has_managed_routes` means that the cluster adds routes.
+    - `definition` is a digest of its agent and parameters. `tested` is a digest that also covers the test settings.
+    - `started_s` is when it was started on this node, or None if it does not run here.
+    - `has_run` is True if the CIB shows that it has run on this node with its current parameters.
+    - `mounts` are the directories whose contents move between the nodes.
+    - `waits_for_storage` is True if it needs storage that is on another node.
+    - `addresses` are the failover IPs that it runs with, and `cluster_addresses` are all failover IPs.
+    - `later_addresses` are the failover IPs that start only after this resource.
+    - `has_managed_routes` is True if the cluster adds routes.
     """
 
     id: str
@@ -141,10 +143,10 @@ def is_testable(rsc: Resource, node: Node) -> bool:
 
 
 def could_take_over(rsc: Resource, node: Node, checks: FollowedChecks) -> bool:
-    """Return True if location constraints allow the resource on the node, now or after a change of leader.
+    """Return True if location constraints let the resource run on the node, either now or after a leader election.
 
-    A resource may be tied by a health check to the elected leader of another service, such as Patroni. It could then run on
-    any node that may be elected.
+    A location rule may keep a resource with the current leader of other software, such as Patroni. Such a resource can move to
+    any node that may be elected leader.
     """
     return not is_banned(rsc, node) or (node.id in rsc.allowed and checks.follows_leader(rsc))
 
@@ -172,9 +174,10 @@ def _is_serving_on_node(copies: list[Resource], node: Node) -> bool:
 
 
 def prerequisites(rsc: Resource, *, is_mandatory: bool = False) -> list[Resource]:
-    """Return the primitives that the resource runs on top of: earlier group members and colocation primaries, transitively.
+    """Return the primitives that the resource depends on, directly or indirectly.
 
-    With `is_mandatory`, a colocation counts only if the resource cannot run without its primary.
+    These are the earlier members of its group, and the resources that it is colocated with. With `is_mandatory`, only
+    colocations with the score INFINITY count.
     """
     found: dict[Resource, None] = {}
     waiting = [rsc]
@@ -199,7 +202,7 @@ def _direct_prerequisites(rsc: Resource, score_min: int) -> Iterator[Resource]:
 
 
 def address_of(cluster: Cluster, rsc: Resource) -> str:
-    """Return the IP address that the resource configures, or "" if it is not an address."""
+    """Return the IP address that an address resource, such as IPaddr2, manages. Return "" for any other resource."""
     if rsc.agent[2] not in ADDRESS_AGENTS:
         return ""
     parameters = rsc_params(cluster, rsc, None)
@@ -216,7 +219,10 @@ def definition_digest(cluster: Cluster, rsc: Resource, node: Node) -> str:
 
 
 def readiness_test_input_digest(cluster: Cluster, rsc: Resource, node: Node) -> str:
-    """Return a short digest that changes whenever earlier test results no longer apply to the resource."""
+    """Return a short digest of the resource's agent, parameters and readiness test settings.
+
+    When the digest changes, earlier test results no longer apply.
+    """
     settings = {
         name: rsc.meta.get(name, "")
         for name in (READINESS_ENABLED_SETTING, READINESS_FILES_SETTING, READINESS_IGNORE_SETTING, READINESS_COMMAND_SETTING)
@@ -235,7 +241,8 @@ def history_of(cluster: Cluster, rsc: Resource, node: Node) -> list[HistoryEntry
 def has_run_with_current_parameters(cluster: Cluster, rsc: Resource, node: Node) -> bool:
     """Return True if the CIB shows that the resource runs or has run on the node with its present parameters.
 
-    The CIB keeps only the last start or stop. A stop shows an earlier run, unless it cleaned up after a failed start or probe.
+    The CIB keeps only the last start or stop. A recorded stop therefore counts as evidence of an earlier run, unless it
+    followed a failed start or probe.
     """
     entries = history_of(cluster, rsc, node)
     if node in rsc.active_nodes and not rsc.failed and not rsc.pending_action:

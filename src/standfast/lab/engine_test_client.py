@@ -1,10 +1,10 @@
-"""A line-driven client of the cluster layer, for the engines' benchmark and live tests.
+"""A test client for the cluster engine, controlled through stdin. The engine benchmark and the live tests use it.
 
     python -m standfast.lab.engine_test_client -c FILE --run-dir DIR --state-dir DIR
 
 It reads the commands `say TEXT`, `fill BYTES COUNT MESSAGES_IN_FLIGHT`, `leave` and `quit`. It prints a JSON line for each
-event, which is encoded as on the engine's socket. `fill` sends COUNT messages of BYTES bytes, with at most
-MESSAGES_IN_FLIGHT in flight, and prints only one line of statistics.
+event, which is encoded as on the engine's socket. `fill` sends COUNT messages of BYTES bytes, with at most MESSAGES_IN_FLIGHT
+in flight, and prints only one line of statistics.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ class Filler:
         self.first_us = self.last_us = 0
 
     def next(self, now_us: int) -> bytes | None:
-        """Return the next payload, or None if the window is full or all messages have been sent."""
+        """Return the next benchmark message to send, or None if `window` messages are in flight or all have been sent."""
         if self.sent >= self.count or self.sent - self.back >= self.window:
             return None
         self.sent += 1
@@ -61,7 +61,7 @@ class Filler:
         return _FILL_MESSAGE_HEADER.pack(_FILL_MESSAGE_MARKER, now_us, self.sent).ljust(self.size, b"x")
 
     def came(self, now_us: int, payload: bytes) -> None:
-        """Record the delivery of one of our own messages, and its latency."""
+        """Record that the cluster has delivered one of this client's benchmark messages back to it, and measure the latency."""
         self.back += 1
         self.last_us = now_us
         self.latencies_us.append(now_us - _FILL_MESSAGE_HEADER.unpack_from(payload)[1])

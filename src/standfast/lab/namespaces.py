@@ -1,6 +1,7 @@
-"""Creates sets of Linux namespaces, each kept alive by one holder process.
+"""Creates the Linux namespaces that act as the hosts and networks of the test lab.
 
-When a host's holder dies, the kernel kills all processes inside and removes the network.
+Each set of namespaces is kept alive by one idle process, its holder. When the holder of a lab host dies, the kernel kills all
+processes inside and removes the host's network.
 """
 
 from __future__ import annotations
@@ -27,7 +28,10 @@ while True:
 
 
 class Space:
-    """A network namespace, plus mount, UTS and pid namespaces for a host. It requires root, at least in a user namespace."""
+    """A network namespace for the test lab. With `host`, it also has its own mount, UTS and pid namespaces.
+
+    Creating one requires root, but root of a user namespace is enough.
+    """
 
     def __init__(self, name: str, *, host: bool) -> None:
         self.name = name
@@ -38,7 +42,7 @@ class Space:
         self.pid = self._wait_for_namespace_holder_pid(host)
         self._flags = ["-n", *(["-m", "-u", "-p"] if host else [])]
         self._own = "pid" if host else "net"
-        """The type of namespace by which a process is recognized as belonging here.
+        """The type of namespace that `processes` compares to find the processes that run inside.
 
         A lab host uses "pid", not "net", because its web server runs in the real machine's network namespace.
         """
@@ -70,8 +74,9 @@ class Space:
         return done
 
     def processes(self) -> list[int]:
-        """Return the pids of all processes inside, except the one that keeps the namespaces alive. They are the pids that the
-        caller's namespace uses.
+        """Return the pids of all processes in these namespaces, except the one that keeps the namespaces alive.
+
+        The pids are numbered as the caller sees them, not as they appear inside.
         """
         mine = os.readlink(f"/proc/{self.pid}/ns/{self._own}")
         found = []
@@ -83,10 +88,10 @@ class Space:
         return sorted(found)
 
     def named(self, comm: str) -> list[int]:
-        """Return the pids of the live processes inside that have the name `comm`.
+        """Return the pids of the live processes in these namespaces that have the name `comm`.
 
-        Zombies are skipped. A dead process stays a zombie while its parent nsenter is stopped, and nsenter stops whenever its
-        child does.
+        Zombies are skipped, because they can linger. When a process gets SIGSTOP, its parent nsenter stops too, and cannot
+        reap the process if it is then killed.
         """
         found = []
         for pid in self.processes():
@@ -105,7 +110,7 @@ class Space:
 
     def close(self) -> None:
         """Kill all processes inside, which destroys the namespaces."""
-        if self._own == "net" and self._process.poll() is None:  # Without a pid namespace, kill each process.
+        if self._own == "net" and self._process.poll() is None:  # Without a pid namespace, kill the processes one by one.
             end_s = time.monotonic() + END_S
             while self.processes() and time.monotonic() < end_s:  # Repeat, to catch processes that were just starting.
                 self.signal_all(signal.SIGKILL)
@@ -136,7 +141,7 @@ def ending_with_parent(argv: Sequence[str]) -> list[str]:
 
 
 def enter_user_namespace(argv: Sequence[str]) -> None:
-    """Unless running as root, exec `argv` as root of a new user namespace. In that case this function does not return."""
+    """Replace this process with the command `argv`, run as root of a new user namespace. Do nothing if already root."""
     if os.geteuid() == 0:
         return
     own = ["--user", "--map-root-user", "--mount", "--pid", "--fork", "--mount-proc", "--kill-child=KILL"]

@@ -1,9 +1,10 @@
-"""Serves commands typed on a remote host, by translating each local API request into messages to the cluster's daemons.
+"""Lets commands such as `crm` work on a Pacemaker Remote node, by forwarding their requests to the cluster's daemons.
 
-The cluster may be Pacemaker, or Standfast, which understands the same messages (tool_sessions.py). Each exchange is a
-generator (`Talk`) that yields messages or pauses, receives the replies, and returns the command's reply.
+The cluster may be Pacemaker, or Standfast, which understands the same messages (tool_sessions.py). Each request is handled by
+a generator (`Talk`). The generator yields messages or pauses, receives the daemons' replies, and returns the reply for the
+command.
 
-Reads are answered from a copy of the whole CIB, by the same rules as on a member. Transient attributes are set through
+Reads are answered from a copy of the whole CIB, by the same rules as on a cluster node. Transient attributes are set through
 Pacemaker's `attrd`, which would otherwise overwrite them in the CIB.
 """
 
@@ -126,8 +127,9 @@ def _send_cib_change(operation: Json, cib: Cib) -> Part:
 
 
 def _fill_in_node_type_and_name(content: Element, cib: Cib) -> None:
-    """Add a type and a name to each `<node>` in `content` that is not in the CIB yet. Such a node is taken to be a remote
-    node, because the CIB lists a remote node only once it has an attribute.
+    """Give each `<node>` in `content` that is not in the CIB yet the type "remote", and its id as its name.
+
+    An unlisted node is assumed to be a remote node, because the CIB lists a remote node only once it has an attribute.
     """
     known = {node.get("id") for node in cib.configuration.iterfind("nodes/node")}
     for node in content.iter("node"):
@@ -220,8 +222,8 @@ def _resource_and_primitive_ids(cib: Cib, name: str) -> set[str]:
 def _delete_history_request(node: str, history: Element, manager: str | None) -> Element:
     """Build the request to delete a resource's operation history on `node`.
 
-    `manager` names the cluster node that must carry it out. If it is None, the request goes to the cluster node that is
-    connected to this host.
+    `manager` is the name of the cluster node that must delete the history. With None, the cluster node that is connected to
+    this remote host does so.
     """
     deletion = build_xml_element("rsc_op", **{"transition-key": _DUMMY_TRANSITION_KEY, "on_node": node})
     about = {name: history.get(name, "") for name in ("id", "class", "provider", "type") if history.get(name)}
@@ -323,15 +325,15 @@ class _ForwardedRequest:
     sessions: dict[str, str] = field(default_factory=dict)
     """Maps each cluster daemon's name to the id of the session with it."""
     waits_for: tuple[str, int, bool] | None = None
-    """The awaited reply: (session id, message number, whether it arrives as an event)."""
+    """The reply that this request is waiting for, as (session id, message number, True if it comes as an IPC event)."""
     until_us: int | None = None
 
 
 class CommandForwarder:
-    """Forwards the requests of commands on this remote host to the cluster, and collects the answers.
+    """Forwards requests from commands on this remote node to the cluster, and returns the answers to the commands.
 
-    Each request opens its own proxy session with every cluster daemon that it needs. `token` makes session ids unique across
-    hosts, because a cluster node keeps them all in one table.
+    Each request opens its own IPC proxy session with every cluster daemon that it needs. A cluster node keeps the sessions of
+    all remote nodes in one table, so their ids must be unique. Each id therefore starts with `token`.
 
     Invariants: each session belongs to one request, which waits for either a reply or a timer. At most FORWARDED_REQUESTS_MAX
     requests are in progress.
@@ -364,7 +366,7 @@ class CommandForwarder:
         session, what = message.get("lrmd_ipc_session", ""), message.get("lrmd_ipc_op")
         talk = self._owners.get(session)
         if talk is None or talk.client != client:
-            return []  # The session has already ended.
+            return []  # Ignore a message for an IPC proxy session that has already ended.
         if what == "destroy":
             return self._fail(talk, "the cluster node has ended the session")
         if talk.waits_for is None:
@@ -389,7 +391,7 @@ class CommandForwarder:
 
     @property
     def next_deadline_us(self) -> int | None:
-        """Return the earliest time at which a forwarded request that is pausing must continue, or None."""
+        """Return the time at which `timer_fired` must be called next, or None if no request is waiting for a timer."""
         return min((talk.until_us for talk in self._talks.values() if talk.until_us is not None), default=None)
 
     def timer_fired(self, now_us: int) -> _Effects:

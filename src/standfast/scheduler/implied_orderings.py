@@ -39,8 +39,8 @@ def create_primitive_constraints(cluster: Cluster, rsc: Resource) -> None:
     if rsc.outermost_parent().promotable or rsc.role > Role.UNPROMOTED:
         order_tasks(cluster, rsc, "demote", rsc, "stop", Order.PROMOTED_THEN_IMPLIES_FIRST)
         order_tasks(cluster, rsc, "start", rsc, "promote", Order.UNRUNNABLE_FIRST_BLOCKS)
-    # Delete a resource's operation history before probing the resource on the same node.
-    # If the probe is required, the deletion is cancelled.
+    # Order the deletion of a resource's operation history before a probe of the resource on the same node.
+    # As in any ordering with THEN_CANCELS_FIRST, the first action (the deletion) is cancelled if the probe must run.
     order_tasks(cluster, rsc, "lrm_delete", rsc, "monitor", Order.IF_ON_SAME_NODE | Order.THEN_CANCELS_FIRST)
     order_restart_around_unfencing(cluster, rsc)
     if rsc.utilization and uses_utilization(cluster):
@@ -116,9 +116,9 @@ NESTED_CONNECTION_SCORE = 10_000
 
 
 def _order_with_vm_or_container(cluster: Cluster, rsc: Resource) -> None:
-    """Order and colocate a resource with the VM or container resource that it runs in (its launcher).
+    """Make a resource start after, stop before and run with the VM or container resource that it runs in.
 
-    If that VM or container is a guest node, restrict the resource to that node instead.
+    If that VM or container is a guest node, only restrict the resource to that node.
     """
     launcher = rsc.launcher
     if launcher is None:
@@ -128,8 +128,8 @@ def _order_with_vm_or_container(cluster: Cluster, rsc: Resource) -> None:
     if rsc.connection:
         if not rsc.nesting_allowed:
             _avoid_remote_nodes(cluster, launcher)
-        # After a cleanup, a probe may find the guest's VM or container still running.
-        # The stop of the connection resource therefore waits for that probe.
+        # After a cleanup, a probe may find that a guest node's VM or container is still running.
+        # Stop the Pacemaker Remote connection to the guest node only after that probe.
         order_tasks(cluster, launcher, "monitor", rsc, "stop", Order.ORDERED)
     elif launcher.connection:
         behind = launcher
@@ -144,13 +144,14 @@ def _order_with_vm_or_container(cluster: Cluster, rsc: Resource) -> None:
 
     order_tasks(cluster, launcher, "start", rsc, "start", Order.FIRST_IMPLIES_THEN | Order.UNRUNNABLE_FIRST_BLOCKS)
     order_tasks(cluster, rsc, "stop", launcher, "stop", Order.THEN_IMPLIES_FIRST)
-    # A bundle's connection may run on a different host, so that its container can run on a remote node.
+    # A bundle's container may run on a remote node, where the Pacemaker Remote connection to it cannot run.
+    # Colocating that connection with the container is therefore only a preference.
     score = NESTED_CONNECTION_SCORE if rsc.nesting_allowed else INFINITY
     new_colocation(cluster, "#resource-with-container", score, rsc, launcher, explicit=False)
 
 
 def connection_to_hosted_guest(rsc: Resource) -> Resource | None:
-    """Return the connection to the guest node that this resource provides, or None if it provides none."""
+    """Return the Pacemaker Remote connection to the guest node that runs in this VM or container, or None."""
     return next((launched for launched in rsc.launched if launched.connection), None)
 
 
@@ -216,7 +217,10 @@ def _order_promotable_instances(cluster: Cluster, clone: Resource, ordered: bool
 
 
 def _instance_task(op: Op) -> str:
-    """Return the instance task that corresponds to a clone's pseudo-action, for example "start" for "running"."""
+    """Return the operation of a clone's instances that the clone's pseudo-action `op` stands for.
+
+    For example, the pseudo-action "running" completes when the instances have run "start".
+    """
     task = op.task
     if task in ("notify", "notified"):
         task = op.meta.get("notify_key_operation", task)
@@ -268,10 +272,10 @@ def _is_ordering_interleaved(first: Op, then: Op) -> bool:
 def update_clone_ordered_actions(
     cluster: Cluster, first: Op, then: Op, node: Node | None, flags: int, flag_mask: int, kind: int
 ) -> int:
-    """Update the flags of the actions `first` and `then` of an ordering, where `then` belongs to a clone or bundle.
+    """Apply the ordering "`first` before `then`" to the flags of both actions, where `then` belongs to a clone or bundle.
 
-    The ordering is also applied to the instances' actions, pairwise if the clones interleave. Return a bit mask that says
-    which of the two actions changed.
+    The flags say whether an action is optional and runnable. The ordering is also applied to the instances' actions, pairwise
+    if the clones interleave. Return a bit mask that says which of the two actions changed.
     """
     if then.rsc is None:
         return 0
@@ -291,12 +295,12 @@ def update_clone_ordered_actions(
 
 
 def _interleaved_action(op: Op, instance: Resource, task: str, node: Node | None, is_first: bool = False) -> Op | None:
-    """Return the action of a clone instance that takes part in an ordering between interleaved clones.
+    """Return the action of one clone instance that an ordering with interleave=true applies to.
 
-    A bundle replica has two candidates: the action of its container, and that of the resource inside.
+    An instance of a bundle has two candidates: the action of its container, and that of the resource inside.
 
-    - If the replica comes first in the ordering (`is_first`), use the inner resource's action, except for a stop.
-    - If the replica comes second, use the container's action, except for a promotion or demotion.
+    - If the instance comes first in the ordering (`is_first`), use the inner resource's action, except for a stop.
+    - If the instance comes second, use the container's action, except for a promotion or demotion.
     """
     inside = op.task not in ("stop", "stopped") if is_first else op.task in ("promote", "promoted", "demote", "demoted")
     holder = resource_that_determines_role(instance) if inside else instance
@@ -375,7 +379,7 @@ def _add_replica_constraints(cluster: Cluster, bundle: Resource, replica: Replic
         order_tasks(cluster, container, "stop", replica.ip, "stop", Order.THEN_IMPLIES_FIRST | Order.GUEST_ALLOWED)
         new_colocation(cluster, "#ip-with-container", INFINITY, replica.ip, container, explicit=False)
     if replica.remote is not None:
-        # The connection's implicit constraints order and colocate it with its container.
+        # Order and colocate the replica's Pacemaker Remote connection with the replica's container.
         replica.remote.variant_methods().internal_constraints(cluster, replica.remote)
 
 
@@ -388,8 +392,8 @@ def bundle_action_flags(op: Op, node: Node | None) -> int:
     return _collective_action_flags(op, data.containers, node)
 
 
-# The operations that Pacemaker's task enum lists.
-# Pacemaker treats all other operations, such as "cancel" and "delete", as unspecified.
+# The operations that Pacemaker's scheduler knows by name, in its enum of tasks.
+# Any other recurring operation on a guest node is not ordered after the start of the connection to that node.
 _PACEMAKER_TASKS = (
     "monitor",
     "start",
@@ -494,9 +498,8 @@ def _order_action_on_remote_node(cluster: Cluster, op: Op, task: str, connection
         else:
             _order_action_after_start(cluster, connection, op)
     elif task == "demote":
-        # A demotion needs its own ordering after the connection's start only if the connection must move or is in an unknown
-        # state.
-        # For any other state of the connection, the ordering of the resource's stop already covers the demotion.
+        # If the connection to the remote node must first be started or moved, demote the resource only after that.
+        # In any other case, the ordering of the resource's stop already covers the demotion.
         if state in (ConnectionState.MUST_MOVE, ConnectionState.UNKNOWN):
             _order_action_after_start(cluster, connection, op)
     elif op.is_recurring:
@@ -518,8 +521,8 @@ def _order_action_on_guest_node(cluster: Cluster, op: Op, task: str, connection:
         _order_action_after_start(cluster, launcher, op, Order.FIRST_IMPLIES_THEN)
         _order_action_after_start(cluster, connection, op)
     elif task in ("stop", "demote"):
-        # A stop or demotion inside a guest node must run before the connection to the guest stops.
-        # If the guest's VM or container has failed, its stop implies the action, so no ordering is needed.
+        # Stop or demote a resource inside a guest node before the connection to that node stops.
+        # A failed guest needs no such ordering, because stopping its VM or container also stops everything inside.
         if not launcher.failed:
             _order_before_stop(cluster, op, connection)
     elif not op.is_recurring:

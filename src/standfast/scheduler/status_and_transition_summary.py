@@ -37,9 +37,10 @@ _PING_AGENTS = ("ping", "pingd")
 
 
 def observed_cluster_state(cluster: Cluster, *, shows_pending: bool = True) -> ObservedClusterState:
-    """Return the cluster status, or an empty one if this run only computes actions.
+    """Return the status of the nodes and resources, as commands such as `crm status` show it.
 
-    If `shows_pending` is false, resource roles reflect completed operations only.
+    The status is empty if the caller of the scheduler asked only for actions. If `shows_pending` is false, resource roles
+    reflect completed operations only.
     """
     leaves = [leaf for rsc in cluster.planned_resources() for leaf in primitives(rsc)]
     # Compute the fail counts even if the caller wants no status, because the computation also reports configuration errors.
@@ -212,7 +213,10 @@ def _resource_status(cluster: Cluster, rsc: Resource, shows_pending: bool) -> Re
 
 
 def _candidate_nodes(cluster: Cluster, clone: Resource) -> tuple[str, ...]:
-    """Return the nodes on which a clone is allowed. If there are none yet (opt-in cluster), return those where it was probed."""
+    """Return the names of the nodes on which a clone may run.
+
+    With symmetric-cluster=false, no node may be allowed yet. In that case, return the nodes on which the clone was probed.
+    """
     nodes = [entry.node for entry in clone.allowed.values()]
     return tuple(node.name for node in nodes or cluster.nodes if nodes or node.id in clone.probed)
 
@@ -331,7 +335,10 @@ class _ResourceChangeSummarizer:
         )
 
     def _nodes_and_roles(self, origin: Node | None, target: Node | None) -> tuple[tuple[str, str], ...]:
-        """Return the source, destination and relevant roles of a change, keyed by their attribute names in Pacemaker's XML."""
+        """Return the nodes and roles to show in a resource's "Transition Summary" line.
+
+        Each is a pair of Pacemaker's XML attribute name and its value, for example ("dest", "node2").
+        """
         rsc = self.rsc
         needs_role = rsc.role > Role.STARTED or rsc.next_role > Role.UNPROMOTED
         now, then = ("role", ROLE_TEXT[rsc.role]), ("next-role", ROLE_TEXT[rsc.next_role])

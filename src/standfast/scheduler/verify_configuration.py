@@ -1,10 +1,11 @@
 """Verifies a configuration and returns the errors and warnings that `crm_verify` reports.
 
-There are three checks, in this order: schema validation (cib/schema_validation.py), the checks that the scheduler omits for
-speed because they affect no decision (`non_scheduling_problems`), and a scheduler run. As in Pacemaker
-(lib/pacemaker/pcmk_verify.c), a document that fails schema validation is checked no further, and reports on the state of
-nodes and resources are omitted
-(pcmk__sched_err).
+There are three steps. First, the document is validated against the schema (cib/schema_validation.py). Then
+`non_scheduling_problems` makes the checks that affect no decision, which the scheduler skips for speed. Last, the scheduler is
+run.
+
+As in Pacemaker (lib/pacemaker/pcmk_verify.c), a document that fails schema validation is checked no further. Reports on the
+state of nodes and resources are omitted too (Pacemaker's pcmk__sched_err).
 """
 
 from __future__ import annotations
@@ -66,7 +67,10 @@ class VerificationResult(NamedTuple):
 
 
 def verify(root: etree._Element, now_s: int, where: str = "cib") -> VerificationResult:
-    """Verify a `cib` element at the wall-clock time `now_s`, without modifying it. Reports are located as `where:LINE`."""
+    """Verify a `cib` element at the wall-clock time `now_s`, without modifying it.
+
+    `where` is the document's file name, which reports show together with a line number.
+    """
     if root.tag != "cib":
         what = f"Input is not a CIB (outermost element is {root.tag!s} not cib)"
         return VerificationResult((error("verify.not-a-cib", what, "", "", f"{where}:{root.sourceline or 1}"),), conforms=False)
@@ -97,7 +101,7 @@ def verify(root: etree._Element, now_s: int, where: str = "cib") -> Verification
 
 def _configuration_problems(upgraded_root: etree._Element, now_s: int) -> list[Report]:
     """Return the configuration errors and warnings, without line numbers, for a document in the current schema."""
-    # Without a status section nothing can be planned, so the configuration is only unpacked.
+    # The scheduler needs a status section. Without one, only parse the configuration and collect its errors.
     is_whole = upgraded_root.find("status") is not None
     told = (
         *non_scheduling_problems(upgraded_root),

@@ -1,4 +1,4 @@
-"""Lists the faults that a rehearsal tries, injects each of them, and measures its effect on the services."""
+"""Lists the faults that `standfast rehearse` simulates, injects each of them, and measures its effect on the services."""
 
 from __future__ import annotations
 
@@ -35,14 +35,18 @@ FAULT_KINDS_BY_SEVERITY = ("power", "isolate", "freeze", "switch", "monitor", "s
 """The kinds of fault, most severe first. Pairs of severe faults are simulated before other pairs."""
 
 NETWORK_FAULT_KINDS = ("isolate", "switch", "cable", "pair")
-"""The network faults. They are repaired at the end of a run, to show what happens when the partitions merge."""
+"""The kinds of fault that cut network connections.
+
+Such a fault is repaired at the end of its simulation, to show what happens when the partitions merge.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """One fault to inject. `words` describes it to the user, and `lasting_us` is its duration if it is temporary.
+    """One fault to inject into the simulated cluster.
 
-    `what` names its targets (nodes, a link or a service). For the kind "configure", it holds the new configuration.
+    `what` names the affected nodes, link or service. For the kind "configure", `what` holds the new configuration instead.
+    `words` is the description shown to the user. `lasting_us` is the duration of a temporary fault.
     """
 
     kind: str
@@ -299,7 +303,7 @@ class FaultRun:
         return self._outcome(before, rests=self._run_until_stable(fault.lasting_us + world.cluster.fencing_ms * US_PER_MS))
 
     def _power_off_target(self, fencing_node: str, target: str) -> bool:
-        """Power off `target` permanently. Return False if `fencing_node` is isolated and cannot reach the power switch."""
+        """Simulate fencing by powering off `target` for good. Return False if `fencing_node` is isolated and cannot do so."""
         if fencing_node in self._cut_off:
             return False
         self._world.power_off(next(node for node, name in self._world.cluster.names.items() if name == target))

@@ -119,9 +119,10 @@ def _run_rehearsal(argv: Sequence[str]) -> int:
 
 
 def _analyse_single_failures(path: str) -> dict[str, Any]:
-    """Compute what would happen to the running cluster after each possible single failure.
+    """Predict what would happen to the running cluster after each possible single failure.
 
-    Simulating network splits is slow, so that part is taken from the previous analysis if its inputs are unchanged.
+    Simulating network splits is slow. The splits are therefore reused from the previous result, which is read from stdin, if
+    corosync.conf and the membership are unchanged.
     """
     from standfast.host.process_priority import use_idle_priority
 
@@ -139,7 +140,7 @@ def _analyse_single_failures(path: str) -> dict[str, Any]:
         last = {} if sys.stdin.isatty() else dict(json.loads(sys.stdin.read() or "{}"))
     except (ValueError, TypeError):
         raise Refused(error("rehearse.usage", "stdin does not contain an earlier proof"), exit_code=EXIT_DATA) from None
-    with Connection("manager") as manager:  # The manager answers these two read-only calls without delaying its scheduler.
+    with Connection("manager") as manager:  # The two calls below only read, and do not delay the cluster's scheduler.
         xml, fencings = manager.call("cib.query")["xml"], manager.call("fence.history")["records"]
     now_s = int(time.time())
     root = etree.fromstring(xml.encode(), etree.XMLParser(resolve_entities=False, no_network=True, huge_tree=True))

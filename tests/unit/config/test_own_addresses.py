@@ -25,7 +25,7 @@ def _interface(name: str, *addresses: HostAddress, is_up: bool = True, has_carri
 FIRST, SECOND = HostAddress("172.16.0.10", 24), HostAddress("fd00::10", 64)
 
 
-def test_a_host_with_all_its_links_has_no_faults() -> None:
+def test_no_broken_link_is_reported_if_the_host_has_the_address_of_every_link() -> None:
     interfaces = (_interface("eth0", FIRST), _interface("eth1", SECOND))
     assert broken_link_reports(parse_config(_config()), ["172.16.0.10", "fd00::10"], interfaces, "a") == ()
 

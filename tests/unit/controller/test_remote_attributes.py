@@ -46,7 +46,7 @@ def part(rig: RemoteRig, changed_on: str) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("changed_on", ["n1", "n2"])
-def test_remote_node_attributes_set_in_the_connected_partition_survive_the_merge(changed_on: str) -> None:
+def test_attributes_set_for_a_remote_node_by_its_own_partition_survive_the_merge(changed_on: str) -> None:
     rig = with_far(start_s=8)
     said_by_agent(rig, "n1", pingd="100", old="1")
     for count in ("50", "0"):  # Repeat the partition, as a loose cable would.
@@ -62,7 +62,7 @@ def test_remote_node_attributes_set_in_the_connected_partition_survive_the_merge
 
 @pytest.mark.slow
 @pytest.mark.parametrize("is_promoted", [False, True])
-def test_after_a_split_a_remote_node_takes_the_other_sides_promotion_score_unless_promoted(is_promoted: bool) -> None:
+def test_promotion_score_set_by_the_other_partition_applies_only_to_an_unpromoted_remote_node(is_promoted: bool) -> None:
     """A primary marks a lost replica as lacking data. A former primary wrongly does the same to its successor."""
     rig = with_far(start_s=8)
     said_by_agent(rig, "n1", master_db="1000")

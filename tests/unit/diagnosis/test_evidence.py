@@ -66,7 +66,7 @@ def test_readiness_test_results_are_ignored_after_the_resources_parameters_chang
     assert proved(question).sentence().startswith("Unproven: ")
 
 
-def test_failure_prediction_findings_and_metrics_all_show_a_service_missing_on_the_standby() -> None:
+def test_service_not_installed_on_the_standby_appears_in_status_findings_and_metrics() -> None:
     question = with_reports(cluster(WEB + UNFENCED), beta=BROKEN)
     status = {"quorate": True, "proof": {**proved(question).summary(), "is_current": True}}
     assert status["proof"]["text"] == "If alpha fails, web stays down: it is not installed on beta (crm what-if all)"
@@ -91,7 +91,7 @@ def test_failure_analysis_makes_no_prediction_while_a_service_is_down() -> None:
     assert proved(failed).sentence() == "No verdict while web is down (crm doctor)"
 
 
-def test_failed_start_is_reported_as_state_cause_and_fix_and_names_the_node() -> None:
+def test_report_of_a_failed_start_gives_the_failed_node_and_the_cleanup_command() -> None:
     question = cluster(WEB.replace("alpha", "beta") + UNFENCED + "property no-quorum-policy=ignore\n")
     inject_node_shutdown(question.root, "alpha")
     question = after(question, "web_start_0@beta=6", "web_stop_0@beta=0")
@@ -121,7 +121,7 @@ def test_data_loss_is_predicted_if_an_agents_attribute_shows_replica_lag(agent: 
 
 
 @pytest.mark.parametrize(("limit", "cost_ms"), [(4, 6400), (12, 2400)])
-def test_predicted_outage_respects_the_action_limit(limit: int, cost_ms: int) -> None:
+def test_predicted_outage_duration_depends_on_node_action_limit(limit: int, cost_ms: int) -> None:
     text = "".join(f"primitive s{n} Dummy\n" for n in range(12)) + "location home /.*/ 100: alpha\n"
     question = cluster(f"{text}property stonith-enabled=false node-action-limit={limit}\n")
     for start in question.root.iterfind(".//lrm_rsc_op[@operation='start']"):

@@ -109,13 +109,13 @@ def patroni_texts(monkeypatch: pytest.MonkeyPatch, leader: str, replica: str = "
         ),
     ],
 )
-def test_patroni_leader_needs_a_replica_that_may_be_promoted(
+def test_patroni_leader_without_a_promotable_replica_is_reported_with_the_reason(
     monkeypatch: pytest.MonkeyPatch, recorded: tuple[str, ...], expected: list[str]
 ) -> None:
     assert patroni_texts(monkeypatch, answer(*recorded)) == expected
 
 
-def test_patroni_lag_counts_only_if_the_replica_confirms_it(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_lag_seen_by_the_patroni_leader_is_reported_only_if_the_replica_confirms_it(monkeypatch: pytest.MonkeyPatch) -> None:
     leader = answer("patroni-healthy.json", '"lag": 10008', '"lag": 9000000')
     assert patroni_texts(monkeypatch, leader, answer("patroni-replica.json")) == []
     behind = answer("patroni-replica.json", '_location": 50', '_location": 40')

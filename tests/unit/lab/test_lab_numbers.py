@@ -66,7 +66,7 @@ def test_client_probe_lists_each_switch_between_the_two_answering_hosts() -> Non
 
 
 @pytest.mark.usefixtures("without_processes")
-def test_client_probe_orders_a_reply_delayed_by_a_pulled_cable_by_its_request_time() -> None:
+def test_client_probe_does_not_count_a_delayed_reply_from_the_old_host_as_a_switch_back() -> None:
     """Asked of a before the fault at 1.0, and sent when the cable came back, between two answers of b."""
     probe = probe_of((0.9, "a"), (1.5, "b"))
     probe._answers += [Answered(2.0, 0.95, "a"), Answered(2.1, 2.1, "b")]
@@ -105,7 +105,7 @@ def test_benchmark_goal_is_judged_by_the_median_and_a_timeout_counts_as_the_wors
     assert bench_failover.is_goal_missed(measure, values) is missed
 
 
-def test_bench_json_has_goals_only_for_standfast_and_lists_skipped_stacks() -> None:
+def test_benchmark_json_sets_goals_only_for_standfast_and_lists_skipped_ha_software() -> None:
     values: bench_failover.Values = {("standfast", "cut"): [0.31234567, None, 0.4], ("keepalived", "cut"): [2.5]}
     document = json.loads(json.dumps(bench_failover.as_json(values, ["run 2: broke"], {"pacemaker": "not here"}, 3)))
     ours, theirs = document["results"]
@@ -167,14 +167,14 @@ def test_benchmark_ratios_compare_median_outages_of_stacks_with_the_same_failure
     ]
 
 
-def test_allowed_false_failovers_are_zero_by_default_and_match_keepalived_when_tuned() -> None:
+def test_benchmark_allows_no_false_failover_by_default_and_as_many_as_keepalived_when_tuned() -> None:
     counts = {"standfast": 1, "keepalived-375": 2, "standfast-36": 3, "keepalived-36": 4}
     results = {name: FalseFailovers(count, 0.0, 0.0) for name, count in counts.items()}
     assert bench_comparison.false_failover_limits(results) == {"standfast": 0, "standfast-36": 4}
 
 
 @pytest.mark.parametrize(("stack", "silence_ms"), [(KeepalivedAt375, 375), (KeepalivedAt36, 36)])
-def test_tuned_keepalived_stack_has_the_failure_timeout_that_its_name_states(
+def test_keepalived_benchmark_settings_give_the_intended_vrrp_master_down_interval(
     stack: type[KeepalivedAt375], silence_ms: int
 ) -> None:
     assert 1000 * stack.heartbeat_s * (3 + (256 - stack.priority) / 256) == pytest.approx(silence_ms, abs=0.1)

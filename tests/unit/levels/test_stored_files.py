@@ -24,7 +24,7 @@ def test_journal_in_format_version_1_is_still_readable() -> None:
     assert [each.get("id") for each in found.cib.root.iter("primitive", "nvpair")] == ["o1", "ha-vip"]
 
 
-def test_journal_of_release_0_2_0_is_readable_and_new_records_add_the_state_history() -> None:
+def test_journal_of_release_0_2_0_is_readable_although_it_has_no_state_history() -> None:
     """The journal stays version 1: what it says of the past is new in 0.3.0, and missing in older records."""
     found = recover_newest_record((SECOND / "journal").read_bytes())
     assert found is not None

@@ -253,7 +253,7 @@ def test_last_man_standing_window_opens_only_in_a_quorate_partition() -> None:
     assert (cluster.shown(), cluster.at(1).expected_votes) == ("1+ 2+ 3+", 5)
 
 
-def test_last_man_standing_never_needs_less_than_a_majority_of_present_votes() -> None:
+def test_last_man_standing_still_requires_a_majority_after_a_nodes_votes_are_raised() -> None:
     cluster = Cluster(equal(4), QuorumSettings(last_man_standing=True))
     cluster.down(4)
     cluster.adjust(0, "votes", 1, 5)
@@ -275,7 +275,7 @@ def test_clean_leave_never_lowers_expected_votes_below_the_configured_value() ->
     quorum.check()
 
 
-def test_clean_leave_with_allow_downscale_lowers_grown_expected_votes() -> None:
+def test_clean_leave_with_allow_downscale_lowers_expected_votes_to_the_configured_value() -> None:
     cluster = Cluster(equal(5), QuorumSettings(allow_downscale=True, expected_votes=3))
     assert cluster.at(1).expected_votes == 5
     told = {node: cluster.nodes[node].votes_to_announce() for node in cluster.nodes}
@@ -357,7 +357,7 @@ def test_member_that_announced_no_votes_counts_with_its_configured_votes() -> No
         (QuorumSettings(allow_downscale=True), 4, [], ("AllowDownscale",)),
     ],
 )
-def test_disabled_quorum_options_are_reported(
+def test_quorum_option_that_conflicts_with_other_settings_is_disabled_and_reported(
     settings: QuorumSettings, nodes: int, codes: list[str], flags: tuple[str, ...]
 ) -> None:
     quorum = VoteQuorum(settings, NodeId(1), {NodeId(node): 1 for node in range(1, nodes + 1)})

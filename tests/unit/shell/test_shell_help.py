@@ -109,7 +109,7 @@ def test_help_flag_prints_the_usage_instead_of_running_the_command(
     assert "usage: " in capsys.readouterr().out
 
 
-def test_abbreviation_notice_is_printed_only_once(capsys: pytest.CaptureFixture[str]) -> None:
+def test_notice_about_an_abbreviated_command_is_printed_only_once(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["rsc", "help"]) == 0
     assert capsys.readouterr().err.count("is accepted as") == 1
 
@@ -126,7 +126,7 @@ def test_abbreviation_notice_is_printed_only_once(capsys: pytest.CaptureFixture[
         ("nosuch", "help lists the commands"),
     ],
 )
-def test_command_of_another_level_gets_a_suggestion_with_that_level(
+def test_command_typed_at_the_wrong_crm_level_gets_a_hint_naming_the_right_level(
     line: str, remedy: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert main(line.split()) == 1

@@ -1,24 +1,24 @@
 """Failure detection: tracks which peers are reachable, and decides when to send heartbeats and probes.
 
-One timer sends the heartbeats to all peers. A peer that has been silent for `suspect_us` is probed until it answers or times
-out. A single lost packet therefore never matters: with the defaults, six probes are sent between suspicion and timeout.
+One timer sends the heartbeats to all peers. A probe is a heartbeat that asks for an answer. A peer that has been silent for
+`suspect_us` is suspect, and is probed until it answers or times out. A single lost packet therefore never matters: with the
+defaults, six probes are sent between suspicion and timeout.
 
-The timeout is adaptive. Let `peak` be the longest recent stall, which decays with STALL_DECAY_TIME_CONSTANT_US. A stall is
-the time by which a gap between two packets exceeded the heartbeat interval. Stalls of this node count too, because guests of one
-hypervisor run short of CPU together. Then
+The timeout adapts to stalls. A stall is the time by which a gap between two packets exceeded the heartbeat interval. Stalls of
+this node count too, because guests of one hypervisor run short of CPU together. Let `peak` be the longest recent stall, which
+decays with STALL_DECAY_TIME_CONSTANT_US. Then
 
     timeout = clamp(floor, heartbeat + 2 * peak + 2 * rtt, learned_us_max)
 
 A gap 1.5 times as long as the longest recent one is thus tolerated, and an equally long one is tolerated for an hour. On a
 quiet network the timeout is the floor, and it never exceeds `token`. A configured `token` is also the floor, unless
-`silence_floor_ms` is set. A silence within the upper limit raises the timeout
-even if the peer was declared down meanwhile. A longer silence does not, because it was an outage, and the next outage should
-be detected just as quickly.
+`silence_floor_ms` is set. A silence within the upper limit raises the timeout even if the peer was declared down meanwhile. A
+longer silence does not, because it was an outage, and the next outage should be detected just as quickly.
 
 The timeout neither speeds up a takeover nor lets a node keep an address longer. A node's lease ends `lease` after the last
 heartbeat that its peers acknowledged, however long they tolerate its silence (membership_lease.py). A lost node's services
-start elsewhere only after it has stepped down (step_down.py, lost_nodes.py). A node's lease outlasts its own timeout, so
-no host loses its address because another host died.
+start elsewhere only after it has stepped down (step_down.py, lost_nodes.py). A node's lease outlasts its own timeout, so no
+host loses its address because another host died.
 
 The timeout alone would mistake a briefly stalled process (SIGSTOP, swapping, CPU starvation) for a dead host. A suspect peer
 is therefore also pinged, since its kernel answers ICMP without any process. While the kernel answers, silence is tolerated for
@@ -28,10 +28,10 @@ detected without this delay (ADR 0018).
 A closed port means that the peer's engine has exited while its host is up, usually for a restart. The peer remains a member
 for `restart_us_max` (1 s by default), and its next incarnation replaces it immediately (ADR 0027).
 
-Each member has its own timeout. Once another member has declared a peer down, this node uses the minimum timeout for that
-peer, or none at all if the peer's port is closed (which the other member may not know). Otherwise the members would disagree
-for up to `token`. The first to detect the failure would be alone in its view meanwhile, and a healthy host would lose its
-address.
+Each member has its own timeout, so the members could disagree about a peer for up to `token`. The first member to detect the
+failure would meanwhile be alone in its view, and this healthy host would lose its address. So once another member has declared
+a peer down, this node uses the minimum timeout for that peer. It does not wait at all if the peer's port is closed, which the
+other member may not know.
 """
 
 from __future__ import annotations
@@ -51,9 +51,9 @@ DOWN_PEER_HEARTBEAT_DIVISOR = 2
 """A peer that is down gets only every second heartbeat, which detects a healed partition soon enough."""
 
 HEARTBEAT_SYNC_SLACK_DIVISOR = 5
-"""How long a node waits for a peer's heartbeat before it sends its own, as a fraction (1/N) of the heartbeat interval.
+"""Limits how long a node delays its own heartbeat to wait for a peer's: the heartbeat interval divided by this number.
 
-Nodes synchronize their heartbeats, so that a single wakeup can both receive and send.
+A node sends its heartbeat right after receiving that peer's, so that one wakeup of the process does both.
 """
 
 LOGGED_HOLD_DOWN_US_MIN = 4 * US_PER_S
@@ -90,11 +90,16 @@ FLAPPING_WINDOW_US = 60 * US_PER_S
 
 
 SUSPECT_PING_INTERVAL_US = 45_000
-"""The interval between pings to a suspect peer's host. By default, a ping accompanies every second probe."""
+"""The interval between ICMP pings to a silent peer, which show whether its host is still up.
+
+With the default timeouts, this is one ping for every two probes (heartbeats that ask for an answer).
+"""
 
 EARLY_PROBE_ROUND_TRIPS_MIN = 4
-"""The address keeper speeds up its ARP probes to finish them while a peer is suspect, but only if that time holds this many round
-trips. Otherwise a live holder's reply could arrive after the takeover.
+"""How many network round trips must fit between suspecting a silent peer and declaring it down, to allow early ARP probes.
+
+Early probes check in that time whether the peer's failover IPs are still in use, which shortens the takeover. With fewer round
+trips, the reply of a peer that is still alive could arrive after the takeover.
 """
 
 BRIEF_PEER_ABSENCE_US_MAX = US_PER_S
@@ -107,10 +112,9 @@ enough to tell such a link from a working one.
 HOLD_DOWN_US = US_PER_S
 HOLD_DOWN_US_MAX = 8 * US_PER_S
 FLAPS_BEFORE_BACKOFF = 5
-"""How often in a row a peer may be lost soon after returning before its hold-down period grows.
+"""The number of flaps in a row after which each further flap doubles a peer's wait before it may rejoin.
 
-The hold-down period is the time for which a returning peer must stay reachable before it may rejoin. It is HOLD_DOWN_US up to
-this many losses, and each further loss doubles it.
+A flap is the loss of a peer soon after its return. Up to this number, the peer must stay reachable for HOLD_DOWN_US.
 """
 REJOIN_DELAY_US_MAX = 9_500 * US_PER_MS
 """The limit on how long a flapping peer is kept from rejoining, counted from its return.
@@ -120,7 +124,7 @@ After this time it may rejoin as soon as it has been steadily reachable for BRIE
 
 HOLD_DOWN_HEARTBEAT_WINDOW = 5
 HOLD_DOWN_HEARTBEATS_NEEDED = 2
-"""A returning peer counts as stable if at least this many of every HOLD_DOWN_HEARTBEAT_WINDOW heartbeats arrive.
+"""How many of every HOLD_DOWN_HEARTBEAT_WINDOW heartbeats must arrive from a peer that was down before it may rejoin.
 
 The ratio is below one half, because a peer that considers this node down sends only every second heartbeat.
 """
@@ -162,7 +166,7 @@ class Detector:
         """Record an authenticated packet from `node`. A new `boot` id means that the node's previous incarnation has ended."""
         p = self.peers[node]
         if boot == p.ended_boot:
-            return  # Ignore a delayed packet from a run of the peer's engine that has already left the cluster.
+            return  # Ignore a delayed packet that the peer sent before it left the cluster.
 
         old_state = p.state
         old_boot = p.boot
@@ -191,7 +195,7 @@ class Detector:
         self._log(notice("engine.unsteady", what, f"it was lost {p.losses} times, each time soon after it had come back"))
 
     def on_heartbeat(self, now_us: int, node: NodeId, heartbeat: Heartbeat) -> None:
-        """Process a heartbeat's timestamps: save its send time for the next echo, and measure the round-trip time."""
+        """Measure the round-trip time from a peer's heartbeat, and save its timestamp, which our next heartbeat echoes back."""
         p = self.peers[node]
         silence = p.ended_silence
         if silence is not None and silence.measure_stall(now_us, heartbeat):
@@ -231,10 +235,11 @@ class Detector:
                 p.record_stall(now_us, stall_us)
 
     def _align_heartbeats(self, now_us: int, node: NodeId) -> None:
-        """Send this node's heartbeats right after those of the node with the lowest id arrive, which saves a wakeup.
+        """Synchronize this node's heartbeats with those of the reachable node with the lowest id.
 
-        `node` is the sender of the heartbeat that has just arrived. If this node has only just sent its own heartbeats, it
-        waits for that node's next one, but not so long that its peers would suspect it.
+        This node then sends right after it receives, so that one wakeup of the process does both. `node` is the sender of the
+        heartbeat that has just arrived. If this node has only just sent a heartbeat, it waits for the next one from `node`.
+        The wait is too short for peers to suspect this node.
         """
         lowest = self.hears[0].node if self.hears else self._local
         if not node == lowest < self._local:
@@ -291,7 +296,10 @@ class Detector:
             p.hold_down.since_us = min(now_us, p.hold_down.since_us + late_us)
 
     def reprobe_peers(self, now_us: int) -> None:
-        """Restart the timeout of every reachable peer and probe it, because a long local stall has made its state stale."""
+        """Probe every peer that is not down, and restart its timeout.
+
+        This is called after this process has not run for a long time, so its knowledge of the peers is out of date.
+        """
         for p in self.peers.values():
             if p.state is not PeerState.ABSENT:
                 p.heard_us = now_us
@@ -303,8 +311,8 @@ class Detector:
     def declare_suspects_down(self, now_us: int) -> None:
         """Declare all silent peers down without waiting for their timeouts.
 
-        This is called when this node has left the membership for lack of acknowledgements, so that it does not propose a new
-        view that includes those peers.
+        This is called when this node leaves the membership because too few peers have acknowledged its heartbeats. The node
+        would otherwise propose a new membership that includes the silent peers.
         """
         for p in self.peers.values():
             if p.state is PeerState.SUSPECT:
@@ -322,8 +330,10 @@ class Detector:
 
     @property
     def early_probe_window_us(self) -> int:
-        """Return the least time between the suspicion of a peer and its timeout, in which its failover IPs can be probed.
-        Return 0 if a peer's round-trip time is too long for that.
+        """Return how long a silent peer's failover IPs can be probed by ARP before the peer is declared down.
+
+        This is the minimum peer timeout, less the silence after which a peer is suspect. Return 0 if the network's round-trip
+        time is too long to get replies within that time.
         """
         window_us = self._times.bound_us_min - self._times.suspect_us
         rtt_us = max((p.rtt_us for p in self.peers.values() if p.is_reachable), default=0)
@@ -339,7 +349,10 @@ class Detector:
         return due_us
 
     def run_timers(self, now_us: int) -> list[tuple[NodeId, bool]]:
-        """Apply the peers' timeouts, and return (node, wants_answer) for each heartbeat or probe that must be sent."""
+        """Check each peer's timeout, and return (node, wants_answer) for each heartbeat that is due.
+
+        `wants_answer` is True for a probe, which is a heartbeat that the peer must answer.
+        """
         out: list[tuple[NodeId, bool]] = []
         is_any_peer_late = False
         is_beat = now_us >= self._next_beat_us
@@ -419,10 +432,10 @@ class PeerEvent(IntEnum):
 
 @dataclass(slots=True)
 class _SilenceMeasurement:
-    """Measures, after a timed-out peer has returned, how much of its silence was a stall rather than packet loss.
+    """Determines whether a peer that timed out and then returned had stalled (was not running), or its packets were lost.
 
-    The silence lasted for `lasted_us`, and the peer was stalled for `stalled_us` of that. The stall is the longest time that one
-    of this node's heartbeats waited to be read by the peer, according to the peer's replies. Delays on the return path are
+    The silence lasted for `lasted_us`, and the peer was stalled for `stalled_us` of that. The stall is the longest time that
+    one of this node's heartbeats waited to be read by the peer, according to the peer's replies. Delays on the return path are
     ignored, because a host without a carrier queues its outgoing packets.
     """
 
@@ -431,24 +444,25 @@ class _SilenceMeasurement:
     ended_us: int
     stalled_us: int = 0
     waited_us: int | None = None
-    """The longest time that one of this node's heartbeats waited to be read by the peer. It still includes the offset between
-    the two hosts' clocks.
+    """The longest delay between this node sending a heartbeat and the peer reading it.
+
+    The two times come from different hosts, so the value includes the offset between their clocks.
     """
 
     @property
     def may_be_arp_queue_delay(self) -> bool:
-        """Return True if the delay of this node's heartbeats may have been caused by ARP resolution, not by a stalled peer.
+        """Return True if the peer may only seem to have stalled, because this node's heartbeats were queued for ARP.
 
-        ARP holds back only the heartbeats sent after the peer timed out. A real stall delays the earlier ones too. So a real
-        stall shows as a delay at least as long as the time from the timeout to the peer's return.
+        ARP delays only the heartbeats sent after the peer timed out, whereas a real stall also delays earlier ones. A delay
+        shorter than the time from the timeout to the peer's return may therefore be due to ARP.
         """
         return self.stalled_us < min(self.lasted_us - self.timeout_us, ARP_QUEUE_DELAY_US_MAX)
 
     def measure_stall(self, now_us: int, heartbeat: Heartbeat) -> bool:
-        """Use a heartbeat from the returned peer to measure how long it had stalled. Return True once the result is final.
+        """Update the estimate of how long the peer had stalled from one of its heartbeats. Return True once it is final.
 
-        The result is final when the peer acknowledges a heartbeat sent after the silence. That exchange was not delayed, so it
-        reveals the offset between the two clocks.
+        The estimate needs the offset between the two hosts' clocks. That offset is known once the peer acknowledges a
+        heartbeat sent after its return, because that exchange was not delayed.
         """
         if heartbeat.echo_us < self.ended_us:
             waited_us = heartbeat.sent_us - heartbeat.held_us - heartbeat.echo_us
@@ -503,7 +517,10 @@ class HoldDown:
         return self.since_us + min(self.needed_us, left_us)
 
     def is_over(self, now_us: int, heartbeat_us: int) -> bool:
-        """Return True if the peer has been stable for long enough. Restart the period if too few heartbeats have arrived."""
+        """Return True if the returning peer has been reachable for long enough to rejoin.
+
+        If too few of its heartbeats have arrived in that time, restart the waiting period and return False.
+        """
         if now_us < self.ends_us:
             return False
         if self.beats * heartbeat_us * HOLD_DOWN_HEARTBEAT_WINDOW >= (now_us - self.since_us) * HOLD_DOWN_HEARTBEATS_NEEDED:
@@ -567,10 +584,10 @@ class Peer:
 
     @property
     def silence_timeout_us(self) -> int:
-        """Return the silence after which the peer is declared down.
+        """Return how long the peer may stay silent before it is declared down.
 
-        This is normally the adaptive timeout. It is longer while the peer's host answers pings or its engine is restarting,
-        and shorter if another member has already declared the peer down.
+        This is normally `timeout_us`, which adapts to recent stalls. It is longer while the peer's host answers pings or its
+        engine is restarting. It is shorter if another member has already declared the peer down.
         """
         is_missed = self.lost_elsewhere_us > self.heard_us
         if self.is_port_closed:
@@ -727,7 +744,7 @@ class Peer:
             self.on_event(now_us, PeerEvent.LATE)
 
     def clear_timed_out_state(self) -> None:
-        """Forget that the peer timed out, because this host had no carrier and the peer is not to blame."""
+        """Forget that the peer was lost through a timeout. This is called if the cause was this host's own loss of carrier."""
         self.expired_timeout_us = 0
 
     def _record_packet(self, now_us: int) -> None:
@@ -736,7 +753,7 @@ class Peer:
         self.heard_us = now_us
 
     def record_stall(self, now_us: int, stall_us: int) -> None:
-        """Adapt the peer's timeout to an observed stall or packet gap of `stall_us`, which may recur."""
+        """Raise the peer's timeout, if necessary, so that another delay of `stall_us` in its heartbeats is tolerated."""
         if now_us - self.decayed_us >= STALL_DECAY_UPDATE_INTERVAL_US:
             self.peak_us -= (
                 self.peak_us * min(now_us - self.decayed_us, STALL_DECAY_TIME_CONSTANT_US) // STALL_DECAY_TIME_CONSTANT_US

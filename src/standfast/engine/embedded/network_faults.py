@@ -98,8 +98,10 @@ class NetworkFaults:
         self._ignores_quorum = False
 
     def set_quorum_policy(self, *, ignores_quorum: bool) -> None:
-        """Record whether no-quorum-policy is `ignore`. If that changes, log any current lack of quorum again in the new
-        wording.
+        """Record whether no-quorum-policy is `ignore`.
+
+        The log message about missing quorum depends on this policy. If the policy changes while quorum is missing, that
+        message is therefore logged again.
         """
         if ignores_quorum != self._ignores_quorum:
             self._ignores_quorum = ignores_quorum
@@ -123,7 +125,7 @@ class NetworkFaults:
         elif isinstance(event, DatagramTooLarge):
             self._links.on_probe_too_large(event.link, event.address, event.size)
         elif (node := nodelist.owners.get((event.link, event.address))) is not None:
-            # Evidence is stored only for absent peers. For any other peer, it goes into a throwaway object.
+            # Ping replies and ICMP errors are kept only for absent peers, so any other peer gets a temporary record.
             absence = self._absent.get(node) or _AbsentPeerEvidence(now_us)
             if isinstance(event, PingAnswered):
                 absence.on_ping_reply(now_us)
@@ -148,7 +150,8 @@ class NetworkFaults:
             found["links.address-taken", quorum.local, number] = _address_conflict_report(address, mac)
         absent = [node for node in listed.peers if node not in members]
         too_old = [node for node in absent if self._links.is_peer_release_too_old(node)]
-        # The usual advice for missing quorum is to start the absent node, which does not help if its release is too old.
+        # The no-quorum report normally advises starting the absent nodes.
+        # If their Standfast release is too old to join, advise upgrading them instead.
         if reason is not None and too_old:
             names = " and ".join(node_name_or_id(node, listed.names) for node in too_old)
             remedy = f"install the other nodes' release on {names}, and start it again"
@@ -243,7 +246,10 @@ class NetworkFaults:
             yield (verdict.code, node, 0), verdict
 
     def _handshake_fault(self, now_us: int, node: NodeId, name: str) -> Report | None:
-        """Return the reason why a peer that is sending datagrams cannot join, or None if no reason is known."""
+        """Return a report on why a peer cannot join although its datagrams arrive, or None if no cause is known.
+
+        Either this node rejects the datagrams, or its replies do not reach the peer.
+        """
         health = self._links.health(node)
         if (refused := self._links.rejection_reason(now_us, node)) or not (
             health and self._links.is_stuck_in_handshake(now_us, node)
@@ -271,9 +277,9 @@ class NetworkFaults:
         if absence.answered_us >= recent_us and not self._was_heard_recently(now_us, node):
             what = f"{name} answers ping, but no cluster traffic arrives from its UDP port {port}"
             if self._links.session(node) is not None and absence.answered_us - absence.answering_since_us < RESTORE_QUARANTINE_US:
-                # The peer may have been restored from a snapshot, after which it stays silent for this long
-                # (membership_lease.py).
-                # A restored host cannot tell its peers why it is silent, because any message would reuse an encryption nonce.
+                # A host that was restored from a VM snapshot deliberately stays silent for a while (membership_lease.py).
+                # It cannot announce that, because any message would reuse an encryption nonce.
+                # So do not blame a firewall until that time has passed.
                 wait = f"{RESTORE_QUARANTINE_US // US_PER_S} s"
                 why = f"the cause is not known yet; a host that was restored from a snapshot stays out for {wait}"
                 return warning("links.fell-silent", what, why, f"wait {wait}, or run crm doctor there")

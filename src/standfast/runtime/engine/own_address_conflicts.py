@@ -45,7 +45,10 @@ Without this pause, two nodes with the same address would answer each other fore
 """
 
 INTERFACE_CACHE_S = 1.0
-"""How long the list of this host's interfaces is cached, so that an ARP flood cannot delay the engine's heartbeats."""
+"""How long the list of this host's interfaces is cached.
+
+Reading the list for every frame of an ARP flood would delay the engine's heartbeats.
+"""
 
 ARP_FRAME_READ_BYTES = 64
 DATAGRAM_BYTES_MAX = 1 << 16
@@ -145,7 +148,8 @@ class AddressWatch:
         self._places = dict.fromkeys(ip for ip in addresses if ":" not in ip)
         with contextlib.suppress(OSError):
             self._changes = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.NETLINK_ROUTE)
-            # Receive only changes of this node's own addresses, so that failover IP renewals do not wake the engine.
+            # Every renewal of a failover IP causes a netlink notification, which would needlessly wake the engine.
+            # Let only notifications about this node's own addresses through.
             attach_filter(self._changes, address_change_filter(tuple(self._places)))
             self._changes.bind((0, _RTMGRP_IPV4_IFADDR))
             self._loop.add_reader(self._changes.fileno(), self._on_address_change, self._changes)

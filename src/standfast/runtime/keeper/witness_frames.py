@@ -1,7 +1,7 @@
-"""Encodes, sends and receives the Ethernet frame in which a node tells the others which hosts should answer on a network.
+"""Sends and receives the Ethernet frames in which the holder of a failover IP shares its list of witnesses.
 
-Such a host is called a witness. It is outside the cluster and was recently seen by the node that holds a failover IP. Another
-node can query the witnesses to test its own connectivity (agents/ip/isolation_check.py).
+A witness is a host outside the cluster that the holder has recently seen on the failover IP's network. Another node can query
+the witnesses to test its own connectivity (agents/ip/isolation_check.py).
 
 The frame travels on the failover IP's own network, which need not be the network of the heartbeats. If a switch drops the
 frame, or the receiver runs an earlier release, the receiver relies on its own neighbours.
@@ -73,9 +73,9 @@ class NeighbourListSocket:
             self._socket = None
 
     def send(self, mac: bytes, share: ShareWitnesses) -> None:
-        """Broadcast a list of neighbours that other nodes can use to test their connectivity, with `mac` as its source.
+        """Broadcast the addresses of neighbouring hosts, which other nodes can query to test their own connectivity.
 
-        Raise OSError if the interface is down.
+        `mac` is the frame's source address. Raise OSError if the interface is down.
         """
         if self._socket is not None:
             self._socket.sendto(encode(mac, share), (share.interface, ETHER_TYPE))
@@ -88,8 +88,8 @@ class NeighbourListSocket:
                 frame, (interface, _, packet_type, *_) = sock.recvfrom(_FRAME_BYTES_MAX)
             except OSError:
                 break
-            # Accept only broadcasts.
-            # Frames from a VLAN that this host has not configured get another packet type, and are dropped too.
+            # Accept only frames that the kernel classifies as broadcasts.
+            # This also drops broadcasts from a VLAN that this host has not configured, which get another packet type.
             if packet_type == socket.PACKET_BROADCAST:
                 latest[interface] = frame
         for interface, frame in latest.items():

@@ -31,7 +31,10 @@ class SchedulerInputArchive:
         self._is_quiet = False
 
     def save_input(self, xml: bytes, now_s: int, notices: tuple[Report, ...]) -> Path | None:
-        """Save one input CIB, and return the file's path. Return None if its series is disabled or the write fails."""
+        """Save one input CIB as a pe-input, pe-warn or pe-error file, depending on the most severe of `notices`.
+
+        Return the file's path. Return None if the write fails, or if the cluster is set to keep no files of that kind.
+        """
         loud = {notice.severity for notice in notices}
         series = "error" if Severity.ERROR in loud else "warn" if Severity.WARNING in loud else "input"
         limit = _series_limit(xml, series)

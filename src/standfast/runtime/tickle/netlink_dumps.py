@@ -1,4 +1,7 @@
-"""Blocking netlink requests for the threads of this package. The address keeper has separate netlink code, which never blocks."""
+"""Blocking netlink requests for the threads that track and reset TCP connections (tickle ACKs).
+
+The address keeper has separate netlink code, which never blocks.
+"""
 
 from __future__ import annotations
 

@@ -56,7 +56,7 @@ Effect = TypeVar("Effect")
 
 
 class HostsWorld(SimulationWorld, Protocol):
-    """The interface that a simulated host needs from its world (implemented in cluster_world.py)."""
+    """What a simulated host needs from the surrounding cluster simulation (implemented in cluster_world.py)."""
 
     seed: int
     wall_us: int
@@ -73,9 +73,11 @@ class HostsWorld(SimulationWorld, Protocol):
 
 
 class SimulatedProcess(ABC, Generic[Event, Effect]):
-    """A simulated process with an event loop. Events are queued while it is paused or busy, and it can pause between effects.
+    """A simulated process that takes events from a queue, and performs the effects (I/O requests) that each one causes.
 
-    `life` is its incarnation number. Events addressed to an earlier incarnation are dropped.
+    Events stay queued while the process is paused or busy. A pause can begin between two effects of one event.
+
+    `life` counts the starts of the process. Events addressed to it before its latest start are dropped.
     """
 
     def __init__(self, world: HostsWorld, host: EngineHost, kernel: SimulatedKernel) -> None:
@@ -98,14 +100,17 @@ class SimulatedProcess(ABC, Generic[Event, Effect]):
         self.is_paused = self.is_running
 
     def resume(self) -> None:
-        """Resume the process, as SIGCONT does. It finishes its interrupted effects before it handles queued events."""
+        """Resume the process, as SIGCONT does. It first finishes the event that the pause interrupted, then handles the queue."""
         if self.is_paused and not self.is_frozen:
             self.is_paused = False
             self.slept_us = self.world.now_us
             self._on_resumed()
 
     def reschedule_timers(self) -> None:
-        """Schedule all timers again after the machine was frozen, because none of them fired and its clock may have shifted."""
+        """Set this process's timers again after its virtual machine was paused.
+
+        No timer fires during the pause, and the machine's clock may have shifted.
+        """
         self._queue = deque(event for event in self._queue if not isinstance(event, TimerFired))
         for timer in list(self.timers.values()):
             self._arm_timer(timer)
@@ -171,7 +176,7 @@ class SimulatedProcess(ABC, Generic[Event, Effect]):
         self._process_queue()
 
     def _arm_timer(self, wanted: SetTimer) -> None:
-        # Create a new object each time, so that the callback below can tell by identity that its timer was replaced.
+        # Store a fresh copy of the timer, so that `ring` can tell by identity whether the timer has been set again since.
         timer = self.timers[wanted.name] = SetTimer(wanted.at_us, wanted.name)
 
         def ring() -> None:
@@ -224,12 +229,12 @@ class SimulatedKeeper(SimulatedProcess[KeeperInput | NetworkChange, KeeperEffect
         self.kernel.watched.clear()
 
     def on_membership(self, membership: ConfirmedMembership) -> None:
-        """Pass a membership from the engine to this process, and keep a copy to pass again if the process restarts."""
+        """Deliver a new cluster membership to the address keeper, and save it for delivery after a restart of the keeper."""
         self._membership = membership
         self.deliver_soon(membership)
 
     def engine_started(self) -> None:
-        """Send the engine, which has just restarted, the last membership that this process received before the restart."""
+        """Handle a restart of the cluster engine: the address keeper sends it the last membership that the keeper knows."""
         keeper = self.keeper
         if keeper is not None and not self.is_paused:
             self.world.at(IPC_LATENCY_US, lambda: self.world.give(self.id, keeper.membership))
@@ -286,10 +291,12 @@ class SimulatedKeeper(SimulatedProcess[KeeperInput | NetworkChange, KeeperEffect
 
 
 class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
-    """A simulated manager process, together with its host's kernel, disk, agents and keeper.
+    """Simulates a host's resource manager process, and owns the host's simulated kernel, disk, agents and address keeper.
 
-    `units` maps systemd unit names to resource ids. Invariants: `node` is not None exactly while the process runs. As in the
-    runtime, messages sent after a `Store` are held back until the journal write is durable.
+    `units` maps systemd unit names to resource ids.
+
+    Invariants: `node` is not None exactly while the process runs. As in production, messages that follow a journal write
+    (`Store`) are held back until that write is on disk.
     """
 
     def __init__(self, world: HostsWorld, host: EngineHost) -> None:
@@ -475,7 +482,7 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
             self._held.clear()
             self._storing = 0
             self.disk.pending_writes.clear()
-            # Put the disk failure at the front of the queue, so that no waiting event can report the failed write as stored.
+            # Report the disk failure before all queued events, whose handlers could otherwise confirm the write as saved.
             self._queue.appendleft(fx.DiskFailed(fault, held))
             self._process_queue()
             self._schedule(DISK_RETRY_US, self._retry_failed_disk)

@@ -72,9 +72,10 @@ def _print_colocations(
     is_dependents: bool,
     is_deep: bool,
 ) -> None:
-    """Print the resources colocated with `resource` if `is_dependents` is set, otherwise those that it is colocated with.
+    """Print the colocation constraints of `resource` in one direction.
 
-    `visited` holds the resources already visited, to detect loops.
+    With `is_dependents`, print the resources that follow `resource`. Otherwise print the resources that `resource` follows.
+    `visited` holds the resources already printed, to detect loops.
     """
     found = () if resource in visited else resource.with_this if is_dependents else resource.this_with
     visited.add(resource)

@@ -76,7 +76,7 @@ def _clear_history(invocation: Invocation, *, refresh: bool) -> int:
 
 
 def _report_dry_run(invocation: Invocation, node: str) -> int:
-    """Report the cleanup as a dry run, because a CIB file has no cluster that could probe resources."""
+    """Print what a cleanup would do, without doing it. This is used with CIB_file, where no cluster could probe resources."""
     names = (
         resource_ids_affected_by_cleanup(invocation.cluster.root, invocation.name, whole=not invocation.is_forced)
         if invocation.name
@@ -265,7 +265,10 @@ def _temporary_stop_operations(invocation: Invocation, resource: ResourceStatus)
 
 
 def _set_target_role_operation(pair: Element, value: str) -> Operation:
-    """Return an operation that sets an existing target-role nvpair, addressed through its ancestor elements."""
+    """Return a CIB operation that sets the existing target-role nvpair `pair` to `value`.
+
+    The operation's XML nests the nvpair in its ancestors, which tells the CIB where to find it.
+    """
     levels = [("nvpair", {"id": str(pair.get("id")), "name": "target-role", "value": value})]
     place = pair.getparent()
     while place is not None and place.tag != "resources":
