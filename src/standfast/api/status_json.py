@@ -86,7 +86,7 @@ def _pairs_from_json(data: Any) -> tuple[tuple[str, str], ...]:
 
 
 def plan_to_json(plan: Plan) -> dict[str, Any]:
-    """Convert a plan to the reply of the `plan` verb. The reply has the number of actions, but not the transition graph."""
+    """Convert a scheduler plan to the reply of the `plan` API call. The reply counts the actions but does not list them."""
     return {
         "summary": [asdict(change) for change in plan.changes],
         "scores": [asdict(score) for score in plan.scores],

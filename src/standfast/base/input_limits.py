@@ -1,4 +1,4 @@
-"""The size limits of inputs that several packages read, and the one way to read an input of unknown size.
+"""Size limits for inputs that several packages read, and the function that reads a stream within such a limit.
 
 The table of limits in docs/configuration.md is generated from these constants and those of each parser.
 """

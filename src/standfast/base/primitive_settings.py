@@ -1,7 +1,7 @@
-"""Reads a primitive's agent, parameters and meta attributes from the CIB, including those of its template, and computes
-digests.
+"""Reads a primitive's agent, parameters and meta attributes from the CIB, and computes the digest of its parameters.
 
-This module serves code outside the scheduler. It does not evaluate rules.
+Settings from the primitive's template are included. Rules are not evaluated, because this module serves code outside the
+scheduler.
 
 The digest shows whether a resource's definition has changed since an operation ran. The executor stores it in the history, and
 the scheduler recomputes it from the configuration. If the two differ, the resource is restarted. The format is that of
@@ -30,15 +30,17 @@ def agent_of(primitive: Element) -> tuple[str, str, str]:
 
 
 def parameters_of(primitive: Element) -> dict[str, str]:
-    """Return the primitive's instance attributes. A value that depends on a rule is used only if there is no unconditional
-    one.
+    """Return the primitive's parameters (instance attributes).
+
+    Rules are not evaluated. A value that depends on a rule is used only if the parameter has no unconditional value.
     """
     return merge_sets_without_evaluating_rules(_attribute_sets(primitive, "instance_attributes"))
 
 
 def meta_attributes_of(primitive: Element) -> dict[str, str]:
-    """Return the primitive's meta attributes, including those inherited from its parents and rsc_defaults. Sets with rules are
-    ignored.
+    """Return the primitive's meta attributes, including those inherited from its parents and rsc_defaults.
+
+    Attribute sets that have a rule are ignored.
     """
     defaults = [found for above in primitive.iterancestors("configuration") for found in above.iterfind("rsc_defaults/*")]
     containers = [list(above.iterchildren("meta_attributes")) for above in primitive.iterancestors(*PARENT_RESOURCE_TAGS)]

@@ -28,14 +28,12 @@ RESOURCE, NODE = "Resource '{}' not found", 'Node "{}" is not a cluster node'
 
 
 def no_such_resource(code: str, name: str, known_names: Iterable[str], fallback: str = "crm resource status") -> Refused:
-    """Return the error for an unknown resource. Its remedy suggests a similar name, or the command `fallback` if there is
-    none.
-    """
+    """Return the error for an unknown resource. Its remedy is a similar name if one exists, or else the command `fallback`."""
     return Refused(
         error(code, RESOURCE.format(name), "", did_you_mean(name, known_names, fallback)), exit_code=EXIT_NO_SUCH_OBJECT
     )
 
 
 def no_such_node(code: str, name: str, known_names: Iterable[str], fallback: str = "crm node show") -> Refused:
-    """Return the error for an unknown node. Its remedy suggests a similar name, or the command `fallback` if there is none."""
+    """Return the error for an unknown node. Its remedy is a similar name if one exists, or else the command `fallback`."""
     return Refused(error(code, NODE.format(name), "", did_you_mean(name, known_names, fallback)), exit_code=EXIT_NO_SUCH_OBJECT)

@@ -15,12 +15,13 @@ from standfast.base.ids import US_PER_S, NodeId
 from standfast.base.report import Refused, Report, error, warning
 
 TieBreaker = Literal["lowest", "highest"] | tuple[NodeId, ...]
-"""The value of auto_tie_breaker_node, which selects the half of an even split that keeps quorum. A list of nodes is in order
-of preference.
+"""The value of auto_tie_breaker_node: the node whose half keeps quorum when the cluster splits evenly.
+
+Several node ids are listed in order of preference.
 """
 
 VOTES_MAX = 0xFFFF
-"""The upper limit of every vote count. (Corosync's votequorum keeps its result in 8 bits.)"""
+"""The most votes that a node may have or that a cluster may expect. Corosync's votequorum keeps its result in only 8 bits."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,8 +47,9 @@ class QuorumSettings:
 
 @dataclass(frozen=True, slots=True)
 class QuorumRules:
-    """The effective quorum rules, after defaults and contradictions are resolved. `tie_breaker` is None without
-    auto_tie_breaker.
+    """The quorum rules in effect, after defaults are applied and contradictory settings are resolved.
+
+    `tie_breaker` is None if auto_tie_breaker is off.
     """
 
     expected_votes: int
@@ -104,7 +106,7 @@ def _without_contradictions(rules: QuorumRules, votes_by_node: Mapping[NodeId, i
         why = "auto_tie_breaker decides an even split, and the two are mutually exclusive"
         remedy = "remove one of the two from quorum { } in corosync.conf"
         reports.append(warning("quorum.two-node-off", "two_node is switched off", why, remedy))
-        rules = replace(rules, two_node=False)  # as in Corosync, the wait_for_all that two_node implied stays on
+        rules = replace(rules, two_node=False)  # As in Corosync, wait_for_all stays on, even if only two_node enabled it.
 
     if rules.two_node and len(votes_by_node) > 2:
         why = f"the nodelist has {len(votes_by_node)} nodes, and each part of a split would be quorate"
@@ -141,21 +143,22 @@ _STORED_VERSION = 1
 
 
 LOST_NODE_STOP_WAIT_US_MAX = 2 * 3600 * US_PER_S
-"""The longest time that a peer may ask this node to wait for a lost node's services to stop. The longest permitted `token`
-needs about an hour.
+"""The longest time that a peer may ask this node to wait for a lost node's services to stop.
+
+The wait grows with `token` in corosync.conf, and is about an hour for the largest permitted value.
 """
 
 
 @dataclass(frozen=True, slots=True)
 class Handover:
-    """What a member tells the others during a view change about earlier views and the nodes that are being left out.
+    """What a member knows about earlier views and lost nodes, which it tells the other members during a view change.
 
     - `quorate_seq` is the number of the last view in which the member had quorum, or 0.
     - `objection_seq` is the number of an earlier view that may still have quorum elsewhere, or 0 (quorum/quorum_history.py).
-    - `stopping_us` is how much longer an absent node may run its services, judging by when the member last heard it
-      (embedded/lost_nodes.py).
+    - `stopping_us` is how much longer a lost node may still be running its services (embedded/lost_nodes.py).
 
-    It is sent only if all members support protocol level 4.
+    `stopping_us` is based on when the member last heard the lost node. The record is sent only if all members support protocol
+    level 4.
     """
 
     quorate_seq: int = 0
@@ -180,8 +183,9 @@ class PeerVotes:
 
 
 def write_peer_votes(announcement: PeerVotes) -> bytes:
-    """Encode a node's quorum state in nine bytes, followed by its `Handover` record (what it knows about absent nodes) if it
-    has one.
+    """Encode a node's votes and quorum flags in nine bytes.
+
+    If the announcement has a `Handover` record (what the node knows about earlier views and lost nodes), append that record.
     """
     flags = (
         announcement.is_quorate * _FLAG_QUORATE
@@ -225,12 +229,12 @@ def read_peer_votes(reader: Reader) -> PeerVotes:
 
 @dataclass(frozen=True, slots=True)
 class StoredQuorum:
-    """The quorum state that survives a restart: the highest expected votes ever seen.
+    """The quorum state that is saved across restarts, which is only the highest number of expected votes ever seen.
 
-    The value is used only with expected_votes_tracking (which allow_downscale implies), and can only raise the votes needed.
+    The number is used only with expected_votes_tracking (which allow_downscale implies), and can only raise the votes needed.
 
-    A restarted node has missed later changes, so nothing that would make quorum easier is stored. That excludes lowered
-    expected votes. It also excludes the wait_for_all status, so a starting node always waits.
+    Nothing that makes quorum easier is saved, because a restarted node may have missed later changes. A lowered number of
+    expected votes is therefore forgotten, and a node with wait_for_all waits again after every start.
     """
 
     highest_expected_votes: int

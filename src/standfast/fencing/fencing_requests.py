@@ -1,14 +1,16 @@
-"""Carries out fencing requests on the coordinator (Pacemaker's DC), by choosing which device runs on which node.
+"""Carries out fencing requests on the coordinator (Pacemaker's DC), by choosing which node runs which fence device.
 
 A target can have several ways to be fenced, such as fencing levels, which are tried in order. Each way consists of device
-actions that must all succeed, and each action is tried on one node after another. Failing to power the target on again is
-tolerated, because the target is fenced and its absence is visible. Devices that revoke access do not run `on` during a reboot.
-The target may still be running, and regains access when it rejoins (unfencing).
+actions that must all succeed. A job is the attempt of one node to run one such action. If the job fails, the next node tries.
 
-The scheduler requests fencing for a lost node. If that node rejoins before any device has acted, the job is cancelled and no
-other node is asked, because fencing would take down a node that has just come up. This is safe: the requesters learn that no
-fencing took place, and a new plan fences the node if that is still necessary, for example after a failed stop. An action that
-a device has begun is never interrupted, and an administrator's request is never cancelled.
+A reboot succeeds even if the target cannot be powered on again, because the target is fenced and its absence is visible. A
+reboot skips `on` for devices that cut off access, for example to storage, because the target may still be running. The target
+regains access when it rejoins (unfencing).
+
+If the scheduler asked to fence a lost node, and that node rejoins before any device has acted, the request is cancelled.
+Fencing would otherwise take down a node that has just come up. Cancelling is safe, because the requesters learn that no
+fencing took place. A new plan fences the node if that is still necessary, for example after a failed stop. An action that a
+device has begun is never interrupted, and an administrator's request is never cancelled.
 """
 
 from __future__ import annotations
@@ -41,20 +43,21 @@ from standfast.fencing.fencing_topology import Step
 REQUESTS_MAX = 256
 REQUESTERS_MAX = 64
 JOB_RESULT_TIMEOUT_MARGIN_MS = 2_000
-"""The time allowed for sending a job and its result, in addition to a fifth of the job's timeout (Pacemaker's
-TIMEOUT_MULTIPLY).
+"""The extra time allowed for a fencing job to reach its node, and for the result to come back.
+
+The coordinator waits for this margin plus 1.2 times the job's timeout (Pacemaker's TIMEOUT_MULTIPLY).
 """
 MANUAL_CONFIRMATION_DELEGATE = "a human"
 
 
 @dataclass(slots=True)
 class _Request:
-    """The state of a fencing request in progress.
+    """The progress of one request to fence a node.
 
-    - `alternatives` are the sequences of device actions that are left to try, starting with the current one.
-    - `step` is the position in the current sequence, and `nodes` lists the nodes that have not tried this step yet.
-    - `is_done` is set once a step of the current sequence has succeeded.
-    - `was_away` means that the target has been absent since the request was made.
+    - `alternatives` are the ways to fence the target that are left, the current one first. Each is a list of device actions.
+    - `step` is the index of the current device action, and `nodes` lists the nodes that have not tried to run it yet.
+    - `is_done` is set once a device action of the current alternative has succeeded.
+    - `was_away` means that the target has been absent at some time since the request was made.
     - `took_access` lists the devices that have cut off the target, for example from its storage, until it is unfenced.
     """
 
@@ -80,10 +83,13 @@ class _Request:
 class Requests:
     """The state machine with which the coordinator (DC) carries out fencing requests.
 
-    It also tracks the jobs that this or any earlier coordinator assigned to nodes.
+    For each device action of a request, the coordinator assigns a job to a node. The jobs of earlier coordinators are tracked
+    too.
 
-    Invariants (`check`): there is at most one request per target. A request has exactly one job in progress and ends by its
-    deadline. A request is cancelled only if it came from the scheduler alone and no device has acted on its target.
+    Invariants (`check`):
+    - There is at most one request per target.
+    - A request has exactly one job in progress, and ends by its deadline.
+    - A request is cancelled only if nobody but the scheduler asked for it and no device has acted on its target.
     """
 
     def __init__(self, entropy: str) -> None:
@@ -127,7 +133,7 @@ class Requests:
         return frozenset(r.id for r in self._requests.values())
 
     def is_completed_by_job(self, job: str, action: str) -> bool:
-        """Return True if this finished job alone completes the fencing `action`, so that no other device has to act."""
+        """Return True if the job with the id `job` has succeeded, and no other fence device has to act to complete `action`."""
         for ordered in [ordered for ordered in self.ordered.succeeded_jobs() if ordered.job.id == job]:
             chains = fencing_topology.fencing_alternatives(self.configuration, ordered.job.target, action)
             return any([device.id for device, _ in chain] == [ordered.job.device] for chain in chains)
@@ -194,9 +200,9 @@ class Requests:
             self._begin_device_action(request)
 
     def _adopt_job(self, request: _Request, assigned_job: AssignedJob) -> bool:
-        """Continue `request` from a fencing job that a previous coordinator (DC) had already assigned to a node.
+        """Resume `request` at a fencing job that a previous coordinator (DC) assigned, instead of fencing the target again.
 
-        Return False if that node is gone, or if the job is none of the device actions that this request needs.
+        Return False if the job's node is gone, or if the job does not match any device action that `request` needs.
         """
         job = assigned_job.job
         if assigned_job.node not in self._present:
@@ -227,8 +233,8 @@ class Requests:
                 found.took_access.add(found.job.device)
             self._on_device_action_done(found)
         elif result.recalled and not found.is_cancelling:
-            # The job was cancelled before the device acted, but the fencing has since been requested again.
-            # Assign the job to the same node again, and apply the whole fencing delay again.
+            # The job was cancelled before the device acted, but a new request wants the same fencing.
+            # Give the node a new job, with the full fencing delay.
             found.nodes.insert(0, node)
             found.delayed = False
             self._assign_device_action_to_node(found)
@@ -403,7 +409,7 @@ JOBS_MAX = 256
 
 @dataclass(slots=True)
 class AssignedJob:
-    """A fencing job, the node that it was assigned to, and its result so far.
+    """A fencing job (one action of one fence device), the node that was told to run it, and the result once it is known.
 
     `took_access` lists the devices that cut off the target, for example from its storage, in earlier jobs of the same fencing
     operation. The target regains that access only when it is unfenced.
@@ -426,11 +432,14 @@ def operation_id_of_job(job: str) -> str:
 
 
 class AssignedJobs:
-    """The fencing jobs that have been assigned to nodes. Every node tracks them, so that any node can become coordinator (DC).
+    """The fencing jobs that coordinators (DCs) have assigned to nodes.
 
-    A coordinator can be lost while a job is running, and is often the target itself. Its successor continues that job, because
-    a second job would take down a node that has just rebooted. A job applies to one run of the target's manager process, so a
-    target that has restarted is fenced again.
+    Every node keeps this list, because the coordinator can be lost while a job runs. Often the coordinator is itself the
+    target. The next coordinator then waits for the existing job, because a second job would take down a node that has just
+    rebooted.
+
+    A job counts only for the manager process that ran on the target when the job was assigned. A target that has restarted
+    since then is fenced again.
 
     Invariant (`check`): only the latest job of each fencing operation is stored, and there are at most JOBS_MAX.
     """
@@ -458,7 +467,7 @@ class AssignedJobs:
         self._jobs = {name: ordered for name, ordered in self._jobs.items() if ordered.node != node or ordered.job.id in names}
 
     def on_job_result(self, result: FencingJobResult) -> None:
-        """Store the result of a fencing job. If the job failed, drop it from the assigned jobs, because no work remains."""
+        """Store the result of a successful fencing job. Forget a failed job, because a later coordinator cannot resume it."""
         found = self._jobs.get(operation_id_of_job(result.job))
         if found is not None and found.job.id == result.job:
             found.ran = result
@@ -485,7 +494,7 @@ class AssignedJobs:
         return tuple(ordered for ordered in self._jobs.values() if ordered.node == node)
 
     def succeeded_jobs(self) -> tuple[AssignedJob, ...]:
-        """Return the successful jobs whose fencing operation has not been recorded as finished yet."""
+        """Return the jobs that have succeeded, but whose fencing operation has no recorded final result yet."""
         return tuple(ordered for ordered in self._jobs.values() if ordered.ran is not None)
 
     def node_by_fencing_operation(self) -> dict[str, str]:

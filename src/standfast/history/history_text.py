@@ -45,7 +45,10 @@ _NODE_NUMBER = re.compile(r"\bnode (\d+)\b")
 
 
 def format_downtime(ms: float) -> str:
-    """Format a downtime for the NOT SERVED column. Zero means that the old node kept serving, as during a partition."""
+    """Format a downtime for the failover table.
+
+    Zero is shown as "served all along". It means that the previous node kept the resource running, as during a partition.
+    """
     return format_duration(ms) if ms else "served all along"
 
 
@@ -54,11 +57,11 @@ def format_outage(ms: float) -> str:
 
 
 def describe_entry(entry: Entry) -> str:
-    """Describe the entry in one sentence. An entry of an unknown kind is shown as its raw facts."""
+    """Describe a history entry in one sentence. If its kind is unknown, list its fields as NAME=VALUE instead."""
     tell = _SENTENCES.get(entry.kind)
     try:
         return tell(entry.node, entry.facts) if tell is not None else _format_raw_fields(entry)
-    except (KeyError, TypeError, ValueError, AttributeError):  # Another release wrote the entry with different facts.
+    except (KeyError, TypeError, ValueError, AttributeError):  # Another Standfast release wrote the entry with other fields.
         return _format_raw_fields(entry)
 
 
@@ -130,8 +133,8 @@ def _describe_failure(node: str, facts: Facts) -> str:
     if ReasonCode.SUSPENDED in codes:
         return f"{node} does not serve {facts['resource']} for now: {reason} (it returns automatically with the network)"
     failed = f"{facts['operation']} of {facts['resource']} failed on {node}: {reason}"
-    # If the failover IP is in use elsewhere, the reason's text already says that the cluster recovers by itself.
-    # So no further advice is appended.
+    # Append no advice if the failover IP is in use on another host.
+    # The failure reason already tells the user that the cluster recovers by itself.
     if ReasonCode.IN_USE in codes:
         return failed
     lines = [line for line in facts.get("output", "").splitlines() if line.removeprefix("ocf-exit-reason:") != reason]
@@ -166,7 +169,7 @@ def _describe_manager_start(node: str, facts: Facts) -> str:
 
 
 def drill_probe_downtimes_text(move: Facts) -> str:
-    """Describe how long each client probe got no answer during one move of a failover drill (a planned test failover)."""
+    """Describe the outage that each test client saw while a drill (a planned test failover) moved a service."""
     said = []
     for probe in move["probes"]:
         if probe["silent_ms"] is None:
@@ -220,10 +223,11 @@ _SENTENCES: dict[str, Callable[[str, Facts], str]] = {
 
 
 def without_duplicates(entries: Sequence[Entry]) -> tuple[Entry, ...]:
-    """Return the entries without those that repeat others.
+    """Return the history entries without those that tell the user nothing new.
 
-    Examples are the same membership change recorded by several members, and a stop that was part of a move. The field `again`
-    is added to a manager start that follows a crash, and to a membership change that ends a partition.
+    For example, drop a membership change that another member has already recorded, and a stop that was only part of a move.
+
+    Also mark two kinds of entries with the field `again`: a manager start after a crash, and the end of a partition.
     """
     told = _DuplicateFilter(entries)
     found = map(told.deduplicate, PlacementReplay(entries).entries)
@@ -255,7 +259,7 @@ class _DuplicateFilter:
         return None if self._is_duplicate(entry) else entry
 
     def _deduplicate_view_entry(self, entry: Entry) -> Entry | None:
-        """Return the view entry with node names instead of ids, or None if another member has just recorded the same view."""
+        """Return a membership change with node names instead of ids, or None if another member has just recorded the same one."""
         names = self._names
         lists = {key: [names.get(node, node) for node in entry.facts.get(key, ())] for key in ("members", "joined", "left")}
         facts = {**entry.facts, **lists, "reason": replace_node_ids_with_names(str(entry.facts.get("reason", "")), names)}
@@ -278,7 +282,8 @@ class _DuplicateFilter:
     def _is_duplicate(self, entry: Entry) -> bool:
         place = _node_and_resource(entry)
         if entry.facts.get("code") in ADDRESS_RELEASED_CODES and _is_near_in_time(entry.at_us, self._failed.get(place, ())):
-            # Hide the message about the released IP, because the failed operation's entry says the same and gives the remedy.
+            # Hide the log message that an IP was released, because the entry of the failed operation already says so.
+            # That entry also gives the remedy.
             return True
         if entry.kind == "failed" and entry.is_about_suspended_ip:
             if _is_near_in_time(entry.at_us, self._suspended.get(place, ())):
@@ -296,7 +301,7 @@ def _is_near_in_time(at_us: int, others_us: Iterable[int]) -> bool:
 
 
 def replace_node_ids_with_names(text: str, names: Mapping[Any, str]) -> str:
-    """Replace "node ID" with the node's name in a message from the cluster layer."""
+    """Replace each phrase such as "node 2" in a message from the membership engine with that node's name."""
     return _NODE_NUMBER.sub(lambda found: names.get(found[1], found[0]), text)
 
 

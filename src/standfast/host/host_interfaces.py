@@ -24,7 +24,7 @@ from standfast.config.parse_corosync_conf import parse_config
 
 COMMAND_TIMEOUT_S = 5.0
 CAPTURE_DURATION_S = 1.5
-"""How long to capture traffic. An engine sends to each missing node at least once a second."""
+"""How long to capture traffic. This is long enough, because an engine sends to each missing node at least once a second."""
 _FIREWALL_PASS_WAIT_S = 0.05
 """More than enough time for a received datagram to pass through the firewall."""
 _LIBNFTABLES_SCRIPT = """
@@ -95,9 +95,9 @@ def resolve_host_name(name: str, ip_version: str) -> str | None:
 
 
 def local_source_address(name: str, names: Collection[str], peer_ip: str) -> str | None:
-    """Return the local IP address from which this host reaches `peer_ip`, or None if the node `name` is another host.
+    """Return the address to use for the node `name` if its name resolves to a loopback address, such as Debian's 127.0.1.1.
 
-    The result replaces a loopback address that the node's name resolves to, such as Debian's 127.0.1.1.
+    The result is the local address from which this host reaches `peer_ip`. Return None if `name` is another host.
 
     `names` holds the names of all nodes. If `uname -n` matches none of them, `name` is assumed to be this host.
     """
@@ -136,10 +136,10 @@ def _can_bind(own_ip: str, peer_ip: str) -> bool:
 
 
 def local_link_problems(config: ClusterConfig | None = None) -> tuple[Report, ...]:
-    """Return the problems of this host's cluster links (see `broken_link_reports`). `config` defaults to this host's
-    corosync.conf.
+    """Return the problems of this host's cluster links (see `broken_link_reports`).
 
-    Return nothing if that file is missing or invalid. `standfast config check` reports those errors.
+    Without `config`, read this host's corosync.conf. Return nothing if that file is missing or invalid, because `standfast
+    config check` reports such errors.
     """
     try:
         if config is None:
@@ -154,10 +154,10 @@ def local_link_problems(config: ClusterConfig | None = None) -> tuple[Report, ..
 
 
 def capture_engine_traffic(hosts: Collection[str], port: int) -> dict[str, Any]:
-    """Capture traffic to find out why the engines on `hosts` and the local engine on `port` cannot talk. This requires root.
+    """Capture packets to find out why the local membership engine on `port` cannot talk to the engines on `hosts`.
 
-    A packet socket sees datagrams outside the firewall (packet(7)), and a raw socket sees them inside it (raw(7)). Comparing
-    the two reveals drops, whichever program wrote the rules. Nothing is sent.
+    This requires root, and sends nothing. A packet socket sees datagrams before the firewall (packet(7)), and a raw socket
+    sees those that passed it (raw(7)). Comparing the two reveals drops, whichever program wrote the firewall rules.
 
     In the result, `sent_to` maps each host that was heard to the port it sends to. `dropped` lists the directions in which
     this host drops datagrams, and `openings` lists the commands that open the firewall.
@@ -191,16 +191,17 @@ def capture_engine_traffic(hosts: Collection[str], port: int) -> dict[str, Any]:
 def _raw_udp_socket(host: str) -> socket.socket:
     """Return a raw socket that becomes readable when a UDP datagram from `host` has passed the firewall."""
     sock = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_UDP)
-    # If there is no route to `host`, connect() fails, and the socket then receives datagrams from all hosts.
-    # At worst, the caller then fails to notice that the firewall drops the datagrams from `host`.
+    # Ignore that connect() fails if there is no route to `host`.
+    # The socket then receives from all hosts, so at worst a firewall rule against `host` goes unnoticed.
     with contextlib.suppress(OSError):
         sock.connect((host, 0))
     return sock
 
 
 def _capture_socket() -> socket.socket:
-    """Return a packet socket that captures engine datagrams, starting at the IP header, on all interfaces and in both
-    directions.
+    """Return a packet socket that captures the membership engine's datagrams on all interfaces and in both directions.
+
+    Each captured packet starts at its IP header.
     """
     import ctypes
 
@@ -217,8 +218,9 @@ def _capture_socket() -> socket.socket:
 
 
 def nft_output(*words: str) -> str:
-    """Return the output of `nft [-j] COMMAND`, or "" if it fails. Fall back to libnftables, because firewalld installs only
-    that.
+    """Return the output of `nft [-j] COMMAND`, or "" if it fails.
+
+    If `nft` is not installed, use libnftables instead, because firewalld needs only the library.
     """
     for program in (["nft"], [sys.executable, "-I", "-S", "-c", _LIBNFTABLES_SCRIPT]):
         try:
@@ -271,9 +273,9 @@ def _commands_to_open_port(port: int, directions: Collection[str], *, is_v6: boo
 
 
 def _firewalld_commands(port: int, direction: str, chains: Sequence[Mapping[str, Any]]) -> list[str]:
-    """Return the firewall-cmd commands that open the port.
+    """Return the firewall-cmd commands that open the port in every active zone (inbound) or policy (outbound).
 
-    Zones filter inbound traffic, and policies filter outbound traffic (firewalld.policies(5)). Only active ones have chains.
+    The active zones and policies are those that have nftables chains in `chains`. See firewalld.policies(5).
     """
     pattern, option = (
         (r"filter_IN_(?!policy_)(.+)_allow", "zone") if direction == "inbound" else (r"filter_OUT_policy_(.+)_allow", "policy")

@@ -22,8 +22,9 @@ from standfast.lab.lab_network import Lab, wait_until
 
 NODES_MAX = 9
 FOLDER_VARIABLE = "STANDFAST_PLAY_DIR"
-"""The environment variable that names the practice cluster's folder. It is needed inside a user namespace, where every user
-appears as root and the folder therefore cannot be derived from the uid.
+"""The environment variable that names the folder with the practice cluster's state files.
+
+The folder normally depends on the uid. Inside a user namespace every user appears as root, so the variable is needed there.
 """
 END_S = 20.0
 HOST_FLAGS, SWITCH_FLAGS = ("-n", "-m", "-u", "-p"), ("-n",)
@@ -35,7 +36,7 @@ PAGE_S = 20.0
 
 
 def folder() -> Path:
-    """Return the folder that describes this user's practice cluster. Other users cannot write to its location."""
+    """Return the folder with the state files of this user's practice cluster. Other users cannot write there."""
     if named := os.environ.get(FOLDER_VARIABLE):
         return Path(named)
     if os.geteuid() == 0:
@@ -44,7 +45,10 @@ def folder() -> Path:
 
 
 class PlayStack(Standfast):
-    """Standfast's sample configuration, extended to any number of hosts. Only a two-node cluster ignores the loss of quorum."""
+    """Sets up Standfast on the practice cluster's hosts, using the lab's sample configuration with any number of nodes.
+
+    The configuration ignores the loss of quorum only if there are at most two nodes.
+    """
 
     def prepare(self) -> None:
         """Write the sample files from lab/engine_clusters.py, with all hosts in the nodelist."""
@@ -60,13 +64,16 @@ class PlayStack(Standfast):
             host.write(engine_clusters.CRM_PATH, crm.encode())
 
     def boot_as_a_user(self) -> None:
-        """Start each node with `crm cluster start`, so that the user can stop it with `crm cluster stop`."""
+        """Start each node with `crm cluster start`, as a user would, so that `crm cluster stop` can stop it later."""
         for host in self.lab.hosts.values():
             host.type("crm cluster start")
 
 
 def describe(lab: Lab, path: str) -> str:
-    """Return the JSON that other terminals need to enter the cluster. The pids are those of the creating process's namespace."""
+    """Return the JSON with which other terminals find the practice cluster: the pids of its hosts, switch and client.
+
+    The pids are valid in the PID namespace of the process that created the cluster.
+    """
     hosts = [{"name": host.name, "pid": host.pid} for host in lab.hosts.values()]
     return json.dumps({"switch": lab.switch.pid, "client": lab.client.pid, "hosts": hosts, "path": path})
 
@@ -134,9 +141,9 @@ class PlayCluster:
             self.serve_page(name)
 
     def serve_page(self, word: str) -> None:
-        """Start the host's web interface on a free port of the real machine, unless it is already running.
+        """Start the web interface of a simulated host on a free port of the real machine, unless it is already running.
 
-        It listens on 127.0.0.1, because `localhost` can resolve to two addresses, which would get different ports.
+        The server listens on 127.0.0.1, because `localhost` can resolve to two addresses, which would get different ports.
         """
         line = "crm web status >/dev/null 2>&1 || setsid standfast-web --listen 127.0.0.1:0 >/dev/null 2>&1 </dev/null &"
         subprocess.run(self._nsenter_command(self._host(word)[1], PAGE_FLAGS, ["sh", "-c", line]), check=False, timeout=30)
@@ -187,10 +194,10 @@ FAULTS: dict[str, Callable[[PlayCluster, str], None]] = {
 
 
 def _owner_pid(started_pid: int) -> int:
-    """Return the pid of the process to signal in order to stop the practice cluster.
+    """Return the pid of the process that owns the practice cluster, and stops the cluster when it is signalled.
 
-    That is `started_pid`, unless `started_pid` is an `unshare` wrapper, as it is without root. The wrapper forwards no
-    signals, so its child is returned.
+    If root started the cluster, the owner is `started_pid`. For other users, `started_pid` is an `unshare` process, which
+    forwards no signals, and the owner is its child.
     """
     if Path(f"/proc/{started_pid}/comm").read_text().strip() != "unshare":
         return started_pid

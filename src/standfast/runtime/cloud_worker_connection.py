@@ -38,10 +38,11 @@ Answered = Callable[[CloudApiReplied | CloudIdentityRead], None]
 
 
 class CloudWorkerConnection:
-    """Starts the cloud worker on demand, and stops it when it has been idle for a while.
+    """Sends OpenStack API calls to the cloud worker, a child process that is started on demand and stopped when idle.
 
-    A worker that hangs is killed, and the next call starts a new one. Invariants: at most one worker runs. Every `perform` is
-    answered exactly once, never from inside `perform`.
+    A worker that hangs is killed, and the next call starts a new one.
+
+    Invariants: at most one worker runs. Each call of `perform` gets exactly one answer, always after `perform` has returned.
     """
 
     def __init__(self, loop: asyncio.AbstractEventLoop, answered: Answered, on_report: Callable[[Report], None]) -> None:
@@ -149,8 +150,10 @@ def _failure_reply(effect: CallCloudApi | ReadCloudIdentity, reason: str) -> Clo
 
 
 class NeutronQuorumDevice:
-    """Runs the state machine that obtains a third quorum vote from a lock in OpenStack Neutron, with its own cloud worker and
-    timer. Votes are reported from the event loop, never from inside `perform`.
+    """A quorum device that gives a two-node cluster its tie-breaking vote through a lock in OpenStack Neutron.
+
+    This class runs the lock's state machine, with its own cloud worker process and timer. Votes are reported from the event
+    loop, always after `perform` has returned.
     """
 
     def __init__(
@@ -171,9 +174,9 @@ class NeutronQuorumDevice:
         self._step_arbiter(PeerLost(effect.free_us) if isinstance(effect, AskThirdVote) else PeerIsMember())
 
     def status(self) -> None:
-        """Return None, because a tie-breaking lock in OpenStack Neutron has no quorum device status to display.
+        """Return None, because this quorum device, unlike a qnetd server, has no status of its own to display.
 
-        Users see Neutron's answer in the explanation of the quorum state instead.
+        Users see who holds the Neutron lock in the explanation of the quorum state instead.
         """
 
     async def close(self) -> None:

@@ -118,8 +118,9 @@ class GnuTls:
         return str(text).rstrip(".")
 
     def socket_wait_for_code(self, session: Any, code: int) -> SocketWait | None:
-        """Return what to wait for before retrying the call that returned `code`, or None if it has completed. Raises
-        TlsFailed.
+        """Return whether a GnuTLS call that returned `code` must wait to read or to write, or None if the call is complete.
+
+        Raise TlsFailed if `code` is a fatal error.
         """
         if code >= 0:
             return None
@@ -194,7 +195,7 @@ class TlsCredentials:
         lib, certificate, key = self.library.lib, certificates.certificate.encode(), certificates.key.encode()
         # The call returns the number of CAs loaded. The library accepts zero, but we treat that as an error.
         count = lib.gnutls_certificate_set_x509_trust_file(self.pointer, certificates.authority.encode(), _PEM)
-        # Report a file without any CA as GnuTLS error -34 (GNUTLS_E_BASE64_DECODING_ERROR).
+        # Treat a file that contains no CA as undecodable (-34 is GNUTLS_E_BASE64_DECODING_ERROR).
         self._raise_if_load_failed(certificates.authority, count if count else -34)
         if certificates.revoked:
             self._raise_if_load_failed(
@@ -212,8 +213,9 @@ class TlsCredentials:
 
 
 def _psk_callback(library: GnuTls, key: bytes) -> Any:
-    """Return the callback through which GnuTLS asks the server for a user's pre-shared key. GnuTLS frees the copy that it
-    gets.
+    """Return the C callback that hands the pre-shared `key` to GnuTLS when a client connects to this server.
+
+    The callback allocates a copy of the key, which GnuTLS frees.
     """
     ffi = library.ffi
 
@@ -235,8 +237,9 @@ KEY_BYTES_MAX = 1 << 16
 
 
 def read_credentials() -> bytes | Certificates:
-    """Return the certificate paths if CA, certificate and key are all configured, and otherwise the pre-shared key. Raises
-    Refused.
+    """Return the paths of the certificate files if a CA, a certificate and a key are all configured.
+
+    Otherwise return the pre-shared key, or raise Refused if there is none.
     """
     files = [os.environ.get(f"PCMK_{name}_file", "") for name in ("ca", "cert", "key", "crl")]
     if all(files[:3]):
@@ -274,7 +277,7 @@ class TlsSession:
         if credentials.has_certificate:
             if credentials.is_server:
                 self._lib.gnutls_certificate_server_set_request(self._session, _REQUIRE)
-            # Verify the CA's signature but not the host name.
+            # Require the peer's certificate to be signed by the CA, but do not check its host name.
             self._lib.gnutls_session_set_verify_cert(self._session, self._ffi.NULL, 0)
         self._lib.gnutls_transport_set_int2(self._session, connection.fileno(), connection.fileno())
         self._receive_buffer = self._ffi.new("char[]", RECORD_BYTES_MAX)
@@ -325,9 +328,11 @@ def enable_tcp_keepalive(connection: socket.socket, *, probe_s: int, silence_ms:
 
 
 class TlsConnection:
-    """A non-blocking TLS connection on the event loop. A failed handshake is reported as a final close.
+    """A non-blocking TLS connection on the asyncio event loop.
 
-    Invariant: while records are queued, the loop watches the socket for writability.
+    A failed handshake is reported as a ConnectionClosed event with `is_final` set, which means that a retry cannot help.
+
+    Invariant: while records wait to be sent, the event loop watches the socket for writability.
     """
 
     def __init__(
@@ -410,9 +415,10 @@ class TlsConnection:
             self._watch_writable(is_wanted=False)
 
     def _read(self) -> None:
-        """Read records until GnuTLS has no more, because the loop cannot see data that GnuTLS has buffered.
+        """Read all TLS records that have arrived, and pass each to the event callback.
 
-        After RECORDS_PER_WAKEUP_MAX records, yield to other work and continue later.
+        The event loop watches only the socket, so it would not notice records left in GnuTLS's buffer. After
+        RECORDS_PER_WAKEUP_MAX records, let other work run and continue later.
         """
         for _ in range(RECORDS_PER_WAKEUP_MAX):
             if self._is_closed:
@@ -451,11 +457,13 @@ KEEPALIVE_PROBE_INTERVAL_S = 1
 
 
 class RemoteConnections:
-    """The manager's numbered connections to remote nodes.
+    """The cluster manager's TLS connections to Pacemaker Remote nodes, each identified by a number.
 
-    The kernel sends a TCP keepalive after each second of silence, which costs neither process anything. A connection is closed
-    after PEER_SILENCE_TIMEOUT_MS without a reply. Invariants: OpenConnection is answered exactly once, never from inside
-    `perform`. No event is reported for a closed connection.
+    Dead hosts are detected by TCP keepalives, which the kernel sends after each second of silence at no cost to either
+    process. A connection is closed after PEER_SILENCE_TIMEOUT_MS without a reply.
+
+    Invariants: each OpenConnection request is answered by exactly one event, always after `perform` has returned. No event is
+    reported for a closed connection.
     """
 
     def __init__(self, loop: asyncio.AbstractEventLoop, on_event: Callable[[FromLine], None]) -> None:
@@ -513,11 +521,12 @@ class RemoteConnections:
             line.on_socket_ready()
 
     async def _probe_daemon(self, connection_id: int, connection: socket.socket, tls: TlsSession) -> None:
-        """Check that the remote daemon responds, by starting a TLS handshake and waiting for any reply.
+        """Check that the daemon on a remote node responds, by starting a TLS handshake and waiting for any reply.
 
-        A TCP connect is not enough, because the kernel also accepts connections for a hung daemon. The handshake is left
-        unfinished on purpose. If it completed, the daemon would report this probe's disconnect to the cluster node that holds
-        the real connection.
+        A TCP connect is not enough, because the kernel also accepts connections for a hung daemon.
+
+        The handshake is never finished. Otherwise the daemon would take the probe for a client, and report its disconnect to
+        the cluster node that manages the remote node.
         """
         answer = b""
         try:
@@ -588,8 +597,10 @@ class RemoteConnections:
 
 
 def _describe_error(fault: OSError) -> str:
-    """Return the system's message for a connection error. asyncio rewrites strerror, and the number in a gaierror is not an
-    errno.
+    """Return a readable reason for a failed connection attempt.
+
+    The text is looked up by errno, because asyncio replaces the exception's own text. A failed name lookup (gaierror) keeps
+    its text, because its number is not an errno.
     """
     if isinstance(fault, ConnectionRefusedError):
         return _NOT_LISTENING_TEXT

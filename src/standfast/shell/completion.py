@@ -72,8 +72,9 @@ _FIXED_COMPLETIONS: dict[str, Iterable[str]] = {
 
 
 class Completer:
-    """Computes completions for one session. Queries the cluster at most every CACHE_TTL_S seconds, and prints no error if it is
-    down.
+    """Computes tab completions for one `crm` session.
+
+    The configuration is fetched at most every CACHE_TTL_S seconds. No error is printed if the cluster is down.
     """
 
     def __init__(self, session: Session, clock: Callable[[], float] = time.monotonic) -> None:
@@ -198,9 +199,7 @@ class Completer:
         return _SECTION_KEYWORDS.get(keyword, ()) if len(words) > 1 or partial_word else ()
 
     def _complete_primitive(self, words: Sequence[str], partial_word: str) -> Iterable[str]:
-        """Return completions within a `primitive` statement: parameters, meta attributes or operations, depending on the
-        section.
-        """
+        """Return the completions for the current section (`params`, `meta` or `op`) of a `primitive` statement."""
         parts = _SECTION_KEYWORDS["primitive"]
         section = _last_section_keyword(words)
         if section == "meta":
@@ -230,7 +229,7 @@ class Completer:
 
 
 def complete_command_line(arguments: str) -> list[str]:
-    """Return the completions for `arguments`, the text that follows `crm` on the command line of a login shell."""
+    """Return the completions for a `crm` command typed in a shell such as bash. `arguments` is the text after `crm`."""
     words = arguments.split()
     begun = "" if not arguments or arguments[-1].isspace() else words.pop()
     words = skip_global_options(words)
@@ -240,7 +239,10 @@ def complete_command_line(arguments: str) -> list[str]:
 
 
 def _script_completions(kind: str, words: Sequence[str], folders: str) -> Iterable[str]:
-    """Return completions for cluster scripts: script names, the named script's parameters, or template names."""
+    """Return the completions for an argument of a cluster script command.
+
+    Depending on `kind`, they are the names of scripts, one script's parameters, or the names of saved parameter forms.
+    """
     from standfast.crm_language.script_actions import parameters_of
     from standfast.shell.editing.run_script import ScriptFiles
     from standfast.shell.levels.configure_parts import saved_form_names

@@ -133,7 +133,7 @@ def _make_status_renderer(view_words: Sequence[str], output_format: str) -> Rend
         return lambda reply: (render_xml(reply, "crm status xml", whole, legacy=True), True)
     if list(view_words) == ["simple"]:
         return status_text.render_one_line_status
-    # Omit the daemon's state if the status comes from a CIB file.
+    # Omit the line "Status of pacemakerd" if the status is read from a CIB file.
     view = StatusDisplayOptions(inactive=not view_words, daemon=not selected_cib_file())
     for word in view_words:
         if word not in _VIEWS:
@@ -144,10 +144,10 @@ def _make_status_renderer(view_words: Sequence[str], output_format: str) -> Rend
 
 
 def _renderer_with_engine_status(session: CommandContext, render: Render, *, has_headline: bool) -> Render:
-    """Wrap `render` so that the status also shows what the membership engine knows, such as the quorum device and rejoining
-    nodes.
+    """Wrap `render` to add information from the membership engine, such as the quorum device and rejoining nodes.
 
     Only `crm status` shows this information, because `crm_mon` must match Pacemaker's output.
+
     With `has_headline`, the status begins with a summary line. Set it only for a terminal, because scripts expect the usual
     first lines.
     """

@@ -1,5 +1,7 @@
-"""Renders the timeline. Each failover IP has a horizontal bar that is coloured by the node that held it and marked at each
-failover. All other resources share one more bar.
+"""Renders the web page's timeline of failovers.
+
+Each failover IP has a horizontal bar, coloured by the node that held the IP and marked at each failover. All other resources
+share one more bar.
 """
 
 from __future__ import annotations
@@ -41,8 +43,10 @@ TIMELINE_RANGES = {
 }
 """The ranges that a user can choose, by their value in the URL's `range` field."""
 AUTOMATIC_RANGE_NAMES = ("10m", "2h", "24h")
-"""If the user has chosen no range, the first of these that covers the whole history is used. Short ranges come first, so that
-the failover markers of a new cluster do not overlap.
+"""The time ranges that the timeline chooses from if the user has selected none.
+
+The first one that covers the whole history is used. Short ranges come first, so that the failover markers of a new cluster do
+not overlap.
 """
 
 
@@ -106,7 +110,7 @@ def _render_range_links(current_name: str) -> Html:
 
 
 def _render_holder_segments(ip: AddressView, axis: TimeAxis, colours: Mapping[str, str]) -> Iterator[Html]:
-    if ip.spans:  # Draw a full-width "down" bar first. The nodes' segments cover it, so it shows only where no node had the IP.
+    if ip.spans:  # Draw a "down" bar under the nodes' segments, so that it shows only where no node had the IP.
         left = axis.position_percent(ip.spans[0].from_us)
         yield element("rect", x=f"{left:.2f}%", width=f"{100 - left:.2f}%", y="30%", height="70%", class_="down")
     for span in ip.spans:

@@ -58,7 +58,7 @@ def test_starts_in_one_batch_share_one_membership_confirmation() -> None:
     assert node.performed() == ["db", "web"]
 
 
-def test_node_that_orders_messages_delays_a_start_until_all_members_have_received_its_confirmation() -> None:
+def test_sequencer_node_starts_a_resource_only_after_all_members_have_received_its_message() -> None:
     node = Node(sequencer=2)
     node.orders.on_own_message_delivered(11, node.order(START))
     node.orders.on_messages_stable(10)
@@ -90,7 +90,7 @@ ADDRESS = Agent(AgentClass.OCF, "heartbeat", "IPaddr2")
 
 
 @pytest.mark.parametrize("other", [{"action": "stop"}, {"action": "monitor", "interval_ms": 10_000}])
-def test_harmless_operation_runs_without_membership_confirmation(other: dict[str, Any]) -> None:
+def test_stop_and_monitor_run_without_waiting_for_membership_confirmation(other: dict[str, Any]) -> None:
     node = Node()
     node.orders.submit(dataclasses.replace(START, **other))
     assert node.performed() == ["db"]

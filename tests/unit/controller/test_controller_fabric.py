@@ -55,7 +55,7 @@ def test_rejoining_node_unfences_itself_with_a_scsi_device() -> None:
 
 
 @pytest.mark.slow
-def test_node_fenced_while_absent_stops_on_return_without_disturbing_other_nodes() -> None:
+def test_fabric_fenced_node_exits_when_it_reconnects_and_resources_elsewhere_keep_running() -> None:
     for name, others in (("n1", (2, 3)), ("n3", (1, 2))):
         rig = fabric()
         rig.configure("n1", "constraints", f'<rsc_location id="l" rsc="dummy" node="{name}" score="INFINITY"/>')

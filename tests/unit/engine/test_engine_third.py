@@ -176,7 +176,7 @@ def test_partitioned_nodes_both_lose_quorum_if_neutron_does_not_answer() -> None
 
 
 @pytest.mark.parametrize("away_s", [5, 40])
-def test_lone_node_keeps_quorum_through_a_neutron_outage_shorter_than_its_lock(away_s: int) -> None:
+def test_lone_node_keeps_quorum_during_a_neutron_outage_only_until_its_lock_expires(away_s: int) -> None:
     pair = Pair()
     pair.world.kill(B, power=True)
     pair.world.run(5 * US_PER_S)

@@ -121,7 +121,7 @@ def test_arbitrary_metadata_never_crashes_the_parser(data: bytes) -> None:
 
 @settings(deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(st.text(max_size=200))
-def test_nics_parsed_from_any_attribute_survive_a_round_trip(text: str) -> None:
+def test_nics_node_attribute_parses_to_the_same_nics_after_formatting(text: str) -> None:
     nics = openstack_effects.parse_nics_attribute(text)
     assert openstack_effects.parse_nics_attribute(openstack_effects.format_nics_attribute(nics)) == nics
 
@@ -229,7 +229,7 @@ def test_rate_limiter_allows_one_call_a_second_per_node() -> None:
         lanes.record_call("a", 999_999)
 
 
-def test_ids_of_ports_that_already_allowed_an_address_survive_storage_in_the_vip_port_description() -> None:
+def test_vip_port_description_stores_which_ports_already_had_the_address_pair() -> None:
     item = wanted_addresses.DesiredAddress("172.16.0.100", "ha-vip")
     ids = tuple(f"{n:08x}-aaaa" for n in range(3))
     assert parse_preexisting_pair_ports(vip_port_description(item, ids)) == tuple(own[:8] for own in ids)
@@ -269,7 +269,7 @@ CIB = """<cib><configuration>
   </status></cib>"""
 
 
-def test_desired_state_is_read_from_the_cib() -> None:
+def test_desired_openstack_addresses_and_nodes_are_read_from_the_cib() -> None:
     found = wanted_addresses.read_desired_state(etree.fromstring(CIB.format(mode="pairs")))
     assert found is not None
     assert (found.cloud, found.cluster, found.mode) == ("lab", "demo-12ab34cd", wanted_addresses.AddressAllowMode.PAIRS)
@@ -283,14 +283,14 @@ def test_desired_state_is_read_from_the_cib() -> None:
     assert [report.code for report in found.remarks] == ["openstack.no-address"] * 2
 
 
-def test_unknown_mode_warns_and_falls_back_to_pairs() -> None:
+def test_unknown_openstack_mode_warns_and_falls_back_to_allowed_address_pairs() -> None:
     found = wanted_addresses.read_desired_state(etree.fromstring(CIB.format(mode="magic")))
     assert found is not None
     assert found.mode is wanted_addresses.AddressAllowMode.PAIRS
     assert "openstack.property" in [report.code for report in found.remarks]
 
 
-def test_cib_without_openstack_cloud_has_no_desired_state() -> None:
+def test_cib_without_the_openstack_cloud_property_requests_nothing_from_openstack() -> None:
     assert (
         wanted_addresses.read_desired_state(etree.fromstring("<cib><configuration><crm_config/></configuration></cib>")) is None
     )

@@ -53,7 +53,7 @@ def test_lost_nodes_port_is_blocked_and_verified_in_three_api_calls_within_a_sec
     assert rig.codes[-1] == "openstack.severed"
 
 
-def test_returned_node_gets_its_address_pair_back_and_its_fenced_mark_removed() -> None:
+def test_rejoining_node_gets_its_address_pair_and_its_original_port_description_back() -> None:
     rig = FencedRig()
     rig.cloud.ports[rig.nodes["b"]]["description"] = "web server"
     rig.lose()
@@ -67,7 +67,7 @@ def test_returned_node_gets_its_address_pair_back_and_its_fenced_mark_removed() 
 
 
 @pytest.mark.parametrize("pairs", [(VIP, "172.16.0.0/24"), ("0.0.0.0/0",), ("172.16.0.96/28", VIP)])
-def test_lost_nodes_port_is_disabled_but_keeps_its_address_pairs_if_one_covers_the_subnet(pairs: tuple[str, ...]) -> None:
+def test_fencing_disables_a_port_whose_address_pairs_allow_the_whole_subnet(pairs: tuple[str, ...]) -> None:
     rig = FencedRig()
     rig.cloud.set_pairs(rig.nodes["b"], *pairs)
     rig.lose()
@@ -81,7 +81,7 @@ def test_lost_nodes_port_is_disabled_but_keeps_its_address_pairs_if_one_covers_t
     assert set(rig.pairs("b")) == {*pairs, VIP}
 
 
-def test_port_is_disabled_if_pairs_are_forbidden_or_port_security_is_off() -> None:
+def test_fencing_disables_the_port_if_address_pairs_cannot_be_changed_or_port_security_is_off() -> None:
     rig = FencedRig()
     rig.cloud.forbidden = ("allowed_address_pairs",)
     rig.lose()
@@ -109,7 +109,7 @@ def test_lost_nodes_port_with_unknown_port_security_is_disabled_unless_it_has_an
     assert rig.is_up("b") == is_on
 
 
-def test_lost_node_is_not_reported_blocked_during_a_cloud_outage() -> None:
+def test_fencing_of_a_lost_nodes_port_is_not_reported_done_until_the_cloud_api_is_back() -> None:
     rig = FencedRig()
     works = rig.cloud.call
     rig.cloud.call = lambda _request: Reply(fault=HttpFault.UNREACHABLE, detail="refused")  # type: ignore[method-assign, assignment]
@@ -122,7 +122,7 @@ def test_lost_node_is_not_reported_blocked_during_a_cloud_outage() -> None:
     assert rig.closed[-1] == DONE
 
 
-def test_successful_write_reply_does_not_count_until_a_read_confirms_it() -> None:
+def test_port_fencing_is_not_reported_done_until_reading_the_port_confirms_the_change() -> None:
     rig = FencedRig()
 
     def lies(request: HttpRequest) -> Reply | None:
@@ -140,7 +140,7 @@ def test_successful_write_reply_does_not_count_until_a_read_confirms_it() -> Non
     assert rig.closed[-1] == DONE
 
 
-def test_delayed_write_cannot_restore_the_pair_of_a_blocked_node() -> None:
+def test_delayed_api_write_cannot_give_a_fenced_node_its_address_pair_back() -> None:
     """The pair was being given back when the node was lost again; the service carries that write out after all that follows."""
     rig = FencedRig()
     rig.lose()
@@ -193,7 +193,7 @@ def test_new_coordinator_completes_port_fencing_that_was_interrupted_at_any_api_
         assert "by c " in rig.description("b")
 
 
-def test_fenced_partition_neither_fences_the_other_nor_restores_its_own_address_pair() -> None:
+def test_node_whose_port_was_fenced_by_its_peer_neither_fences_back_nor_unfences_itself() -> None:
     rig = FencedRig()
     own = rig.cloud.ports[rig.nodes["a"]]
     own["description"], own["allowed_address_pairs"] = "[standfast fenced by b 4]", []
@@ -244,7 +244,7 @@ def test_node_whose_port_was_deleted_counts_as_fenced_unless_the_api_shows_no_po
     assert not any(said.done for said in blind.closed)
 
 
-def test_node_with_unknown_ports_is_not_reported_blocked() -> None:
+def test_fencing_is_not_reported_done_if_the_lost_nodes_ports_are_unknown() -> None:
     rig = FencedRig()
     rig.cloud.servers.clear()
     desired = rig.desired(VIP, mode=AddressAllowMode.FENCED, is_sure=True)

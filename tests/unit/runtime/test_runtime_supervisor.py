@@ -210,7 +210,7 @@ while True:
 
 
 @pytest.mark.parametrize("sign", [signal.SIGUSR1, signal.SIGKILL, signal.SIGSEGV])
-def test_restart_marker_is_written_only_on_sigusr1_even_if_the_manager_hangs(tmp_path: Path, sign: signal.Signals) -> None:
+def test_supervisor_leaves_a_restart_marker_file_only_if_it_is_ended_by_sigusr1(tmp_path: Path, sign: signal.Signals) -> None:
     (tmp_path / "manager-restarts").touch()
     with subprocess.Popen([sys.executable, "-c", RESTARTED, str(tmp_path)], stdout=subprocess.PIPE) as process:
         assert process.stdout is not None
@@ -221,7 +221,7 @@ def test_restart_marker_is_written_only_on_sigusr1_even_if_the_manager_hangs(tmp
     assert has_restart_marker(tmp_path) == (sign is signal.SIGUSR1)
 
 
-def test_restarting_manager_connects_to_the_engine_while_it_is_still_loading(tmp_path: Path) -> None:
+def test_connection_to_a_running_engine_is_opened_before_the_manager_has_finished_loading(tmp_path: Path) -> None:
     assert attach_while_manager_loads(tmp_path) is None, "there is no engine"
     with socket.socket(socket.AF_UNIX) as engine:
         engine.bind(str(tmp_path / "ring.sock"))

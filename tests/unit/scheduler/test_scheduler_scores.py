@@ -64,7 +64,7 @@ def test_parsing_arbitrary_text_gives_a_bounded_score_or_none(text: str) -> None
     assert value is None or -INFINITY <= value <= INFINITY
 
 
-def test_parse_score_handles_infinity_fractions_overflow_and_colours() -> None:
+def test_parse_score_accepts_infinity_fractions_huge_numbers_and_the_word_red() -> None:
     assert [parse_score(t) for t in ("INFINITY", "+INFINITY", "-INFINITY", "1.9", "9999999", "-9999999", "red", "x")] == [
         INFINITY,
         INFINITY,

@@ -60,7 +60,7 @@ def test_start_and_stop_set_the_role_on_group_members_clones_and_tagged_resource
     assert "target-role=Stopped" in shown(shell, "ha-vip")
 
 
-def test_group_commands_remove_conflicting_roles_but_keep_stopped_members_stopped() -> None:
+def test_stopping_a_group_clears_its_members_started_role_and_restart_keeps_a_member_stopped() -> None:
     shell = configured(SESSION + GROUP + "rsc_defaults maintenance=true\n")
     assert shell.run("resource", "start", "b")[0]
     _, _, err = shell.run("resource", "stop", "g")
@@ -207,7 +207,7 @@ def test_move_without_a_node_bans_a_promotable_clone_from_its_promoted_node(monk
     assert "Ban constraint created for ha-vip to test-node-1" in err
 
 
-def test_move_with_a_lifetime_expires_like_in_crm_resource() -> None:
+def test_move_with_a_lifetime_creates_a_constraint_with_an_expiry_date() -> None:
     shell = configured()
     good, out, err = shell.run("resource", "move", "ha-vip", "test-node-2", "PT5M")
     assert good

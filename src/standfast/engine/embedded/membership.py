@@ -51,24 +51,24 @@ from standfast.engine.view_numbers import (
 
 MEMBERSHIP_SETTLE_DELAY_US = 200 * US_PER_MS
 READMISSION_WAIT_US = 2_500 * US_PER_MS
-"""How long a returning node waits for its peers to readmit it before it forms a view without them.
+"""How long a node that returns from a stall or partition waits to be readmitted, before it forms a view without its peers.
 
-Peers readmit a node only after it has stayed reachable for a while, the hold-down period
-(engine/embedded/failure_detector.py). This wait covers the usual period, but not the longer ones after repeated flapping.
+Peers readmit a node only after it has stayed reachable for a hold-down period (engine/embedded/failure_detector.py). This wait
+outlasts the usual hold-down period, but not the longer ones that follow repeated flapping.
 """
 
 TWO_NODE_READMISSION_WAIT_US = 10_500 * US_PER_MS
-"""How long a node of a two-node cluster that hears its peer again waits to be accepted, before it continues alone.
+"""In a two-node cluster, how long a returning node waits for its peer to readmit it before it continues alone.
 
-A peer accepts a flapping node only after it has stayed reachable for a while, and this wait covers the longest such period.
-Larger clusters can wait less, because a lone node has no quorum there. With two nodes it may be quorate, and would start
-resources.
+A node that continues alone may have quorum in a two-node cluster, and would start resources. The wait therefore outlasts the
+longest time for which a peer keeps a flapping node out. Larger clusters can wait less, because a lone node has no quorum
+there.
 """
 
 HEARTBEAT_ECHO_AGE_US_MAX = 250 * US_PER_MS
-"""A peer counts as hearing this node if it has received one of this node's heartbeats within this time.
+"""How recently a peer must have received a heartbeat from this node for the link to that peer to count as working.
 
-Each heartbeat from the peer says how long ago the peer last received one.
+The peer reports the age of the last heartbeat that it received in each of its own heartbeats.
 """
 
 RETRANSMIT_INTERVAL_US = 40 * US_PER_MS
@@ -82,9 +82,9 @@ GOSSIP_INTERVAL_US_MIN = 20 * US_PER_MS
 GOSSIP_REPEAT_US = 50 * US_PER_MS
 UNCHANGED_GOSSIP_INTERVAL_US = 1_000 * US_PER_MS
 GOSSIP_IN_PROPOSAL_NODES_MAX = 8
-"""The largest cluster in which the first proposal of a new view may carry the table of which node hears which.
+"""The largest cluster in which the reachability table (which node hears which) accompanies a view proposal at once.
 
-The table is included for members whose own copy differs. Larger clusters send it only with retransmitted proposals.
+Larger clusters send the table only when they retransmit the proposal. Members that have the same table never get it.
 """
 
 
@@ -92,10 +92,10 @@ class ViewChangeActions(Protocol):
     """The callbacks through which the membership protocol drives the rest of the engine during a view change."""
 
     def freeze_delivery(self, now_us: int) -> int:
-        """Stop delivering messages in the current view, and return the number of the last delivered entry."""
+        """Stop delivering messages because the view is about to change, and return the last delivered sequence number."""
 
     def held(self) -> int:
-        """Return the sequence number of the last ordered message segment that this node has delivered in the current view."""
+        """Return the sequence number up to which this node has delivered the messages of the current view."""
 
     def fetch_missing_entries(self, now_us: int, output: StepOutput, last_seq: int, source_node: NodeId) -> bool:
         """Request the ordered messages that this node lacks, up to sequence number `last_seq`, from the node `source_node`.
@@ -167,7 +167,7 @@ class Membership:
         self.members: tuple[Incarnation, ...] = ()
 
         self._reserved = decode_view_number_file(stored_file)
-        # Before it restarted, this engine may have used any view number reserved on disk, so it accepts only higher ones.
+        # Refuse every view number that is reserved on disk, because this node may have used it before a restart.
         self.promised = ViewId(self._reserved, NodeId(0xFFFF_FFFF)) if self._reserved else NO_VIEW
         self.is_suspended = False
         self.configured = tuple(configured)
@@ -206,7 +206,7 @@ class Membership:
         self._reserve_view_number(output, self.seq + 1)
 
     def record_handlers(self, output: StepOutput) -> dict[type, Callable[[int, Incarnation, Any], None]]:
-        """Return the handlers for the membership records Accept, Refuse, Recover, Ready and Install."""
+        """Return the function that handles each type of view change message: Accept, Refuse, Recover, Ready and Install."""
         return {
             Accept: lambda now_us, life, record: self.on_accept(now_us, output, life, record),
             Refuse: lambda now_us, _, record: self.on_refuse(now_us, record),
@@ -231,9 +231,7 @@ class Membership:
     # ---- reachability ---------------------------------------------------------------------------------------------
 
     def on_reachable_changed(self, now_us: int, output: StepOutput, reachable_peers: tuple[Incarnation, ...]) -> None:
-        """Record `reachable_peers` as the set of peers that this node can hear. If the set has changed, gossip it and consider
-        a new view.
-        """
+        """Store the peers that this node can hear. If they have changed, tell those peers, and propose a view if needed."""
         if not self.table.set_reachable_peers(reachable_peers):
             return
         known = {life.node: life.boot for life in reachable_peers}
@@ -242,10 +240,10 @@ class Membership:
         self.propose_view_if_needed(now_us, output)
 
     def on_heartbeat(self, now_us: int, output: StepOutput, sender: Incarnation, heartbeat: Heartbeat) -> None:
-        """Record which view a peer's heartbeat says it is in, and which view it has agreed to join.
+        """Record a peer's current view, and the view that it has agreed to join, from the peer's heartbeat.
 
-        If the heartbeat shows that the peer's table of which node hears which differs from the local one, send it the local
-        one.
+        The heartbeat also has a digest of the peer's reachability table (which node hears which). If the digest differs from
+        ours, send our table to the peer.
         """
         before = self._peers.get(sender.node)
         self._peers[sender.node] = sender.boot, heartbeat.view, heartbeat.promised
@@ -258,15 +256,16 @@ class Membership:
         if heartbeat.digest != self.table.digest:
             self._gossip_to(now_us, output, sender.node, heartbeat.digest)
         if before is None or before[2] != heartbeat.promised or heartbeat.promised > self.view:
-            # The peer may have agreed to a newer view, so check whether this node must propose one.
-            # Either the peer has moved on without this node, or this node missed the message that began that view.
-            # Repeat the check at every heartbeat, because a pending proposal may have blocked the previous attempt.
+            # Check whether a new view is needed, because the peer may have agreed to a newer view than ours.
+            # That happens if the peer left this node out, or if this node missed the start of the newer view.
+            # Every heartbeat repeats the check, because a pending proposal may have blocked the previous one.
             self.propose_view_if_needed(now_us, output)
 
     def is_from_current_or_later_view(self, member: Incarnation, heartbeat: Heartbeat) -> bool:
-        """Return True if `member` sent `heartbeat` in the current view or a later one.
+        """Return True if `member` belongs to the current view, and sent `heartbeat` in this view or a later one.
 
-        A heartbeat from an earlier view cannot be relied on, because it may echo a timestamp from before this host rebooted.
+        Heartbeats echo this node's timestamps. In a heartbeat from an earlier view, the timestamp may predate this host's last
+        reboot, and so cannot be trusted.
         """
         return member in self.members and heartbeat.view >= self.view
 
@@ -275,10 +274,10 @@ class Membership:
         return member in self.members and heartbeat.view > self.promised
 
     def gossip_if_unreachable(self, now_us: int, output: StepOutput, node: NodeId) -> None:
-        """Tell `node` which peers this node hears, if `node` is not among them.
+        """Send the reachability table (which node hears which) to `node`, if this node cannot hear `node`.
 
-        Over a one-way link, `node` may still hear this node and wrongly believe that it is heard in return. The regular
-        updates would not correct that, because they go only to reachable peers.
+        If the link works in one direction only, `node` may still hear this node and wrongly assume that it is heard too.
+        Regular gossip would not correct that, because it goes only to reachable peers.
         """
         for life in self.table.reachable_peers:
             if life.node == node:
@@ -326,8 +325,8 @@ class Membership:
             self._changes_seen = self.table.changes
             self._changed_us = now_us
         target = self._target
-        # Another partition's view has the same id as this node's view, and merging two such views would hang.
-        # This node therefore first moves to a view with a new id.
+        # If another partition's view has the same id as ours, merging the two views would hang.
+        # So first propose a view without the other partition's nodes, to get a new id.
         if self._is_view_id_reused(target):
             target = tuple(life for life in target if life in self.members)
         elif self._is_view_up_to_date(target):
@@ -349,20 +348,20 @@ class Membership:
         self._propose_view(now_us, output, target)
 
     def step_down(self, now_us: int, output: StepOutput) -> None:
-        """Leave the current membership by forming a view that contains only this node.
+        """Leave the other members by forming a view that contains only this node.
 
-        No other view is proposed for SERVICE_STOP_ALLOWANCE_US, because a view change would delay the stopping of services.
+        This node then stops its services, and a view change would delay that. It therefore proposes no other view for
+        SERVICE_STOP_ALLOWANCE_US.
         """
         self._rival_us = now_us + SERVICE_STOP_ALLOWANCE_US
         self._propose_view(now_us, output, (self.me,))
         self._consider_us = self._rival_us
 
     def _is_view_id_reused(self, members: tuple[Incarnation, ...]) -> bool:
-        """Return True if a node in `members` reports the id of this node's current view, although it does not belong to that
-        view.
+        """Return True if another partition has a view with the same id as this node's current view.
 
-        Two different views then share one id. That can happen if this node lost its disk, and so issued an id for the second
-        time.
+        The sign is a node in `members` that reports our view's id but is not in our view. This node can issue an id twice if
+        it loses its disk, which records the used ids.
         """
         strangers = (life for life in members if life not in self.members and life.node in self._peers)
         is_own = self.view != NO_VIEW and self.view.coordinator == self.me.node
@@ -391,10 +390,9 @@ class Membership:
         return wait_us
 
     def _is_awaiting_readmission(self, now_us: int) -> bool:
-        """Return True if this node is waiting for a peer to let it rejoin.
+        """Return True if a peer has formed a newer view without this node, and has not let this node rejoin yet.
 
-        Such a peer has moved on to a newer view. It receives this node's heartbeats again, but does not list this node as
-        reachable yet.
+        Only a peer that receives this node's heartbeats again, but does not list this node as reachable, counts.
         """
         if self.view == NO_VIEW:
             return False
@@ -432,9 +430,9 @@ class Membership:
     def _send_proposal(self, output: StepOutput, proposal: _Proposal, *, is_again: bool = True) -> None:
         missing = proposal.members_yet_to_accept
         for node in missing:
-            # A member with an outdated table of which node hears which would join the view and leave it again.
-            # So send the table along with the proposal.
-            # Large clusters include the table only when they retransmit the proposal.
+            # Send the reachability table (which node hears which) too, if the member's copy differs.
+            # With an outdated table, the member would join the view and then leave it again.
+            # Large clusters send the table only when they retransmit the proposal.
             if (is_again or len(self.configured) <= GOSSIP_IN_PROPOSAL_NODES_MAX) and self._digests.get(
                 node
             ) != self.table.digest:
@@ -510,8 +508,8 @@ class Membership:
         self.seq = max(self.seq, propose.id.seq)
         if propose.id == self.view:
             return
-        # A view id is a pair of view number and coordinator, and the number must grow with every view.
-        # A proposal that repeats the current view's number is therefore refused, even if its coordinator id is higher.
+        # Refuse a proposal if this node has already agreed to a higher view id (view number, coordinator).
+        # Also refuse one that does not raise the view number, even if its coordinator's node id is higher.
         if propose.id < self.promised or propose.id.seq <= self.view.seq:
             output.send(sender.node, Refuse(propose.id, self.promised))
             return
@@ -538,7 +536,7 @@ class Membership:
             output.send(sender.node, Ready(recover.id))
 
     def on_recovery_complete(self, now_us: int, output: StepOutput) -> None:
-        """Continue the view change after this node has fetched all of its missing entries."""
+        """Continue the view change, now that this node has fetched the messages that it lacked from the old view."""
         if not self.is_view_changing:
             return
         if self.promised.coordinator != self.me.node:
@@ -550,10 +548,10 @@ class Membership:
             self._finish_proposal(now_us, output)
 
     def _on_install(self, now_us: int, output: StepOutput, sender: Incarnation, install: Install) -> None:
-        """Handle the coordinator's final message of a view change (`install`), and begin the new view.
+        """Begin the new view, as the coordinator orders in `install`, the last message of a view change.
 
-        Do so only if this node has agreed to join that view, and has delivered the old view's messages up to the point that
-        `install` names.
+        Ignore the order if this node has not agreed to join that view. Also ignore it unless this node has delivered the old
+        view's messages up to the sequence number in `install`.
         """
         if install.id != self.promised or install.id == self.view or sender.node != install.id.coordinator:
             return
@@ -568,8 +566,8 @@ class Membership:
             self._level.install(install.level)
             output.persist_file(VIEW_NUMBER_FILE, encode_view_number_file(self._reserved, install.level))
         if self._is_view_id_reused(self._target):
-            # Two partitions whose views have the same id cannot merge, so a merge may have been postponed.
-            # This node's new view has a unique id, so consider the merge again now.
+            # A merge with another partition was postponed, because that partition's view had the same id as ours.
+            # The new view has a unique id, so retry the merge now.
             self._consider_us = now_us
         installed = AgreedView(install.id, install.origins, self.view)
         self.view = install.id
@@ -606,7 +604,7 @@ class Membership:
         self._unconfirmed.pop(node, None)
 
     def on_peers_lost(self, nodes: Sequence[NodeId]) -> None:
-        """Stop retransmitting Install to the unreachable `nodes`, and reset their gossip rate limits."""
+        """Stop resending the message that begins the current view to the lost `nodes`, and reset their gossip rate limits."""
         for node in nodes:
             self._unconfirmed.pop(node, None)
             self._gossiped_to.pop(node, None)
@@ -651,10 +649,10 @@ class _Proposal:
         return [life.node for life in self.members if life.node not in self.accepts]
 
     def last_entry_per_old_view(self) -> dict[ViewId, tuple[int, NodeId]]:
-        """Find out how far the members must catch up in the views that they are leaving.
+        """Return, for each view that the members are leaving, the last message that all its members must deliver.
 
-        Return a map from each such view to (the highest sequence number that any member has from it, the lowest-numbered node
-        that has it).
+        Each value is (the highest sequence number that any member has from that view, a node that has the message). If several
+        nodes have it, the one with the lowest id is chosen.
         """
         cuts: dict[ViewId, tuple[int, NodeId]] = {}
         for life in self.members:

@@ -33,13 +33,14 @@ WAIT_AFTER_FIRST_REPLY_S = 0.02  # How long to keep listening after the first re
 
 
 def own_addresses(host_addresses: tuple[InterfaceAddress, ...], link: Interface) -> tuple[InterfaceAddress, ...]:
-    """Return this host's own addresses on the interface. Failover IPs are excluded, so that no request is sent from one."""
+    """Return this host's addresses on the interface, without failover IPs, which must not be the source of an ARP request."""
     return tuple(a for a in host_addresses if a.interface == link.name and is_hosts_own_address(a))
 
 
 def source_address_for(host_addresses: tuple[InterfaceAddress, ...], ip: str) -> str | None:
-    """Choose the source address for a request to `ip`: one in the same IPv4 network or, for IPv6, preferably the link-local
-    one.
+    """Choose the source address for an ARP or neighbour discovery request to `ip`.
+
+    For IPv4, choose an address in the same network as `ip`. For IPv6, prefer the link-local address.
     """
     target = ip_address(ip)
     ours = [a for a in host_addresses if ip_address(a.ip).version == target.version]
@@ -60,17 +61,17 @@ def read_gateway_ips() -> frozenset[str]:
 
 
 class NeighbourSurvey:
-    """One test of which hosts on an interface's network answer ARP or neighbour discovery. It lasts a second at most.
+    """A test of which hosts on an interface's network answer ARP or neighbour discovery. It lasts a second at most.
 
-    The callback `known` reads the kernel's neighbour table. `on_end` is called once, unless the survey is closed first.
+    The callback `known` reads the kernel's neighbour table. `on_end` gets the result once, unless the survey is closed first.
 
-    Only replies count, because any other frame proves that this host can receive, but not that it can send. The sender of such
-    a frame is queried too.
+    Only replies count, because other frames prove that this host can receive, but not that it can send. A host that sends
+    another kind of frame is added to the test.
 
     A switch may answer broadcasts on behalf of hosts that are gone, so a host with a known MAC is queried by unicast.
 
-    A strict survey (`is_strict`) has the additional task of detecting such a switch. It sends every second request as a
-    broadcast, because OVN 24.09 and later answers only broadcasts on behalf of hosts.
+    A strict survey (`is_strict`) must also detect such a switch. It broadcasts every second request, because OVN 24.09 and
+    later answers on behalf of hosts only if the request is a broadcast.
     """
 
     def __init__(
@@ -132,13 +133,11 @@ class NeighbourSurvey:
         self._on_end(ReachabilitySurveyDone(self._link.name, known, answered, self._was_silent, mirrored, self._survey.is_strict))
 
     def _ips_with_genuine_replies(self) -> tuple[str, ...]:
-        """Return the IP addresses whose ARP replies count as coming from a real host, and not from a switch.
+        """Return the IP addresses for which a real host has replied, as opposed to a switch that answers ARP on its behalf.
 
-        Some switches answer on behalf of a host by sending our own request back as a reply, which we recognize by its padding.
-        If the survey has `is_strict` set, such an address counts only if it has also answered a ping.
-
-        A later ARP reply without our padding is not enough, because it may be the switch's answer to a request from the
-        kernel.
+        Such a switch turns our own request into the reply, so we recognize the reply by our padding bytes. In a strict survey
+        (`is_strict`), an address for which a switch has replied counts only once it answers a ping. An ARP reply without our
+        padding proves nothing then, because the switch may have answered a request from our kernel.
         """
         return tuple(ip for ip in self._answered if not self._survey.is_strict or ip in self._echoed or ip not in self._mirrored)
 
@@ -147,13 +146,11 @@ class NeighbourSurvey:
         return read_gateway_ips()
 
     def _probe_all_neighbours(self, round_number: int) -> None:
-        """Send one ARP or neighbour discovery request to each neighbouring host that is being tested.
+        """Send one ARP or neighbour discovery request to each host under test, after adding those that the kernel now knows.
 
-        `round_number` counts how often the requests have been sent. Hosts that the kernel has learned of since the last round
-        are added to the test.
+        `round_number` says how many rounds of requests have been sent before.
 
-        If the survey has `is_strict` set, IPv6 addresses are not tested, and a host that has given a genuine reply is not
-        asked again.
+        A strict survey (`is_strict`) skips IPv6 addresses, and addresses for which a real host, not a switch, has replied.
         """
         self._seen = self._known()
         recent = sorted(self._seen, key=lambda seen: seen.age_s)
@@ -189,7 +186,7 @@ class NeighbourSurvey:
         is_to_us, target = frame[:6] == self._link.mac, arp_ndp.destination_ip_of_frame(frame)
         if is_to_us and target in self._survey.served and target not in self._answered:
             self._answered[target] = None
-            # One client packet to a failover IP shows that this host is reachable, so stop capturing client traffic.
+            # Stop capturing packets for failover IPs, because the first one has shown that clients reach this host.
             for kind, version in ((ETH_IPV4, 4), (ETH_IPV6, 6)):
                 if kind in self._sockets:
                     arp_ndp.attach_filter(self._sockets[kind], arp_ndp.failover_ip_traffic_filter((), version))

@@ -65,9 +65,9 @@ class PlanPrecomputer:
         self._utc_offset_s = utc_offset_s
         self._waiting: deque[bytes] = deque()
         self._finished: dict[bytes, PrecomputedPlan] = {}
-        """The precomputed plan for each anticipated change of the current CIB, such as the loss of a node.
+        """The finished plans, by the anticipated CIB change (such as the loss of a node) that each was computed for.
 
-        To save memory, the field `packed` (the encoded plan) is left empty here. The planner's cache already holds a copy.
+        To save memory, each plan is stored without its encoded form (`packed`), which is already in the planner's cache.
         """
         self._child: int | None = None
         self._killed_pid: int | None = None
@@ -81,9 +81,9 @@ class PlanPrecomputer:
         return () if self._child is None else (self._line,)
 
     def poll_timeout_s(self) -> float | None:
-        """Return how long the scheduler's main loop may sleep before it must call `poll_or_start_child`, or None for no limit.
+        """Return how long the scheduler's main loop may sleep before it calls `poll_or_start_child`, or None for no limit.
 
-        The time is short after a child process was killed, so that the child is reaped soon and its CPU time is accounted for.
+        After a child process was killed, the loop wakes up soon to reap it. Only then is the child's CPU time accounted for.
         """
         now_s = time.monotonic()
         if self._child is not None:
@@ -95,17 +95,17 @@ class PlanPrecomputer:
         return min((max(0.0, until_s - time.time()) for until_s in self._expiry_times_s().values()), default=None)
 
     def ip_start_actions_for_change(self, cib_change: bytes, now_s: int) -> tuple[Action, ...]:
-        """Return the actions that would start failover IPs immediately after `cib_change`.
+        """Return the failover IP starts that could run immediately if the anticipated `cib_change` happened.
 
-        Return no actions if the plan for that change is not ready.
+        The actions come from the precomputed plan for that change. Return an empty tuple if the plan is not ready.
         """
         prepared = self._finished.get(cib_change)
         return () if prepared is None else prepared.immediate_ip_starts_at(now_s, self._utc_offset_s(now_s))
 
     def _expiry_times_s(self) -> dict[bytes, int]:
-        """Return the wall-clock time at which each precomputed plan expires and must be computed again.
+        """Return the wall-clock time at which each precomputed plan becomes outdated and must be computed again.
 
-        Plans that never expire are left out, and so are plans that had already expired when they were made.
+        The result omits plans that stay valid forever, and plans that were already outdated when they were computed.
         """
         return {change: plan.until_s for change, plan in self._finished.items() if plan.until_s and plan.until_s > plan.since_s}
 
@@ -130,7 +130,10 @@ class PlanPrecomputer:
         self._waiting.clear()
 
     def poll_or_start_child(self) -> None:
-        """Continue precomputing plans: read the running child process's result, or fork a child for the next plan."""
+        """Advance the precomputation of plans by one step.
+
+        If a child process is computing a plan, read its output. Otherwise fork a child for the next plan.
+        """
         now_s = time.monotonic()
         if self._child is None:
             for change in [change for change, until_s in self._expiry_times_s().items() if until_s <= time.time()]:
@@ -157,7 +160,7 @@ class PlanPrecomputer:
     def _fork_planning_child(self, cib_change: bytes) -> None:
         if self._follower.version is None:
             return  # The scheduler process has not received a CIB yet, so it cannot precompute a plan.
-        # Compute and store the CIB's cache key before the fork, so that parent and child do not both compute it.
+        # Let the planner hash the current CIB before the fork, so that parent and child need not both do it.
         self._follower.key()
         ours, theirs = os.pipe()
         parent = os.getpid()
@@ -220,9 +223,9 @@ class PlanPrecomputer:
 
 FRAME_BYTES_MAX = 256 * 1024 * 1024
 BACKLOG_BYTES_MAX = 64 * 1024 * 1024
-"""The most bytes that may be queued for the scheduler process. Further CIB changes are dropped.
+"""The most bytes that may wait to be sent to the scheduler process. Beyond this, CIB changes are not sent.
 
-At the next plan request, the scheduler process then reports that its copy of the CIB is out of date.
+The scheduler process then answers the next plan request by reporting that its copy of the CIB is out of date.
 """
 
 GC_AFTER_IDLE_S = 0.05
@@ -248,7 +251,7 @@ class SchedulerConnection:
         self._writer: asyncio.StreamWriter | None = None
 
     async def serve(self, on_answer: Callable[[PlanMade], None]) -> None:
-        """Pass each of the worker's answers to `on_answer`. Return when the worker has gone."""
+        """Pass each answer of the scheduler process to `on_answer`, until that process closes the connection."""
         reader, self._writer = await asyncio.open_unix_connection(sock=self.line, limit=FRAME_BYTES_MAX)
         try:
             while True:
@@ -272,7 +275,10 @@ def encode_frame(message: ForScheduler) -> bytes:
 
 
 def read_plan_reply(sock: socket.socket) -> PlanMade:
-    """Block until the next answer arrives, for callers without an event loop. Raise ConnectionError if the worker has gone."""
+    """Block until the scheduler process answers, and return the answer. This is for callers without an event loop.
+
+    Raise ConnectionError if the process has closed the connection.
+    """
     return _PLAN_MADE_DECODER.decode(_read_frame(sock))
 
 
@@ -397,7 +403,7 @@ class _SchedulerWorker:
                 first = self._follower.plan_duplicate_stops(now_s, offset_s, request.came_with)
                 if first is not None:
                     return PlanMade(number, first)
-            # Skip computing scores and reasons for a plan that is to be executed, because only explanations need them.
+            # A plan that will be executed (`keep`) needs no scores and reasons, which only serve to explain a plan.
             made = self._follower.plan(now_s, offset_s, tells=not request.keep)
             return PlanMade(number, None, lost=True) if made is None else PlanMade(number, made.plan)
         except Exception as fault:

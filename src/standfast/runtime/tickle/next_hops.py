@@ -22,7 +22,7 @@ _NTF_USE, _NLM_F_CREATE = 0x01, 0x400
 
 
 class NextHop(NamedTuple):
-    """The neighbour with the address `ip` on one interface. It is the client itself or a router."""
+    """The neighbour to which packets for a client are sent: a router, or the client itself if it is on the same network."""
 
     interface_index: int
     ip: bytes
@@ -55,8 +55,8 @@ def next_hop(sock: socket.socket, source: bytes, client: bytes, interface_index:
 def resolve_neighbours(hops: Iterable[NextHop]) -> None:
     """Make the kernel look up the MAC addresses of the neighbours `hops`, like `ip neigh replace ... use`.
 
-    If a packet from the failover IP triggered the lookup, the ARP request would have the failover IP as its sender. That would
-    change the neighbour's ARP cache like a gratuitous ARP. An explicit lookup uses the host's own address instead.
+    The lookup must not be left to the first packet from the failover IP. The ARP request would then name the failover IP as
+    its sender, and change the neighbour's ARP cache like a gratuitous ARP. An explicit lookup names the host's own address.
     """
     with netlink_socket(socket.NETLINK_ROUTE) as line:
         for hop in hops:

@@ -50,9 +50,9 @@ ALL, NOW = "--all", "--now"
 Json = dict[str, Any]
 
 AUTHKEY_PERMISSION_REPORT_CODES = ("authkey.mode", "authkey.owner")
-"""The codes of the reports that the authkey file has the wrong mode or owner. The remedy in each is a shell command.
+"""The error codes for an authkey file with the wrong mode or owner. Each such error has a shell command as its remedy.
 
-These faults matter even on a running node, because they would prevent the node from restarting.
+These errors matter even on a running node, because the node could not restart.
 """
 
 DATABASE_FREE_BYTES_MIN = 16 << 20
@@ -165,9 +165,10 @@ class _NodeRelease:
     """The Standfast release that one node runs, and the version (`level`) of the cluster protocol that it speaks."""
 
     def __init__(self, manager: Json, engine: Json) -> None:
-        """Combine what the cluster manager and the membership engine know about a node's release.
+        """Collect a node's release and protocol version from two sources.
 
-        `manager` is the node's entry in the reply to the `releases` API call. `engine` is the engine's status.
+        `manager` is the node's entry in the cluster manager's reply to the `releases` API call. `engine` is the status of the
+        local membership engine, which also knows the protocol version of nodes that are not members.
         """
         self.name, self.release, self.level = str(manager["node"]), str(manager["release"]), int(manager["level"])
         peers = [peer for peer in engine.get("peers", ()) if manager["id"] == peer["node"]]
@@ -219,7 +220,10 @@ def show_cluster_health(session: CommandContext) -> bool:
 
 
 def health_faults(session: CommandContext) -> tuple[list[Finding], tuple[Report, ...]]:
-    """Return the cluster's findings, and the errors and warnings about this host and the configuration."""
+    """Run the checks of `crm cluster health`.
+
+    Return the problems of the running cluster, and separately the errors and warnings about this host and the configuration.
+    """
     from standfast.api.status_json import cluster_state_from_json
     from standfast.host.address_networks import network_reports
     from standfast.host.host_interfaces import local_link_problems
@@ -253,7 +257,10 @@ def health_faults(session: CommandContext) -> tuple[list[Finding], tuple[Report,
 
 
 def engine_status_with_peer_traffic(session: CommandContext) -> Json:
-    """Return the membership engine's status. If nodes are missing, add what the manager has seen of their network traffic."""
+    """Return the membership engine's status, plus a packet capture's result if some nodes are missing from the cluster.
+
+    The manager does the capture, which shows whether datagrams from the missing nodes arrive or a firewall drops them.
+    """
     engine = dict(engine_status())
     if engine.get("port") and (hosts := absent_node_ids_by_address(engine)):
         with contextlib.suppress(Refused):  # A cluster manager of an older release lacks this API call, so ignore its refusal.

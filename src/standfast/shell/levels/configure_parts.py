@@ -52,7 +52,7 @@ _FORM_NAME_PATTERN = re.compile(r"[\w][\w.-]{0,99}")
 
 
 class AssistLevel(Level):
-    """The `assist` level, whose commands restructure several objects in the pending edit. They take effect on commit."""
+    """The commands of `crm configure assist`, each of which changes several objects at once. The changes need a commit."""
 
     name = "assist"
 
@@ -332,7 +332,10 @@ class TemplateLevel(Level):
         return True
 
     def _selected_form(self, words: Sequence[str]) -> str:
-        """Return the name of the template form that `words` names, by default the current one. Raise Refused if it is missing."""
+        """Return the name of the parameter form that a command applies to: the one in `words`, or else the loaded one.
+
+        Raise Refused if no such form exists.
+        """
         name = words[0] if words else self._in_use
         if len(words) > 1 or not name:
             raise Refused(error("template.which", "which form?", "none is in use", "template load FORM, or name it"))
@@ -342,10 +345,9 @@ class TemplateLevel(Level):
         return name
 
     def _configuration_steps(self, name: str) -> tuple[ScriptStep, ...]:
-        """Return the configuration steps of the filled-in template form `name`, and warn about steps that must be done by
-        hand.
+        """Return the steps that change the CIB when the scripts in the parameter form `name` are run with its values.
 
-        Raise Refused if the form is invalid.
+        Warn about all other steps, which the user must do by hand. Raise Refused if the form is invalid.
         """
         text = read_commands(_form_path(name), self.output)
         if cluster_script.GENERATE_MARKER in text:
@@ -373,8 +375,8 @@ def _build_parameter_form(name: str, scripts: Sequence[Script], parameter_values
         lines += [f"# {script.shortdesc}", f"script {script.name}"]
         own = {"id": name if number == 0 else f"{name}-{script.name}"} | parameter_values
         for path, parameter in parameters_of(script):
-            # A name without a script prefix, such as `ip`, sets every parameter of that name.
-            # The exception is `id`, which must differ between resources.
+            # A value given without a script prefix, such as `ip=...`, applies to `ip` in every script.
+            # A plain `id=...` does not apply to included scripts, because resource ids must differ.
             key = path if path in own or parameter.name == "id" else parameter.name
             value = own.get(key, "")
             used.add(key)

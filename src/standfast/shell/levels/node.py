@@ -167,8 +167,9 @@ class NodeLevel(Level):
         return done
 
     def _target_nodes(self, words: Sequence[str], *, is_all: bool = False) -> list[str]:
-        """Return the nodes that a command applies to: all with `is_all`, otherwise the named ones, or by default the local
-        node.
+        """Return the nodes that a command applies to.
+
+        These are all nodes if `is_all` is set, otherwise those in `words`, or the local node if `words` is empty.
         """
         configuration = self.cluster.configuration()
         if is_all:

@@ -121,7 +121,7 @@ def _attribute_values_on_node(manager: Manager, node: str, name: str) -> list[st
     found = [attributes.get("value", "") for tag, attributes in elements(manager.matching_xml(place)) if tag == "nvpair"]
     if found:
         return found
-    # Nothing was found, perhaps because the node name was given in another case. Retry with its configured spelling.
+    # The node name may differ in upper or lower case, so retry with the spelling from the configuration.
     names = [attributes.get("uname", "") for _, attributes in manager.find_elements("/cib/configuration/nodes/node")]
     written = next((item for item in names if item.lower() == node.lower() and item != node), "")
     return _attribute_values_on_node(manager, written, name) if written and node not in names else []
