@@ -58,7 +58,7 @@ def test_resumed_host_does_not_execute_a_stale_start_request(seed: int, after_ms
     assert freeze_where_it_moves(seed, after_ms, thaw) == 0
 
 
-def test_checker_detects_a_start_caused_by_a_stale_request(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_simulator_invariant_fails_if_a_resumed_host_executes_a_stale_start_request(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(node_commands, "_is_harmful_if_stale", lambda _: False)
     with pytest.raises(InvariantViolated, match="S6"):
         freeze_where_it_moves(1, 3, "")
@@ -110,7 +110,7 @@ def test_resumed_host_does_not_fence_a_node_that_has_rejoined(seed: int, early_m
 
 
 @pytest.mark.slow
-def test_checker_detects_fencing_caused_by_a_stale_request(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_simulator_invariant_fails_if_a_resumed_host_executes_a_stale_fencing_request(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(FencingJobRunner, "_request_approval", FencingJobRunner._run_fencing_action)
     with pytest.raises(InvariantViolated, match="S20"):
         freeze_where_it_fences(1, 2)

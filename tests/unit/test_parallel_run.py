@@ -88,7 +88,7 @@ def test_test_runner_does_not_retry_timed_out_tests_if_there_are_too_many() -> N
     assert chosen_for_repeat(Outcome(timed_out=tests)) == []
 
 
-def test_timed_tests_run_in_a_stage_of_their_own_one_at_a_time() -> None:
+def test_timing_sensitive_tests_run_serially_after_the_parallel_tests() -> None:
     faults = "tests/live/test_live_faults.py"
 
     side_by_side, (timed,) = stages_for(["tests/sim", faults], "thorough")

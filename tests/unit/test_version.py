@@ -66,7 +66,7 @@ def test_package_installed_by_pip_from_git_names_its_commit(tmp_path: Path) -> N
     assert subprocess.check_output(ask, cwd=tmp_path / "site", text=True) == f"{DEVELOPMENT}+g{commit}\n"
 
 
-def test_release_version_is_reported_only_by_the_commit_that_sets_it() -> None:
+def test_version_without_a_dev_suffix_is_allowed_only_in_the_release_commit() -> None:
     if not RELEASE.endswith(".dev0"):
         assert f'+RELEASE = "{RELEASE}"' in git(ROOT, "show", "HEAD", "--", "src/standfast/version.py")
     assert f"\n## {RELEASE.removesuffix('.dev0')} " in (ROOT / "CHANGELOG.md").read_text()

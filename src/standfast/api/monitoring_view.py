@@ -21,13 +21,14 @@ Json = dict[str, Any]
 _SETTING_LISTS = ("meta", "options")
 _FREE_TEXT_HISTORY_FIELDS = ("output", "text")
 _FILTERED_HISTORY_FIELD_KEYS = (b'"reason"', b'"changes"', b'"output"', b'"text"', b'"probes"')
-"""A history entry that contains none of these JSON keys needs no filtering. It is passed on without decoding, which saves time
-with thousands of entries.
+"""The JSON keys of the history fields that may contain secrets.
+
+An entry without any of these keys is passed on without decoding, which saves time with thousands of entries.
 """
 
 
 def filter_reply_for_monitoring(reply: Json) -> Json:
-    """Return the reply as a monitoring client may see it."""
+    """Return a reply of the local API with all text masked that may contain secrets, for a read-only monitoring client."""
     if "entries" in reply:
         return reply | {
             "entries": [

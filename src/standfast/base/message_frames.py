@@ -43,15 +43,16 @@ class MessageFrames:
 
 
 class FrameBuffer:
-    """Splits a byte stream into frame bodies. It buffers less than one complete frame."""
+    """Splits a byte stream into the bodies of length-prefixed frames. It keeps an incomplete frame until the rest arrives."""
 
     def __init__(self, frame_bytes_max: int) -> None:
         self._data = bytearray()
         self._frame_bytes_max = frame_bytes_max
 
     def feed(self, data: bytes) -> list[bytes]:
-        """Add received bytes and return the bodies of all completed frames. Raise Malformed if a frame's length is out of
-        range.
+        """Add received bytes, and return the bodies of all frames that are now complete.
+
+        Raise Malformed if a frame's length is out of range.
         """
         self._data += data
         bodies: list[bytes] = []

@@ -84,18 +84,19 @@ QUEUED_CHANGES_MAX = 1024
 QUEUED_CHANGE_BYTES_MAX = 16 * 1024 * 1024
 
 Record = tuple[int, Version]
-"""Identifies a CIB saved in the journal on disk by two values, which are compared separately.
+"""Identifies a CIB that is saved in the journal on disk, as (membership sequence number, CIB version).
 
-The first value (the lineage) is the sequence number of the last quorate membership in which the nodes synchronized their CIBs.
-The second value is the version of the configuration.
+The sequence number, also called the lineage, is that of the last quorate membership in which the nodes synchronized their
+CIBs. The two values are compared separately.
 """
 NO_RECORD: Record = (0, Version())
 
 Round = tuple[int, int, int]
 VIEW_ROUND: Round = (0, 0, 0)
-"""The id of the first CIB synchronization after a membership change.
+"""The id of the first round of CIB synchronization after a membership change.
 
-A later synchronization is identified by the (sender, session, serial) of the Hello message that started it.
+A manager that joins later starts another round by broadcasting a Hello message. The id of such a round is the (sender,
+session, serial) of that message.
 """
 
 
@@ -114,9 +115,12 @@ Effects = tuple[MachineEffect, ...]
 class ReplicatedCib:
     """One node's replica of the CIB, as a state machine without I/O. `step` takes an event and returns the effects.
 
-    Invariants (`check`): the CIB version never decreases, and is never below the last version that enough managers confirmed.
-    Changes are queued only while the CIB is not synchronized. Hello messages are kept only for members that are present. The
-    current configuration has been passed to the journal.
+    `check` asserts these invariants:
+
+    - The CIB version never decreases, and is never below the last version that enough manager daemons confirmed.
+    - Changes are queued only while the CIB is not synchronized with the other members.
+    - A member's description of its CIB (its Hello message) is kept only while that member's manager is present.
+    - The current configuration has been passed to the journal for saving.
     """
 
     def __init__(self, local: NodeId, session: int, recovered: RecoveredRecord | None) -> None:
@@ -134,8 +138,8 @@ class ReplicatedCib:
         self._lineage = 0
         self._agreed = configuration_epochs(self.cib.version)
         self._past = Past()
-        # A freshly installed host has no configuration in common with other nodes, so it records none.
-        # Without a common configuration, the host never merges its initial configuration into a cluster that it joins.
+        # A freshly installed host starts with no record of a configuration that it has shared with other nodes.
+        # A merge needs such a record as its base, so the host never merges its initial CIB into a cluster that it joins.
         self._in_common = LastSharedConfigurations((), self._agreed, self._past.current_state, b"")
         if recovered is not None:
             numbers = self._agreed
@@ -184,15 +188,15 @@ class ReplicatedCib:
 
     @property
     def has_peer_with_live_cib(self) -> bool:
-        """Return True if, at the last CIB synchronization, another member's CIB was already in use and not just loaded from
-        disk.
+        """Return True if another member already had its CIB in use when the members last synchronized their CIBs.
+
+        A CIB that a manager has only just loaded from disk is not yet in use.
         """
         return any(hello.is_live for node, hello in self._hellos.items() if node != self._local)
 
     @property
     def has_enough_managers(self) -> bool:
-        """Return True if enough nodes' manager daemons are present that no separate group of nodes can agree on a different
-        CIB.
+        """Return True if so many nodes have a running manager daemon that the remaining nodes cannot agree on another CIB.
 
         With fewer managers, a change made here may later be overwritten by the CIB of other nodes.
         """
@@ -200,8 +204,7 @@ class ReplicatedCib:
 
     @property
     def managers_needed(self) -> int:
-        """Return how many nodes' manager daemons must be present, so that no separate group of nodes can agree on a different
-        CIB.
+        """Return how many nodes need a running manager daemon, so that the remaining nodes cannot agree on another CIB.
 
         Return 0 while this node is in no cluster membership.
         """
@@ -209,19 +212,21 @@ class ReplicatedCib:
 
     @property
     def newest_journal_record_version(self) -> Record:
-        """Return (lineage, CIB version) of the newest journal record, assuming that all requested writes have been performed.
+        """Return (membership sequence number, CIB version) of the last record that was passed to the journal on disk.
 
-        The lineage is the sequence number of the last quorate membership that synchronized the CIB.
+        The record may not be written yet. The sequence number is that of the last quorate membership that synchronized the
+        CIB.
         """
         return self._record
 
     @property
     def durable_journal_version(self) -> Record:
-        """Return (membership number, CIB version) of the newest configuration that the journal has saved.
+        """Return (membership sequence number, CIB version) of the newest configuration that the journal has saved.
 
-        The first value is the sequence number of the last quorate membership that synchronized the CIB. A journal record whose
-        confirmed epoch (`agreed`) is outdated would rank too low against other nodes' CIBs after a restart. For such a record,
-        the first value is 0.
+        The sequence number is that of the last quorate membership that synchronized the CIB.
+
+        A journal record also stores the last CIB epoch that a quorum confirmed. If that epoch is outdated, the saved CIB would
+        rank too low against other nodes' CIBs after a restart. The sequence number is then returned as 0.
         """
         lineage = self._record[0] if self._recorded == self._agreed else 0
         if self.is_synced:
@@ -240,7 +245,7 @@ class ReplicatedCib:
 
     @property
     def last_own_change_number(self) -> int:
-        """Return the sequence number of the last CIB change sent by this manager that has been processed, or 0."""
+        """Return the sequence number of this manager's own last CIB change that the replica has processed, or 0 if none."""
         taken = self._taken.get(self._local)
         if taken is None or taken.session != self._session:
             return 0
@@ -320,8 +325,8 @@ class ReplicatedCib:
         self._enough = min(event.enough or len(self._members), len(self._members))
 
     def _on_member_absent(self, event: MemberAbsent) -> Effects:
-        # The other members consider this node's manager down, and have dropped the description of its CIB (its Hello).
-        # The manager must therefore join the CIB synchronization again.
+        # The other members have declared this node's manager down, and have forgotten which CIB it has.
+        # This manager must therefore start a new CIB synchronization to rejoin them.
         if event.node == self._local:
             if self.phase is CibSyncPhase.APART:
                 return ()
@@ -334,7 +339,10 @@ class ReplicatedCib:
         return ()
 
     def _record_peers_left(self, departed_peers: Iterable[NodeId]) -> None:
-        """Remember the configuration that this node shared with `departed_peers`, as the base for a later merge."""
+        """Remember the current configuration as the last one that this node shared with `departed_peers`.
+
+        If both sides change their CIBs while they are apart, that configuration is the base for merging the changes.
+        """
         if self.phase is CibSyncPhase.READY and self._saved is not None:
             self._in_common.on_peers_left(
                 departed_peers, configuration_epochs(self.cib.version), self._past.current_state, self._saved[3]
@@ -362,9 +370,9 @@ class ReplicatedCib:
         return tuple(effects)
 
     def _request_resynchronization(self) -> Broadcast:
-        """Start a new synchronization of the members' CIBs, by broadcasting a Hello message that describes the local CIB.
+        """Ask all members to synchronize their CIBs again, by broadcasting a description of the local CIB (a Hello message).
 
-        The other members may be synchronized already, and would not start one themselves. Every member starts the
+        A joining manager must ask, because the other members may be synchronized already. Every member starts the new
         synchronization when the Hello is delivered. Until then, this replica ignores all messages.
         """
         self._is_entering = True
@@ -388,9 +396,8 @@ class ReplicatedCib:
                 version=(version.admin_epoch, version.epoch, version.num_updates),
                 digest=self.cib.digest(),
                 is_live=self._is_live,
-                # A Hello message normally tells the other members which nodes' managers are down.
-                # A manager that is just joining sends an empty list, because its knowledge could be stale by the time of
-                # delivery.
+                # `absent` tells the other members on which nodes the manager daemon is down.
+                # A joining manager sends an empty list, because its list could be stale when the message is delivered.
                 absent=() if self._is_entering else self.members_without_manager,
                 taken=tuple(self._taken[node] for node in sorted(self._taken)),
                 agreed=agreed,
@@ -400,13 +407,11 @@ class ReplicatedCib:
         )
 
     def _is_fresh_install(self) -> bool:
-        """Return True if this node looks freshly installed and has just met other members.
+        """Return True if this node has an empty configuration that lists only itself, but now sees other cluster members.
 
-        It looks freshly installed if its configuration has no resources and lists only this node.
-
-        CIBs are ranked by the sequence number of the last quorate membership that synchronized them. A fresh node's empty CIB
-        could thus win against that of a real cluster, merely because the node has booted more often. Such a node therefore
-        reports 0 for that number.
+        When members' CIBs differ, they are ranked by the sequence number of the last quorate membership that synchronized
+        them. A freshly installed node could have the higher number merely because it has booted more often. Its empty CIB
+        would then replace that of a real cluster. Such a node therefore reports 0 as its number.
         """
         resources = self.cib.configuration.find("resources")
         is_empty = resources is None or not len(resources)
@@ -439,7 +444,7 @@ class ReplicatedCib:
         if hello.round != self._round or self.phase is not CibSyncPhase.GATHERING or sender not in self._present:
             return tuple(effects)
         self._hellos[sender] = hello
-        # A manager that started late learns from the other members' Hello messages which managers are down.
+        # Each Hello message lists the nodes whose manager daemon is down, which a newly started manager cannot know.
         for node in hello.absent:
             self._present.pop(NodeId(node), None)
             self._hellos.pop(NodeId(node), None)
@@ -582,8 +587,9 @@ class ReplicatedCib:
         return tuple(effects)
 
     def _record_sync_in_state_history(self, included: tuple[Hello, ...], *, is_merged: bool) -> None:
-        """Give the finished CIB synchronization an id, and record in the CIB's history which members now share its
-        configuration.
+        """Record a finished CIB synchronization in the history of configurations that later merges use to find their base.
+
+        A merged CIB becomes a new entry in that history. Also record which members now share this node's configuration.
         """
         self._agreement = document_choice.cib_sync_round_id(self._hellos)
         if is_merged:
@@ -616,9 +622,10 @@ class ReplicatedCib:
         return (KeepDropped(self.cib.xml(), self.cib.version, reason, is_behind),)
 
     def _merge_base_for_reapplying(self, owner: NodeId, combined: MergedCib) -> bytes:
-        """Return the base for merging this node's changes into the CIB of node `owner`, which has replaced the local CIB.
+        """Return the last configuration that this node shared with node `owner`, whose CIB is about to replace the local one.
 
-        Return b"" if there are no changes to reapply.
+        That configuration is the base for reapplying this node's own changes to the new CIB. Return b"" if the new CIB already
+        includes those changes, or if the two nodes have no shared configuration.
         """
         if includes_state(combined.past.states, self._past.current_state):
             return b""  # The members' common CIB already includes this node's changes, so none need reapplying.
@@ -689,9 +696,10 @@ class ReplicatedCib:
         return (*saved, Applied(change.sender, change.number, outcome, sent_s=made.origin.now_s))
 
     def _on_write_journal(self, event: WriteJournal) -> Effects:
-        """Write a journal record on request, even though the configuration is unchanged.
+        """Handle a request to write a journal record although the configuration has not changed.
 
-        The record saves the sequence number of the last quorate membership that synchronized the CIB (the lineage).
+        Such a record saves the sequence number of the last quorate membership that synchronized the CIB. After a restart, that
+        number helps to decide whose CIB wins.
         """
         if event.anew:
             self._journal.start_new_file()
@@ -717,7 +725,10 @@ def _version_numbers(version: Version) -> tuple[int, int, int]:
 
 
 def _journal_change_detection_key(cib: Cib) -> tuple[int, int, int, bytes]:
-    """Return a key that changes whenever the document needs a new journal record."""
+    """Return the parts of the CIB whose change requires a new record in the journal on disk.
+
+    They are admin_epoch, epoch, the reserved block of numbers that num_updates is in, and the configuration XML.
+    """
     version = cib.version
     return (version.admin_epoch, version.epoch, num_updates_reservation_index(version), compact_xml(cib.configuration))
 

@@ -1,4 +1,4 @@
-"""Runs a daemon in place of a command, for containers that start `corosync -f` or `pacemakerd -f`."""
+"""Replaces the current process with a Standfast daemon, for containers that run `corosync -f` or `pacemakerd -f`."""
 
 from __future__ import annotations
 

@@ -55,7 +55,10 @@ class SbdFenceDevice(NamedTuple):
 
 
 class SetDiskTimeouts(NamedTuple):
-    """A fix that writes timeouts to the SBD disks. `seconds` pairs each option of `crm sbd configure` with its value."""
+    """A repair for unsafe SBD timeouts: write new timeouts to the SBD disks.
+
+    `seconds` pairs each option of `crm sbd configure` with its value.
+    """
 
     seconds: tuple[tuple[str, int], ...]
 
@@ -67,7 +70,7 @@ class SetDiskTimeouts(NamedTuple):
 
 
 class SetTimeoutProperty(NamedTuple):
-    """A fix that sets a cluster property."""
+    """A repair for unsafe SBD timeouts: set a cluster property, such as stonith-timeout."""
 
     name: str
     seconds: int
@@ -77,7 +80,7 @@ class SetTimeoutProperty(NamedTuple):
 
 
 class SetDeviceTimeout(NamedTuple):
-    """A fix that sets a parameter of a fencing device."""
+    """A repair for unsafe SBD timeouts: set a fencing device's own timeout, such as pcmk_reboot_timeout."""
 
     device: str
     name: str
@@ -123,7 +126,10 @@ def options_by_pacemaker2_name(root: Element) -> dict[str, str]:
 
 
 def disks_in_use(root: Element, settings: SbdSettings) -> tuple[str, ...]:
-    """Return the disks that receive fencing messages: the devices' disks, or else those in this host's SBD settings."""
+    """Return the paths of the SBD disks to which fencing messages are written.
+
+    These are the disks that the fencing devices name, or, if they name none, the disks in this host's SBD settings.
+    """
     named = [path for device in sbd_fence_devices(root) for path in device.disks]
     return tuple(dict.fromkeys(named or settings.devices))
 
@@ -179,10 +185,10 @@ def nodes_with_watchdog_reset(root: Element) -> set[str]:
 
 
 def watchdog_fencing_errors(root: Element, *, has_third_vote: bool) -> Iterator[Report]:
-    """Yield an error if watchdog-only fencing cannot work.
+    """Yield an error for each reason why diskless SBD (fencing by watchdog alone) cannot work in this cluster.
 
-    It cannot if a node has no watchdog, or if a two-node cluster has no third vote, such as a quorum device. Pacemaker refuses
-    to start on such nodes.
+    Every node needs a watchdog, and a two-node cluster needs a third vote, such as a quorum device. Pacemaker refuses to start
+    on a node where these conditions are not met.
     """
     nodes = [node for node in root.iterfind(".//nodes/node") if node.get("type", "member") in ("member", "normal")]
     if not watchdog_timeout_s(root, SbdSettings()) or option_value(root, "fencing-enabled") == "false":
@@ -259,7 +265,7 @@ def _check_fencing_timeouts(devices: Sequence[SbdFenceDevice], root: Element, ne
 
 
 def _check_watchdog_timeout(root: Element, settings: SbdSettings, disks: Sequence[SbdDiskTimeouts]) -> Iterator[SbdFault]:
-    """Check stonith-watchdog-timeout, which must outlast the watchdog and must not be combined with a disk."""
+    """Yield a fault if stonith-watchdog-timeout is too short for SBD_WATCHDOG_TIMEOUT, or is set although SBD uses a disk."""
     waits_s, fed_s = watchdog_timeout_s(root, settings), settings.watchdog_timeout_s
     if not waits_s:
         return

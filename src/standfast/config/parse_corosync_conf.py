@@ -17,9 +17,9 @@ from standfast.config.cluster_config import PARSE_ERRORS_MAX, DeviceConfig, KeyV
 from standfast.config.nodelist import NodelistReader, OwnAddress, Resolve, is_host_name, with_legacy_members_as_nodelist
 
 _EMBEDDED_ENGINE_NOTICE_CODES = {"config.no-effect", "config.interface-unused", "config.transport"}
-"""The codes of the notices that a key has no effect. They apply only to Standfast's embedded engine.
+"""The codes of the notices that tell the user that a key in corosync.conf has no effect.
 
-Real Corosync does honour those keys.
+These notices are dropped with `engine: corosync`, because real Corosync does honour those keys.
 """
 
 
@@ -31,7 +31,7 @@ def parse_config(
     *,
     awaits_names: bool = False,
 ) -> cluster_config.ClusterConfig:
-    """Parse a corosync.conf of at most 1 MiB. Raise Refused (exit code 78) with all its errors in line order.
+    """Parse a corosync.conf of at most 1 MiB. If it is invalid, raise Refused (exit code 78) with its errors in line order.
 
     `resolve` and `own_address` resolve host names (see nodelist.py). With `awaits_names`, an unresolvable name is not an error
     and is kept in place of the address.
@@ -224,8 +224,8 @@ def _uses_qnetd(conf: CheckedCorosyncConf, position: Place) -> bool:
         why = "it needs totem.cluster_name"
     if why:
         conf.add_notice("device-unused", "quorum.device is not used", position, why)
-        # The qnetd device is used only with exactly two nodes, but nodes can be added or removed at run time.
-        # A cluster of another size may therefore still come to use the device.
+        # The qnetd device needs exactly two nodes, but nodes can be added or removed at run time.
+        # Return True for a cluster of another size, so that it can use the device once it has two nodes.
         return len(listed) != 2
 
     if conf.number("quorum.device.votes", 1) != 1:
@@ -242,7 +242,10 @@ def _uses_qnetd(conf: CheckedCorosyncConf, position: Place) -> bool:
 
 
 def _check_openstack_device(conf: CheckedCorosyncConf, position: Place) -> None:
-    """Check that an OpenStack quorum device has its lock settings, the embedded engine and exactly two nodes."""
+    """Report an error unless a quorum device of `model: openstack` can work in this cluster.
+
+    The device needs its keys cloud, network and address, Standfast's embedded engine, and exactly two nodes.
+    """
     for name in ("cloud", "network", "address"):
         if not conf.text(f"quorum.device.openstack.{name}"):
             remedy = f"add openstack {{ {name}: ... }}, each on its line"
@@ -349,7 +352,7 @@ def _implied_token_coefficient_ms(conf: CheckedCorosyncConf) -> int:
 
 
 def _failure_timeout_floor_key(conf: CheckedCorosyncConf) -> Literal["", "silence_floor_ms", "token"]:
-    """Return the key that sets the shortest silence after which a node is declared down, or "" if the file sets none."""
+    """Return the name of the corosync.conf key that sets the minimum failure detection timeout, or "" if none is set."""
     if conf.number_or_none("standfast.silence_floor_ms") is not None:
         return "silence_floor_ms"
     if conf.number_or_none("totem.token") is not None:

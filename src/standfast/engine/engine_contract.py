@@ -43,8 +43,10 @@ Renewals have a cost, because each one also refreshes the lifetime of the failov
 
 
 class ViewId(Struct, frozen=True, order=True):
-    """Identifies a membership view. `seq` grows with each view, and the id of the `coordinator` (the member that orders
-    messages) distinguishes views of different partitions with the same `seq`.
+    """Identifies one cluster membership (a view).
+
+    `seq` grows with each view. Two partitions can reach the same `seq`, so the id also holds the `coordinator`, the member
+    that orders messages.
     """
 
     seq: int
@@ -53,13 +55,16 @@ class ViewId(Struct, frozen=True, order=True):
 
 @dataclass(frozen=True, slots=True)
 class View:
-    """A set of cluster members on which all of those members have agreed.
+    """A cluster membership on which all of its members have agreed, like a configuration in Corosync.
 
-    `members` is sorted and includes this node. `joined` and `left` are relative to this node's previous view. A member that
-    has restarted, or was in another view in between, appears in both. `transitional` lists the members that come from this
-    node's previous view. `came_from` lists the previous views of all members; a newly started engine has none. These two
-    fields are None if the provider cannot determine them. `level` is the protocol level in use (base/releases.py), or the
-    newest level if the provider has no levels.
+    - `members` is sorted and includes this node.
+    - `joined` and `left` are relative to this node's previous view. A member is in both if it restarted, or was in another
+      view in between.
+    - `transitional` lists the members that come from this node's previous view.
+    - `came_from` lists the previous views of all members. A newly started engine has no previous view.
+    - `level` is the protocol version in use (base/releases.py), or the newest version if the engine has no such versions.
+
+    `transitional` and `came_from` are None if the engine cannot determine them.
     """
 
     id: ViewId
@@ -96,9 +101,9 @@ class ViewInstalled:
 
     `names` holds the display name of every node, including absent ones, because the nodelist may have only addresses.
 
-    A lost node may be merely isolated, and still run services. `stopping_until_us` is the time by which it will have noticed
-    and stopped those that stop quickly. It is 0 if no node was lost, or if the engine notifies the isolated node before the
-    others.
+    A node that was lost from the view may be merely isolated, and still run services. By the time `stopping_until_us`, that
+    node will have noticed its isolation and stopped the services that stop quickly. The value is 0 if no node was lost, or if
+    an isolated node is notified before the others.
     """
 
     view: View
@@ -109,7 +114,10 @@ class ViewInstalled:
 
 @dataclass(frozen=True, slots=True)
 class QuorumChanged:
-    """Event: quorum has changed within the view, because of votes set by hand, a cancelled wait_for_all or a device's vote."""
+    """Event: the quorum state has changed, although the membership has not.
+
+    The cause is a manual change of votes, a cancelled wait_for_all, or the vote of a quorum device.
+    """
 
     quorum: Quorum
 
@@ -144,7 +152,7 @@ class ClientAbsent(Struct, frozen=True):
 class MembershipConfirmed(Struct, frozen=True):
     """Event: this node may act as a cluster member until `until_us` (CLOCK_MONOTONIC). Sent about twice a second.
 
-    `grace_us` is how much longer than by default the cluster tolerates a silent node, because a long `token` is configured.
+    A long `token` timeout makes the cluster tolerate a silent node for longer than by default. `grace_us` is that extra time.
     The next confirmation may be late by that much, and no node is fenced during that time.
     """
 
@@ -153,10 +161,10 @@ class MembershipConfirmed(Struct, frozen=True):
 
 
 class MembershipWithdrawn(Struct, frozen=True):
-    """Event: this node must stop acting as a member now, although its last confirmation has not expired yet.
+    """Event: this node must stop acting as a cluster member now, before the time that MembershipConfirmed last granted.
 
-    The reason is that this partition has lost quorum, and another may have it. Only the Corosync engine sends this event,
-    because it keeps confirming during a membership change (corosync_members.py).
+    This node's partition has lost quorum, and another partition may have gained it. Only the Corosync engine needs this event,
+    because it keeps sending MembershipConfirmed during a membership change (corosync_members.py).
     """
 
 
@@ -222,8 +230,9 @@ class Attach(Struct, frozen=True):
 
 
 class Broadcast(Struct, frozen=True):
-    """Request: deliver `payload` to every member in total order. A message sent during a view change is delivered in the next
-    view.
+    """Request: deliver `payload` to every member in total order.
+
+    A message sent during a membership change is delivered in the next view.
     """
 
     payload: bytes
@@ -290,7 +299,7 @@ class DeviceStatus:
 class NetworkFault:
     """A problem on the network path to a node, or a reason why this node lacks quorum (engine/embedded/network_faults.py).
 
-    The text fields have the same meaning as in a Report (base/report.py).
+    `what` describes the problem, `why` its cause, and `remedy` what the operator can do, as in a Report (base/report.py).
     """
 
     node: NodeId
@@ -304,13 +313,16 @@ class NetworkFault:
 
     @classmethod
     def from_layer_report(cls, report: Report) -> NetworkFault:
-        """Return a fault that concerns Corosync or etcd as a whole, rather than one node or link."""
+        """Convert a report about Corosync or etcd as a whole into a NetworkFault that names no node and no link."""
         return cls(NodeId(0), 0, report.code, str(report.severity), report.what, report.why, report.remedy, 0)
 
 
 @dataclass(frozen=True, slots=True)
 class EngineStatus:
-    """Everything the corosync tools print; `cmap` holds (key, type, value) as corosync-cmapctl lists them."""
+    """The engine's status, from which corosync-cfgtool, corosync-quorumtool and corosync-cmapctl print their output.
+
+    `cmap` holds (key, type, value) as corosync-cmapctl lists them.
+    """
 
     local: NodeId
     cluster_name: str
@@ -334,14 +346,13 @@ class EngineStatus:
 
 
 class ConfirmedBy(StrEnum):
-    """How an engine knows that this node may act as a member until the time given in a MembershipConfirmed event.
+    """The basis on which an engine promises, in a MembershipConfirmed event, that this node stays a member for some time.
 
     ACKNOWLEDGED: other members have recently answered this node's heartbeat. They stop answering before they form a view
-    without this node. Such a view can be agreed while the confirmation is still valid, but at most one lease duration before
-    it expires.
+    without this node. Such a view can be agreed before the promised time is over, but at most one lease duration earlier.
 
-    LEASED: an external store (etcd) decides the membership, and keeps this node as a member until that time. No view without
-    this node can be agreed earlier.
+    LEASED: an external store (etcd) decides the membership, and keeps this node as a member until the promised time. No view
+    without this node can be agreed earlier.
     """
 
     ACKNOWLEDGED = "acknowledged"
@@ -349,12 +360,12 @@ class ConfirmedBy(StrEnum):
 
 
 class StableMeans(StrEnum):
-    """What it means when an engine reports a message as stable, that is, safe from being lost.
+    """How safe a broadcast message is from being lost once an engine has reported it as stable.
 
     HELD: every member with a participating manager has the message in memory.
 
-    LOGGED: the message is on the disks of a majority of the external store's (etcd's) members, ahead of all later messages. No
-    surviving member can miss it.
+    LOGGED: a majority of the etcd servers have the message on disk, ahead of all later messages. No surviving cluster member
+    can miss it.
     """
 
     HELD = "held"

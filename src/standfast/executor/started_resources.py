@@ -14,12 +14,14 @@ _ACTIONS_WITH_LIVE_PARAMETERS = frozenset({"start", "monitor", "status", "reload
 
 
 class StartParameterCache:
-    """Remembers the parameters that each resource was started with, so that its stop uses them even if the configuration has
-    changed.
+    """Remembers the parameters that each resource was started with, so that its stop operation can use the same ones.
 
-    Otherwise a file system could be unmounted by the wrong mount point, and a deleted resource would have no parameters.
-    Pacemaker does the same (construct_op and update_history_cache in controld_execd.c). A restarted manager learns the
-    parameters from monitors. Invariant: at most `limit` resources are stored, and none of them is stopped.
+    The configuration may change while the resource runs. A stop with the new parameters could then unmount the wrong mount
+    point, and a deleted resource would have no parameters at all. Pacemaker keeps the same cache (construct_op and
+    update_history_cache in controld_execd.c).
+
+    A restarted manager learns the parameters from monitors. Invariant: at most `limit` resources are stored, and none of them
+    is stopped.
     """
 
     def __init__(self, limit: int) -> None:
@@ -27,12 +29,11 @@ class StartParameterCache:
         self._known: dict[str, Request] = {}
 
     def with_implementation_of_start(self, request: Request) -> Request:
-        """Return the request, directed at the implementation of IPaddr2 (built-in or shell agent) that started the failover
-        IP.
+        """Return `request`, changed to use the same implementation of IPaddr2 that started the failover IP.
 
-        The meta-attribute `native` selects the implementation, and may change while the failover IP runs. If the shell agent
-        then removed an IP that the built-in agent holds, the built-in agent would add it again. A change of `native` therefore
-        takes effect only at the next start.
+        The meta-attribute `native` selects either the built-in agent or the shell agent, and may change while the IP is up. If
+        the shell agent then removed an IP that the built-in agent holds, the built-in agent would add it again. A change of
+        `native` therefore takes effect only at the next start.
         """
         known = self._known.get(request.resource)
         if known is None or request.action == "start" or not request.agent.parts == known.agent.parts == FAILOVER_IP:
@@ -112,7 +113,10 @@ class MetadataCache:
         self._known: dict[Agent, AgentMetadata] = {}
 
     def needs_fetch(self, request: Request, outcome: Outcome) -> bool:
-        """Return True if the agent's meta-data must be fetched before this result is reported."""
+        """Return True if this operation found its resource running, and the OCF agent's meta-data is not cached yet.
+
+        The caller must then fetch the meta-data before it reports the operation's `outcome`.
+        """
         if request.agent.standard is not AgentClass.OCF or request.action not in _ACTIONS_NEEDING_METADATA:
             return False
         runs = outcome.status is OpStatus.DONE and is_running_exit_code(outcome.rc)
@@ -128,8 +132,9 @@ class MetadataCache:
         return self._known.get(request.agent)
 
     def with_supported_reload_action(self, request: Request) -> Request:
-        """Rename a reload to the action that the agent supports. Plans use reload-agent, but agents older than OCF 1.1 use
-        reload.
+        """Return `request`, with a reload action renamed to the one that the agent supports.
+
+        The scheduler always asks for reload-agent, but agents older than OCF 1.1 call that action reload.
         """
         known = self._known.get(request.agent) if request.action in _RELOAD_ACTIONS else None
         if known is not None and known.reload_action:

@@ -45,9 +45,9 @@ REPEATED_REPORT_SUPPRESS_US = 60 * US_PER_S
 TAKEOVER_WINDOW_US = 3600 * US_PER_S
 """A resource start counts as a takeover from a lost node only within this time after the loss."""
 RECOVERY_WINDOW_US = 5 * US_PER_S
-"""A resource stop counts as part of a failure recovery if it comes this soon after a recovery step on the same node.
+"""How long after a step in the recovery of a failed resource other stops on that node count as part of the recovery.
 
-An example is the stop of the failover IP that belongs to a crashed database.
+For example, the stop of a crashed database's failover IP is then recorded as a failure and not as a planned move.
 """
 HEALTHY_EXIT_CODES = {"monitor": (0, 8, 190, 191)}
 """The exit codes of a recurring monitor that are not failures: running, promoted, and their degraded variants."""
@@ -139,8 +139,8 @@ def _is_running(record: etree._Element) -> bool:
 class NewEntry:
     """A history entry that is about to be stored.
 
-    `known` holds its fields so far. `about` names the lost nodes that the entry concerns. The method `facts` later adds how
-    long each of them had been silent.
+    `known` holds the fields that are already known. `about` names the lost nodes that the entry concerns. The method `facts`
+    returns the complete fields, including how long each lost node had been silent.
     """
 
     kind: str
@@ -150,7 +150,10 @@ class NewEntry:
     seen_us: int = 0
 
     def facts(self, loss_times: Mapping[str, NodeLossTimestamps]) -> dict[str, Any]:
-        """Return the entry's fields, including how long each lost node had been silent according to `loss_times`."""
+        """Return all fields to store for this history entry.
+
+        For an entry about lost nodes, `loss_times` supplies how long each node had been silent.
+        """
         if self.takeover is not None:
             return {**self.known, **self.takeover.facts(loss_times)}
         heard = {node: loss_times[node].heard_us for node in self.about if node in loss_times}
@@ -175,14 +178,17 @@ class HistoryObserver:
         """The node from which each resource is being live-migrated. Stopping the resource there is not an outage."""
         self._outputs: dict[tuple[str, str], str] = {}
         self._last_recorded_us: dict[str, int] = {}
-        # For each node: the time of its last recovery step, the failed resource and the reason.
+        # Maps each node with a recent failure to (time of its last recovery step, failed resource, reason of the failure).
         self._recoveries: dict[str, tuple[int, str, str]] = {}
         self._view_us = self._decided_us = 0
         self._manager_lost_us = -TAKEOVER_WINDOW_US
 
     @property
     def is_first_member(self) -> bool:
-        """Return True if this node is the first member of its view, and therefore records the events that all members see."""
+        """Return True if this node is first in the list of cluster members.
+
+        Only that node records the events that all members see, so that the history has no duplicates.
+        """
         return self._members[:1] == (self.local,)
 
     def check(self) -> None:
@@ -205,8 +211,10 @@ class HistoryObserver:
 
     # The shared default argument is safe, because ResourceFacts is immutable.
     def on_event(self, now_us: int, event: Json, service: ResourceFacts = ResourceFacts()) -> tuple[NewEntry, ...]:  # noqa: B008
-        """Process an event of the local API (EVENTS in api/api_protocol.py). Pass `service` if
-        `needs_resource_facts` returned True."""
+        """Return the history entries for one event that the manager has published (EVENTS in api/api_protocol.py).
+
+        `service` describes the event's resource. Pass it if `needs_resource_facts` returned True.
+        """
         match event.get("kind"):
             case "view":
                 return self._on_view(now_us, event)
@@ -254,8 +262,8 @@ class HistoryObserver:
         for node in self._members:
             self._lost.pop(node, None)
         if 2 * len([node for node in event["joined"] if node != self.local]) >= len(self._members):
-            # At least half of the members have just joined, so this node was the one that was cut off.
-            # Forget the outages that this node saw, because the other members have recorded what really happened.
+            # At least half of the members are new to this node, so this node must have been cut off from them.
+            # Forget the resource outages seen during that time, because the other members recorded what really happened.
             self._outages.clear()
         return (NewEntry("view", _event_facts(event), left, seen_us=now_us),)
 
@@ -271,8 +279,8 @@ class HistoryObserver:
             and self._has_failed_on(resource, node)
             and self._runs_on_other_member(resource_facts, node)
         ):
-            # The resource is running on another member, so there is no outage.
-            # A node that rejoins reports the resource as failed before its CIB shows that another member has taken over.
+            # Cancel the outage that this node's failure report began, because the resource runs on another member.
+            # A rejoining node reports its resource as failed before it learns that another member has taken over.
             del self._outages[resource]
         elif event["operation"] != "stop" or resource in self._outages or self._sources.get(resource) == node:
             return
@@ -308,16 +316,15 @@ class HistoryObserver:
         return ()
 
     def _extend_recovery_window(self, now_us: int, resource: str, node: str) -> None:
-        """Record that the recovery of the failed `resource` on `node` is still going on. Do nothing if it has not failed
-        there.
+        """Note that the cluster is still recovering `resource`, if that resource has failed on `node`.
 
-        For a short time after this call, the history attributes stops of other resources on `node` to that recovery.
+        For the next RECOVERY_WINDOW_US, the history attributes stops of other resources on `node` to that failure.
         """
         if node in self._recoveries and self._has_failed_on(resource, node):
             self._recoveries[node] = now_us, *self._recoveries[node][1:]
 
     def _has_failed_on(self, resource: str, node: str) -> bool:
-        """Return True if the resource has an open outage that began with a failure on this node."""
+        """Return True if `resource` is currently down because it failed on `node`."""
         outage = self._outages.get(resource)
         return outage is not None and outage.cause == FAILED and outage.node == node
 
@@ -331,7 +338,7 @@ class HistoryObserver:
         )
 
     def _is_local_event(self, event: Json) -> bool:
-        """Return True if this node must record the event: it happened here, or on a remote node whose connection is here."""
+        """Return True if the event happened on this node, or on a Pacemaker Remote node whose connection runs on this node."""
         return bool(event.get("through", event["node"]) == self.local)
 
     def _on_resource_started(self, now_us: int, event: Json, resource_facts: ResourceFacts) -> tuple[NewEntry, ...]:

@@ -47,8 +47,9 @@ def hold_node_lock(run_dir: Path, role: str = NODE) -> Iterator[None]:
 
 
 def is_node_running(run_dir: Path) -> bool:
-    """Return True if a process holds the node lock. This works even while the node waits for its address and answers no
-    requests.
+    """Return True if `standfast node` or `standfast remote` is running on this host, that is, holds the lock file.
+
+    The test also works while the node is still waiting for its IP address and answers no requests.
     """
     try:
         with (run_dir / _LOCK_FILE).open("r+") as file:

@@ -1,6 +1,7 @@
-"""The state of SBD on this host: its settings file, whether a watcher is feeding the watchdog, and which disks it can read.
+"""Reads the state of SBD on this host: its settings file, whether its daemon runs, and which disks the daemon can read.
 
-Does not own: what the settings mean (config/service_defaults.py), the disks.
+This module calls the SBD daemon the watcher. It does not access the disks itself, and config/service_defaults.py interprets
+the settings.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ SERVANT_PROCESS_TITLE = "sbd: watcher: {} - slot:"
 The child takes this title after it has read the disk, and exits at the first failed read (servant_md in sbd-md.c).
 """
 DISK_STATE_INTERVAL_S = 1
-"""How often the watcher writes the state of its disks to a file."""
+"""How often Standfast's SBD daemon writes the file that says which SBD disks it can read."""
 
 
 def settings_file() -> Path | None:
@@ -42,10 +43,11 @@ def read_settings() -> SbdSettings:
 
 
 class WatcherState(NamedTuple):
-    """Whether an SBD daemon (the watcher) runs on this host, and how soon it resets the host when the cluster is lost.
+    """Whether an SBD daemon (the watcher) runs on this host, and how soon it resets the host after losing the cluster.
 
-    `resets_in_s` is the longest time from the last confirmation of this host's membership to its reset. It is 0 if there is no
-    such guarantee, because a shared disk can keep the host alive or because the daemon does not monitor the membership.
+    `resets_in_s` is the longest time from the last confirmation of this host's cluster membership to the reset. It is 0 if no
+    reset is guaranteed. That is the case if a shared disk can keep the host alive, or if the daemon does not monitor the
+    membership.
     """
 
     is_there: bool = False
@@ -86,7 +88,10 @@ def running_watcher_name(pid_file: str) -> str:
 
 
 def publish_disk_states(pid_file: Path, readable_until_us: dict[str, int]) -> None:
-    """Write a world-readable file that says until when (CLOCK_MONOTONIC) each disk counts as readable. Raises OSError."""
+    """Write the world-readable file from which other processes learn which disks the SBD daemon can read.
+
+    `readable_until_us` gives, for each disk, the time (CLOCK_MONOTONIC) until which it counts as readable. Raises OSError.
+    """
     fresh = Path(f"{pid_file}.disks.new")
     fresh.write_text(json.dumps(readable_until_us))
     fresh.chmod(0o644)
@@ -94,7 +99,7 @@ def publish_disk_states(pid_file: Path, readable_until_us: dict[str, int]) -> No
 
 
 def readable_disks() -> dict[str, bool]:
-    """Return, for each configured disk, whether the watcher can read it. All values are False if the watcher has exited.
+    """Return, for each configured SBD disk, whether the SBD daemon can read it. All values are False if the daemon has exited.
 
     Raises Refused, OSError or ValueError.
     """
@@ -121,7 +126,7 @@ def _titles_of_children(pid: str) -> list[str]:
 
 
 def _is_config_newer_than_watcher(settings: Path | None, pid_file: str) -> bool:
-    """Return True if the settings file has changed since the watcher started, so that its actual settings are unknown."""
+    """Return True if the settings file has changed since the SBD daemon started, so that the daemon may use other settings."""
     try:
         return settings is not None and settings.stat().st_mtime >= Path(pid_file).stat().st_mtime
     except OSError:

@@ -141,8 +141,9 @@ TOKEN_MS, COEFFICIENT_MS, CONSENSUS = 3000, 650, 1.2
 
 
 def _corosync_detection_s(nodes: int) -> float:
-    """Return the seconds that Corosync 3.1 needs by default to drop a dead node: token plus consensus timeout
-    (corosync.conf(5)).
+    """Return the seconds that Corosync 3.1 needs by default to drop a dead node.
+
+    That time is the token timeout plus the consensus timeout (corosync.conf(5)).
     """
     return (TOKEN_MS + COEFFICIENT_MS * max(0, nodes - 2)) * (1 + CONSENSUS) / 1000
 
@@ -284,10 +285,10 @@ def _bench_false_failovers(stack_classes: list[type[Stack]], load: BusyHost, min
 def run_failover_benchmark(
     stack_classes: list[type[Stack]], faults: frozenset[str], load: BusyHost, runs: int | None
 ) -> tuple[Values, list[str]]:
-    """Run the selected tests, and return the values and the failed runs. The stacks take turns, so noise affects them equally.
+    """Run the failover tests named in `faults`, and return the measured values and a description of each failed run.
 
-    If `runs` is None, the tests of a planned move and of a network cut are run RUNS times. The other tests take much longer
-    and are run once.
+    The HA products (stacks) take turns, so that noise affects them equally. If `runs` is None, the tests of a planned move and
+    of a network cut are run RUNS times. The other tests take much longer and are run once.
     """
     values: Values = {}
     failures: list[str] = []

@@ -32,18 +32,19 @@ P = ParamSpec("P")
 TICKET_S, SESSION_S = 300.0, 24 * 3600.0
 TICKETS_MAX, SESSIONS_MAX = 16, 32
 LOGIN_TICKET_BYTES = 10
-"""The length of a log-in ticket. 80 random bits can be typed in half a minute, but cannot be guessed before the ticket
-expires.
+"""The number of random bytes in a log-in ticket.
+
+80 bits can be typed in half a minute, but cannot be guessed before the ticket expires.
 """
 
 Access = TypeVar("Access")
 
 
 def receive_connections(page: socket.socket) -> tuple[str, dict[str, socket.socket]]:
-    """Receive a message from the log-in socket `page`, and return its request (TICKET or STATUS) and the daemon connections.
+    """Receive the daemon connections that a user passes to the web server over the Unix socket `page` when logging in.
 
-    The connections are keyed by daemon name. Raise ValueError or OSError for any message that client/web_page.py would not
-    send.
+    Return the user's request (TICKET or STATUS) and the connections, keyed by daemon name. Raise ValueError or OSError for any
+    message that client/web_page.py would not send.
     """
     data, handles, _, _ = socket.recv_fds(page, MESSAGE_BYTES_MAX, len(HANDED_OVER_DAEMONS))
     connections = [socket.socket(fileno=handle) for handle in handles]
@@ -67,7 +68,11 @@ def _is_connected_to_daemon(name: str, connection: socket.socket) -> bool:
 
 
 class LoggedInUser:
-    """A logged-in user's daemon connections, live view and last commit."""
+    """The state of a user who is logged in to the web interface.
+
+    It holds the user's connections to the daemons, the live cluster status for the user's page, and the last configuration
+    change that the user can undo.
+    """
 
     def __init__(self, user: str, manager: UserConnection, engine: UserConnection | None) -> None:
         self.user = user
@@ -103,7 +108,10 @@ class LoggedInUser:
     async def command(
         self, work: Callable[Concatenate[BlockingUserConnection, P], T], *arguments: P.args, **named: P.kwargs
     ) -> T:
-        """Run a blocking shell function in a thread, one at a time per user. Raise Refused if too many are waiting."""
+        """Run `work`, a blocking function of the crm shell, in a thread with this user's connection to the manager.
+
+        Each user's commands run one at a time. Raise Refused if too many are waiting.
+        """
         if self._waiting >= QUEUED_COMMANDS_MAX:
             raise Refused(error("web.busy", f"{QUEUED_COMMANDS_MAX} commands are already waiting", "", "try again in a moment"))
         self._waiting += 1
@@ -140,8 +148,9 @@ class Logins(Generic[Access]):
     """
 
     def __init__(self, entropy: Entropy, drop: Callable[[Access], None]) -> None:
-        """Create an empty store. `drop` is called with a user's daemon connections when that user's ticket or session has
-        ended.
+        """Create an empty store of tickets and sessions.
+
+        `drop` is called with a user's daemon connections when that user's ticket or session has ended.
         """
         self._entropy = entropy
         self._drop = drop
@@ -174,7 +183,7 @@ class Logins(Generic[Access]):
         return session if session is not None and session.until_s > now_s else None
 
     def logged_in_users(self) -> tuple[Access, ...]:
-        """Return the `Access` object, which holds a user's daemon connections, of each log-in session."""
+        """Return one `Access` object (a user's connections to the daemons) for each log-in session."""
         return tuple(session.access for session in self._sessions.values())
 
     def end(self, cookie: str) -> None:

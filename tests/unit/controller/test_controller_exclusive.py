@@ -74,7 +74,7 @@ def test_failover_in_exclusive_mode_waits_until_the_openstack_api_is_back() -> N
 
 @pytest.mark.slow
 @pytest.mark.parametrize("stop_ms", repeats(range(0, 3600, 240), quick=4))
-def test_exclusive_failover_completes_if_the_new_coordinator_dies_at_any_point(stop_ms: int) -> None:
+def test_failover_in_exclusive_mode_completes_if_a_second_node_dies_during_it(stop_ms: int) -> None:
     rig = up(5)
     rig.kill(1)
     rig.run(stop_ms / 1000)

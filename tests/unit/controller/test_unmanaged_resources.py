@@ -42,7 +42,9 @@ def said(**texts: str) -> tuple[str, ...]:
         ({"defaults": META.format("x", "is-managed", "no")}, ("alone", "inner")),
     ],
 )
-def test_unmanaged_resources_follow_maintenance_and_is_managed_settings(texts: dict[str, str], expected: tuple[str, ...]) -> None:
+def test_maintenance_and_is_managed_settings_determine_which_resources_are_unmanaged(
+    texts: dict[str, str], expected: tuple[str, ...]
+) -> None:
     assert said(**texts) == expected
 
 
@@ -59,7 +61,7 @@ def test_controller_and_scheduler_agree_on_whether_a_node_is_in_maintenance(valu
 
 
 @pytest.mark.parametrize(("lifetime", "holder"), [("forever", "n1"), ("reboot", "n2")])
-def test_address_stays_on_a_departing_node_only_if_its_maintenance_is_permanent(lifetime: str, holder: str) -> None:
+def test_address_stays_on_a_shut_down_node_only_if_its_maintenance_attribute_is_permanent(lifetime: str, holder: str) -> None:
     rig = served()
     words = ["crm_attribute", "-N", "n1", "-l", lifetime, "-n", "maintenance", "-v", "true"]
     assert rig.ask("n1", "tool.call", words=words)["exit_code"] == 0

@@ -475,7 +475,7 @@ def test_joining_manager_is_notified_of_an_already_absent_manager() -> None:
     assert [(event.seq, event.node) for event in told_at_once] == [(0, B)]
 
 
-def test_frozen_manager_is_announced_absent_and_learns_of_it_on_resuming() -> None:
+def test_frozen_manager_is_declared_absent_and_is_told_so_when_it_resumes() -> None:
     world = cluster()
     world.hosts[B].is_frozen = True
     world.run(5000 * MS)
@@ -538,7 +538,7 @@ def test_quorum_loss_applies_at_once_but_the_new_membership_waits_for_the_vote_c
     assert "1 of 3 votes are here, 2 are needed" in told(host, ViewInstalled)[-1].quorum.reason
 
 
-def test_each_membership_gets_the_quorum_state_of_its_own_ring_and_not_of_a_later_one() -> None:
+def test_isolated_membership_is_not_made_quorate_by_a_quorum_report_for_a_later_ring() -> None:
     """A was isolated and stalled. It reads the quorum of the healed ring before it has installed the view in which it was
     alone.
     """
@@ -651,7 +651,7 @@ def test_broadcast_overload_signals_congestion_and_then_refuses_messages() -> No
     assert [e.report.code for e in too_large if isinstance(e, LogReport)] == ["engine.too-large"]
 
 
-def test_malformed_group_messages_are_logged_sparingly_and_leave_the_view_unchanged() -> None:
+def test_malformed_cpg_messages_are_rate_limited_in_the_log_and_do_not_change_the_membership() -> None:
     world = cluster()
     host = world.hosts[A]
     assert host.group is not None
@@ -769,7 +769,7 @@ def test_managers_are_not_declared_absent_because_corosyncs_ring_stalled() -> No
     assert [told(host, ClientAbsent) for host in world.hosts.values()] == [[], [], []]
 
 
-def test_node_that_drops_out_of_the_ring_at_once_gets_time_to_stop_its_services() -> None:
+def test_peers_give_a_node_that_leaves_the_ring_without_a_token_timeout_time_to_stop_services() -> None:
     world = cluster()
     world.run(600 * MS)
     world.part((A, B), (C,))

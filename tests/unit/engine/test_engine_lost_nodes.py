@@ -81,7 +81,7 @@ def test_missing_node_that_is_still_heard_gets_time_to_rejoin_before_fencing() -
     assert rig.told(US_PER_S + RETURN_US_MAX) == [LostNodes((P,))]
 
 
-def test_host_without_a_carrier_reports_isolation_until_its_switch_port_has_settled() -> None:
+def test_host_reports_isolation_from_carrier_loss_until_its_switch_port_can_forward_again() -> None:
     rig = Rig()
     rig.told(US_PER_S)
     rig.fault = "eth0 has no carrier"
@@ -94,7 +94,7 @@ def test_host_without_a_carrier_reports_isolation_until_its_switch_port_has_sett
     assert rig.told(5 * US_PER_S + SWITCH_PORT_SETTLING_US) == [LostNodes((P, Q))]
 
 
-def test_hearing_a_peer_ends_the_wait_for_the_switch_port_to_settle() -> None:
+def test_host_that_regained_its_carrier_stops_reporting_isolation_once_it_hears_a_peer() -> None:
     rig = Rig()
     rig.told(US_PER_S)
     rig.fault = "eth0 has no carrier"
@@ -118,7 +118,7 @@ def test_host_that_hears_a_peer_does_not_report_isolation() -> None:
     assert rig.told(4 * US_PER_S) == [LostNodes((P,))]
 
 
-def test_node_that_left_cleanly_is_reported_lost_at_once_and_a_local_stall_delays_the_report() -> None:
+def test_peer_is_declared_lost_at_once_after_a_clean_leave_but_later_after_a_local_stall() -> None:
     rig = Rig()
     rig.told(US_PER_S)
     rig.watch.on_peer_left(P)

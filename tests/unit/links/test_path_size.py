@@ -167,7 +167,7 @@ def test_reply_to_an_mtu_probe_that_was_never_sent_is_ignored() -> None:
     path.check()
 
 
-def test_fragments_sent_before_and_after_a_small_mtu_change_fit_together() -> None:
+def test_message_is_reassembled_from_fragments_sent_before_and_after_a_small_mtu_change() -> None:
     data = bytes(range(256)) * 5
     first, second = split_into_fragments(data, 1286), split_into_fragments(data, 1240)
     whole = Reassembler()

@@ -144,7 +144,7 @@ def test_time_dependent_plan_is_reused_until_the_failure_timeout_expires() -> No
 
 @pytest.mark.thorough
 @pytest.mark.skipif(not SUITE.is_dir(), reason="Pacemaker's scheduler cases are not here (../shared/scheduler-suite)")
-def test_plan_with_dates_or_timeouts_stays_the_same_throughout_its_validity() -> None:
+def test_time_dependent_plan_equals_a_plan_recomputed_just_before_it_expires() -> None:
     timed = 0
     for path in sorted(SUITE.glob("*.xml")):
         text = path.read_bytes()
@@ -237,7 +237,7 @@ def test_plans_cached_while_failback_is_delayed_are_not_used_after_a_configurati
     assert cluster.is_right()
 
 
-def test_epoch_bump_alone_invalidates_plans_made_while_failback_is_delayed() -> None:
+def test_new_cib_epoch_invalidates_plans_that_were_cached_during_a_failback_delay() -> None:
     cluster = Cluster(settled(3, 41))
     cluster.change(write("status", CALM.format(NOW_S + 60, cluster.cib.version.epoch)))
     foreseen = foresee(cluster, lost(3))
@@ -253,7 +253,7 @@ def test_epoch_bump_alone_invalidates_plans_made_while_failback_is_delayed() -> 
     assert cluster.is_right()
 
 
-def test_precomputed_plan_is_not_used_if_another_change_happened_too() -> None:
+def test_plan_precomputed_for_a_node_loss_is_not_used_if_the_cib_also_changed_otherwise() -> None:
     cluster = Cluster(settled(3, 41))
     cluster.follower.cache_plan(foresee(cluster, lost(3)))
     cluster.change(remove("/cib/status/node_state[@id='1']//lrm_resource[@id='g0-0']"))

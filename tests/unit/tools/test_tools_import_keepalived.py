@@ -51,7 +51,7 @@ def statements(text: str) -> list[str]:
     return [line for line in text.splitlines() if line and not line.startswith("#")]
 
 
-def test_keepalived_import_keeps_a_host_prefix_and_decimal_places() -> None:
+def test_keepalived_import_preserves_a_32_bit_netmask_and_fractional_check_times() -> None:
     conf = WEB.format(name="lily", weight=0, priority=100).replace("192.0.2.100/24", "203.0.113.5/32")
     text = convert_to_crm([Host("lily", read(conf.replace("interval 2", "interval 7.5\ntimeout 4.5")))])
     assert "ip=203.0.113.5 cidr_netmask=32 nic=eth1" in text
@@ -75,7 +75,7 @@ def test_keepalived_import_notes_a_weight_too_small_to_move_the_address() -> Non
     assert "its weight 2 does not outweigh the difference of the priorities, 11" in pair(weight=2)
 
 
-def test_keepalived_import_notes_that_nopreempt_prevents_a_weighted_move() -> None:
+def test_keepalived_import_notes_that_nopreempt_keeps_a_weighted_check_from_moving_the_address() -> None:
     first, second = (WEB.format(name=name, weight=20, priority=100) for name in ("lily", "rose"))
     hosts = [Host("lily", read(first)), Host("rose", read(second.replace("state MASTER", "nopreempt")))]
     text = convert_to_crm(hosts)
@@ -99,7 +99,7 @@ def test_keepalived_import_flags_a_check_script_that_stops_keepalived(tmp_path: 
         assert (f"{script} ends keepalived, and may not fail itself" in capsys.readouterr().out) is is_named
 
 
-def test_keepalived_import_notes_how_checks_behave_differently() -> None:
+def test_keepalived_import_notes_where_converted_health_checks_differ_from_keepalived() -> None:
     conf = """
         vrrp_script answers { script "</dev/tcp/127.0.0.1/80"
             user nobody }
@@ -251,7 +251,7 @@ def test_resource_alerts_map_to_keepalived_states(task: str, rc: str, rsc: str, 
     )
 
 
-def test_resource_stop_maps_to_the_keepalived_state_fault_stop_or_backup_by_its_cause() -> None:
+def test_cause_of_a_resource_stop_selects_the_keepalived_state_fault_stop_or_backup() -> None:
     cib = """
         <cib><configuration><resources><primitive id="web" type="IPaddr2"/>
         <primitive id="ok" class="ocf" provider="standfast" type="check"/>

@@ -6,30 +6,32 @@ from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, US_PER_S
 
 KERNEL_EARLY_EXPIRY_MARGIN_US = 50 * US_PER_MS
-"""This node treats an address's lifetime as ending this much earlier, because the kernel may end it 20 ms early
-(ADDRCONF_TIMER_FUZZ_MINUS in include/net/addrconf.h).
+"""How much earlier than its nominal end a failover IP's lifetime is treated as over.
+
+The kernel may end a lifetime up to 20 ms early (ADDRCONF_TIMER_FUZZ_MINUS in include/net/addrconf.h).
 """
 
 STALL_THRESHOLD_US = 300 * US_PER_MS
-"""A deadline that is noticed later than this means that the process or the host was paused."""
+"""If the expiry of a failover IP's lease is noticed more than this late, the process or the host must have been paused."""
 
 
 @dataclass(frozen=True, slots=True)
 class Lease:
-    """A lifetime of `lease_s` seconds that began at `renewed_us`. If `lease_s` is 0, the kernel never removes the address.
+    """The lifetime of a failover IP in the kernel: `lease_s` seconds, starting at `renewed_us`.
 
-    The kernel removes an address up to 1.25 s after its lifetime has ended. The address counts as lost from the end of the
-    lifetime, even if the kernel still shows it, because another node may have probed for it and taken it by then.
+    If `lease_s` is 0, the kernel never removes the address. Otherwise the kernel removes it up to 1.25 s after the lifetime
+    has ended. The address counts as lost as soon as the lifetime ends, because another node may have probed for it and taken
+    it by then.
     """
 
     lease_s: int
     renewed_us: int
 
     def valid_until_us(self, member_until_us: int) -> int:
-        """Return the time until which this node may keep the address: the end of its lifetime in the kernel, or
-        `member_until_us` if that is earlier.
+        """Return the time until which this node may keep the failover IP.
 
-        `member_until_us` is the time until which this node's cluster membership is confirmed.
+        That is the end of the IP's lifetime in the kernel, or the end of this node's confirmed cluster membership
+        (`member_until_us`), whichever comes first.
         """
         if not self.lease_s:
             return member_until_us

@@ -54,7 +54,8 @@ class HypotheticalEvent:
 class ResourceForecast:
     """The predicted change of one resource: its nodes before and after, and a description in words.
 
-    `predicate` is the description without its subject, and `plural` is the same for several resources.
+    `predicate` is the description without the resource's name, such as "moves from a to b". `plural` is the form of
+    `predicate` for several resources.
     """
 
     resource: str
@@ -71,8 +72,10 @@ class ResourceForecast:
 class Forecast:
     """The predicted reaction of the cluster to a hypothetical event.
 
-    `nodes` describes the fencing, and `lost` explains why previously running resources end up down. `untouched` counts the
-    unaffected resources. `complete` means that the cluster settled within SIMULATED_TRANSITIONS_MAX plans.
+    - `nodes` has a sentence for each node that would be fenced.
+    - `lost` explains why resources that are running now would end up stopped.
+    - `untouched` counts the unaffected resources.
+    - `complete` is True if the cluster settled within SIMULATED_TRANSITIONS_MAX transitions.
     """
 
     supposed: tuple[str, ...]
@@ -171,8 +174,9 @@ def _update_simulated_quorum(cib_copy: etree._Element, cluster: Cluster, node_na
 
 
 def simulate_operation_failure(scheduler_input: SchedulerInput, resource_id: str, task: str) -> HypotheticalEvent:
-    """Simulate that an operation fails on the node where the resource runs or would start. Raise Refused if that is
-    impossible.
+    """Simulate that an operation fails on the node where the resource runs or would start.
+
+    Raise Refused if the resource or the operation is unknown, or if the resource has no such node.
     """
     if task not in FAILABLE_OPERATIONS:
         raise Refused(
@@ -196,7 +200,10 @@ def simulate_operation_failure(scheduler_input: SchedulerInput, resource_id: str
 
 
 def simulate_monitor_failures(scheduler_input: SchedulerInput, cluster: Cluster, resources: Iterable[Resource]) -> etree._Element:
-    """Return the CIB after a monitor has found each of these running primitives stopped. `cluster` is the unpacked CIB."""
+    """Return a copy of the CIB in which the monitor of each running primitive in `resources` has reported "not running".
+
+    `cluster` is the unpacked CIB.
+    """
     copy = deepcopy(scheduler_input.root)
     for rsc in resources:
         spec = f"{op_key(rsc.history_id or rsc.id, 'monitor', _monitor_interval_ms(rsc))}@{rsc.active_nodes[0].name}=7"

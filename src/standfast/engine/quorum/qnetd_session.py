@@ -34,9 +34,9 @@ That takes 1.5 intervals (10 to 20 s before version 3.0.1).
 HANDSHAKE_TIMEOUT_US = 3 * US_PER_S
 """Timeout for a reply during the handshake, which lasts until INIT_REPLY and includes TLS."""
 URGENT_ECHO_INTERVAL_US = 150 * US_PER_MS
-"""The interval between echo requests while this node is waiting for corosync-qnetd to decide who gets the vote.
+"""The interval between echo requests (heartbeats) while this node waits for corosync-qnetd to decide who gets the vote.
 
-The node may keep its resources only for a short time after each reply, so replies must be frequent.
+During that wait, each reply lets the node keep its resources only a little longer, so replies must be frequent.
 """
 SERVER_SILENCE_TIMEOUT_US = 4 * US_PER_S
 """Reconnect if the server has not answered for this long."""
@@ -84,8 +84,9 @@ class ClientIdentity:
 
 @dataclass(frozen=True, slots=True)
 class Membership:
-    """A membership view as it is sent to corosync-qnetd. `nodes` are the members, and `configured` is the nodelist of
-    corosync.conf.
+    """A cluster membership as it is sent to corosync-qnetd.
+
+    `nodes` are the current members, and `configured` are all nodes in the nodelist of corosync.conf.
     """
 
     ring: Ring
@@ -94,9 +95,9 @@ class Membership:
 
 
 class Session:
-    """One connection to the server.
+    """The protocol state of one connection to the corosync-qnetd server.
 
-    Invariants: at most PENDING_REQUESTS_MAX requests are outstanding. `answered_us` is the send time of an answered request,
+    At most PENDING_REQUESTS_MAX requests are unanswered at a time. `answered_us` is when the newest answered request was sent,
     so the server was reachable at that time or later.
     """
 
@@ -112,8 +113,9 @@ class Session:
         self.answered_us: int | None = None
         self.is_encrypted = False
         self.is_old = False
-        """True if the server is older than 3.0.1. It then cannot prefer the active partition, and is slow to notice dead
-        nodes.
+        """True if corosync-qnetd is older than 3.0.1.
+
+        Such a server lacks keep_active_partition_tie_breaker, and is slow to notice dead nodes.
         """
         self.stage = HandshakeStage.GREETED
         self._send(now_us, messages.encode_preinit(self._next_sequence_number(), identity.cluster_name))
@@ -130,14 +132,17 @@ class Session:
         return self._number
 
     def _send(self, now_us: int, message: bytes) -> None:
-        """Queue a request that carries the latest sequence number, and record its send time."""
+        """Queue a request for sending to qnetd, and record its send time until the reply arrives.
+
+        `message` must carry the number that `_next_sequence_number` last returned.
+        """
         self._pending_requests[self._number] = now_us
         if len(self._pending_requests) > PENDING_REQUESTS_MAX:
             raise SessionFailed("it answers too slowly")
         self._out.append(message)
 
     def send_view(self, now_us: int, view: Membership, heuristics: Heuristics) -> None:
-        """Send the view to the server, preceded by the nodelist if that has changed."""
+        """Send the current membership to qnetd. If the configured nodelist has changed, send that first."""
         if self.stage is not HandshakeStage.UP:
             return
         if view.configured != self._configured:
@@ -152,7 +157,7 @@ class Session:
     # ---- input -------------------------------------------------------------------------------------------------------
 
     def on_tls_established(self, now_us: int, view: Membership) -> None:
-        """Continue with INIT after the TLS handshake has succeeded."""
+        """Continue the qnetd handshake by sending the INIT message, now that TLS is established."""
         assert self.stage is HandshakeStage.ENCRYPTING
         self.is_encrypted = True
         self._send_init(now_us, view)
@@ -214,7 +219,7 @@ class Session:
 
     def _send_init(self, now_us: int, view: Membership) -> None:
         who = self._identity
-        # ffsplit is always requested, because it tells the losing node first and waits for that node's acknowledgement.
+        # Always ask for ffsplit, because qnetd then gives the winner the vote only after the loser has acknowledged losing.
         # With two nodes, the lms algorithm would pick the same winner.
         algorithm = messages.Algorithm.FFSPLIT
         self._send(
@@ -262,7 +267,7 @@ class Session:
 
 
 def is_ack_of_view_with_peer(answer: ServerMessage, view: Membership) -> bool:
-    """Return True if `answer` acknowledges `view` and the view has more than one node."""
+    """Return True if `answer` is qnetd's reply to the membership `view`, and that membership has more than one node."""
     return answer.list_kind is NodeListKind.MEMBERSHIP and answer.ring == view.ring and len(view.nodes) > 1
 
 

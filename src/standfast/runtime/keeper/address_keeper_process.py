@@ -1,7 +1,8 @@
-"""The I/O of the address keeper process: netlink, ARP, neighbour discovery, and the connections to engine and manager.
+"""The I/O of the address keeper, the process that holds this node's failover IPs.
 
-This module performs the effects of an `AddressKeeper` and turns what happens into events. It makes no decisions. The process
-does nothing that could delay it: it starts no agents, reads no CIB and never waits for a disk.
+This module handles netlink, ARP, neighbour discovery, and the connections to the engine and the manager. It makes no
+decisions: it passes events to an `AddressKeeper` and performs the effects that come back. The process does nothing that could
+delay it: it starts no agents, reads no CIB and never waits for a disk.
 """
 
 from __future__ import annotations
@@ -84,7 +85,7 @@ class AddressKeeperHost:
         self._timer: asyncio.TimerHandle | None = None
         self._manager: asyncio.StreamWriter | None = None
         self._reported_late_renewals: int | None = None
-        """The count of late failover IP renewals that was last sent to the manager.
+        """How many times a failover IP's lifetime was renewed late, as last reported to the manager.
 
         It is None unless a connected manager has subscribed to this counter and to log reports.
         """
@@ -171,7 +172,7 @@ class AddressKeeperHost:
                     self._network.perform(effect)
 
     def _on_engine_connected(self, engine: asyncio.StreamWriter) -> None:
-        """Send a restarted engine the membership that the previous engine last confirmed."""
+        """If the membership engine has restarted, send it the last cluster membership that its predecessor confirmed."""
         if self._had_engine:
             engine.write(MEMBERSHIP_FRAMES.encode(self._keeper.membership))
         self._had_engine = True

@@ -51,8 +51,8 @@ def assign_resources(cluster: Cluster) -> None:
 def _assign_and_record_node_counts(cluster: Cluster, rsc: Resource) -> None:
     """Assign one resource to a node, and record how that changed the number of resources on each node.
 
-    Also record whether those numbers broke a tie between nodes with equal scores. With both facts, later scheduler runs need
-    not assign the resource again while it is unchanged.
+    Also record whether the nodes' resource counts were needed to break a tie between equal scores. Later scheduler runs use
+    this record to skip the assignment while the resource is unchanged.
     """
     notes = cluster.notes
     notes.current_subject, notes.tied = rsc, False
@@ -159,7 +159,10 @@ def _apply_colocation_as_dependent(cluster: Cluster, rsc: Resource, colocation: 
 
 
 def assign_group(cluster: Cluster, group: Resource, prefer: Node | None, stop_if_fail: bool) -> Node | None:
-    """Assign a group's members in order. For a colocated group, return the node of the first member that got one."""
+    """Assign a group's members to nodes, in order.
+
+    Return the node of the first member that could be placed, or None if the group does not colocate its members.
+    """
     if not group.unassigned:
         return group.assigned
     if group.assigning:

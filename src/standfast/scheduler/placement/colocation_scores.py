@@ -60,9 +60,10 @@ def _compare_colocation_priority(a: Resource, b: Resource) -> int:
 
 
 def add_colocation(colocations: list[Colocation], new_colocation: Colocation, as_primary: bool) -> None:
-    """Insert a colocation into a list that is sorted by the priority of the resource at each colocation's other end.
+    """Insert `new_colocation` into the sorted list `colocations`, which is ordered by resource priority.
 
-    Like GLib's sorted insertion, put it ahead of the entries that compare equal.
+    The priority is that of each colocation's dependent if `as_primary` is set, and otherwise that of its primary. Like GLib's
+    sorted insertion, put the new entry ahead of the entries that compare equal.
     """
     rsc = new_colocation.dependent if as_primary else new_colocation.primary
     for index, other in enumerate(colocations):
@@ -93,7 +94,7 @@ def colocations_as_dependent(rsc: Resource) -> list[Colocation]:
 def _collect_colocations(
     rsc: Resource, affected_rsc: Resource, colocations: list[Colocation], as_primary: bool
 ) -> list[Colocation]:
-    """Add to `colocations` those colocations of `rsc` that also apply to the resource `affected_rsc`, and return `colocations`.
+    """Add to the list `colocations` the colocations that `affected_rsc` inherits from `rsc`, and return the list.
 
     `affected_rsc` is `rsc` itself, one of its descendants, or another member of the same group. With `as_primary`, collect the
     colocations in which `rsc` is the primary, and otherwise those in which it is the dependent.
@@ -105,8 +106,8 @@ def _collect_colocations(
             if colocation.explicit:
                 add_colocation(colocations, colocation, as_primary)
     elif is_group and rsc is not affected_rsc and affected_rsc is not rsc.children[-1 if as_primary else 0]:
-        # In a colocation, a group is represented by its last member as the primary, and by its first as the dependent.
-        # A later member inherits the group's mandatory colocations only if an earlier member is unmanaged.
+        # A colocation applies to a group's last member if the group is the primary, and otherwise to its first member.
+        # Later members inherit a dependent group's mandatory colocations only if an earlier member is unmanaged.
         if (
             own
             and not as_primary
@@ -143,14 +144,17 @@ def has_influence(colocation: Colocation, instance: Resource | None = None) -> b
     """Return True if the colocation's dependent may influence the placement of the primary, or of the given `instance` of it."""
     primary = instance or colocation.primary
     if colocation.dependent.nesting_allowed and not primary.failed and len(primary.active_nodes) == 1:
-        # A bundle's remote connection can move without downtime, but its container cannot.
-        # The connection must therefore not influence the placement of the running container.
+        # A dependent such as a bundle's remote connection can move without downtime, unlike the bundle's container.
+        # Ignore this dependent's node preferences, so that they never make the running container move.
         return False
     return colocation.influence or not primary.active_nodes
 
 
 def resource_that_determines_role(rsc: Resource) -> Resource:
-    """Return the resource whose role represents `rsc`: the inner resource for a bundle container, otherwise `rsc` itself."""
+    """Return the resource whose role (such as Promoted) counts when a colocation tests the role of `rsc`.
+
+    For a bundle's container, that is the resource inside the container. Otherwise it is `rsc` itself.
+    """
     bundle = rsc.bundle() if rsc.replica_container else None
     for replica in () if bundle is None or bundle.replicas is None else bundle.replicas.all:
         if replica.container is rsc and replica.child is not None:
@@ -175,10 +179,10 @@ def colocation_effect(dependent: Resource, primary: Resource, colocation: Coloca
 
 
 def node_attribute(node: Node | None, attribute: str, rsc: Resource, assigned: bool = True) -> str | None:
-    """Return a node attribute as `rsc` sees it.
+    """Return the value of the node attribute `attribute` that applies to the resource `rsc` on `node`.
 
-    With container-attribute-target=host, a guest node uses the attribute of its assigned host, or of its current host if
-    `assigned` is false.
+    If `node` is a guest node and `rsc` has container-attribute-target=host, the value comes from the guest's host. That is the
+    host to which the guest is assigned, or its current host if `assigned` is false.
     """
     if node is None:
         return None
@@ -200,9 +204,10 @@ def _host_attribute(launcher: Resource, attribute: str, assigned: bool) -> str |
 
 
 def colocation_attribute_value(node: Node | None, attribute: str, rsc: Resource) -> str:
-    """Return, in lower case, the node attribute value that a colocation compares for `rsc`.
+    """Return the lower-case value of `attribute` on `node`, by which a colocation decides whether two nodes match.
 
-    For a resource inside a bundle, use the container's host, because its dependents cannot run inside the container.
+    If `rsc` runs inside a bundle, use the value of the container's host, because resources colocated with `rsc` cannot run
+    inside the container.
     """
     if node is not None and node.launcher is None:
         value = node.attrs.get(attribute)
@@ -217,8 +222,9 @@ def colocation_attribute_value(node: Node | None, attribute: str, rsc: Resource)
 
 
 def colocation_values_by_node(cluster: Cluster, attribute: str, rsc: Resource) -> dict[Node, str]:
-    """Return the colocation attribute's value for every node. Values are cached, except for guests, where they depend on
-    `rsc`.
+    """Return each node's value of `attribute`, the node attribute that a colocation compares.
+
+    The values of guest nodes depend on `rsc`. All other values are cached.
     """
     plain = cluster.values.get(attribute)
     if plain is None:
@@ -254,7 +260,7 @@ def _adjust_dependent_node_scores(cluster: Cluster, dependent: Resource, primary
 
 
 def _record_score_changes(cluster: Cluster, rsc: Resource, table: dict[str, AllowedNode], colocation: Colocation) -> None:
-    """Record a reason for each score that a colocation changes between the resource's current table and `table`."""
+    """Record `colocation` as the reason for each node score that differs between `rsc` and its new scores in `table`."""
     if not cluster.tells:
         return
     other = colocation.primary if colocation.primary is not rsc else colocation.dependent
@@ -292,9 +298,9 @@ def _adjust_promotion_priority(dependent: Resource, primary: Resource, colocatio
 
 
 NEGATIVE_SCORE_SENTINEL = -100 * INFINITY
-"""A special node score that replaces a positive score which colocation scores would have turned negative.
+"""A marker for a node whose positive score would have become negative by adding colocation scores.
 
-It is used only where adding colocation scores must not make a node's score negative.
+The marker is used only where colocations must not ban a node. It is replaced by a score of 1 afterwards.
 """
 
 
@@ -304,8 +310,8 @@ def _best_score_by_attribute_value(cluster: Cluster, source: Resource, colocatio
     parent = source.parent
     is_later_member = parent is not None and parent.variant == Variant.GROUP and source is not parent.children[0]
     if is_later_member and source is colocation.dependent and colocation.explicit:
-        # A group's location scores are stored on its first member only.
-        # An explicit colocation of a later member must respect those scores, so add them to a copy of its table.
+        # The scores of a group's location constraints are stored only on its first member.
+        # `source` is a later member with a colocation of its own, so add those scores to a copy of its node scores.
         table = copy_allowed_nodes(table)
         for location in reversed(cluster.locations):
             if location.rsc is not parent or location.role not in (Role.UNKNOWN, source.next_role):
@@ -329,10 +335,10 @@ def _best_score_by_attribute_value(cluster: Cluster, source: Resource, colocatio
 
 
 def _attracts_anti_colocated_primary(colocation: Colocation, points: int) -> bool:
-    """Return True if an anti-colocation should push its primary towards a node that the dependent avoids.
+    """Return True if the primary of an anti-colocation should prefer a node that its dependent avoids.
 
-    `points` is the dependent's negative score on that node. The primary is pushed only if the dependent has exactly one node
-    left, and the primary's stickiness is too low to hold the primary in place.
+    Moving the primary there leaves room for the dependent. `points` is the dependent's negative score on that node. The
+    preference applies only if the dependent has exactly one node left, and `points` outweighs the primary's stickiness.
     """
     table, is_loose = colocation.dependent.allowed, colocation.primary.stickiness < -points
     return is_loose and has_influence(colocation) and sum(entry.score >= 0 for entry in table.values()) == 1
@@ -348,9 +354,10 @@ def _chained_colocation_factor(factor: float, chained: Colocation) -> float:
 def scores_with_cached_chain_added(
     cluster: Cluster, table: dict[str, AllowedNode], source: Resource, colocation: Colocation, factor: float, nonnegative: bool
 ) -> dict[str, AllowedNode] | None:
-    """Return a copy of the node scores `table` with the cached total score of a chain of colocations added.
+    """Return a copy of the node scores `table`, with the node preferences of `source` and of all its dependents added.
 
-    Return None if the result could differ from adding the chain's scores one colocation at a time.
+    This is a shortcut that adds one cached total for each node. Return None if the result could differ from adding the scores
+    one colocation at a time.
     """
     draw = _cached_colocation_chain_scores(cluster, source, colocation, factor)
     if draw is None:
@@ -374,9 +381,9 @@ def scores_with_cached_chain_added(
 
 
 def _can_add_scores_as_one_sum(additions: ScoreAdditionsSummary, score: int, nonnegative: bool) -> bool:
-    """Return True if a series of colocation score additions can be applied to `score` as a single sum.
+    """Return True if adding the total of `additions` to `score` gives the same result as adding its terms one by one.
 
-    Adding the sum and adding the terms one by one can give different results, because scores saturate at INFINITY.
+    The results can differ, because scores saturate at INFINITY.
     """
     if score == NEGATIVE_SCORE_SENTINEL:
         return False
@@ -402,7 +409,10 @@ def invalidate_colocation_cache(cluster: Cluster, rsc: Resource) -> None:
 def _cached_colocation_chain_scores(
     cluster: Cluster, source: Resource, colocation: Colocation, factor: float
 ) -> ColocationDeltas | None:
-    """Return the cached score contribution of `source` and its transitive dependents, or None if it cannot be cached."""
+    """Return how much `source` and its direct and indirect dependents add to each node's score through `colocation`.
+
+    The result is computed once and cached. Return None if it cannot be cached.
+    """
     if source.updating_nodes or source.outermost_parent().variant > Variant.GROUP or source.settled is not None:
         return None
     key = (colocation, factor)
@@ -437,9 +447,7 @@ def _compute_colocation_chain_scores(
 
 
 def _score_deltas_of_one_resource(cluster: Cluster, source: Resource, colocation: Colocation, factor: float) -> ColocationDeltas:
-    """Return how much `source` alone adds to each node's score through `colocation`, ignoring resources colocated with
-    `source`.
-    """
+    """Return how much `source` alone, without its dependents, adds to each node's score through `colocation`."""
     best = _best_score_by_attribute_value(cluster, source, colocation)
     found: ColocationDeltas = {}
     for node, value in colocation_values_by_node(cluster, colocation.node_attribute, source).items():
@@ -539,8 +547,9 @@ def add_colocated_scores(
 def accumulate_colocated_scores(
     cluster: Cluster, walk: ColocationScoreTraversal, source: Resource, colocation: Colocation
 ) -> dict[str, AllowedNode]:
-    """Add the node preferences of `source`, scaled by the score of `colocation`, to the scores in `walk.table`, and return
-    them.
+    """Add the node preferences of `source` to the running totals in `walk.table`, and return that table.
+
+    The preferences are weighted by the score of `colocation`.
     """
     source.variant_methods().add_colocated_scores(cluster, walk, source, colocation, float32(colocation.score / INFINITY))
     assert walk.table is not None
@@ -565,7 +574,11 @@ def colocate_with_primitive(cluster: Cluster, dependent: Resource, primary: Reso
 
 
 def colocate_with_each_member(cluster: Cluster, dependent: Resource, parts: list[Resource], colocation: Colocation) -> int:
-    """Apply an advisory colocation once for each member, instance or container in `parts`. Return the total priority change."""
+    """Apply an advisory colocation to `dependent` repeatedly, with each resource in `parts` as the primary.
+
+    `parts` are the members of a group, the instances of a clone or the containers of a bundle. Return the total change in the
+    dependent's priority.
+    """
     change = 0
     for part in parts:
         change = add_scores(change, part.variant_methods().colocate_with(cluster, dependent, part, colocation))

@@ -30,10 +30,10 @@ _TIME_AND_CIB_EPOCH_PATTERN = re.compile(r"(\d{1,12})/(\d{1,12})\Z")
 
 
 def failback_delay_end_s(attributes: Mapping[str, str], epoch: str) -> int:
-    """Return the Unix time before which no resource may move back to a node that has rejoined, read from its `attributes`.
+    """Return the Unix time until which resources may not move back to a rejoined node, or 0 if there is no such delay.
 
-    Return 0 if no such delay is set. A configuration change ends the delay, so also return 0 if the delay was set in another
-    CIB epoch than `epoch`.
+    The node's `attributes` store that time together with the CIB epoch in which the delay was set. A configuration change ends
+    the delay, so return 0 if the stored epoch is not the current `epoch`.
     """
     found = _TIME_AND_CIB_EPOCH_PATTERN.match(attributes.get(FAILBACK_AFTER_ATTRIBUTE, ""))
     return int(found[1]) if found is not None and found[2] == epoch else 0

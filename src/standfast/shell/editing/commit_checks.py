@@ -43,8 +43,8 @@ def resources_stopped_by_deletion(session: CommandContext, edit: EditState, name
 def stop_before_deletion(session: CommandContext, edit: EditState, running: Collection[str]) -> None:
     """Stop the resources in `running` on the live cluster, and wait until they have stopped, so that they can be deleted.
 
-    The pending edit gets the same target-role. Unmanaged resources only get a warning: they ignore target-role, and stop only
-    once they are deleted.
+    Also set target-role=Stopped in the uncommitted `edit`, so that it matches the cluster. Unmanaged resources only get a
+    warning: they ignore target-role, and stop only once they are deleted.
     """
     alone = session.cluster.running_unmanaged_resources() & frozenset(running)
     for name in sorted(alone):
@@ -93,8 +93,7 @@ def _failover_ip(item: ConfigObject) -> str:
 
 
 def warn_of_running_orphans(session: CommandContext, removed: Mapping[str, ConfigObject]) -> None:
-    """Warn about resources that a commit removed from the configuration but that are still running, because they are
-    unmanaged.
+    """Warn about unmanaged resources that are still running although a commit has deleted them.
 
     The warning explains how to keep them running.
     """
@@ -110,8 +109,7 @@ def warn_of_running_orphans(session: CommandContext, removed: Mapping[str, Confi
 def confirm_if_rule_stops_resource(session: CommandContext, edit: EditState) -> bool:
     """Warn if a new location rule would stop a running resource. Return True if the commit may proceed.
 
-    An example is `-inf: not_defined pingd`. It bans the resource from all nodes until an agent sets the node attribute
-    `pingd`.
+    For example, `-inf: not_defined pingd` bans the resource from all nodes until an agent sets the node attribute `pingd`.
     Pacemaker behaves in the same way.
     """
     changed = edit.changed_ids

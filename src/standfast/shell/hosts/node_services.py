@@ -38,7 +38,10 @@ STOP_TIMEOUT_S = 120.0
 
 START_S_MAX = 10.0
 EARLY_EXIT_WAIT_S = 1.0
-"""How long to watch a newly started node that is still waiting for its network address, to see whether it exits with an error."""
+"""How long to wait for an early error exit of a newly started node whose IP address is not configured yet.
+
+Such a node answers no requests until the address appears, so there is no reply to wait for.
+"""
 
 _ERROR_LINE_PATTERN = re.compile(r".{15} (?:error|crit|alert|emerg)\w* +\[(?!LOG )[^]]*\] (.*)")
 """Matches an error line in the node's log. Errors of the logger itself are excluded, because they never stop a node."""
@@ -96,7 +99,8 @@ def is_background_node_running() -> bool:
 def start_background_node() -> None:
     """Start `standfast node` in the background, unless it is already running.
 
-    Return once its engine answers or is waiting for its address. Raise Refused if the node cannot be started or exits early.
+    Return once the node's membership engine answers, or after a short wait if the host does not have its cluster IP address
+    yet. Raise Refused if the node cannot be started or exits early.
     """
     if _background_node_pid():
         return
@@ -208,7 +212,10 @@ def _log_path() -> Path:
 
 
 def log_lines(since_s: int, now_s: int) -> list[str]:
-    """Return the log lines since `since_s`, reading only the end of the file. Raise Refused if there is no readable log file."""
+    """Return the lines of the cluster's log file that were written since the Unix time `since_s`.
+
+    Only the end of the file is read. Raise Refused if there is no readable log file.
+    """
     target = read_cluster_config().logging.target
     if not target.to_logfile or not target.logfile:
         remedy = "journalctl -u standfast -u standfast-engine; or set logging.to_logfile and logfile"
