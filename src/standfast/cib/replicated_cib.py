@@ -586,7 +586,7 @@ class ReplicatedCib:
             effects.extend(self._apply_change(change))
         return tuple(effects)
 
-    def _record_sync_in_state_history(self, included: tuple[Hello, ...], *, is_merged: bool) -> None:
+    def _record_sync_in_state_history(self, included_hellos: tuple[Hello, ...], *, is_merged: bool) -> None:
         """Record a finished CIB synchronization in the history of configurations that later merges use to find their base.
 
         A merged CIB becomes a new entry in that history. Also record which members now share this node's configuration.
@@ -596,29 +596,29 @@ class ReplicatedCib:
             self._past = self._past.with_current_state(State(self._agreement, _version_numbers(self.cib.version)))
         everybody = [NodeId(int(node)) for node in nodes(self.cib.root) if node.isdecimal()]
         is_everybody = bool(everybody) and all(node in self._hellos for node in everybody)
-        if len(included) == len(self._hellos) and is_everybody:
-            self._past = self._past.without_ancestor_xml(hello.past[-1] for hello in included if hello.past)
+        if len(included_hellos) == len(self._hellos) and is_everybody:
+            self._past = self._past.without_ancestor_xml(hello.past[-1] for hello in included_hellos if hello.past)
         others = [node for node in self._hellos if node != self._local]
         self._in_common.on_synced_with_peers(others, is_everybody=is_everybody)
 
-    def _back_up_overwritten_document(self, combined: MergedCib, owner: NodeId) -> Effects:
+    def _back_up_overwritten_document(self, merged_cib: MergedCib, owner: NodeId) -> Effects:
         """Return a request to back up this node's CIB to a file before the members' common CIB replaces it.
 
         Return no request if the common CIB includes all changes of the local one.
         """
-        if compact_xml(self.cib.configuration) == compact_xml(combined.cib.configuration) or self.cib.version == Version():
+        if compact_xml(self.cib.configuration) == compact_xml(merged_cib.cib.configuration) or self.cib.version == Version():
             return ()
-        if includes_state(combined.past.states, self._past.current_state) and all(
-            conflict.patch for conflict in combined.conflicts
+        if includes_state(merged_cib.past.states, self._past.current_state) and all(
+            conflict.patch for conflict in merged_cib.conflicts
         ):
             return ()
-        common = self._merge_base_for_reapplying(owner, combined)
+        common = self._merge_base_for_reapplying(owner, merged_cib)
         numbers = configuration_epochs(self.cib.version)
         is_unchanged = common == compact_xml(self.cib.configuration) and self._agreed == numbers
-        is_behind = is_unchanged and numbers < configuration_epochs(combined.cib.version)
+        is_behind = is_unchanged and numbers < configuration_epochs(merged_cib.cib.version)
         if common and common != compact_xml(self.cib.configuration):
             self._in_common.add_overwritten(OverwrittenDocument(int(owner), common, self.cib.xml()))
-        reason = f"node {owner} had version {combined.cib.version}, which wins"
+        reason = f"node {owner} had version {merged_cib.cib.version}, which wins"
         return (KeepDropped(self.cib.xml(), self.cib.version, reason, is_behind),)
 
     def _merge_base_for_reapplying(self, owner: NodeId, combined: MergedCib) -> bytes:

@@ -125,9 +125,11 @@ def _xpath(root: etree._Element, path: str, resource: str) -> Sequence[etree._El
     return tuple(found)
 
 
-def _is_running(record: etree._Element) -> bool:
+def _is_running(lrm_resource: etree._Element) -> bool:
     ended = [
-        op for op in record.iterfind("lrm_rsc_op") if op.get("operation") in STATE_OPERATIONS and op.get("op-status") != "-1"
+        op
+        for op in lrm_resource.iterfind("lrm_rsc_op")
+        if op.get("operation") in STATE_OPERATIONS and op.get("op-status") != "-1"
     ]
     last = max(ended, key=lambda op: int(op.get("call-id") or 0), default=None)
     if last is None or last.get("operation") in ("stop", "migrate_to"):

@@ -101,10 +101,10 @@ def _measure_engine(engine: str, members: int) -> list[Row]:
     return rows
 
 
-def _measure_message_burst(cluster: EngineCluster, sender: Client, words: str) -> dict[str, Any]:
+def _measure_message_burst(cluster: EngineCluster, sender: Client, burst_arguments: str) -> dict[str, Any]:
     done = len(sender.filled)
-    sender.send(f"fill {words}")
-    cluster.wait(f"fill {words}", lambda: len(sender.filled) > done, MESSAGE_BURST_TIMEOUT_S)
+    sender.send(f"fill {burst_arguments}")
+    cluster.wait(f"fill {burst_arguments}", lambda: len(sender.filled) > done, MESSAGE_BURST_TIMEOUT_S)
     return sender.filled[-1]
 
 

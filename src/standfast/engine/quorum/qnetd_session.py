@@ -202,15 +202,15 @@ class Session:
 
         return False
 
-    def _on_preinit_reply(self, now_us: int, server: TlsSupport, view: Membership) -> None:
+    def _on_preinit_reply(self, now_us: int, server_tls: TlsSupport, view: Membership) -> None:
         wanted = self._identity.tls
-        if server is TlsSupport.UNSUPPORTED and wanted == "required":
+        if server_tls is TlsSupport.UNSUPPORTED and wanted == "required":
             raise SessionFailed("it does not encrypt, and quorum.device.net.tls is required", "start corosync-qnetd with -s on")
-        if server is TlsSupport.REQUIRED and wanted == "off":
+        if server_tls is TlsSupport.REQUIRED and wanted == "off":
             raise SessionFailed(
                 "it demands TLS, and quorum.device.net.tls is off", SERVER_ERROR_REMEDIES[ServerError.TLS_REQUIRED]
             )
-        if server is TlsSupport.UNSUPPORTED or wanted == "off":
+        if server_tls is TlsSupport.UNSUPPORTED or wanted == "off":
             self._send_init(now_us, view)
             return
         self._send(now_us, messages.encode_starttls(self._next_sequence_number()))

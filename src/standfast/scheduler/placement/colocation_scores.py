@@ -334,13 +334,13 @@ def _best_score_by_attribute_value(cluster: Cluster, source: Resource, colocatio
     return best
 
 
-def _attracts_anti_colocated_primary(colocation: Colocation, points: int) -> bool:
+def _attracts_anti_colocated_primary(colocation: Colocation, dependent_score: int) -> bool:
     """Return True if the primary of an anti-colocation should prefer a node that its dependent avoids.
 
-    Moving the primary there leaves room for the dependent. `points` is the dependent's negative score on that node. The
-    preference applies only if the dependent has exactly one node left, and `points` outweighs the primary's stickiness.
+    Moving the primary there leaves room for the dependent. `dependent_score` is the dependent's negative score on that node. The
+    preference applies only if the dependent has exactly one node left, and `dependent_score` outweighs the primary's stickiness.
     """
-    table, is_loose = colocation.dependent.allowed, colocation.primary.stickiness < -points
+    table, is_loose = colocation.dependent.allowed, colocation.primary.stickiness < -dependent_score
     return is_loose and has_influence(colocation) and sum(entry.score >= 0 for entry in table.values()) == 1
 
 

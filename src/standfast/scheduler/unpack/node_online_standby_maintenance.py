@@ -110,20 +110,24 @@ def _online_since(state: etree._Element) -> int:
     return 0 if when is None or when < 0 else when
 
 
-def _determine_online_without_fencing(cluster: Cluster, state: etree._Element, node: Node, member: int, online: int) -> bool:
-    if member <= 0:
+def _determine_online_without_fencing(
+    cluster: Cluster, state: etree._Element, node: Node, member_since: int, online_since: int
+) -> bool:
+    if member_since <= 0:
         return False
-    if online > 0:
+    if online_since > 0:
         return (state.get("join") or "").lower() == "member"
     if node.expected_up:
         fence_node(cluster, node, "peer is unexpectedly down")
     return False
 
 
-def _determine_online_with_fencing(cluster: Cluster, state: etree._Element, node: Node, member: int, online: int) -> bool:
+def _determine_online_with_fencing(
+    cluster: Cluster, state: etree._Element, node: Node, member_since: int, online_since: int
+) -> bool:
     if node.shutdown:
-        return online > 0
-    if member < 0:
+        return online_since > 0
+    if member_since < 0:
         fence_node(cluster, node, "peer has not been seen by the cluster")
         return False
 
@@ -131,24 +135,24 @@ def _determine_online_with_fencing(cluster: Cluster, state: etree._Element, node
     if join == "banned":
         fence_node(cluster, node, "peer failed Pacemaker membership criteria")
     elif _is_termination_requested(cluster, node):
-        if member <= 0 and online <= 0 and join == "down":
+        if member_since <= 0 and online_since <= 0 and join == "down":
             return False
         fence_node(cluster, node, "fencing was requested")
     elif state.get("expected") in (None, "down"):
-        if _is_node_pending_too_long(cluster, member, online):
+        if _is_node_pending_too_long(cluster, member_since, online_since):
             fence_node(cluster, node, "peer pending timed out on joining the process group")
-        elif member > 0 or online > 0:
+        elif member_since > 0 or online_since > 0:
             node.standby = node.pending = True
-    elif member <= 0:
+    elif member_since <= 0:
         fence_node(cluster, node, "peer is no longer part of the cluster", priority_delay=True)
-    elif online <= 0:
+    elif online_since <= 0:
         fence_node(cluster, node, "peer process is no longer available")
     elif join in ("pending", "down"):
         node.standby = node.pending = True
     elif join != "member":
         fence_node(cluster, node, "peer was in an unknown state")
 
-    return member > 0
+    return member_since > 0
 
 
 def _is_termination_requested(cluster: Cluster, node: Node) -> bool:
@@ -164,10 +168,10 @@ def _is_termination_requested(cluster: Cluster, node: Node) -> bool:
     return number is not None and number > 0
 
 
-def _is_node_pending_too_long(cluster: Cluster, member: int, online: int) -> bool:
-    if cluster.node_pending_ms <= 0 or member <= 0 or online > 0:
+def _is_node_pending_too_long(cluster: Cluster, member_since: int, online_since: int) -> bool:
+    if cluster.node_pending_ms <= 0 or member_since <= 0 or online_since > 0:
         return False
     cluster.mark_time_dependent()  # If in_ccm is just "true", the join time is taken to be now, so the plan depends on the clock.
-    deadline = member + ms_to_s(cluster.node_pending_ms)
+    deadline = member_since + ms_to_s(cluster.node_pending_ms)
     cluster.request_recheck(deadline)
     return cluster.now_s >= deadline
