@@ -169,8 +169,8 @@ def _is_stopped_on_purpose(rsc: Resource) -> bool:
     return rsc.meta.get("target-role", "").lower() == "stopped"
 
 
-def _is_serving_on_node(copies: list[Resource], node: Node) -> bool:
-    return any(node in rsc.active_nodes and rsc.role != Role.UNPROMOTED for rsc in copies)
+def _is_serving_on_node(instances: list[Resource], node: Node) -> bool:
+    return any(node in rsc.active_nodes and rsc.role != Role.UNPROMOTED for rsc in instances)
 
 
 def prerequisites(rsc: Resource, *, is_mandatory: bool = False) -> list[Resource]:

@@ -219,17 +219,17 @@ def _resource_and_primitive_ids(cib: Cib, name: str) -> set[str]:
     return {name} | {str(part.get("id")) for each in found for part in each.iter("primitive")}
 
 
-def _delete_history_request(node: str, history: Element, manager: str | None) -> Element:
+def _delete_history_request(node: str, history: Element, cluster_node: str | None) -> Element:
     """Build the request to delete a resource's operation history on `node`.
 
-    `manager` is the name of the cluster node that must delete the history. With None, the cluster node that is connected to
+    `cluster_node` is the name of the cluster node that must delete the history. With None, the cluster node that is connected to
     this remote host does so.
     """
     deletion = build_xml_element("rsc_op", **{"transition-key": _DUMMY_TRANSITION_KEY, "on_node": node})
     about = {name: history.get(name, "") for name in ("id", "class", "provider", "type") if history.get(name)}
     deletion.append(build_xml_element("primitive", **about))
     deletion.append(build_xml_element("attributes", crm_feature_set=FEATURE_SET, CRM_meta_timeout="60000"))
-    request = _controller_request("lrm_delete", **({"crm_host_to": manager} if manager else {}))
+    request = _controller_request("lrm_delete", **({"crm_host_to": cluster_node} if cluster_node else {}))
     etree.SubElement(request, "crm_xml").append(deletion)
     return request
 

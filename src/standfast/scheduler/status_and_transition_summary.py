@@ -72,9 +72,7 @@ def observed_cluster_state(cluster: Cluster, *, shows_pending: bool = True) -> O
     )
 
 
-def with_bans_and_tickets(
-    cluster: Cluster, situation: ObservedClusterState, locations: Sequence[Location]
-) -> ObservedClusterState:
+def with_bans_and_tickets(cluster: Cluster, status: ObservedClusterState, locations: Sequence[Location]) -> ObservedClusterState:
     """Return a copy of the cluster status with the bans and tickets added.
 
     They are added separately, because they are known only after the constraints have been unpacked.
@@ -90,7 +88,7 @@ def with_bans_and_tickets(
         (name, tuple((key, value) for key, value in states.get(name, {}).items() if key != "id"))
         for name in sorted(cluster.tickets)
     )
-    return replace(situation, bans=bans, tickets=tickets)
+    return replace(status, bans=bans, tickets=tickets)
 
 
 def _node_status(cluster: Cluster, node: Node) -> NodeStatus:
@@ -239,10 +237,10 @@ def _operation_status(entry: HistoryEntry, rsc_id: str, node: str) -> OperationS
     )
 
 
-def _fail_counts(cluster: Cluster, leaves: list[Resource]) -> list[FailCount]:
+def _fail_counts(cluster: Cluster, primitive_resources: list[Resource]) -> list[FailCount]:
     found = []
     for node in cluster.nodes:
-        for leaf in leaves if node.has_failures else ():
+        for leaf in primitive_resources if node.has_failures else ():
             cluster.notes.current_subject = leaf.outermost_parent()
             fails = fail_count(cluster, node, leaf)
             if fails.count:

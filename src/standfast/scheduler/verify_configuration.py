@@ -115,14 +115,14 @@ def is_configuration_problem(report: Report) -> bool:
     return report.severity in (Severity.ERROR, Severity.WARNING) and report.code not in STATE_CODES
 
 
-def _with_line_number(root: etree._Element, report: Report, where: str) -> Report:
+def _with_line_number(root: etree._Element, report: Report, file_name: str) -> Report:
     """Return the report with its object id replaced by that object's file and line number."""
     if not report.where:
-        return report._replace(where=where)
+        return report._replace(where=file_name)
     # A clone instance ("id:N") has no XML of its own, so report the line that defines the cloned resource.
     own = report.where.partition(":")[0]
     found = next((e for e in root.iterfind("configuration//*[@id]") if e.get("id") == own), None)
-    return report._replace(where=f"{where}:{found.sourceline}" if found is not None and found.sourceline else where)
+    return report._replace(where=f"{file_name}:{found.sourceline}" if found is not None and found.sourceline else file_name)
 
 
 def non_scheduling_problems(root: etree._Element) -> Iterator[Report]:

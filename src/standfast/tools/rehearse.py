@@ -118,7 +118,7 @@ def _run_rehearsal(argv: Sequence[str]) -> int:
     return 0
 
 
-def _analyse_single_failures(path: str) -> dict[str, Any]:
+def _analyse_single_failures(corosync_conf_path: str) -> dict[str, Any]:
     """Predict what would happen to the running cluster after each possible single failure.
 
     Simulating network splits is slow. The splits are therefore reused from the previous result, which is read from stdin, if
@@ -146,18 +146,18 @@ def _analyse_single_failures(path: str) -> dict[str, Any]:
     root = etree.fromstring(xml.encode(), etree.XMLParser(resolve_entities=False, no_network=True, huge_tree=True))
     question = SchedulerInput(root, now_s, utc_offset_s=time.localtime(now_s).tm_gmtoff)
     state = failure_proof.membership_simulation_input(question, engine_status())
-    basis = sha256(_read_input_file(path) + repr(state).encode()).hexdigest()
+    basis = sha256(_read_input_file(corosync_conf_path) + repr(state).encode()).hexdigest()
     splits = (
         failure_proof.partitions_from_json(last["splits"])
         if last.get("basis") == basis
-        else _simulate_network_splits(path, state)
+        else _simulate_network_splits(corosync_conf_path, state)
     )
     until_s = time.process_time() + FAULT_SIMULATION_CPU_S_MAX
     proof = failure_proof.simulate_single_faults(question, splits, fencings, lambda: time.process_time() < until_s)
     return {**proof.summary(), "splits": failure_proof.partitions_to_json(splits), "basis": basis}
 
 
-def _simulate_network_splits(path: str, state: MembershipSimulationInput) -> tuple[PartitionsAfterFault, ...]:
+def _simulate_network_splits(corosync_conf_path: str, state: MembershipSimulationInput) -> tuple[PartitionsAfterFault, ...]:
     """Return how the cluster would split after each host or link failure, and which side would keep quorum.
 
     The result comes from simulating Standfast's own membership engine.
@@ -170,7 +170,7 @@ def _simulate_network_splits(path: str, state: MembershipSimulationInput) -> tup
     from standfast.diagnosis.failure_proof import HOST, Partition, PartitionsAfterFault
     from standfast.runtime.local_host import load_config
 
-    config = load_config(Path(path), awaits_names=True)
+    config = load_config(Path(corosync_conf_path), awaits_names=True)
     if config.own.engine == "etcd":
         rests = {lost: tuple(name for name in state.members if name != lost) for lost in state.members}
         return tuple(PartitionsAfterFault(HOST, lost, (Partition(rest, is_quorate=True),)) for lost, rest in rests.items())

@@ -284,16 +284,16 @@ class Detector:
         self.peers = {node: self.peers.get(node) or Peer(node, self._times) for node in sorted(peers)}
         self._update_reachable()
 
-    def compensate_for_local_stall(self, now_us: int, late_us: int) -> None:
-        """Adjust the timeouts after this process was not running for `late_us`.
+    def compensate_for_local_stall(self, now_us: int, stall_us: int) -> None:
+        """Adjust the timeouts after this process was not running for `stall_us`.
 
         That time does not count as silence of the peers. Their timeouts are also raised, because they may stall in the same
         way.
         """
-        self._adapt_to_stall(now_us, late_us)
+        self._adapt_to_stall(now_us, stall_us)
         for p in self.peers.values():
-            p.heard_us = min(now_us, p.heard_us + late_us)
-            p.hold_down.since_us = min(now_us, p.hold_down.since_us + late_us)
+            p.heard_us = min(now_us, p.heard_us + stall_us)
+            p.hold_down.since_us = min(now_us, p.hold_down.since_us + stall_us)
 
     def reprobe_peers(self, now_us: int) -> None:
         """Probe every peer that is not down, and restart its timeout.
@@ -618,9 +618,9 @@ class Peer:
         self.pinged_us = now_us
         return True
 
-    def on_ping_reply(self, asked_us: int) -> None:
-        """Record that the peer's host has answered the ping sent at `asked_us`."""
-        self.ping_answered_us = max(self.ping_answered_us, min(asked_us, self.pinged_us))
+    def on_ping_reply(self, ping_sent_us: int) -> None:
+        """Record that the peer's host has answered the ping sent at `ping_sent_us`."""
+        self.ping_answered_us = max(self.ping_answered_us, min(ping_sent_us, self.pinged_us))
 
     def next_deadline_us(self) -> int:
         """Return the time of the peer's next probe or timeout check. Do not call this for a peer that is down."""

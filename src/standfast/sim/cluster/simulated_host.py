@@ -175,9 +175,9 @@ class SimulatedProcess(ABC, Generic[Event, Effect]):
         self._is_waiting = False
         self._process_queue()
 
-    def _arm_timer(self, wanted: SetTimer) -> None:
+    def _arm_timer(self, request: SetTimer) -> None:
         # Store a fresh copy of the timer, so that `ring` can tell by identity whether the timer has been set again since.
-        timer = self.timers[wanted.name] = SetTimer(wanted.at_us, wanted.name)
+        timer = self.timers[request.name] = SetTimer(request.at_us, request.name)
 
         def ring() -> None:
             if self.timers.get(timer.name) is timer and not self.is_frozen:

@@ -229,8 +229,8 @@ def _active_resource_node_pairs(resources: Sequence[ResourceStatus]) -> set[tupl
     }
 
 
-def _wait_until_idle(invocation: Invocation, until: float) -> bool:
-    left_s = until - time.monotonic()
+def _wait_until_idle(invocation: Invocation, deadline_s: float) -> bool:
+    left_s = deadline_s - time.monotonic()
     return left_s > 0 and bool(invocation.manager.call("wait", timeout_s=left_s).get("stable"))
 
 
@@ -264,13 +264,13 @@ def _temporary_stop_operations(invocation: Invocation, resource: ResourceStatus)
     return TemporaryStopOperations(tuple(begin), tuple(end))
 
 
-def _set_target_role_operation(pair: Element, value: str) -> Operation:
-    """Return a CIB operation that sets the existing target-role nvpair `pair` to `value`.
+def _set_target_role_operation(nvpair: Element, value: str) -> Operation:
+    """Return a CIB operation that sets the existing target-role nvpair `nvpair` to `value`.
 
     The operation's XML nests the nvpair in its ancestors, which tells the CIB where to find it.
     """
-    levels = [("nvpair", {"id": str(pair.get("id")), "name": "target-role", "value": value})]
-    place = pair.getparent()
+    levels = [("nvpair", {"id": str(nvpair.get("id")), "name": "target-role", "value": value})]
+    place = nvpair.getparent()
     while place is not None and place.tag != "resources":
         levels.insert(0, (str(place.tag), {"id": str(place.get("id"))}))
         place = place.getparent()
