@@ -13,7 +13,9 @@ Demotion alone is not enough. That instance missed the notification about the ne
 primary only on a notification or a start. It would replicate from nobody and still be considered fit to take over.
 
 All colocated resources keep their copy on the same node. The winner is the node from the larger partition, then the node that
-runs more of these resources, and then the node that has run them longer.
+runs more of these resources, and then the node that has run them longer. A node on which one of their failover IPs is
+suspended comes last, because it serves no clients. That rule never chooses between two promoted instances, because the node
+that serves now may have the older data.
 
 Owns: choosing the duplicates and planning their stops. Does not own: detecting a merge (controller/), or ordinary plans.
 """
@@ -33,6 +35,7 @@ from standfast.scheduler.cluster_options import Role
 from standfast.scheduler.constraints.unpack_constraints import unpack_constraints
 from standfast.scheduler.plan import schedule, set_variant_methods, unpack
 from standfast.scheduler.plan_result import Action, ActionKind, Graph, Plan, dependent_action_ids
+from standfast.scheduler.suspended_addresses import is_address_suspended_on
 from standfast.scheduler.transition_graph import reachable_from
 from standfast.scheduler.unpack.history_entries import HistoryEntry
 
@@ -145,7 +148,7 @@ def _last_operations(cluster: Cluster, clone: Resource, node: Node) -> list[Hist
 
 def _surviving_copy_sort_key(
     cluster: Cluster, resources: list[Resource], node: Node, partition_sizes: Mapping[str, int]
-) -> tuple[int, int, int, str]:
+) -> tuple[bool, int, int, int, str]:
     """Return the sort key that decides which node keeps a duplicated resource. The lowest key wins."""
     running = [one for rsc in resources for one in _single_instance_parts(rsc) if node in _nodes_running_resource(one)]
     since_s = [
@@ -154,7 +157,9 @@ def _surviving_copy_sort_key(
         for entry in cluster.history.get((node.name, one.history_id or one.id), ())
         if not entry.interval_ms
     ]
-    return -partition_sizes.get(node.name, 1), -len(running), min(since_s, default=0), node.id
+    has_primary = any(rsc.promotable for rsc in resources)
+    is_suspended = not has_primary and any(is_address_suspended_on(cluster, one, node) for one in running)
+    return is_suspended, -partition_sizes.get(node.name, 1), -len(running), min(since_s, default=0), node.id
 
 
 def _colocated_sets(cluster: Cluster) -> list[list[Resource]]:

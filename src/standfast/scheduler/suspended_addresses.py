@@ -51,10 +51,11 @@ def _is_suspended_failover_ip(cluster: Cluster, rsc: Resource) -> bool:
     if not (rsc.uses_builtin_ipaddr2 and rsc.managed and rsc.active_nodes):
         return False
     is_monitored = any(operation.get("name") == "monitor" for operation in rsc.ops_xml)
-    return is_monitored and all(_is_suspended_on(cluster, rsc, node) for node in rsc.active_nodes)
+    return is_monitored and all(is_address_suspended_on(cluster, rsc, node) for node in rsc.active_nodes)
 
 
-def _is_suspended_on(cluster: Cluster, rsc: Resource, node: Node) -> bool:
+def is_address_suspended_on(cluster: Cluster, rsc: Resource, node: Node) -> bool:
+    """Return True if the latest result of `rsc` on `node` reports a suspended failover IP."""
     entries = cluster.history.get((node.name, rsc.history_id or rsc.id), ())
     latest = max(entries, key=lambda entry: (entry.call, entry.last_change_s), default=None)
     return latest is not None and has_reason_code(latest.exit_reason, ReasonCode.SUSPENDED)
