@@ -57,3 +57,49 @@ def test_holder_that_is_cut_off_in_maintenance_keeps_the_address_but_loses_its_p
     )
     player.liveness()
     assert not player.world.neutron.owns(ONE, ADDRESS)
+
+
+def configure_monitor(player: ClusterRun, attributes: str) -> None:
+    operation = {"kind": "modify", "scope": "resources", "xml": f'<op id="svc-m" {attributes}/>'}
+    player.world.people.apply(ONE, [operation], lambda _answer: None)
+
+
+def with_ignored_monitor_failure(*, failures: int) -> ClusterRun:
+    """Return a cluster in which the monitor of svc on n1 has failed, and the failure was ignored."""
+    player = played("cluster nodes=2 policy=ignore resources=svc", "safety 3s")
+    configure_monitor(player, 'on-fail="ignore"')
+    player.commands.do(f"agent 1 fails={failures}")
+    player.world.run(11 * US_PER_S)
+    root = player.world.machines[ONE].node.controller.cib.root
+    assert root.find(".//node_state[@id='1']//lrm_rsc_op[@id='svc_last_failure_0'][@rc-code='1']") is not None
+    return player
+
+
+def is_monitored(player: ClusterRun) -> bool:
+    """Return True if the agent of svc runs on n1 within the next monitor interval."""
+    world = player.world
+    world.run(US_PER_S)
+    since_us = world.now_us
+    world.run(6 * US_PER_S)
+    return world.machines[ONE].agents.begun_us["svc"] > since_us
+
+
+@pytest.mark.parametrize("failures", [1, 100])
+@pytest.mark.parametrize("target", ["svc", "n1", "cluster"])
+def test_monitor_whose_failure_was_ignored_resumes_after_maintenance(target: str, failures: int) -> None:
+    player = with_ignored_monitor_failure(failures=failures)
+    player.commands.do(f"maintenance 1 {target} true")
+    assert not is_monitored(player)
+    player.commands.do(f"maintenance 1 {target} false")
+    assert is_monitored(player)
+    assert player.world.machines[ONE].agents.starts["svc"] == 1
+    root = player.world.machines[ONE].node.controller.cib.root
+    assert root.find(".//lrm_rsc_op[@id='svc_last_failure_0']") is not None
+
+
+def test_monitor_whose_failure_was_ignored_resumes_when_it_is_enabled_again() -> None:
+    player = with_ignored_monitor_failure(failures=1)
+    configure_monitor(player, 'enabled="false"')
+    assert not is_monitored(player)
+    configure_monitor(player, 'enabled="true"')
+    assert is_monitored(player)

@@ -26,6 +26,9 @@ NEWEST_PROTOCOL_LEVEL = 4
 """The highest protocol level that this release supports."""
 
 
+CRM_DEBUG_ORIGIN = "standfast"
+"""The value of crm-debug-origin, which names the program that wrote a history entry."""
+
 PACEMAKER_VERSION = "2.1.5"
 FEATURE_SET = "3.16.1"
 """The crm_feature_set of the Pacemaker release in PACEMAKER_VERSION. Resource agents use it to choose which commands to call

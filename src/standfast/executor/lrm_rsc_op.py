@@ -27,13 +27,10 @@ from standfast.base.dataclass import dataclass
 from standfast.base.exit_reasons import ReasonCode, has_reason_code
 from standfast.base.operations import AgentClass, OpStatus, Rc, Request
 from standfast.base.primitive_settings import parameters_covered_by_digest, parameters_digest
-from standfast.base.releases import FEATURE_SET
+from standfast.base.releases import CRM_DEBUG_ORIGIN, FEATURE_SET
 from standfast.executor.agent_metadata import AgentMetadata
 from standfast.executor.executor_effects import Result
 from standfast.executor.exit_status import is_filesystem_write_test
-
-CRM_DEBUG_ORIGIN = "standfast"
-"""The value of crm-debug-origin, which names the program that wrote a history entry."""
 
 UNRECORDED_OPERATIONS = frozenset({"cancel", "delete", "notify", "meta-data", "validate-all"})
 """Operations that are not recorded in the history (Pacemaker's controld_action_is_recordable)."""
@@ -159,8 +156,8 @@ def cancelled_entry_id(result: Result) -> str | None:
 def is_degraded_entry_of(entry: LrmRscOp, request: Request) -> bool:
     """Return True if `entry` records a degraded result of the operation `request`.
 
-    Such an entry must be deleted when the operation is cancelled. The scheduler reads it as a success, and so as proof that the
-    operation still recurs. It would not start the monitor again after maintenance.
+    Such an entry must be deleted when the operation is cancelled. It would otherwise become the latest result, and a failover IP
+    that has long been back would count as suspended.
     """
     is_done = entry.get("op-status") == str(int(OpStatus.DONE))
     is_degraded = any(entry.get("rc-code") == str(int(rc)) for rc in DEGRADED_EXIT_CODES)

@@ -63,8 +63,13 @@ def _check_resource_history(cluster: Cluster, rsc: Resource, node: Node, history
     start, stop = history.active_range
     if not active or start < stop:
         return
+    is_in_maintenance = rsc.maintenance or node.maintenance
     for entry in history.ordered[max(start, 0) :]:
-        if entry.interval_ms > 0 and (rsc.maintenance or node.maintenance):
+        if history.is_failure_of_cancelled_operation(entry):
+            is_removed = find_op_config(rsc, entry.task, entry.interval_ms, include_disabled=False) is None
+            if is_removed and not is_in_maintenance and fail_count(cluster, node, rsc).count != 0:
+                clear_failcount(cluster, rsc, node, "action definition changed")
+        elif entry.interval_ms > 0 and is_in_maintenance:
             schedule_cancel(cluster, rsc, entry.raw_call, entry.task, entry.interval_ms, node)
         elif entry.interval_ms > 0 or entry.task in ("monitor", "start", "promote", "migrate_from"):
             if needs_container_host_address(cluster, rsc):

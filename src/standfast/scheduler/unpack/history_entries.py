@@ -10,6 +10,7 @@ from typing import TypeVar
 from lxml import etree
 
 from standfast.base.dataclass import dataclass
+from standfast.base.releases import CRM_DEBUG_ORIGIN
 from standfast.cib.cib_document import compact_xml
 from standfast.scheduler.cluster_options import UINT_MAX, parse_int, parse_int_or
 
@@ -43,6 +44,7 @@ class HistoryEntry:
     transition: tuple[str, int] | None
     last_change_s: int
     on_node: str
+    origin: str | None
     exit_reason: str | None
     digest: str | None
     restart_digest: str | None
@@ -105,6 +107,7 @@ def _read_entry(element: etree._Element) -> HistoryEntry:
         transition=_parse_transition_magic(get("transition-magic")),
         last_change_s=parse_int_or(get("last-rc-change"), -1),
         on_node=get("on_node") or "",
+        origin=get("crm-debug-origin"),
         exit_reason=get("exit-reason"),
         digest=get("op-digest"),
         restart_digest=get("op-restart-digest"),
@@ -143,6 +146,16 @@ class ResourceHistory:
     active_range: tuple[int, int]
     has_recurring: bool
     is_only_negative_probe: bool
+
+    def is_failure_of_cancelled_operation(self, entry: HistoryEntry) -> bool:
+        """Return True if `entry` is the last failure of a recurring operation that has been cancelled since.
+
+        Standfast keeps a separate entry for each recurring operation from its request until its cancellation. Not every
+        Pacemaker release does, so a failure that another program recorded counts as an operation that still recurs.
+        """
+        if entry.origin != CRM_DEBUG_ORIGIN or not entry.interval_ms or not entry.id.endswith("_last_failure_0"):
+            return False
+        return all(other.id != entry.key for other in self.entries)
 
     def is_same_as(self, other: ResourceHistory) -> bool:
         return (

@@ -315,7 +315,7 @@ def _add_running_monitors(cluster: Cluster, rsc: Resource, node: Node, history: 
     """Create optional actions for the recurring operations that are already running, so that later phases find them."""
     start, stop = history.active_range
     for entry in history.ordered[stop + 1 if start < stop else max(start, 0) :] if node.online else ():
-        if entry.interval_ms and entry.raw_status != "-1":
+        if entry.interval_ms and entry.raw_status != "-1" and not history.is_failure_of_cancelled_operation(entry):
             get_action(cluster, rsc, entry.task, node, optional=True, interval_ms=entry.interval_ms)
 
 
