@@ -19,7 +19,7 @@ CONFIGURATION = f"node 2886729738: {ONE}\nnode 2886729748: {TWO}\n{CRM}"
 IP = {"resource": "ha-vip", "address": "172.16.0.100"}
 
 
-def entry(node: str, at_s: float, kind: str, **facts: Any) -> Entry:
+def entry(node: str, at_s: float, kind: str, /, **facts: Any) -> Entry:
     return Entry(node, int(at_s * 1e6), int(at_s * 1e6), kind, facts)
 
 
@@ -123,3 +123,36 @@ def test_replay_of_a_planned_move_has_an_outage_below_100_ms() -> None:
 def test_replay_rejects_an_unknown_or_malformed_configuration_change(change: str) -> None:
     with pytest.raises(Refused, match="not a change that can be replayed"):
         played(DEAD, change)
+
+
+def fenced_history(silent_ms: int, *more: Entry) -> list[Entry]:
+    """The second node falls silent at 100 s and is fenced. Its status is erased then, so the starts record no outage."""
+    lost_s = 100 + silent_ms / 1000
+    fencing = {"node": TWO, "operation": "reboot"}
+    found = [
+        entry(TWO, 10, "taken", **IP, cause="started"),
+        entry(TWO, 11, "taken", resource="web", cause="started"),
+        entry(TWO, 12, "taken", resource="mail", cause="started"),
+        entry(ONE, lost_s, "view", members=[ONE], joined=[], left=[TWO], quorate=True, silent_ms={TWO: silent_ms}),
+        entry(ONE, lost_s + 2, "fencing", **fencing, state="pending"),
+        entry(ONE, lost_s + 6, "fencing", **fencing, state="success"),
+        entry(ONE, lost_s + 6.1, "taken", resource="web", cause="started"),
+        entry(ONE, lost_s + 6.2, "taken", **IP, cause="started"),
+        *more,
+    ]
+    return sorted(found, key=lambda each: each.at_us)
+
+
+def test_replay_of_a_fenced_failover_starts_from_the_placement_before_the_loss() -> None:
+    entries = fenced_history(375)
+    record = reconstruct_failover(entries, failovers(entries)[-1])
+    assert record.places == {"ha-vip": TWO, "web": TWO, "mail": TWO}
+    assert record.fencing_ms == 4000
+
+
+@pytest.mark.parametrize("silent_ms", [375, 3000])
+def test_replay_of_a_fenced_failover_recognises_a_cut_whatever_the_timeout(silent_ms: int) -> None:
+    entries = fenced_history(silent_ms, alone(TWO, 100.01 + silent_ms / 1000))
+    fault = reconstruct_failover(entries, failovers(entries)[-1]).fault
+    assert fault is not None
+    assert fault.key == f"isolate:{TWO}"

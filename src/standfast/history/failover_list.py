@@ -237,6 +237,7 @@ class PlacementReplay:
         self._merged_us = -SIMULTANEITY_WINDOW_US
         self._removed: dict[str, None] = {}  # Resources that were deleted from the configuration and have not started since.
         self._lost: dict[str, ReplayedResourceState] = {}  # Resources that have been down since their node was lost.
+        self._loss_views: dict[str, Entry] = {}  # For each node that is still lost, the view in which another node lost it.
         self.resources: dict[str, ReplayedResourceState] = {}
         self.entries = tuple(told for entry in entries for told in self._replay_entry(entry))
 
@@ -266,15 +267,22 @@ class PlacementReplay:
             and entry.facts.get("state") == "success"
             and entry.facts.get("operation") in _FENCING_ACTIONS_THAT_STOP_HOST
         ):
-            for each in self.resources.values():
-                if str(entry.facts.get("node")) in each.on:
-                    each.fenced = str(entry.facts.get("node"))
-                    del each.on[each.fenced]
+            self._on_node_fenced(str(entry.facts.get("node")))
         elif entry.kind == "begun":
             for each in self.resources.values():
                 if len(each.on) > 1:
                     # The resource is listed on several nodes, and this one has just restarted, so remove it from the list.
                     each.on.pop(entry.node, None)
+
+    def _on_node_fenced(self, node: str) -> None:
+        """End the resources of a fenced node. Their outage counts from its loss, even if it kept running behind a cut."""
+        for state in self.resources.values():
+            if node not in state.on:
+                continue
+            state.fenced = node
+            del state.on[node]
+            if not state.on and state.ended is None and node in self._loss_views:
+                state.ended, state.cause = self._loss_views[node], LOST
 
     def _on_resource_started(self, entry: Entry, state: ReplayedResourceState) -> Entry:
         facts = entry.facts
@@ -318,6 +326,11 @@ class PlacementReplay:
 
     def _on_view(self, view: Entry) -> None:
         left, members = _view_node_names(view, "left"), _view_node_names(view, "members")
+        for node in left:
+            self._loss_views.setdefault(node, view)
+        for node in members:
+            if node != view.node:
+                self._loss_views.pop(node, None)
         if _view_node_names(view, "joined") and len(members) > 1:
             self._merged_us = view.at_us
         elif not left:

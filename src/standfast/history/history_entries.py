@@ -11,7 +11,7 @@ releases.
 | released | resource, on?, reason? |
 | promoted, demoted | resource, on? |
 | failed | resource, on?, operation, interval_ms, rc, reason?, output? |
-| fencing | target, operation, state, client, delegate?, reason? |
+| fencing | node, operation, state, client, delegate?, reason? |
 | configuration | version, user, client, changes [text] |
 | order | user, verb, target?, client? |
 | report | code, severity, text, resource? (whose address was released) |

@@ -390,9 +390,10 @@ def reconstruct_failover(entries: Sequence[Entry], failover: Failover) -> Record
     """Reconstruct the circumstances of a failover from the history entries of all nodes, given oldest first."""
     own = (entry for entry in entries if (entry.node, entry.number) == (failover.entry.node, failover.entry.number))
     takeover = next(own, failover.entry)
-    # The outage began at the time of the takeover minus the downtime that the new node recorded.
-    # Use that original figure, not one that was later corrected from other nodes' entries.
-    began_us = takeover.at_us - int(takeover.facts.get("unserved_ms", 0) * US_PER_MS)
+    # Use the earlier of two figures. The new node records no downtime after fencing, because the old node's status is erased.
+    # The downtime that is derived from all nodes' entries is zero if the old node kept serving.
+    recorded_began_us = takeover.at_us - int(takeover.facts.get("unserved_ms", 0) * US_PER_MS)
+    began_us = min(recorded_began_us, failover.began_us)
     before = [entry for entry in entries if entry.at_us < began_us]
     places = {name: next(iter(each.on)) for name, each in PlacementReplay(before).resources.items() if len(each.on) == 1}
     places[failover.resource] = failover.source
@@ -439,8 +440,7 @@ def _infer_failover_fault(entries: Sequence[Entry], failover: Failover) -> tuple
     if sign is None or sign.kind == "begun":
         basis = "it was started again afterwards" if sign else "it has not been heard since, so this is a guess"
         return Fault("power", (source,), NODE_FAULT_DESCRIPTIONS["power"].format(source)), basis
-    lost_us = failover.began_us + int(dict(failover.entry.facts.get("phases", ())).get("noticed", 0) * US_PER_MS)
-    if sign.at_us < lost_us + US_PER_S:
+    if sign.at_us < _declared_down_us(entries, failover) + US_PER_S:
         return cut
     lasting_us = min(sign.at_us - failover.began_us, 3 * FREEZE_DURATION_US)
     fault = Fault("freeze", (source,), f"{source} stalls for {_time_text(lasting_us)}", lasting_us)
@@ -448,6 +448,15 @@ def _infer_failover_fault(entries: Sequence[Entry], failover: Failover) -> tuple
     if any(phases.get("noticed", 0) + phases.get("served", 0) > HUNG_NODE_TAKEOVER_THRESHOLD_MS for phases in waits):
         fault = Fault("stall", (source,), f"the processes of {source} stall for {_time_text(lasting_us)}", lasting_us)
     return fault, f"it noticed nothing for {_time_text(sign.at_us - failover.began_us)}, and was not restarted"
+
+
+def _declared_down_us(entries: Sequence[Entry], failover: Failover) -> int:
+    """Return when the old node was declared down. A takeover after fencing records no phases, so the view is used then."""
+    phases = dict(failover.entry.facts.get("phases", ()))
+    if "noticed" in phases:
+        return failover.began_us + int(phases["noticed"] * US_PER_MS)
+    views = (entry for entry in entries if entry.kind == "view" and failover.began_us <= entry.at_us <= failover.entry.at_us)
+    return next((view.at_us for view in views if failover.source in view.facts.get("left", ())), failover.began_us)
 
 
 def replay(cluster: RehearsedCluster, record: RecordedFailover) -> FaultOutcome:
