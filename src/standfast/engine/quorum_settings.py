@@ -63,9 +63,9 @@ class QuorumRules:
     device_votes: int = 0
 
 
-def quorum_device_votes(settings: QuorumSettings, nodes: int) -> int:
-    """Return the quorum device's votes in a cluster of `nodes` nodes. The device is used only if there are exactly two nodes."""
-    if nodes == 2:
+def quorum_device_votes(settings: QuorumSettings, node_count: int) -> int:
+    """Return the quorum device's votes in a cluster of `node_count` nodes. Only two-node clusters use the device."""
+    if node_count == 2:
         return settings.device_votes
     return 0
 

@@ -132,9 +132,9 @@ class Requests:
         """Return the ids of the requests in progress."""
         return frozenset(r.id for r in self._requests.values())
 
-    def is_completed_by_job(self, job: str, action: str) -> bool:
-        """Return True if the job with the id `job` has succeeded, and no other fence device has to act to complete `action`."""
-        for ordered in [ordered for ordered in self.ordered.succeeded_jobs() if ordered.job.id == job]:
+    def is_completed_by_job(self, job_id: str, action: str) -> bool:
+        """Return True if the job `job_id` has succeeded, and no other fence device has to act to complete `action`."""
+        for ordered in [ordered for ordered in self.ordered.succeeded_jobs() if ordered.job.id == job_id]:
             chains = fencing_topology.fencing_alternatives(self.configuration, ordered.job.target, action)
             return any([device.id for device, _ in chain] == [ordered.job.device] for chain in chains)
         return False
@@ -426,9 +426,9 @@ class AssignedJob:
         return operation_id_of_job(self.job.id)
 
 
-def operation_id_of_job(job: str) -> str:
+def operation_id_of_job(job_id: str) -> str:
     """Extract the id of the fencing operation from a job id."""
-    return job.rpartition(".")[0]
+    return job_id.rpartition(".")[0]
 
 
 class AssignedJobs:

@@ -94,15 +94,15 @@ def resolve_host_name(name: str, ip_version: str) -> str | None:
     return None
 
 
-def local_source_address(name: str, names: Collection[str], peer_ip: str) -> str | None:
-    """Return the address to use for the node `name` if its name resolves to a loopback address, such as Debian's 127.0.1.1.
+def local_source_address(node_name: str, all_node_names: Collection[str], peer_ip: str) -> str | None:
+    """Return the address to use for the node `node_name` if its name resolves to a loopback address, such as Debian's 127.0.1.1.
 
-    The result is the local address from which this host reaches `peer_ip`. Return None if `name` is another host.
+    The result is the local address from which this host reaches `peer_ip`. Return None if `node_name` is another host.
 
-    `names` holds the names of all nodes. If `uname -n` matches none of them, `name` is assumed to be this host.
+    `all_node_names` holds the names of all nodes. If `uname -n` matches none of them, `node_name` is assumed to be this host.
     """
     short = os.uname().nodename.partition(".")[0]
-    if name.partition(".")[0] != short and short in {each.partition(".")[0] for each in names}:
+    if node_name.partition(".")[0] != short and short in {each.partition(".")[0] for each in all_node_names}:
         return None
     with socket.socket(socket.AF_INET6 if ":" in peer_ip else socket.AF_INET, socket.SOCK_DGRAM) as sock:
         try:

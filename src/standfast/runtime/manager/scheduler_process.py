@@ -178,7 +178,7 @@ class PlanPrecomputer:
         self._line, self._received, self._change = ours, [], cib_change
         self._since_s = time.monotonic()
 
-    def _plan_in_child(self, pipe_fd: int, cib_change: bytes, parent: int) -> None:
+    def _plan_in_child(self, pipe_fd: int, cib_change: bytes, parent_pid: int) -> None:
         """Precompute the plan for the anticipated CIB change `cib_change`, write it to the pipe, and exit this forked child.
 
         Errors are ignored, because the same error occurs and is reported if the manager later requests this plan.
@@ -186,7 +186,7 @@ class PlanPrecomputer:
         code = 1
         try:
             die_with_parent(signal.SIGKILL)
-            if os.getppid() == parent:
+            if os.getppid() == parent_pid:
                 os.nice(NICE)
                 now_s = int(time.time())
                 prepared = self._follower.precompute_plan_after_change(cib_change, now_s, self._utc_offset_s(now_s))
