@@ -5,9 +5,11 @@ from __future__ import annotations
 import pytest
 
 from standfast.base.ids import US_PER_S, NodeId
+from standfast.controller.local_node import LocalNode
 from standfast.sim.cluster.simulated_kernel import ADDRESS
 from tests.sim.runs.play_run import ClusterRun
 from tests.sim.runs.run_plan import read
+from tests.sim.world.engine_invariants import InvariantViolated
 
 pytestmark = pytest.mark.slow
 
@@ -103,3 +105,9 @@ def test_monitor_whose_failure_was_ignored_resumes_when_it_is_enabled_again() ->
     assert not is_monitored(player)
     configure_monitor(player, 'enabled="true"')
     assert is_monitored(player)
+
+
+def test_checker_reports_a_node_that_ignores_the_command_to_shut_down(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(LocalNode, "_leave_cluster", lambda _self: None)
+    with pytest.raises(InvariantViolated, match=r"S21: .*shutdown"):
+        played("cluster nodes=3", "at 4s stop 2", "safety 9s")

@@ -17,8 +17,10 @@ def misplaced_service(world: CheckedCluster, members: tuple[NodeId, ...]) -> str
     def hosts_of(resource: str, among: tuple[NodeId, ...] = members) -> list[NodeId]:
         return [node for node in among if resource in world.machines[node].agents.running]
 
-    hosts = hosts_of(SERVICE, _nodes_that_must_serve(world, members, ADDRESS))
-    if settings.has(SERVICE) and len(hosts) != 1:
+    is_tied_to_address = settings.resources.startswith("vip+svc")
+    outsiders = _holders_outside_view(world, members, ADDRESS) if is_tied_to_address else ()
+    hosts = hosts_of(SERVICE, (*members, *outsiders))
+    if settings.has(SERVICE) and (len(hosts) != 1 or (outsiders and hosts[0] in members)):
         return f"L15: {SERVICE} runs on {hosts}"
     for name, resource in (("clone", CLONED), (DATABASE, DATABASE)):
         if settings.has(name) and hosts_of(resource) != list(members):
@@ -28,7 +30,7 @@ def misplaced_service(world: CheckedCluster, members: tuple[NodeId, ...]) -> str
         return f"L15: {DATABASE} is promoted on {primaries}"
     if not settings.has("group"):
         return ""
-    serving = _nodes_that_must_serve(world, members, GROUP_ADDRESSES[0])
+    serving = (*members, *_holders_outside_view(world, members, GROUP_ADDRESSES[0]))
     hosts = hosts_of(GROUP_SERVICE, serving)
     for address in GROUP_ADDRESSES:
         holders = [node for node in serving if address in world.machines[node].kernel.held]
@@ -37,13 +39,13 @@ def misplaced_service(world: CheckedCluster, members: tuple[NodeId, ...]) -> str
     return ""
 
 
-def _nodes_that_must_serve(world: CheckedCluster, members: tuple[NodeId, ...], address: str) -> tuple[NodeId, ...]:
-    """Return the nodes of which one must run the service that depends on `address`. These are normally the `members`.
+def _holders_outside_view(world: CheckedCluster, members: tuple[NodeId, ...], address: str) -> tuple[NodeId, ...]:
+    """Return the hosts outside `members` that hold `address`, and thereby keep the members from taking it.
 
     If both sides of a cut may act, a host on the other side may hold the address. The members must not take an address for
-    which another host answers, so the service must run on that host.
+    which they hear another host answer, so the services that depend on it must run on that host.
     """
-    holders = tuple(node for node, machine in world.machines.items() if address in machine.kernel.held)
-    if world.goes_on_alone and holders and set(holders).isdisjoint(members):
-        return holders
-    return members
+    holders = [node for node, machine in world.machines.items() if address in machine.kernel.held]
+    if not world.goes_on_alone or not set(holders).isdisjoint(members):
+        return ()
+    return tuple(holder for holder in holders if not all(world.segment.is_cut_between(holder, member) for member in members))

@@ -39,6 +39,9 @@ IDLE_CHECK_EVERY = 16
 DRIFT_PPM_MAX = 1_100
 """The largest difference of two clocks' rates, one fast and one slow."""
 
+MINORITY_QUORUM_FLAGS = frozenset({"AutoTieBreaker", "LastManStanding", "AllowDownscale"})
+"""The options with which less than a majority of the configured nodes can be quorate."""
+
 
 class InvariantViolated(AssertionError):
     """An invariant was violated: the text tells which, where and when."""
@@ -248,7 +251,7 @@ class EngineInvariants:
             (node, life.view, life.quorum)
             for node, life in sorted(self.lives.items())
             if life.quorum is not None and life.quorum.quorate and life.view is not None and self._may_act(life, life.quorum)
-            if not self._is_paused_beyond_lease(node, life)
+            if not self._has_slept_through_quorum_change(node, life, life.quorum)
         ]
         for i, (node, view, quorum) in enumerate(quorate):
             for other, beside, _ in quorate[i + 1 :]:
@@ -256,8 +259,13 @@ class EngineInvariants:
                     asked_for = "2Node" in quorum.flags
                     self._must(asked_for, self._world.hosts[node], f"quorate {view} beside node {other}'s {beside}")
 
-    def _is_paused_beyond_lease(self, node: NodeId, life: EngineLife) -> bool:
-        """A paused engine cannot give up its view, and with auto_tie_breaker the quorum may pass to nodes outside that view."""
+    def _has_slept_through_quorum_change(self, node: NodeId, life: EngineLife, quorum: Quorum) -> bool:
+        """Return True if the node is paused beyond its lease, and the quorum may have passed to nodes outside its view.
+
+        That takes an option that makes less than a majority quorate. Two majorities always share a node, paused or not.
+        """
+        if MINORITY_QUORUM_FLAGS.isdisjoint(quorum.flags):
+            return False
         return self._world.hosts[node].is_paused and life.confirmed_until_us <= self._world.now_us
 
     def _may_act(self, life: EngineLife, quorum: Quorum) -> bool:

@@ -9,10 +9,8 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
-from lxml.etree import _Element as Element
-
-from standfast.base.ids import US_PER_S
-from standfast.cib.cib_document import Version
+from standfast.base.ids import US_PER_S, NodeId
+from standfast.cib.cib_document import Cib, Version
 from standfast.controller.overlapping_transitions import FENCING_OPERATION
 from standfast.scheduler.plan_result import Action, ActionKind, Plan
 from tests.sim.world.engine_invariants import InvariantViolated
@@ -68,20 +66,25 @@ class IdleCoordinator:
         left = [
             f"{action.operation_key} on {action.node}"
             for action in plan.graph.actions
-            if action.kind is not ActionKind.PSEUDO and not _is_repeated_shutdown(action, controller.cib.root)
+            if action.kind is not ActionKind.PSEUDO and not self._is_repeated_shutdown(action, controller.cib)
         ]
         if left:
             now_us = machine.world.now_us
             raise InvariantViolated(f"n{machine.id} at {now_us} us: S21: idle, but a new plan has {', '.join(left)}")
 
+    def _is_repeated_shutdown(self, action: Action, cib: Cib) -> bool:
+        """Return True if the action shuts down a node that was told to shut down, and has obeyed or cannot obey yet.
 
-def _is_repeated_shutdown(action: Action, root: Element) -> bool:
-    """Return True if the action shuts down a node that was already told to shut down.
-
-    Every plan has that action until the node is out of the view. If a member is silent, the next view takes a whole `token`.
-    """
-    was_told = root.find(f"status/node_state[@id='{action.node_id}'][@expected='down']") is not None
-    return action.operation == "do_shutdown" and was_told
+        Every plan has that action until the node is out of the view. If a member is silent, the next view takes a whole `token`.
+        """
+        was_told = cib.root.find(f"status/node_state[@id='{action.node_id}'][@expected='down']") is not None
+        if action.operation != "do_shutdown" or not was_told:
+            return False
+        target = self._machine.world.machines[NodeId(int(action.node_id))]
+        if target.node is None or not target.has_run(IDLE_US) or target.is_storing or target.is_behind:
+            return True
+        has_read_command = target.node.controller.cib.version == cib.version
+        return not (has_read_command and target.is_stopping)
 
 
 def _fencing_targets(plan: Plan | None) -> set[str]:

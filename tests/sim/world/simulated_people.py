@@ -5,7 +5,7 @@ Owns: the texts of their requests, and what was acknowledged to them. Does not o
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection
 from dataclasses import field
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -42,8 +42,8 @@ class Mark:
     name: str
     node: NodeId
     is_acknowledged: bool = False
-    is_unsaved_on_own_node: bool = False
-    """The answer warned that `node` has not saved the change, and that it is lost if the other nodes fail."""
+    saved_on: tuple[NodeId, ...] = ()
+    """The nodes that must keep the change. These are `node` itself, or the others if the answer warned that it saved nothing."""
 
 
 @dataclass(slots=True)
@@ -116,7 +116,7 @@ class SimulatedPeople:
             self.heard(mark.name, answer)
             if answer.get("ok"):
                 mark.is_acknowledged = True
-                mark.is_unsaved_on_own_node = _warns_of_unsaved_change(answer, node)
+                mark.saved_on = self._nodes_that_saved(answer, node)
                 self.scored[node] = manager
                 self.acknowledged(mark, str(answer.get("version", "")))
             else:
@@ -143,17 +143,27 @@ class SimulatedPeople:
         def answered(answer: Json) -> None:
             self.heard(own, answer)
             mark.is_acknowledged = bool(answer.get("ok"))
-            mark.is_unsaved_on_own_node = _warns_of_unsaved_change(answer, node)
+            mark.saved_on = self._nodes_that_saved(answer, node)
 
         self.apply(node, [operation], answered)
 
-    def lost(self, root: etree._Element, nodes: Iterable[NodeId]) -> list[str]:
+    def _nodes_that_saved(self, answer: Json, node: NodeId) -> tuple[NodeId, ...]:
+        """Return `node`, unless its answer warns that it has not saved the change. Return the members that have, otherwise."""
+        warnings = [report["what"] for report in answer.get("reports", ()) if report["code"] == "cib.unconfirmed"]
+        words = " ".join(warnings).replace(",", " ").split()
+        if f"n{node}" not in words:
+            return (node,)
+        manager = self.world.machines[node].node
+        members = () if manager is None else manager.controller.managers.members
+        return tuple(member for member in members if f"n{member}" not in words)
+
+    def lost(self, root: etree._Element, nodes: Collection[NodeId]) -> list[str]:
         """What was answered with success on these nodes, and is neither in the configuration nor told to have given way."""
         there = {str(pair.get("name")) for pair in root.iterfind(".//cluster_property_set[@id='marks']/nvpair")}
         values = [value_contested(root), *(conflict.lost for conflict in merge_conflicts.read_conflict_records(root))]
         there |= {f"#{number}" for value in values for number in value.split("#")}
         made = (*self.marks.values(), *self.contested.values())
-        kept = [mark for mark in made if mark.is_acknowledged and mark.node in nodes and not mark.is_unsaved_on_own_node]
+        kept = [mark for mark in made if mark.is_acknowledged and any(node in nodes for node in mark.saved_on)]
         return [mark.name for mark in kept if mark.name not in there]
 
     def attribute(self, node: NodeId, target: NodeId, name: str, value: str) -> None:
@@ -240,12 +250,6 @@ class SimulatedPeople:
 def value_contested(root: etree._Element) -> str:
     """What `contest` has changed, "" before the first time."""
     return next((str(pair.get("value")) for pair in root.iterfind(f".//nvpair[@id='{CONTESTED}']")), "")
-
-
-def _warns_of_unsaved_change(answer: Json, node: NodeId) -> bool:
-    """Return True if the answer names `node` among the nodes that did not confirm saving the change."""
-    warnings = [report["what"] for report in answer.get("reports", ()) if report["code"] == "cib.unconfirmed"]
-    return any(f"n{node}" in what.replace(",", " ").split() for what in warnings)
 
 
 def _modify(scope: str, xml: str) -> Json:
