@@ -240,7 +240,7 @@ def fill(store: Host, value_bytes: int, put: str) -> None:
     store.type(f"{blob}; for i in $(seq 1 300); do {command} | grep -q exceeded && exit; done; exit 1")
 
 
-def test_full_etcd_with_only_our_keys_is_compacted_so_that_a_failover_works(hosts: EngineHosts) -> None:
+def test_failover_compacts_a_full_etcd_if_it_holds_only_standfast_keys(hosts: EngineHosts) -> None:
     only(hosts, ETCD)
     holder, _ = hosts.settle()
     hosts.fault(holder)

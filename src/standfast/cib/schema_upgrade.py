@@ -181,7 +181,8 @@ def _upgrade_to_schema_3(root: Element) -> None:
             _upgrade_parameter(pair)
         for pair in list(resource.iterfind("meta_attributes/nvpair")):
             _upgrade_meta_attribute(pair)
-        # Upgrade promote operations last, so that a start operation's `requires` attribute wins over theirs.
+        # A resource keeps only the first `requires` value that it gets from its operations.
+        # Upgrade promote operations last, so that the value of the start operation wins.
         for op in sorted(resource.iterfind("operations/op"), key=lambda op: op.get("name") == "promote"):
             _upgrade_operation(resource, op)
 
@@ -216,7 +217,10 @@ def _move_to_defaults(root: Element, nvpair: Element, section: str, name: str) -
 
 
 def _move_to_meta_attributes(nvpair: Element, owner: Element, set_id: str) -> None:
-    """Move an nvpair into the meta attributes of `owner`. Drop it if a set without a rule there already has that name."""
+    """Move an nvpair into the meta attributes of `owner`.
+
+    Drop the nvpair instead if `owner` already sets that meta attribute unconditionally, in a set without a rule.
+    """
     sets = [
         block for block in owner.iterchildren("meta_attributes") if block.get("id-ref") is None and block.find("rule") is None
     ]
@@ -262,10 +266,12 @@ def _upgrade_meta_attribute(nvpair: Element) -> None:
 
 
 def _upgrade_operation(resource: Element, op: Element) -> None:
-    """Upgrade an `op` element.
+    """Upgrade an `op` element to schema 3.
 
-    `requires` moves to the resource for start and promote, and is dropped for other operations. Operation properties move from
-    the instance attributes to the meta attributes.
+    The `requires` setting of a start or promote operation becomes a meta attribute of the resource. Other operations lose that
+    setting.
+
+    Properties such as `timeout` move from the operation's instance attributes to its meta attributes.
     """
     own = op.get("id", "")
     is_start = op.get("name") in {"start", "promote"}

@@ -92,7 +92,7 @@ class Options:
         return [value for name, value in self.given if name == key]
 
     def last(self, keys: Sequence[str]) -> str:
-        """Return the one of `keys` that appears last on the command line, or "" if none appears."""
+        """Return whichever of the options `keys` was given last on the command line, or "" if none was given."""
         return next((name for name, _ in reversed(self.given) if name in keys), "")
 
 
@@ -111,8 +111,9 @@ def refuse_empty_option_values(parsed_options: Options, options: Sequence[Option
 
 
 def common_options(command: Command, tool_options: Sequence[Option]) -> list[Option]:
-    """Return the options that every tool accepts, such as --help. Omit any name that one of the tool's own `tool_options`
-    uses.
+    """Return the options that every tool accepts, such as --help.
+
+    If one of the tool's own `tool_options` has the same short or long name, the common option loses that name.
     """
     wanted = [
         Option("verbose", ("V", "verbose"), "", "more output (may be repeated)"),

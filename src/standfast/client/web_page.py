@@ -1,10 +1,11 @@
-"""What the tools need to know about the web interface: its address, its self-signed certificate, and how to log in.
+"""Client-side helpers for the web interface: parsing its address, creating its TLS certificate, and logging in.
 
-Users verify the certificate's fingerprint once, and the browser remembers it. A certificate from a CA can replace it in the
-same file.
+The certificate is self-signed, so users verify its fingerprint once and the browser remembers it. A certificate from a CA can
+replace it in the same file.
 
-To log in, the user's process connects to the daemons and passes these connections to standfast-web (SCM_RIGHTS in unix(7)),
-which replies with a one-time ticket (web/user_access.py). The exchange is one SOCK_SEQPACKET message in each direction.
+To log in, the user's process connects to the daemons and passes these connections to standfast-web (SCM_RIGHTS in unix(7)).
+standfast-web replies with a one-time ticket (web/user_access.py). The exchange is one SOCK_SEQPACKET message in each
+direction.
 """
 
 from __future__ import annotations
@@ -117,8 +118,9 @@ def log_in() -> Json:
 
 
 def query_status() -> Json:
-    """Return the web page's `address`, `fingerprint` and logged-in `users`. Raise Refused if the page is disabled or does not
-    answer.
+    """Return the web interface's `address`, certificate `fingerprint` and logged-in `users`.
+
+    Raise Refused if the web interface is disabled or does not answer.
     """
     return _query_web_service(STATUS)
 

@@ -1,8 +1,10 @@
-"""The messages that managers exchange in total order. They carry CIB changes, commands to nodes, results and events.
+"""The messages that the nodes' manager daemons exchange: CIB changes, commands to nodes, results and events.
 
-One message can carry a CIB change together with a command or an event, so that both take effect atomically. Examples are an
-operation's pending record with the command to run it, and an operation's result with its history entry. All nodes process each
-message at the same position in the total order.
+All nodes process these messages in the same order (total order).
+
+One message can carry a CIB change together with a command or an event, so that both take effect atomically. For example, the
+command to run an operation travels with the CIB change that records the operation as pending. An operation's result travels
+with its history entry.
 """
 
 from __future__ import annotations
@@ -55,7 +57,10 @@ class RunFencing(msgspec.Struct, frozen=True, tag="fence"):
 
 
 class CancelFencing(msgspec.Struct, frozen=True, tag="unfence"):
-    """A command for node `target` to cancel a fencing job that has not acted yet. The node still replies with FencingEnded."""
+    """A command for node `target` to cancel a fencing job, if the job has not acted on the host to be fenced yet.
+
+    The node replies with FencingEnded even for a cancelled job.
+    """
 
     target: NodeId
     job: str
@@ -63,9 +68,10 @@ class CancelFencing(msgspec.Struct, frozen=True, tag="unfence"):
 
 
 class RemoteOrder(msgspec.Struct, frozen=True, tag="remote"):
-    """A command for the remote node `node`, relayed by the cluster node that is connected to it.
+    """A command for the Pacemaker Remote node `node`, relayed by the cluster node that is connected to it.
 
-    Execute and Cancel name that cluster node as their target. Forget is relayed by whichever node has the connection.
+    If the wrapped command is Execute or Cancel, its `target` is that cluster node. A wrapped Forget is relayed by whichever
+    node has the connection.
     """
 
     node: str
@@ -96,7 +102,10 @@ class RemoteOperationEnded(msgspec.Struct, frozen=True, tag="remote-landed"):
 
 
 class ManagerPresent(msgspec.Struct, frozen=True, tag="present"):
-    """A manager's announcement, after each membership change, that it has the members' common CIB and takes part under `name`."""
+    """A manager's announcement that it is ready to work as node `name`, because it has the same CIB as the other members.
+
+    Each manager sends this message after every membership change.
+    """
 
     name: str
     level: int = 1
@@ -107,20 +116,26 @@ class ManagerPresent(msgspec.Struct, frozen=True, tag="present"):
     start: str = ""
     """The unique id of this run of the sender's manager process. Older releases omit this field."""
     fenced: tuple[str, ...] = ()
-    """The ids of the manager processes that the sender knows were fenced. A manager that finds its own id here stops."""
+    """The ids of the manager processes whose nodes were fenced, as far as the sender knows.
+
+    A manager that finds its own id here has survived its fencing, and stops.
+    """
     jobs: tuple[Job, ...] = ()
     """The fencing jobs assigned to the sender whose results are not recorded yet."""
     came_with: int = 1
-    """The number of nodes in the sender's partition before the partitions merged, including the sender. It is 0 if the sender
-    was stalled or has just started.
+    """The size of the network partition that the sender was in before the latest merge, counting the sender.
+
+    The size is 0 if the sender was stalled or has just started.
     """
 
 
 class NewCoordinator(msgspec.Struct, frozen=True, tag="duty"):
-    """The sender's claim to be the coordinator until the membership next changes.
+    """The sender's claim to be the coordinator (Pacemaker's DC) until the membership next changes.
 
-    `present` lists the nodes whose managers had joined. The CIB change in the same message marks all other members as absent,
-    so the message is stale if another manager has joined since. Older releases send None for `present`.
+    `present` lists the nodes whose managers had joined when the claim was sent. Older releases send None instead.
+
+    The CIB change in the same message marks all other members as absent. So the claim is outdated if another manager has
+    joined since.
     """
 
     present: tuple[NodeId, ...] | None = None
@@ -169,7 +184,10 @@ class FencingRequested(msgspec.Struct, frozen=True, tag="fence-asked"):
 
 
 class FencingRecorded(msgspec.Struct, frozen=True, tag="fence-noted"):
-    """A fencing history entry for an operation that began or ended. `replies` lists (node, token) of the waiting clients."""
+    """An entry for the fencing history, sent when a fencing operation begins or ends.
+
+    `replies` identifies the clients that wait for this entry, each by its node and the `token` of its FencingRequested.
+    """
 
     record: Record
     replies: tuple[tuple[NodeId, int], ...]
@@ -200,13 +218,17 @@ ManagerEvent = (
 )
 
 MINIMUM_LEVEL: dict[type, int] = {}
-"""The minimum protocol level for each message type that older managers cannot decode (base/releases.py)."""
+"""Maps a message type to the protocol level that a manager must support to decode it (base/releases.py).
+
+Types that every release can decode are not listed.
+"""
 
 
 class Attachment(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The part of a manager message other than its CIB change: an optional command and an optional event.
+    """What a manager message carries besides its CIB change: an optional command and an optional event.
 
-    `action` is the id of the sender's transition action that completes when the message is delivered, or 0.
+    `action` is the id of an action in the sender's transition graph, or 0. That action is complete once the message is
+    delivered.
     """
 
     order: Order | None = None

@@ -71,11 +71,11 @@ GLUE_PLUGIN_REPLACEMENTS = {
     "drac3": "crm ra info stonith:fence_drac",
     "wti_nps": "crm ra info stonith:fence_wti",
 }
-"""Fencing plugins of cluster-glue that guides still name, and the fence agents that can replace them."""
+"""Maps the old fencing plugins of cluster-glue, which tutorials still use, to a hint at the fence agent to use instead."""
 _CLUSTER_SUPPLIED_FENCE_PARAMETERS = ("port", "plug", "nodename", "action")
 """Fence agent parameters that the cluster supplies, so that users need not set them."""
 _CLUSTER_FENCE_PARAMETERS = ("priority", "provides", "stonith-timeout")
-"""Parameters of a fencing device that the cluster reads, besides those that start with pcmk_."""
+"""The fencing device parameters that are meant for the cluster and not for the agent, besides the pcmk_ ones."""
 _IMPLICIT_FENCE_DEVICE_ACTIONS = ("start", "stop", "monitor")
 """The operations that every fencing device has, although fence agents do not advertise them."""
 DLM_CONTROLD_AGENT = ("ocf", "pacemaker", "controld")
@@ -86,9 +86,9 @@ TYPO_SIMILARITY_MIN = 0.8
 """A word with at least this similarity (0 to 1) to a known word is treated as a typo."""
 _UNADVERTISED_OPERATIONS = ("notify", "reload", "reload-agent", "migrate_to", "migrate_from", "meta-data", "validate-all")
 ALWAYS, PROMOTABLE = ("start", "stop"), ("promote", "demote")
-"""The operations that get the agent's advised timeout even if they are not configured.
+"""The operations that `set_advised_timeouts` adds to a resource if they are missing.
 
-The first pair applies to every resource, and the second only to promotable ones.
+ALWAYS lists those for every resource, and PROMOTABLE the additional ones for a promotable resource.
 """
 SINGLE_HOST_FILESYSTEMS = frozenset(("btrfs", "exfat", "ext2", "ext3", "ext4", "f2fs", "jfs", "reiserfs", "vfat", "xfs"))
 """File systems that are destroyed if two hosts mount them."""
@@ -356,7 +356,7 @@ def _dlm_unsupported_report(item: ConfigObject) -> Report:
 def _missing_parameters(
     agent_class: str, agent_type: str, parameters: Mapping[str, str], metadata: AgentMetadata
 ) -> list[Parameter]:
-    """Return the required parameters that are given under none of their names, and that the cluster does not supply."""
+    """Return the agent's required parameters that are not set, either by the user under any alias or by the cluster."""
     present = {name for name, value in parameters.items() if value}
     if agent_class == "stonith":
         present |= {*_CLUSTER_SUPPLIED_FENCE_PARAMETERS, parameters.get("pcmk_host_argument", "")}

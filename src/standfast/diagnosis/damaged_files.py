@@ -1,4 +1,4 @@
-"""Decides whether a daemon would refuse a stored file, by using the daemon's own reader."""
+"""Checks whether a daemon's state file is damaged, by parsing it with the same function that the daemon uses."""
 
 from __future__ import annotations
 
@@ -16,11 +16,14 @@ READERS: Mapping[str, Callable[[bytes], object]] = {
     VIEW_SEQUENCE_FILE: decode_view_number_file,
     f"engine/{QUORUM_FILE}": load_stored_quorum_file,
 }
-"""The reader of each file whose damage keeps a node from starting, by its path in the state directory."""
+"""Maps each state file that a node needs for starting to the function that parses it.
+
+The keys are paths relative to the state directory.
+"""
 
 
 def is_damaged(name: str, data: bytes) -> bool:
-    """Return True if the file `name`, a key of READERS, cannot be read with this content."""
+    """Return True if `data` is not valid content for the state file `name`, which must be a key of READERS."""
     try:
         READERS[name](data)
     except Refused:

@@ -1,4 +1,7 @@
-"""Predicts how long services are down after the loss of a host, from the plans that follow and from measured durations."""
+"""Predicts how long services would be down after the loss of a host.
+
+The prediction combines the scheduler's recovery plans with the measured durations of past operations.
+"""
 
 from __future__ import annotations
 
@@ -15,12 +18,14 @@ from standfast.scheduler.plan_result import Action, ActionKind, Plan
 _OPERATIONS_COUNTED_IN_OUTAGE = ("start", "stop", "promote", "demote", "migrate_to", "migrate_from")
 
 Step = tuple[str, str]
-"""A resource and one of its operations, or a node and "fencing"."""
+"""A recovery step that takes time: (resource, operation) or (node, "fencing")."""
 
 
 class FailoverDelays(NamedTuple):
-    """Three delays, counted from the loss of a host: until a failover IP is up again, until other services may start, and
-    until the host may be fenced.
+    """How long each part of the recovery is delayed, in milliseconds from the loss of a host.
+
+    After `address_ms` a failover IP is up again. After `service_ms` other services may start. After `fencing_ms` the host may
+    be fenced.
     """
 
     address_ms: int
@@ -29,16 +34,21 @@ class FailoverDelays(NamedTuple):
 
 
 class Outage(NamedTuple):
-    """The longest outage of any service. It is a lower bound if some operations are `unmeasured`."""
+    """The predicted downtime of the service that is down longest.
+
+    `unmeasured` names the operations whose duration has never been measured. If there are any, the real downtime may be
+    longer.
+    """
 
     cost_ms: int
     unmeasured: tuple[str, ...]
 
 
 class OutageEstimator:
-    """Computes outage times by simulating the scheduler's plans with measured durations. `action_limits` says how many
-    operations each node runs at once. `clones` are the services with several instances, of which only the promoted one can
-    have an outage.
+    """Predicts outage times by simulating the scheduler's plans with the measured durations of operations.
+
+    `action_limits` says how many operations each node runs at once. `clones` names the services with several instances. Such a
+    service counts as down only while its promoted instance is being replaced.
     """
 
     def __init__(self, durations_ms: Mapping[Step, int], action_limits: Mapping[str, int], clones: Collection[str]) -> None:
@@ -102,7 +112,7 @@ class OutageEstimator:
         if step is None:
             return ready_ms
         took_ms = self._took_ms.get(step, 0)
-        # `delays.address_ms` already includes the start of a failover IP and its ARP probes.
+        # A failover IP is up at `delays.address_ms` at the earliest, a delay that already includes its start and ARP probes.
         if action.agent == FAILOVER_IP:
             return max(delays.address_ms, ready_ms + took_ms if ready_ms else 0)
         if action.kind is ActionKind.CRM:
@@ -115,7 +125,10 @@ class OutageEstimator:
 
 
 def outage_step_of(action: Action) -> Step | None:
-    """Return the action as (resource, operation) or (node, "fencing") if it adds to an outage's duration, otherwise None."""
+    """Return the recovery step that an action performs, or None if the action does not prolong an outage.
+
+    A step is (resource, operation) or (node, "fencing").
+    """
     if action.kind is ActionKind.CRM and action.operation == "stonith":
         return action.node, "fencing"
     if action.kind is ActionKind.RSC_OP and action.operation in _OPERATIONS_COUNTED_IN_OUTAGE and action.agent[0] != "stonith":

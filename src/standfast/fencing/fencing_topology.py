@@ -48,8 +48,10 @@ def fencing_alternatives(configuration: FencingConfiguration, target: str, actio
 
 
 def fencing_levels_for_target(configuration: FencingConfiguration, target: str) -> tuple[FenceLevel, ...]:
-    """Return the target's fencing levels in index order. Levels that name the target win over patterns, and patterns over
-    attributes.
+    """Return the fencing levels that apply to the node `target`, sorted by index.
+
+    Use the levels that name the node. If there are none, use those that match it by pattern, or else those that match by node
+    attribute.
     """
     attributes = dict(dict(configuration.attributes).get(target, ()))
     for kind in ("target", "target-pattern", "target-attribute"):

@@ -59,10 +59,10 @@ FILE = "history.sqlite"
 """The name of the history database in the state directory."""
 
 LOST, FAILED, MOVED, CHECKED, PARTED, HEALED = "node-lost", "failed", "moved", "check-failed", "parted", "healed"
-"""The causes of a failover. CHECKED means that a health check failed.
+"""The causes of a failover, as recorded in the history. CHECKED means that a health check failed.
 
-PARTED and HEALED mark the beginning and the end of a network partition. They are not outages, and are derived from the entries
-of all members (failover_list.py).
+PARTED and HEALED are not outages: they mark the beginning and the end of a network partition. failover_list.py derives these
+two from the entries of all members.
 """
 
 NO_MANAGER_REASON = "its manager did not answer"
@@ -83,9 +83,9 @@ OUTAGE_BASIS_TEXTS = {
 
 CHANGE_SUMMARY_TEXTS_MAX = 12
 XML_CHARS_MAX = 64 * 1024
-"""The largest XML of a configuration change that is parsed to describe the change in the history.
+"""The size limit for parsing the XML of a configuration change, so that describing the change causes no delay.
 
-For a larger change only its location is recorded, so that it causes no delay.
+For a larger change, the history records only which part of the CIB was changed.
 """
 WHOLE_DOCUMENT_SCOPES = ("", "cib", "configuration")
 CONTAINER_ELEMENT_TAGS = (
@@ -112,11 +112,14 @@ class Entry:
 
     @property
     def is_about_suspended_ip(self) -> bool:
-        """Return True if the entry's reason says that a failover IP is suspended."""
+        """Return True if the entry is about a suspended failover IP, which is one that its node has removed temporarily."""
         return has_reason_code(str(self.facts.get("reason", "")), ReasonCode.SUSPENDED)
 
     def attributed_to_remote_node(self) -> Entry:
-        """Return the entry for display, attributed to the remote node on which it happened, if there is one."""
+        """Return the entry as it is displayed: under the name of the Pacemaker Remote node on which the event happened.
+
+        Return an entry about any other event unchanged.
+        """
         place = self.facts.get("on")
         return Entry(place, self.number, self.at_us, self.kind, self.facts) if isinstance(place, str) and place else self
 
@@ -176,8 +179,10 @@ def _compact_json(value: Any) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Outage:
-    """When and why a service's outage began. It began at the earliest of these events: the last heartbeat of the service's
-    node, a failed operation, and the command to stop the service.
+    """When and why a service's outage began.
+
+    The outage began at the earliest of these events: the last heartbeat of the service's node, a failed operation, or the
+    command to stop the service.
 
     `check` describes a health check that was failing on that node at the time.
     """
@@ -199,7 +204,9 @@ class NodeLossTimestamps:
 
 @dataclass(frozen=True, slots=True)
 class Takeover:
-    """The timestamps of one resource start on this node, by the monotonic clock. 0 means unknown.
+    """The timestamps of the steps by which this node took over and started one resource.
+
+    All times are from the monotonic clock, and 0 means unknown.
 
     `served_us` is when the start was reported to the cluster as complete. By then the agent had finished or, for a failover
     IP, the kernel had that IP.
@@ -222,7 +229,7 @@ class Takeover:
             return {**facts, "cause": "started"}
 
         known = loss_times.get(self.outage.node, NodeLossTimestamps()) if self.outage.cause == LOST else NodeLossTimestamps()
-        # If the lost node has returned, its latest heartbeat is newer than the outage and cannot date the outage's start.
+        # Date the outage from the lost node's last heartbeat, unless that heartbeat came later because the node returned.
         is_known = 0 < known.heard_us <= self.outage.began_us
         began_us = known.heard_us if is_known else self.outage.began_us
         facts |= {"from": self.outage.node, "cause": self.outage.cause}
@@ -240,8 +247,9 @@ class Takeover:
         return facts
 
     def _phases(self, began_us: int, lost_us: int) -> Iterator[tuple[str, int]]:
-        """Yield the name and duration of each phase of the takeover. If the end of a phase is unknown, or precedes the outage,
-        the phase is merged into the next one.
+        """Yield the name and duration of each phase of the takeover.
+
+        If the end of a phase is unknown, or precedes the outage, the phase is merged into the next one.
         """
         assert self.outage is not None
         asked = "released" if self.outage.cause in (MOVED, CHECKED) else "asked"
@@ -264,9 +272,9 @@ def _us_to_rounded_ms(us: int) -> float:
 
 
 def summarize_cib_change(operations: Sequence[Any], root: etree._Element) -> list[str]:
-    """Summarise the changes of a `cib.apply` without secrets, such as `ha-vip: target-role=Stopped (was Started)`.
+    """Summarise a configuration change for the history, in lines such as `ha-vip: target-role=Stopped (was Started)`.
 
-    `root` is the CIB before the operations.
+    `operations` come from a `cib.apply` request, and `root` is the CIB before that request. Secrets are masked.
     """
     told = [operation for operation in operations[:CHANGE_SUMMARY_TEXTS_MAX] if isinstance(operation, dict)]
     written = [element for operation in told if (element := _parse_change_xml(str(operation.get("xml") or ""))) is not None]
@@ -282,8 +290,9 @@ def _without_xpath_values(text: str) -> str:
 
 
 def removed_object_ids(texts: Any) -> tuple[str, ...]:
-    """Return the ids of the removed objects from a stored change summary, tolerating any value that another release may have
-    stored.
+    """Return the ids of the objects that a configuration change removed, parsed from its summary lines in the history.
+
+    `texts` may be of any type, because another release may have stored it.
     """
     found = (_REMOVED_OBJECT_PATTERN.fullmatch(str(text)) for text in (texts if isinstance(texts, list | tuple) else ()))
     return tuple(match[1] for match in found if match is not None)
@@ -357,9 +366,9 @@ def _previous_element(item: etree._Element, root: etree._Element) -> etree._Elem
 
 
 def resource_with_new_target_role(change: str) -> str | None:
-    """Return the resource whose target-role is set by `change`, the recorded text of a configuration change, or None.
+    """Return the resource whose target-role a configuration change has set, or None if it set no target-role.
 
-    The text is parsed, so this must match the wording that `_describe_difference` produces.
+    `change` is a line of the change's summary in the history, so the parsing must match the wording of `_describe_difference`.
     """
     name, _, settings = change.partition(": ")
     return name if "target-role=" in settings else None
@@ -372,7 +381,7 @@ def _describe_difference(item: etree._Element, root: etree._Element, *, is_whole
         for child in item.iterchildren("primitive", "group")
         if before is None and _previous_element(child, root) is not None
     ]
-    # Resources that existed before and only moved into this new group are not described again, so take them out.
+    # If a new group contains existing resources, leave out their settings, because those settings have not changed.
     for child in members:
         item.remove(child)
     new, old = _settings_of(item), _settings_of(before) if before is not None else {}

@@ -1,6 +1,7 @@
-"""The state machines for both sides of a token join: the new host and the member that admits it. They do no I/O.
+"""The state machines with which a new host joins a cluster by presenting a join token. They do no I/O.
 
-The callers (runtime/engine/join_host.py and the shell) change the nodelist and write the files.
+JoinClient runs on the new host, and JoinServer on the member that admits it. The callers (runtime/engine/join_host.py and the
+shell) change the nodelist and write the files.
 """
 
 from __future__ import annotations
@@ -40,7 +41,10 @@ REPLY_TIMEOUT_US = 10 * US_PER_S
 """The join fails if the member does not answer for this long."""
 
 UNKNOWN_TOKEN_REPLY_GRACE_US = US_PER_S
-"""The "unknown token" reply is unauthenticated and could be forged, so wait this long for a genuine reply before failing."""
+"""How long a joining host keeps trying although it is told that its token is unknown.
+
+That reply is unauthenticated and could be forged, so a genuine reply may still arrive.
+"""
 
 ADMISSION_TIMEOUT_US = 60 * US_PER_S
 
@@ -53,7 +57,11 @@ class JoinClient:
     """
 
     def __init__(self, now_us: int, token: JoinToken, request: JoinRequest, entropy: Entropy) -> None:
-        """Prepare the handshake. The client sets `request.part` itself for each request."""
+        """Prepare the handshake with a cluster member.
+
+        `request` is the template for all requests. The client fills in `request.part`, the number of the reply chunk that it
+        needs next.
+        """
         self._token = token
         self._request = request
         self._head = JoinDatagramHeader(DatagramKind.BEGIN, token.id, entropy(CONVERSATION_ID_BYTES), 0)
@@ -170,7 +178,10 @@ class Received(Struct, frozen=True):
 
 
 class Admitted(Struct, frozen=True):
-    """Event: the result of the Admit effect with this `number`. It holds the join package, or the reports on the failure."""
+    """Event: the caller has finished adding a host to the cluster, as the Admit effect with this `number` requested.
+
+    On success, `package` holds the configuration and key for the host. On failure, `reports` says why.
+    """
 
     number: int
     package: JoinPackage | None
@@ -197,7 +208,7 @@ class Admit(Struct, frozen=True):
 
 
 class Save(Struct, frozen=True):
-    """Effect: store the invitations durably before performing any later effect."""
+    """Effect: write the list of issued join tokens to disk, before performing any later effect."""
 
     data: bytes
 
@@ -208,9 +219,11 @@ JoinEffect = SendTo | Admit | Save | LogReport
 
 @dataclass(slots=True)
 class _Conversation:
-    """The server's state for one joining host. It caches the replies, so that a retransmitted message gets the same reply.
+    """The server's state for one joining host.
 
-    `answer` is the reply to the handshake message `first`, and `last` is the reply to request `number`.
+    The server caches its replies here, so that a retransmitted message gets the same reply. `first` is the host's handshake
+    message, and `answer` is the reply to it. `number` is the number of the host's latest request, and `last` is the reply to
+    that.
     """
 
     begun_us: int
@@ -227,10 +240,12 @@ class _Conversation:
 
 
 class JoinServer:
-    """The member's side of a join. Handshakes and replies to unknown tokens are rate-limited.
+    """The state machine with which a cluster member admits new hosts that present a join token.
 
-    Invariants (`check`): there are at most CONVERSATIONS_MAX conversations, with the oldest evicted first, and only one host
-    is admitted at a time.
+    Handshakes, and replies to unknown tokens, are rate-limited.
+
+    Invariants (`check`): only one host is admitted at a time. State is kept for at most CONVERSATIONS_MAX joining hosts, and
+    the oldest is evicted first.
     """
 
     def __init__(self, invitations: Invitations, entropy: Entropy) -> None:

@@ -64,7 +64,7 @@ RESOURCES_MAX = 8192
 
 @dataclass(slots=True, eq=False)
 class _Client:
-    """A connected client that has the key, normally a cluster node."""
+    """A connected client that has authenticated with the shared key, normally a cluster node."""
 
     where: str
     reader: MessageReader = field(default_factory=MessageReader)
@@ -99,7 +99,7 @@ class RemoteDaemon:
         self._start_state = start_state
         self._clients: dict[int, _Client] = {}
         self._ipc_providers: list[int] = []
-        """The clients that forward local commands to the cluster (IPC providers), newest last."""
+        """The clients through which command-line tools on this host can reach the cluster (IPC providers), newest last."""
         self._known: dict[str, _RegisteredResource] = {}
         self._call_id = 0
         self._began_us: int | None = None
@@ -109,7 +109,7 @@ class RemoteDaemon:
         self._out: list[DaemonEffect] = []
 
     def step(self, now_us: int, wall_s: int, event: DaemonInput) -> tuple[DaemonEffect, ...]:
-        """Apply one input at `now_us` (monotonic) and `wall_s` (time of day, for records)."""
+        """Handle one event, and return the effects. `now_us` is monotonic time, and `wall_s` is wall-clock time."""
         self._now_us, self._wall_s, self._out = now_us, wall_s, []
         self._began_us = now_us if self._began_us is None else self._began_us
         match event:
@@ -183,11 +183,11 @@ class RemoteDaemon:
             self._answer_ipc_proxy_request(client, request)
             return
         if request.operation == "lrmd_check":
-            return  # Pacemaker expects no reply to `lrmd_check`, which only passes stonith-watchdog-timeout on for a local sbd.
+            return  # Pacemaker expects no reply to `lrmd_check`, which only tells sbd the stonith-watchdog-timeout.
         begin = len(self._out)
         answer = self._ANSWERS.get(request.operation, RemoteDaemon._reply_unsupported)
         self._send(client, answer(self, client, request), request.number, "reply")
-        # Move the reply in front of the effects that its handler has queued, so that the reply is sent first.
+        # Send the reply first, ahead of any notifications and other effects that the request's handler has queued.
         self._out.insert(begin, self._out.pop())
 
     def _reply_unsupported(self, _client: int, _request: DaemonRequest) -> Element:
@@ -290,7 +290,10 @@ class RemoteDaemon:
         "lrmd_rsc_cancel": _cancel,
         "lrmd_get_recurring": _list_recurring_operations,
     }
-    """The handler for each request. As in Pacemaker, there is none for metadata: cluster nodes read their local agents."""
+    """Maps each request type to its handler.
+
+    As in Pacemaker, metadata requests have no handler, because cluster nodes get metadata from their own copies of the agents.
+    """
 
     # ---- local commands and shutdown ----------------------------------------------------------------------------------
 
@@ -379,7 +382,10 @@ RecurringOperationKey = tuple[str, str, int]
 
 @dataclass(frozen=True, slots=True)
 class ClientOperationEnded:
-    """The result of one run of an operation, with the agent's `output`. A recurring one continues unless it was cancelled."""
+    """The result of one run of an operation that a client requested, with the agent's `output`.
+
+    A recurring operation runs again afterwards, unless it was cancelled.
+    """
 
     order: ClientOperation
     result: ex.Result
@@ -390,7 +396,7 @@ _Effects = list[ForProcesses | LogReport | ClientOperationEnded]
 
 
 class ClientOperations:
-    """Wraps the executor, and matches each result to the client request that caused it.
+    """Runs the operations that clients request through the executor, and matches each result to its request.
 
     Invariants: each recurring operation belongs to exactly one request. There are at most CLIENT_OPERATIONS_MAX requests.
     """
@@ -404,7 +410,7 @@ class ClientOperations:
         """Maps each running agent process to its resource."""
 
     def submit_operation(self, now_us: int, wall_s: int, operation: ClientOperation) -> _Effects:
-        """Run an operation. One that changes the resource's state first cancels the resource's recurring operations."""
+        """Run an operation. If it changes the resource's state, first cancel the resource's recurring operations."""
         request = operation.request
         out: _Effects = []
         if request.interval_ms:
@@ -469,7 +475,10 @@ class ClientOperations:
         return out
 
     def _match_result_to_request(self, result: ex.Result) -> ClientOperation | None:
-        """Return the request that a result belongs to, or None if it was superseded. Forget the request if it is finished."""
+        """Return the client request that a result belongs to, or None if a newer request has replaced that request.
+
+        Forget the request if no further results will follow.
+        """
         call_id = int(result.request.transition_key)
         order = self._orders.get(call_id)
         if order is not None and (not order.request.interval_ms or result.status is OpStatus.CANCELLED):

@@ -23,7 +23,10 @@ from standfast.base.operations import NativeOperationDone, OpStatus, Rc, Request
 from standfast.base.releases import FEATURE_SET
 
 LRMD_PROTOCOL_VERSION = "1.1"
-"""The protocol version that we announce. From 1.2 on, the host would ask the cluster for schema files."""
+"""The version of the Pacemaker Remote protocol that this node announces.
+
+It stays below 1.2, because from that version on the remote host would ask the cluster for schema files.
+"""
 CLIENT_NAME = "standfast"
 
 Json = dict[str, Any]
@@ -47,10 +50,10 @@ class OtherClientConnected:
 
 @dataclass(frozen=True, slots=True)
 class ToolMessage:
-    """A message from a command on the remote host, such as crm_attribute, to the cluster daemon `server`.
+    """A message from a command-line tool on the remote host, such as crm_attribute, to the cluster daemon named `server`.
 
-    `what` is its type: new, request, destroy or shutdown_req. `session` identifies the command's connection. If `wants_reply`
-    is set, the reply must carry `number`.
+    `what` is the message type: new, request, destroy or shutdown_req. `session` identifies the tool's connection. If
+    `wants_reply` is set, the reply must carry `number`.
     """
 
     what: str
@@ -68,7 +71,10 @@ _WANTS_REPLY = 512  # Pacemaker's IPC flag for a request that expects a response
 
 
 def build_register_request(request_id: int) -> Element:
-    """Build the first request of a connection. It also asks the remote daemon to forward its host's commands to this node."""
+    """Build the `register` request, which opens every connection to a remote daemon.
+
+    The request also asks the daemon to forward messages from the command-line tools on its host to this node.
+    """
     attributes = {"lrmd_op": "register", "lrmd_clientname": CLIENT_NAME, "lrmd_protocol_version": LRMD_PROTOCOL_VERSION}
     return _build_request_element("lrmd_command", request_id, {"t": "lrmd", **attributes, "lrmd_is_ipc_provider": "true"})
 
@@ -171,8 +177,8 @@ PENDING_REQUESTS_MAX = 10_000
 class _Handshake(Enum):
     """The stage of the handshake with a remote host's daemon.
 
-    During LOOKING, this node asks for a dummy resource that the previous connection registered. The daemon has forgotten that
-    resource if it has restarted.
+    In the LOOKING stage, this node checks whether the daemon has restarted. It asks for a dummy resource that the previous
+    connection registered, and that a restarted daemon has forgotten.
     """
 
     REGISTERING = auto()
@@ -182,10 +188,10 @@ class _Handshake(Enum):
 
 @dataclass(frozen=True, slots=True)
 class RemoteHostReady:
-    """Event: the remote host accepts operations.
+    """Event: the remote host is ready to run operations.
 
-    `is_new` is True if its resources must be probed again, because its daemon has restarted or the last connection was closed
-    cleanly.
+    `is_new` is True if the state of the host's resources is unknown and must be probed. That is the case after its daemon has
+    restarted, and after a clean disconnect.
     """
 
     is_new: bool
@@ -209,11 +215,11 @@ Event = RemoteHostReady | DaemonPingAnswered | NativeOperationDone | OtherClient
 class RemoteSession:
     """The protocol state of one connection to a remote daemon. `take_outgoing_records` returns the TLS records to send.
 
-    The daemon remembers resources until it exits. So each connection registers a marker resource (MARKER_RESOURCE_ID). If the
-    next connection finds it, the daemon has not restarted and the cluster's recorded state is valid. A clean disconnect
-    removes the marker, because the host may then be changed freely.
+    To detect restarts of the daemon, each connection registers a dummy resource (MARKER_RESOURCE_ID), which the daemon
+    remembers until it exits. If the next connection finds that resource, the host's state as recorded in the cluster is still
+    valid. A clean disconnect unregisters the resource, because the host may be changed while it is outside the cluster.
 
-    Invariants: `_runs` holds every pending run. No operation is sent before READY.
+    Invariants: `_runs` holds every operation that awaits its result. No operation is sent before the handshake is complete.
     """
 
     def __init__(self) -> None:
@@ -223,7 +229,7 @@ class RemoteSession:
         self._outgoing: list[bytes] = []
         self._pokes: set[int] = set()
         self._runs: dict[int, int] = {}
-        """For each operation that is running on the remote host, by its id, the number of the request that started it."""
+        """Maps the id of each operation that is running on the remote host to the number of the request that started it."""
         self._known: dict[str, tuple[str, str, str]] = {}
         self._send(build_register_request(self._next_request_number()))
 
@@ -260,15 +266,18 @@ class RemoteSession:
             self._unregister(resource)
 
     def prepare_disconnect(self) -> None:
-        """Prepare a clean disconnect. Unregister the marker resource, so that the next connection treats the host's state as
-        unknown.
+        """Prepare a clean disconnect, after which the next connection must probe the remote host's resources again.
+
+        To signal that, unregister the dummy resource MARKER_RESOURCE_ID from the remote daemon.
         """
         if self.is_ready:
             self._unregister(MARKER_RESOURCE_ID)
 
     def send_to_tool(self, session: str, message: Element | None, reply_to: int | None) -> None:
-        """Send `message` to the command on the remote host that owns `session`. It is sent as the reply to request number
-        `reply_to`, or as an event if `reply_to` is None. If `message` is None, disconnect the command instead.
+        """Send `message` to a command-line tool on the remote host, whose connection is identified by `session`.
+
+        The message is the reply to request number `reply_to`, or an event if `reply_to` is None. If `message` is None,
+        disconnect the tool instead.
         """
         if message is None:
             self._send(self._proxy_message(session, "destroy"))

@@ -61,7 +61,8 @@ def _split_op_key(key: str, rsc_id: str) -> tuple[str, int]:
 
 
 def _find_actions_for_key(rsc: Resource, key: str) -> list[Op]:
-    # The operation key may name another resource, such as this instance's clone, so retry with this resource's id.
+    # The key may contain the id of another resource, such as the clone of which `rsc` is an instance.
+    # So if no action has that key, look for the same operation under the id of `rsc`.
     return find_actions_by_key(rsc, key, None) or find_actions_by_key(rsc, op_key(rsc.id, *_split_op_key(key, rsc.id)), None)
 
 
@@ -137,14 +138,14 @@ def _order_probes(cluster: Cluster) -> None:
             for probe in reversed(find_actions(leaf, "monitor")):
                 for after in list(reversed(probe.after)):
                     _order_instance_starts_after_probe(probe, after)
-                    if restarts:  # Restarts need ordering after the probe only if some stop or demotion is planned.
+                    if restarts:  # Skip this search if no stop or demotion is planned, because then nothing restarts.
                         _order_restarts_after_probe(cluster, probe, after.op)
     for order in cluster.orderings:
         _order_stop_waiters_after_probes(order)
 
 
 def _order_instance_starts_after_probe(probe: Op, after: OrderingEdge) -> None:
-    """Make an unrunnable probe of one clone instance block the starts of the clone's other instances too."""
+    """If the probe of one clone instance cannot run, keep all stopped instances of that clone from starting."""
     clone = after.op.rsc
     if clone is None or clone.variant <= Variant.GROUP or probe.flags & RUNNABLE or probe.rsc is None:
         return
@@ -177,10 +178,10 @@ def _order_restarts_after_probe(cluster: Cluster, probe: Op, after: Op) -> None:
 
 
 def _implied_actions(cluster: Cluster, probed: Resource, op: Op) -> list[Op]:
-    """Return the actions that become required if `op` is required.
+    """Return the actions that must run if the action `op` runs.
 
-    For a group or clone, these include its members' actions. For an interleaved clone, only the instance on the same node as
-    `probed` is included.
+    If `op` belongs to a group or clone, the result includes the actions of its members. Of an interleaved clone, only the
+    instance on the same node as the resource `probed` counts.
     """
     rsc = op.rsc
     partner: Resource | None = None
@@ -247,8 +248,8 @@ _COMPLETION_ACTION_BY_TASK = {
     "demote": "demoted",
 }
 _TASK_BY_COMPLETION_ACTION = {done: task for task, done in _COMPLETION_ACTION_BY_TASK.items()}
-# Lists the ordering flags in the sequence in which they are applied.
-# Each ordering flag is paired with the flags (such as OPTIONAL) that it examines on the ordering's first action.
+# The types of ordering, in the sequence in which they are applied.
+# Each type is paired with the action flags that it propagates between the two actions, such as OPTIONAL.
 _ORDERING_TYPES = (
     (Order.FIRST_IMPLIES_THEN, OPTIONAL),
     (Order.INTERMEDIATE_STOP, OPTIONAL | RUNNABLE),
@@ -312,9 +313,11 @@ def _apply_restart_ordering(first: Op, then: Op, flag_mask: int) -> None:
 def update_ordered_actions(
     cluster: Cluster, first: Op, then: Op, _node: Node | None, flags: int, flag_mask: int, kind: int
 ) -> int:
-    """Update the flags of two primitives' actions for an ordering in which the action `first` precedes the action `then`.
+    """Apply one ordering between two actions of primitive resources, by updating the flags of both actions.
 
-    `kind` holds the ordering's flags. `flags` holds the flags of `first`, and `flag_mask` selects which of them to examine.
+    The action `first` precedes the action `then`. `kind` holds the ordering's flags. `flags` holds the flags of `first`, and
+    `flag_mask` selects which of them to examine.
+
     Return a bit mask that says which of the two actions changed.
     """
     then_before, first_before = then.flags, first.flags
@@ -527,7 +530,10 @@ def _apply_ordering_edge(cluster: Cluster, first: Op, then: Op, first_flags: int
 def _order_nested_remote_probe(
     cluster: Cluster, first: Op, then: Op, node: Node | None, first_flags: int, relation: OrderingEdge
 ) -> int:
-    """Make the probe of a bundle's connection wait for its container's start, unless the container is stopping."""
+    """Order the probe of a bundle's remote connection (`then`) after the start of the bundle's container (`first`).
+
+    Drop the ordering if the container is active but its start is unrunnable, which means that the container is stopping.
+    """
     if then.rsc is None:
         return 0
     if not first_flags & RUNNABLE and first.rsc is not None and first.rsc.active_nodes:
@@ -539,10 +545,10 @@ def _order_nested_remote_probe(
 
 
 def _apply_ordering_without_resource(first: Op, then: Op, first_flags: int, kind: int) -> int:
-    """Update the flags of the ordered actions `first` and `then` when no resource type's own ordering rules apply.
+    """Apply one ordering to an action that has no resource, such as fencing, a shutdown or a pseudo-action.
 
-    That is the case for an action without a resource, such as fencing, a shutdown or a pseudo-action. Return a bit mask that
-    says which of the two actions changed.
+    This updates the flags of the earlier action `first` or the later action `then`. Return a bit mask that says which of the
+    two changed.
     """
     if kind == Order.FIRST_IMPLIES_THEN and not first_flags & OPTIONAL and then.flags & OPTIONAL:
         then.flags &= ~OPTIONAL

@@ -1,7 +1,7 @@
 """Looks up resource agents: those installed on this host, and the native ones that are built into Standfast.
 
-The parser needs their providers. The configuration checks and `ra info` need their metadata. Both are cached for the shell's
-run.
+The crm syntax parser needs an agent's providers, and the configuration checks and `ra info` need its metadata. Providers and
+metadata are cached until the shell exits.
 """
 
 from __future__ import annotations

@@ -182,7 +182,7 @@ def test_ip_interface_and_prefix_length_are_chosen_from_the_parameters_and_the_r
         ("ip=172.16.0.100", False),
     ],
 )
-def test_ipv6_address_is_recognized_if_its_renewal_would_shorten_a_shared_prefix_route(text: str, shares: bool) -> None:
+def test_detects_when_renewing_an_ipv6_address_would_shorten_the_life_of_a_shared_route(text: str, shares: bool) -> None:
     wanted = parse(given_with(text))
     assert renewal_would_shorten_shared_route(wanted, choose_address_placement(wanted, STATE), STATE) is shares
 

@@ -40,7 +40,7 @@ def test_service_start_waits_for_a_missing_node_only_if_that_node_may_still_be_u
     assert wait.delay_if_needed(etree.fromstring(CIB.format(expected)), start(1, "n1", ("ocf", "heartbeat", "Dummy"))) is waits
 
 
-def test_only_the_latest_delayed_start_of_an_address_waits_for_openstack() -> None:
+def test_ip_started_on_two_nodes_in_turn_waits_for_openstack_only_on_the_second() -> None:
     wait = CloudStartGate(None, output())
     root = etree.fromstring(CIB.format("member"))
 
@@ -72,7 +72,7 @@ def test_starts_of_two_addresses_on_different_nodes_can_both_wait_for_openstack(
     assert gate.starts_awaiting_openstack == (("192.0.2.100", "n1"), ("192.0.2.101", "n2"))
 
 
-def test_port_block_from_an_earlier_loss_does_not_count_when_the_node_is_lost_again() -> None:
+def test_ip_start_waits_for_openstack_to_block_the_port_again_if_a_node_is_lost_twice() -> None:
     gate = CloudStartGate(None, output())
     all_online = etree.fromstring(CIB.format("member").replace("exclusive", "fenced"))
     for state in all_online.iter("node_state"):
@@ -88,7 +88,7 @@ def test_port_block_from_an_earlier_loss_does_not_count_when_the_node_is_lost_ag
     assert gate.delay_if_needed(n2_lost, start(2, "n1", FAILOVER_IP))
 
 
-def test_wait_for_the_cloud_is_logged_once_if_a_new_plan_repeats_the_start() -> None:
+def test_ip_start_that_waits_for_openstack_is_logged_once_even_if_it_is_replanned() -> None:
     out, reports = output(), []
     out.log = reports.append
     gate = CloudStartGate(None, out)

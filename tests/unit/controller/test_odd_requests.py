@@ -63,7 +63,7 @@ def test_resource_name_with_a_colour_code_is_refused() -> None:
 
 
 @pytest.mark.parametrize("scope", ["a:b", "[", "/", "'"])
-def test_scope_with_path_syntax_is_refused(scope: str) -> None:
+def test_cib_change_is_refused_if_its_section_name_contains_xpath_syntax(scope: str) -> None:
     operation = {"kind": "modify", "scope": scope, "xml": "<cib><configuration/></cib>"}
     assert not cluster().ask("n1", "cib.apply", operations=[operation])["ok"]
 

@@ -92,7 +92,7 @@ def test_deleting_a_group_or_clone_keeps_its_members_and_their_constraints() -> 
         ("colocation k inf: ( a b )", ""),
     ],
 )
-def test_resource_set_names_a_new_group_once_instead_of_once_per_member(constraint: str, left: str) -> None:
+def test_grouping_members_of_a_resource_set_puts_the_group_into_the_set_only_once(constraint: str, left: str) -> None:
     """A group named twice has its members on two hosts."""
     before = made("".join(f"primitive {name} Dummy\n" for name in "abxy") + constraint)
     after, notices = told(before, "group g a b")
@@ -187,7 +187,7 @@ def test_fencing_topology_is_shown_the_same_for_any_order_of_its_nodes() -> None
     assert shown(made(text), "type:fencing_topology") == "fencing_topology f"
 
 
-def test_primitive_id_may_be_written_with_an_id_prefix() -> None:
+def test_primitive_name_may_be_written_as_id_equals_name() -> None:
     assert made("primitive id=v Dummy").find("v") is not None
     with pytest.raises(Refused, match="FILE:1:14: primitive: '1v' cannot be an id"):
         parse_text("primitive id=1v Dummy", "FILE")
@@ -274,7 +274,7 @@ def test_truncated_text_is_loaded_completely_or_refused() -> None:
         assert set(changed_ids(before, after)) <= {"x", "k"}
 
 
-def test_single_statements_add_properties_node_attributes_and_operations() -> None:
+def test_one_line_definitions_add_to_existing_properties_node_attributes_and_operations() -> None:
     configuration = made()
     for line in (
         "property maintenance-mode=true",

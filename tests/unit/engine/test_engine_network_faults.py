@@ -199,7 +199,7 @@ def test_wrong_authkey_is_reported_as_such_and_not_as_a_firewall() -> None:
     assert world.faults(A) == []
 
 
-def test_node_killed_after_a_clean_restart_is_reported_with_a_closed_port() -> None:
+def test_killed_node_is_diagnosed_as_a_closed_port_even_after_an_earlier_clean_stop() -> None:
     world = World(3)
     world.leave(B)
     world.run(15 * US_PER_S)
@@ -227,7 +227,7 @@ def test_wrong_key_or_cut_link_is_diagnosed_when_a_cleanly_stopped_node_restarts
 
 @pytest.mark.slow
 @pytest.mark.parametrize("deaf_ms", [450, 600, 900, 5000])
-def test_temporary_loss_of_all_probes_is_not_reported_as_a_small_mtu(deaf_ms: int) -> None:
+def test_temporary_loss_of_all_path_mtu_probes_is_not_reported_as_a_small_mtu(deaf_ms: int) -> None:
     """As after a pause, the peer is heard but misses everything sent to it. Path MTU discovery restarts at 30 s."""
     world = World(2, links=2)
     world.run(24 * US_PER_S + 900 * US_PER_MS)

@@ -30,7 +30,7 @@ def requested() -> tuple[Requests, Job]:
     return requests, job
 
 
-def test_level_for_one_target_does_not_apply_to_a_node_with_a_longer_name() -> None:
+def test_fencing_level_for_node1_does_not_apply_to_node10() -> None:
     level = FenceLevel(1, "target", "node1", "", ("switch",))
     configuration = FencingConfiguration((SWITCH,), (level,))
 
@@ -60,7 +60,7 @@ def test_successful_job_of_the_only_device_completes_the_fencing() -> None:
     assert requests.is_completed_by_job(job.id, "off")
 
 
-def test_late_result_of_an_earlier_job_does_not_count_for_its_successor() -> None:
+def test_late_success_of_a_replaced_fencing_job_does_not_complete_the_new_job() -> None:
     _, first = requested()
     jobs = AssignedJobs()
     jobs.on_assigned("n1", first)

@@ -118,7 +118,7 @@ def test_fencing_requires_nova_from_pike_or_later(microversion: str, rc: int, do
     assert (run(nova, ServerAction("reboot", NODE)).rc, nova.done) == (rc, done)
 
 
-def test_reboot_succeeds_once_nova_has_recorded_it() -> None:
+def test_reboot_succeeds_and_re_enables_the_port_once_nova_has_logged_the_reboot() -> None:
     nova = Nova("reboot")
     result = run(nova, ServerAction("reboot", NODE))
     assert result.rc == 0
@@ -175,7 +175,7 @@ def test_port_disabled_by_an_earlier_attempt_stays_disabled_if_nova_refuses_the_
     assert f"openstack port set --enable opens them ({nova.port})" in result.remarks[-1]
 
 
-def test_stop_waits_for_the_shutdown_timeout_of_nova() -> None:
+def test_power_off_succeeds_even_if_nova_takes_a_minute_to_stop_the_server() -> None:
     nova = Nova("os-stop")
     order = nova.order
 
@@ -189,7 +189,7 @@ def test_stop_waits_for_the_shutdown_timeout_of_nova() -> None:
     assert nova.now_ms > 60_000
 
 
-def test_disabled_ports_count_as_fenced_if_the_network_parameter_is_enough() -> None:
+def test_with_network_set_to_enough_a_server_counts_as_fenced_once_its_ports_are_disabled() -> None:
     nova = Nova()
     result = run(nova, ServerAction("off", NODE, network="enough"))
     assert result.rc == 0

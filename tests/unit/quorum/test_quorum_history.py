@@ -147,7 +147,7 @@ def test_random_membership_changes_never_leave_two_quorate_partitions(
             assert len(quorate_views(cluster, views) - {0}) <= 1, str(steps)
 
 
-def test_quorum_history_message_survives_encoding_and_is_rejected_if_its_wait_is_too_long() -> None:
+def test_votes_message_round_trips_and_is_rejected_if_its_wait_for_lost_nodes_is_too_long() -> None:
     told = PeerVotes(1, 3, is_quorate=True, handover=Handover(7, 9, 1_500_000))
     assert read_peer_votes(Reader(write_peer_votes(told))) == told
     with pytest.raises(Malformed, match="stopping_us"):
@@ -178,7 +178,7 @@ def test_config_reload_in_an_inquorate_partition_does_not_create_a_second_quorat
     assert cluster.shown() == "1+ 2+ | 3- 4- 5-"
 
 
-def test_past_membership_that_another_member_may_have_found_quorate_blocks_a_new_quorum() -> None:
+def test_quorum_is_refused_if_a_node_that_left_may_have_kept_an_earlier_quorum() -> None:
     cluster = cluster_of(4, QuorumSettings(last_man_standing=True, auto_tie_breaker=True))
     cluster.install((1, 3, 4), reached=(1, 3, 4))
     cluster.install((3, 4), reached=(3, 4))
@@ -190,7 +190,7 @@ def test_past_membership_that_another_member_may_have_found_quorate_blocks_a_new
     assert "may have kept the quorum" in cluster.at(4).reason
 
 
-def test_node_with_a_majority_by_itself_reports_no_past_quorum_before_its_first_membership() -> None:
+def test_just_started_node_with_most_votes_is_quorate_but_claims_no_earlier_quorum() -> None:
     quorum = VoteQuorum(TIE, NodeId(1), {NodeId(1): 3, NodeId(2): 1})
     assert quorum.current_quorum.quorate
 

@@ -87,7 +87,7 @@ def test_monitor_failure_replans_only_the_failed_resource() -> None:
 
 
 @pytest.mark.slow
-def test_configuration_change_replans_only_the_named_and_linked_resources() -> None:
+def test_configuration_change_replans_only_the_changed_resources_and_those_colocated() -> None:
     cluster = at_rest()
     assert planned(cluster, meta("group", "g3", "target-role", "Stopped")) == 2
     assert planned(cluster, meta("group", "g3", "target-role", "Started")) == 2
@@ -128,7 +128,7 @@ def test_change_of_a_node_attribute_used_by_a_rule_replans_every_resource() -> N
     assert planned(cluster, attribute(2, "other", "far")) <= 2, "who moves is not settled yet"
 
 
-def test_resource_with_a_date_rule_is_never_skipped() -> None:
+def test_resource_with_a_date_rule_is_replanned_even_if_it_is_unchanged() -> None:
     cluster = at_rest()
     date = '<rule id="r" score="0"><date_expression id="d" operation="gt" start="2030-01-01"/></rule>'
     assert planned(cluster, constraint(f'<rsc_location id="l" rsc="g1">{date}</rsc_location>')) == 2
@@ -136,7 +136,7 @@ def test_resource_with_a_date_rule_is_never_skipped() -> None:
     assert cluster.is_right(1_900_000_000)
 
 
-def test_skipped_resources_are_replanned_when_node_counts_decided_their_placement() -> None:
+def test_unchanged_resources_are_replanned_if_they_were_placed_on_the_least_loaded_node() -> None:
     """Without stickiness or preferences, a resource goes to the least loaded node, so one move can cause others."""
     root = settled(3, 4 * 5 + 5)
     for pair in root.findall(".//rsc_defaults//nvpair"):
@@ -150,7 +150,7 @@ def test_skipped_resources_are_replanned_when_node_counts_decided_their_placemen
         assert cluster.is_right(), number
 
 
-def test_removed_resource_is_planned_while_the_others_are_skipped() -> None:
+def test_removing_a_resource_does_not_replan_the_unchanged_resources() -> None:
     cluster = at_rest()
     cluster.change(remove("//group[@id='g2']"))
     assert cluster.is_right()

@@ -13,7 +13,11 @@ from collections.abc import Callable
 from standfast.agents.ip.ip_effects import HANDOVER_SIGNAL_BYTES, HandoverSignalHeard, SendHandoverSignal
 
 ETHER_TYPE = 0x88B6
-"""The Ethernet type of these frames, which IEEE 802 reserves for local experiments. A marker in the payload identifies ours."""
+"""The EtherType of the frames that nodes exchange while they move a failover IP.
+
+IEEE 802 reserves this value for local experiments, so other software may use it too. A marker in the payload identifies
+Standfast's frames.
+"""
 
 _PROTOCOL_MARKER = b"standfast handover 1"
 _FRAME_STRUCT = struct.Struct(f"!6s6sH{len(_PROTOCOL_MARKER)}s{HANDOVER_SIGNAL_BYTES}s")
@@ -56,7 +60,11 @@ class HandoverSocket:
             self._socket.sendto(encode(mac, send.signal), (send.interface, ETHER_TYPE))
 
     def _on_readable(self, sock: socket.socket) -> None:
-        """Read only one frame, so that a flood cannot delay the renewal of failover IPs. Further frames wake the loop again."""
+        """Read and handle one frame.
+
+        Reading more at once would let a flood of frames delay the renewal of the failover IPs' lifetimes. The event loop calls
+        this again if more frames are waiting.
+        """
         try:
             frame = sock.recv(_FRAME_STRUCT.size)
         except OSError:

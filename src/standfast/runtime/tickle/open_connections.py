@@ -1,6 +1,7 @@
-"""Lists the open TCP connections of failover IPs: this host's sockets, and connections that it forwards by DNAT.
+"""Lists the open TCP connections to failover IPs, whose clients are sent a tickle ACK after a failover.
 
-controller/connection_exchange.py defines the form of a connection. The functions block, so they run in a thread.
+The list covers this host's own sockets, and the connections that the host forwards by DNAT. controller/connection_exchange.py
+defines how a connection is encoded. The functions block, so they run in a thread.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ _CONNECTION_COUNTER_NAMES = (b"ActiveOpens", b"PassiveOpens", b"CurrEstab", b"Fo
 _NETLINK_SOCK_DIAG, _SOCK_DIAG_BY_FAMILY = 4, 20
 # Constants for sock_diag filters: INET_DIAG_REQ_BYTECODE, INET_DIAG_BC_JMP and INET_DIAG_BC_S_COND.
 _BYTECODE, _JUMP, _SOURCE_IS = 1, 1, 7
-# The TCP states in which a client may be waiting: ESTABLISHED, FIN_WAIT1, FIN_WAIT2 and CLOSE_WAIT.
+# The TCP states in which the client may still wait for data: ESTABLISHED, FIN_WAIT1, FIN_WAIT2 and CLOSE_WAIT.
 _WAITING_STATES_MASK = sum(1 << state for state in (1, 4, 5, 8))
 _DIAG_REQUEST, _INSTRUCTION, _CONDITION = struct.Struct("=BBxxI48x"), struct.Struct("=BBH"), struct.Struct("=BBxxi")
 _V4_MAPPED_PREFIX = bytes(10) + b"\xff\xff"
@@ -36,14 +37,15 @@ _CTA_TUPLE_IP, _CTA_TUPLE_PROTO, _CTA_SOURCE_PORT, _CTA_DESTINATION_PORT = 1, 2,
 _CTA_V4_SOURCE, _CTA_V4_DESTINATION, _CTA_V6_SOURCE, _CTA_V6_DESTINATION = 1, 2, 3, 4
 _CTA_PROTOINFO_TCP, _CTA_TCP_STATE = 1, 1
 _IPS_DST_NAT = 1 << 5
-# The connection tracking states in which a client may be waiting: ESTABLISHED, FIN_WAIT and CLOSE_WAIT.
+# The conntrack states in which the client may still wait for data: ESTABLISHED, FIN_WAIT and CLOSE_WAIT.
 _WAITING_TRACKED_STATES = (b"\x03", b"\x04", b"\x05")
 
 
 def connection_counters() -> tuple[bytes, ...] | None:
     """Return kernel counters that change whenever a TCP connection opens or closes, or a packet is forwarded (proc_net(5)).
 
-    Reading them is far cheaper than a scan, which walks the kernel's whole hash table. Return None if they cannot be read.
+    Reading the counters is far cheaper than listing the connections, which walks the kernel's whole hash table. Return None if
+    the counters cannot be read.
     """
     try:
         lines = [line.split() for line in _read_counters(SNMP_FILE).splitlines() if line.startswith((b"Ip:", b"Tcp:"))]
@@ -57,7 +59,7 @@ def connection_counters() -> tuple[bytes, ...] | None:
 
 
 def _read_counters(path: Path) -> bytes:
-    """Read the file with three system calls. A file object needs several times as much CPU time."""
+    """Return the content of a /proc file. Use raw system calls, because open() needs several times as much CPU time."""
     descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
         return os.read(descriptor, COUNTER_FILE_BYTES_MAX)
@@ -109,8 +111,8 @@ def _source_filter(addresses: Sequence[bytes]) -> bytes:
 
 
 def _forwarded_connections(addresses: Sequence[bytes]) -> Iterator[tuple[bytes, bytes]]:
-    """Yield (failover IP, connection) for the connections that DNAT sends elsewhere, as to a container's published port."""
-    with contextlib.suppress(OSError, Malformed):  # The kernel has no connection tracking, or no netlink interface to it.
+    """Yield (failover IP, connection) for each connection that this host forwards by DNAT, for example to a container."""
+    with contextlib.suppress(OSError, Malformed):  # This fails if the kernel lacks conntrack or its netlink interface.
         if TRACKED_COUNT_FILE.read_bytes().strip() == b"0":
             return
         status = _IPS_DST_NAT.to_bytes(4, "big")
@@ -122,8 +124,9 @@ def _forwarded_connections(addresses: Sequence[bytes]) -> Iterator[tuple[bytes, 
 
 
 def _parse_dnat_conntrack_entry(message: bytes) -> tuple[bytes, bytes] | None:
-    """Parse a conntrack entry. Return None unless it is an open TCP connection with DNAT. The check is needed here because
-    Linux before 5.15 sends all entries, without filtering them.
+    """Parse a conntrack entry into (failover IP, connection). Return None unless it is an open TCP connection with DNAT.
+
+    Linux before 5.15 ignores the request's filter and sends all entries, so they must be filtered here too.
     """
     entry = rtnl.parse_attributes(message, 20)
     tcp = _nested_netlink_attributes(_nested_netlink_attributes(entry, _CTA_PROTOINFO), _CTA_PROTOINFO_TCP)

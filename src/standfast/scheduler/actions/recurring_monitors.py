@@ -21,7 +21,10 @@ MANDATORY_ORDER_FLAGS = Order.FIRST_IMPLIES_THEN | Order.UNRUNNABLE_FIRST_BLOCKS
 
 @dataclass(frozen=True, slots=True)
 class RecurringOperation:
-    """A configured recurring operation. The role UNKNOWN means any active role except Promoted."""
+    """A recurring operation from a resource's configuration, such as a monitor.
+
+    If `role` is UNKNOWN, the operation applies to every active role except Promoted.
+    """
 
     name: str
     interval_ms: int

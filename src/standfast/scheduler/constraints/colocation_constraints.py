@@ -68,7 +68,7 @@ def _colocation_influence(cluster: Cluster, constraint: etree._Element, rsc: Res
 
 
 def _unpack_colocation(cluster: Cluster, constraint: etree._Element) -> None:
-    """Unpack one rsc_colocation constraint between two resources, with a tag, or along a chain of resource sets."""
+    """Unpack one rsc_colocation constraint, which may name two resources, a resource and a tag, or several resource sets."""
     if _colocates_two_tags(cluster, constraint):
         report_ignored_constraint(cluster, constraint, "two templates or tags cannot be colocated")
         return

@@ -79,9 +79,10 @@ def _may_interleave(cluster: Cluster, colocation: Colocation) -> bool:
 
 
 def colocate_with_clone(cluster: Cluster, dependent: Resource, clone: Resource, colocation: Colocation) -> int:
-    """Apply a colocation whose primary is a clone, and return the change in the dependent's priority.
+    """Apply a colocation of the resource `dependent` with a clone, and return the change in the dependent's priority.
 
-    The dependent follows the instances in the given role, the interleaved instance on its node, or otherwise any instance.
+    If the colocation names a role, the dependent is placed with the instances in that role. An interleaved dependent is placed
+    with its matching instance. Any other dependent may be placed with any instance.
     """
     if clone.unassigned:
         return 0

@@ -1,4 +1,4 @@
-"""Unpacks the CIB's status section: the nodes and roles of each resource, and the tickets."""
+"""Unpacks the CIB's status section: where each resource runs and in which role, and which tickets are granted."""
 
 from __future__ import annotations
 
@@ -42,7 +42,10 @@ def unpack_ticket_states(cluster: Cluster) -> None:
 
 
 def unpack_status(cluster: Cluster) -> None:
-    """Unpack the state of every node, and then their histories. Offline nodes are included if fencing is enabled."""
+    """Unpack the state of every node, and then each node's operation histories.
+
+    The histories of offline nodes are included if fencing is enabled.
+    """
     section = cluster.root.find("status")
     states = [] if section is None else list(section.iterchildren("node_state"))
     cluster.known.retain_only_node_states(states)
@@ -50,8 +53,8 @@ def unpack_status(cluster: Cluster) -> None:
         _unpack_node_state(cluster, state)
         _read_node_history(cluster, state)
 
-    # Later scheduler runs may skip unchanged resources only if this run made no cluster-wide error or warning report.
-    # The reports made so far are repeated by every run anyway, so reset their count.
+    # A cluster-wide error or warning forbids later scheduler runs to save time by skipping unchanged resources.
+    # The reports made up to here are harmless, because every run repeats them, so reset the count of such reports.
     cluster.notes.general = 0
     plain = _fast_path_resources(cluster)
     while _unpack_histories(cluster, states, plain, everything=False):
@@ -124,9 +127,10 @@ def _unpack_node_history(cluster: Cluster, node: Node, fast_path_resources: dict
 
 
 def _link_orphans_to_their_containers(cluster: Cluster, node: Node) -> None:
-    """Link removed resources to the containers named in their history, so that a removed guest node is still treated as one.
+    """Link resources that were removed from the configuration (orphans) to the VM or container that their history names.
 
-    All of the node's histories must be unpacked first.
+    With this link, the scheduler still recognizes a removed guest node as a guest node. Call this only after all of the node's
+    histories are unpacked.
     """
     for history in cluster.node_history[node.name]:
         name = history.element.get("container")
@@ -137,9 +141,9 @@ def _link_orphans_to_their_containers(cluster: Cluster, node: Node) -> None:
 
 
 def _fast_path_resources(cluster: Cluster) -> dict[str | None, Resource]:
-    """Return, by id, the primitives whose "not running" probe results need no processing beyond marking them stopped.
+    """Return, by id, the simple primitives that can just be marked as stopped if a probe found them not running.
 
-    This excludes clone instances, bundle parts, remote connections, and resources with a failure-timeout or target-role.
+    Not simple are clone instances, bundle parts, remote connections, and resources with a failure-timeout or target-role.
     """
     if cluster.shutdown_lock:
         return {}
@@ -182,8 +186,8 @@ def _unpack_history(cluster: Cluster, node: Node, history: ResourceHistory) -> R
 
     rsc = _resource_for_history_id(cluster, node, rsc_id)
     if rsc is None:
-        # Later scheduler runs skip unchanged resources, based on notes that are recorded for each resource.
-        # A resource removed from the configuration is never skipped, so record its notes under a dummy name.
+        # The scheduler keeps notes on each resource, so that later runs can skip the resource if it is unchanged.
+        # A resource that is no longer configured is never skipped, so a dummy name suffices for its notes.
         cluster.notes.current_subject = "removed"
         rsc = _create_removed_resource(cluster, element) if entries else None
         if rsc is None:
@@ -215,7 +219,7 @@ def _resource_for_history_id(cluster: Cluster, node: Node, rsc_id: str) -> Resou
         if first is not None and not first.unique:
             rsc = first
     elif rsc.variant > Variant.PRIMITIVE:
-        # The id now belongs to a group or clone, so this history is from a former primitive.
+        # This history was left by a deleted primitive whose id now belongs to a group or clone, so ignore it.
         return None
 
     if rsc is None:
@@ -253,10 +257,8 @@ def _choose_anonymous_instance(cluster: Cluster, node: Node, clone: Resource, na
             if places[0] is node:
                 found = _primitive_in_instance(child, name)
                 if found is not None and found.active_nodes:
-                    # If an instance is already active on this node, the node has several histories for the same anonymous
-                    # clone.
-                    # Several histories are left over from a time when the clone was unique, and each extra one gets a new
-                    # instance.
+                    # The node has a second history for this anonymous clone, left from when the clone was unique.
+                    # Each extra history gets a newly created instance.
                     skip_free, found = True, None
             if found is not None:
                 break
@@ -269,7 +271,7 @@ def _choose_anonymous_instance(cluster: Cluster, node: Node, clone: Resource, na
         found = free
     universal = clone.clone_data().max == len(cluster.nodes) or node.launcher is not None
     if found is not None and not found.needs_fencing and (not node.online or node.unclean) and not universal:
-        # A history on a lost node must not take up a configured clone instance, because that instance could run elsewhere.
+        # The lost node will get an extra clone instance, so that the configured one is free to run on another node.
         found = None
 
     if found is None:
@@ -312,7 +314,7 @@ def _unpack_shutdown_lock(cluster: Cluster, element: etree._Element, rsc: Resour
 
 
 def _add_running_monitors(cluster: Cluster, rsc: Resource, node: Node, history: ResourceHistory) -> None:
-    """Create optional actions for the recurring operations that are already running, so that later phases find them."""
+    """Create an optional action for each recurring operation that already runs, so that the scheduler does not start it again."""
     start, stop = history.active_range
     for entry in history.ordered[stop + 1 if start < stop else max(start, 0) :] if node.online else ():
         if entry.interval_ms and entry.raw_status != "-1" and not history.is_failure_of_cancelled_operation(entry):
@@ -335,8 +337,8 @@ def _update_state_after_history(cluster: Cluster, rsc: Resource, node: Node, on_
     if rsc.failed and rsc.connection:
         behind = cluster.find_node(rsc.id)
         if behind is not None and behind.unclean:
-            # A failed connection must get its remote node fenced, even if the cluster will try to reconnect.
-            # The scheduler drops such fencing for a node that it has never seen, so mark the node as seen.
+            # A remote node whose connection has failed must be fenced, even if the cluster will try to reconnect.
+            # Mark the node as seen, because a planned reconnection cancels the fencing of an unseen remote node.
             behind.seen = True
 
     if active:
@@ -366,7 +368,7 @@ def _handle_active_on_lost_node(cluster: Cluster, rsc: Resource, node: Node) -> 
         return
     why = f"{rsc.id} is thought to be active there"
     if node.is_remote and node.remote is not None and not node.remote.failed:
-        # Mark the remote node as unseen, so that it is fenced only if its connection cannot be started on another node.
+        # With `seen` False, the remote node is fenced only if no other cluster node can reconnect to it.
         node.seen = False
         why = f"{rsc.id} is active there (fencing will be revoked if remote connection can be re-established elsewhere)"
     fence_node(cluster, node, why)
@@ -404,7 +406,8 @@ def _apply_on_fail(cluster: Cluster, rsc: Resource, node: Node, on_fail: OnFail,
 def _restart_container(cluster: Cluster, rsc: Resource, node: Node, active: bool) -> None:
     rsc.failed = rsc.stop_if_failed = True
     if rsc.launcher is not None and rsc.bundle() is not None:
-        # Schedule the container's stop later, because its node is not known yet and may differ from its connection's.
+        # Only note that the bundle's container must stop, because the node that runs the container is not known yet.
+        # That node may differ from the node that runs the bundle's remote connection.
         cluster.stop_needed.append(rsc.launcher)
     elif rsc.launcher is not None:
         get_action(cluster, rsc.launcher, "stop", node, optional=False)

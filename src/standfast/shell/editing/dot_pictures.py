@@ -220,7 +220,10 @@ def _linked_resource_pairs(element: etree._Element, first: str, then: str) -> It
 
 
 def _edge_statement(configuration: Configuration, first: str, then: str, attributes: Attributes) -> str:
-    """Return the dot statement for an edge between two resources or from a node. An edge to a group ends at the group's frame."""
+    """Return the dot statement for an edge to the resource `then` from `first`, which is a resource or a cluster node.
+
+    An edge to a group ends at the frame around the group.
+    """
     words = dict(attributes)
     ends = []
     for ident, name, last in ((first, "ltail", True), (then, "lhead", False)):
