@@ -105,14 +105,14 @@ def _is_usable_schema_version(version: str) -> bool:
     return VERSIONS.index(version) >= VERSIONS.index(OLDEST_USABLE_SCHEMA)
 
 
-def _set_newest_valid_schema(new: Element, versions: Sequence[str]) -> bool:
+def _set_newest_valid_schema(cib: Element, versions: Sequence[str]) -> bool:
     """Set `validate-with` to the newest of `versions` that the document conforms to, preferring CURRENT_SCHEMA.
 
     Return False if the document conforms to none of them.
     """
     for candidate in sorted(versions, key=lambda version: (version != CURRENT_SCHEMA, -VERSIONS.index(version))):
-        new.set("validate-with", PREFIX + candidate)
-        if conforms_to_schema(new, candidate):
+        cib.set("validate-with", PREFIX + candidate)
+        if conforms_to_schema(cib, candidate):
             return True
     return False
 

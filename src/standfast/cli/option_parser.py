@@ -161,14 +161,22 @@ def parse_options(argv: Sequence[str], options: Sequence[Option], exit_code: int
 
 
 def _parse_long_option(
-    word: str, words: Mapping[str, Option], older: Mapping[str, Option], queue: list[str], exit_code: int
+    word: str,
+    options_by_name: Mapping[str, Option],
+    preferred_options: Mapping[str, Option],
+    remaining_args: list[str],
+    exit_code: int,
 ) -> tuple[str, str]:
     name, has_value, value = word[2:].partition("=")
-    found = [words[name]] if name in words else [item for key, item in words.items() if key.startswith(name)]
+    found = (
+        [options_by_name[name]]
+        if name in options_by_name
+        else [item for key, item in options_by_name.items() if key.startswith(name)]
+    )
     if len({item.key for item in found}) > 1:
-        found = [item for key, item in older.items() if key.startswith(name)] or found
-    if not found and name.startswith("help-") and "help" in words:
-        found = [words["help"]]  # Treat Pacemaker's --help-all and other --help-GROUP options as --help.
+        found = [item for key, item in preferred_options.items() if key.startswith(name)] or found
+    if not found and name.startswith("help-") and "help" in options_by_name:
+        found = [options_by_name["help"]]  # Treat Pacemaker's --help-all and other --help-GROUP options as --help.
     if len({item.key for item in found}) != 1:
         why = "it is ambiguous" if found else "this tool has no such option"
         raise refusal("tool.option", f"unknown option --{name}", why, "--help lists the options", exit_code=exit_code)
@@ -176,26 +184,28 @@ def _parse_long_option(
     if not item.takes and has_value:
         raise refusal("tool.option", f"--{name} takes no value", exit_code=exit_code)
     if item.takes and not has_value:
-        value = _take_option_value(f"--{name}", item, queue, exit_code)
+        value = _take_option_value(f"--{name}", item, remaining_args, exit_code)
     return item.key, value
 
 
-def _parse_short_options(word: str, letters: Mapping[str, Option], queue: list[str], exit_code: int) -> Iterator[tuple[str, str]]:
+def _parse_short_options(
+    word: str, options_by_letter: Mapping[str, Option], remaining_args: list[str], exit_code: int
+) -> Iterator[tuple[str, str]]:
     bundle = word[1:]
     for at, letter in enumerate(bundle, 1):
-        item = letters.get(letter)
+        item = options_by_letter.get(letter)
         if item is None:
             why, remedy = "this tool has no such option", "--help lists the options"
             raise refusal("tool.option", f"unknown option -{letter}", why, remedy, exit_code=exit_code)
         if item.takes:
-            yield item.key, bundle[at:] or _take_option_value(f"-{letter}", item, queue, exit_code)
+            yield item.key, bundle[at:] or _take_option_value(f"-{letter}", item, remaining_args, exit_code)
             return
         yield item.key, ""
 
 
-def _take_option_value(name: str, item: Option, queue: list[str], exit_code: int) -> str:
+def _take_option_value(name: str, item: Option, remaining_args: list[str], exit_code: int) -> str:
     if item.takes == "maybe":
-        return queue.pop() if queue and not queue[-1].startswith("-") else ""
-    if not queue:
+        return remaining_args.pop() if remaining_args and not remaining_args[-1].startswith("-") else ""
+    if not remaining_args:
         raise refusal("tool.option", f"{name} needs a value", "", "--help lists the options", exit_code=exit_code)
-    return queue.pop()
+    return remaining_args.pop()

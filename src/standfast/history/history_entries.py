@@ -289,19 +289,22 @@ def _without_xpath_values(text: str) -> str:
     return _VALUE_IN_XPATH.sub(f"@value={SECRET_MASK}", text)
 
 
-def removed_object_ids(texts: Any) -> tuple[str, ...]:
+def removed_object_ids(summary_lines: Any) -> tuple[str, ...]:
     """Return the ids of the objects that a configuration change removed, parsed from its summary lines in the history.
 
-    `texts` may be of any type, because another release may have stored it.
+    `summary_lines` may be of any type, because another release may have stored it.
     """
-    found = (_REMOVED_OBJECT_PATTERN.fullmatch(str(text)) for text in (texts if isinstance(texts, list | tuple) else ()))
+    found = (
+        _REMOVED_OBJECT_PATTERN.fullmatch(str(text))
+        for text in (summary_lines if isinstance(summary_lines, list | tuple) else ())
+    )
     return tuple(match[1] for match in found if match is not None)
 
 
-def _describe_operation(operation: Mapping[str, Any], root: etree._Element, kept: Collection[str]) -> Iterator[str]:
+def _describe_operation(operation: Mapping[str, Any], root: etree._Element, rewritten_ids: Collection[str]) -> Iterator[str]:
     """Yield descriptions of one CIB operation for the history.
 
-    `kept` holds the ids of the elements that the same change writes again. The deletion of such an element is not reported.
+    `rewritten_ids` holds the ids of the elements that the same change writes again. Their deletion is not reported.
     """
     kind, scope, xpath, xml = (str(operation.get(name) or "") for name in ("kind", "scope", "xpath", "xml"))
     if scope == "status" or xpath.startswith(("/cib/status", "//node_state", "//status")):
@@ -313,7 +316,7 @@ def _describe_operation(operation: Mapping[str, Any], root: etree._Element, kept
         return
 
     element = _parse_change_xml(xml)
-    if kind == "delete" and place and place[-1][1] in kept:
+    if kind == "delete" and place and place[-1][1] in rewritten_ids:
         return
     if kind == "delete" and place and place[-1][0] == "nvpair":
         yield from _describe_removed_setting(place[-1][1], root)
@@ -326,7 +329,7 @@ def _describe_operation(operation: Mapping[str, Any], root: etree._Element, kept
         yield f"{_keyword_and_name(*place[-1]) if place else xpath or scope or 'the configuration'} was changed"
     else:
         if kind == "replace" and element.tag in CONTAINER_ELEMENT_TAGS:
-            gone = (item for item in root.iterfind(f"configuration/{element.tag}/*") if item.get("id") not in kept)
+            gone = (item for item in root.iterfind(f"configuration/{element.tag}/*") if item.get("id") not in rewritten_ids)
             yield from (f"{_element_label(item)} was removed" for item in gone)
         for item in element if element.tag in CONTAINER_ELEMENT_TAGS else [element]:
             if isinstance(item.tag, str):
@@ -440,9 +443,9 @@ def _settings_of(item: etree._Element) -> dict[str, str]:
     return found
 
 
-def _describe_setting(name: str, value: str, before: str | None) -> str:
+def _describe_setting(name: str, value: str, old_value: str | None) -> str:
     shown = masked_value(name, value)
-    shown_before = shown if before is None else masked_value(name, before)
+    shown_before = shown if old_value is None else masked_value(name, old_value)
     return f"{name}={shown}" + (f" (was {shown_before})" if shown_before != shown else "")
 
 

@@ -350,10 +350,10 @@ class RemoteDaemon:
             if known.name:
                 self._send(client, deepcopy(message), 0, "notify")
 
-    def _send(self, client: int, message: Element, number: int, kind: str) -> None:
-        message.set("lrmd_remote_msg_id", str(number))
-        message.set("lrmd_remote_msg_type", kind)
-        self._out.append(ToClient(client, encode_as_tls_records(number, message)))
+    def _send(self, client: int, message: Element, message_id: int, message_type: str) -> None:
+        message.set("lrmd_remote_msg_id", str(message_id))
+        message.set("lrmd_remote_msg_type", message_type)
+        self._out.append(ToClient(client, encode_as_tls_records(message_id, message)))
 
     def _log_report(self, report: Report) -> None:
         self._out.append(LogReport(report))

@@ -344,8 +344,8 @@ class RemoteSession:
     def _unregister(self, resource: str) -> None:
         self._send(_build_lrmd_request("lrmd_rsc_unregister", self._next_request_number(), {"lrmd_rsc_id": resource}))
 
-    def _proxy_message(self, session: str, what: str, **more: str) -> Element:
-        about = {"lrmd_op": "ipc_fwd", "lrmd_ipc_op": what, **more, "lrmd_ipc_session": session}
+    def _proxy_message(self, session: str, ipc_operation: str, **attributes: str) -> Element:
+        about = {"lrmd_op": "ipc_fwd", "lrmd_ipc_op": ipc_operation, **attributes, "lrmd_ipc_session": session}
         return _build_request_element("lrmd_ipc_proxy", self._next_request_number(), about)
 
     def _next_request_number(self) -> int:

@@ -144,14 +144,18 @@ def _order_probes(cluster: Cluster) -> None:
         _order_stop_waiters_after_probes(order)
 
 
-def _order_instance_starts_after_probe(probe: Op, after: OrderingEdge) -> None:
+def _order_instance_starts_after_probe(probe: Op, edge_from_probe: OrderingEdge) -> None:
     """If the probe of one clone instance cannot run, keep all stopped instances of that clone from starting."""
-    clone = after.op.rsc
+    clone = edge_from_probe.op.rsc
     if clone is None or clone.variant <= Variant.GROUP or probe.flags & RUNNABLE or probe.rsc is None:
         return
-    if after.flags & Order.UNRUNNABLE_FIRST_BLOCKS or probe.rsc.outermost_parent() is not clone or after.op.task != "start":
+    if (
+        edge_from_probe.flags & Order.UNRUNNABLE_FIRST_BLOCKS
+        or probe.rsc.outermost_parent() is not clone
+        or edge_from_probe.op.task != "start"
+    ):
         return
-    for then in list(reversed(after.op.after)):
+    for then in list(reversed(edge_from_probe.op.after)):
         rsc = then.op.rsc
         if rsc is not None and not rsc.active_nodes and rsc.outermost_parent() is clone and then.op.task == "start":
             order_actions(probe, then.op, Order.ORDERED | Order.UNRUNNABLE_FIRST_BLOCKS)

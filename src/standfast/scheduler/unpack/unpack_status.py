@@ -238,9 +238,9 @@ def _resource_for_history_id(cluster: Cluster, node: Node, rsc_id: str) -> Resou
     return rsc
 
 
-def _primitive_in_instance(instance: Resource, name: str) -> Resource | None:
-    """Return the primitive with the id `name` in a clone instance, which may be a group."""
-    return next((leaf for leaf in primitives(instance) if name in (leaf.id, leaf.xml_id)), None)
+def _primitive_in_instance(instance: Resource, primitive_id: str) -> Resource | None:
+    """Return the primitive with the id `primitive_id` in a clone instance, which may be a group."""
+    return next((leaf for leaf in primitives(instance) if primitive_id in (leaf.id, leaf.xml_id)), None)
 
 
 def _choose_anonymous_instance(cluster: Cluster, node: Node, clone: Resource, name: str) -> Resource | None:

@@ -39,7 +39,7 @@ _LINE_BREAK = "\n"
 _MEMBER_TAGS = ("primitive", "group", "clone", "master")
 
 
-def render_image_file(text: str, path: str, output_format: str) -> None:
+def render_image_file(dot_source: str, path: str, output_format: str) -> None:
     """Render a graph to an image file with dot(1). Raise Refused if dot is missing or fails."""
     program = shutil.which("dot")
     if program is None:
@@ -47,7 +47,7 @@ def render_image_file(text: str, path: str, output_format: str) -> None:
         raise Refused(error("shell.graphviz", what, "it is not installed", "install graphviz, or save as dot"))
     command = [program, f"-T{output_format}", "-o", path]
     try:
-        done = subprocess.run(command, input=text.encode(), capture_output=True, check=False, timeout=RENDER_TIMEOUT_S)
+        done = subprocess.run(command, input=dot_source.encode(), capture_output=True, check=False, timeout=RENDER_TIMEOUT_S)
     except subprocess.TimeoutExpired:
         raise Refused(error("shell.graphviz", f"dot took longer than {RENDER_TIMEOUT_S} s")) from None
     if done.returncode:
@@ -62,10 +62,10 @@ def find_dot_viewer() -> str:
     return next((found for found in map(shutil.which, VIEWERS) if found), "")
 
 
-def show_in_viewer(text: str, program: str, output: Output, description: str) -> None:
+def show_in_viewer(dot_source: str, program: str, output: Output, description: str) -> None:
     """Show a graph in a background viewer. The temporary file is deleted when the viewer exits."""
     with tempfile.NamedTemporaryFile("w", suffix=".dot", prefix="crm-", delete=False, encoding="utf-8") as file:
-        file.write(text)
+        file.write(dot_source)
     alone = '("$0" "$1"; rm -f "$1") </dev/null >/dev/null 2>&1 &'
     subprocess.run(["/bin/sh", "-c", alone, program, file.name], check=False, start_new_session=True)
     output.info(f"starting {os.path.basename(program)} to show {description}")
@@ -197,7 +197,7 @@ def _constrained_resources(element: etree._Element, attribute: str) -> list[str]
     return [str(ref.get("id")) for ref in element.iterfind("resource_set/resource_ref")]
 
 
-def _linked_resource_pairs(element: etree._Element, first: str, then: str) -> Iterator[tuple[str, str]]:
+def _linked_resource_pairs(element: etree._Element, first_attribute: str, then_attribute: str) -> Iterator[tuple[str, str]]:
     """Yield the pairs of resources that a constraint links.
 
     For resource sets, these are the neighbours within a sequential set, and the pairs between consecutive sets.
@@ -207,7 +207,7 @@ def _linked_resource_pairs(element: etree._Element, first: str, then: str) -> It
         for found in element.iterfind("resource_set")
     ]
     if not sets:
-        yield element.get(first, ""), element.get(then, "")
+        yield element.get(first_attribute, ""), element.get(then_attribute, "")
     before: list[str] = []
     for is_sequential, members in sets:
         if not members:
