@@ -201,7 +201,7 @@ async def test_background_child_holding_the_pipe_survives_and_does_not_delay_the
 
 
 @live
-async def test_sigterm_reaches_the_whole_group_and_the_exit_is_reported_when_all_are_gone(tmp_path: Path) -> None:
+async def test_sigterm_ends_the_agents_whole_process_group_before_its_exit_is_reported(tmp_path: Path) -> None:
     async with bench(tmp_path) as b:
         run = b.start(b.script(f"sleep 60 & echo $! > {tmp_path}/pid; wait"))
         await until(lambda: alive(tmp_path / "pid"))
@@ -644,7 +644,7 @@ async def test_failed_timed_out_or_endless_systemd_jobs_are_reported_as_failures
 
 
 @live
-async def test_missing_or_denied_systemd_unit_gets_the_matching_fault(tmp_path: Path) -> None:
+async def test_missing_unit_denied_access_and_unsupported_action_are_reported_as_distinct_faults(tmp_path: Path) -> None:
     async with Systemd(tmp_path / "bus") as systemd, bench(tmp_path) as b:
         systemd.error = ("org.freedesktop.systemd1.NoSuchUnit", "Unit nginx.service not found.")
         unit(b, "start")
@@ -763,7 +763,7 @@ async def test_without_systemd_a_unit_is_not_installed_and_its_stop_succeeds(tmp
 
 
 @live
-async def test_garbage_from_the_bus_counts_as_no_answer(tmp_path: Path) -> None:
+async def test_garbage_from_dbus_makes_a_systemd_operation_count_as_unanswered(tmp_path: Path) -> None:
     async def nonsense(_reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.write(b"\xff" * 100 + b"\r\n")
         await writer.drain()

@@ -53,7 +53,7 @@ def test_connections_are_reset_through_stateful_firewalls_on_client_and_server(p
     clients.wait_for_resets()
 
 
-def test_client_with_a_limit_on_challenge_acks_has_all_connections_reset(pair):
+def test_all_connections_are_reset_even_if_the_client_rate_limits_tcp_challenge_acks(pair):
     """Four rounds of challenge ACKs could not end this many connections."""
     pair.lab.client.run(["sysctl", "-w", "net.ipv4.tcp_challenge_ack_limit=100"])
     pair.start()
@@ -64,7 +64,7 @@ def test_client_with_a_limit_on_challenge_acks_has_all_connections_reset(pair):
 
 
 @pytest.mark.parametrize("is_masqueraded", [False, True])
-def test_clients_behind_a_router_are_reset(pair, is_masqueraded):
+def test_connections_of_clients_behind_a_router_are_reset_after_a_failover(pair, is_masqueraded):
     """The failover IP is outside the nodes' network, and is only routed to them."""
     routed_ip, router = "192.0.2.7", pair.lab.client
     far = Space("far", host=False)
@@ -100,7 +100,7 @@ def test_connections_forwarded_by_dnat_are_reset_after_a_failover(pair):
         each.wait_for_resets()
 
 
-def test_ipv4_clients_on_the_new_holder_itself_are_reset(pair):
+def test_ipv4_connections_of_clients_on_the_node_that_takes_over_are_reset(pair):
     pair.start()
     clients = pair.connect(VIP, 5, space=pair.second)
     pair.wait_until_known(pair.second, {VIP: 5})
@@ -108,7 +108,7 @@ def test_ipv4_clients_on_the_new_holder_itself_are_reset(pair):
     clients.wait_for_resets()
 
 
-def test_restarted_managers_learn_the_connections_again(pair):
+def test_client_connections_are_still_reset_at_a_failover_after_the_managers_have_restarted(pair):
     pair.start()
     clients = [pair.connect(VIP, 10)]
     for host in (pair.first, pair.second):
@@ -138,7 +138,7 @@ def test_connections_are_reset_after_a_failover_on_each_external_engine(engine):
         clients.wait_for_resets()
 
 
-def test_no_connections_are_shared_or_reset_if_tickle_connections_is_false(pair):
+def test_standby_neither_learns_nor_resets_connections_if_tickle_connections_is_false(pair):
     pair.start(parameters="tickle_connections=false")
     clients = pair.connect(VIP, 10)
     time.sleep(4 * SCAN_INTERVAL_S)
@@ -149,7 +149,7 @@ def test_no_connections_are_shared_or_reset_if_tickle_connections_is_false(pair)
     assert clients.reset_count == 0
 
 
-def test_tickles_from_a_second_holder_do_not_harm_healthy_connections(pair):
+def test_tickle_acks_from_a_standby_that_wrongly_has_the_address_do_not_reset_connections(pair):
     """The standby has the address by mistake, and has never talked to the client."""
     pair.start()
     clients = pair.connect(VIP, 20)

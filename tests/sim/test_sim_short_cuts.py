@@ -78,7 +78,7 @@ def test_only_one_host_holds_the_address_after_a_merge_during_a_slow_start(holde
     assert pair.serving() == ([holder], [holder])
 
 
-def test_node_that_released_the_address_does_not_retake_it_from_a_slow_holder() -> None:
+def test_node_that_released_the_address_does_not_retake_it_when_the_active_node_stalls_briefly() -> None:
     pair = Pair(1, "apart")
     for cut in ("cut 1 2", "lan-cut 1 2"):
         pair.do(cut)
@@ -110,7 +110,7 @@ def test_standby_removes_a_manually_added_copy_of_the_address_unless_it_is_unman
     assert pair.serving() == ([2] if is_managed else [1, 2], [2])
 
 
-def test_service_that_cannot_start_without_its_suspended_address_is_not_banned() -> None:
+def test_service_that_fails_because_an_isolated_host_dropped_its_address_is_not_banned_there() -> None:
     """Like IPsrcaddr, the service would fail on a host that is cut off, because the address is gone there."""
     pair = Pair(2)
     pair.do("isolate 2")

@@ -1,7 +1,8 @@
-"""Wraps messages that managers exchange outside the controller, such as history entries and secrets.
+"""Encodes the messages that managers exchange without involving the controller, such as history entries and secrets.
 
-Such a message travels as a manager message (controller/manager_messages.py) with one extra field. The controller of every
-release ignores unknown fields, so it sees an empty message. The extra field comes first, and its name identifies the kind.
+Such a "side message" travels as an extra field in an ordinary manager message (controller/manager_messages.py). The controller
+of every release ignores unknown fields, so it sees an empty message. The extra field comes first, and its name identifies the
+kind of side message.
 """
 
 from __future__ import annotations
@@ -15,13 +16,16 @@ from standfast.base.decoding import DECODE_ERRORS
 from standfast.base.ids import NodeId
 
 MANAGER_MESSAGE = b"E"
-"""The first payload byte of a manager message."""
+"""The first byte of each payload that managers exchange, except for the messages that replicate the CIB."""
 
 MessageT = TypeVar("MessageT")
 
 
 class SideMessageCodec(Generic[MessageT]):
-    """Encodes and decodes one kind of message, which travels in the extra field `field_name`."""
+    """Encodes and decodes one kind of message that managers exchange without involving the controller.
+
+    The message travels in the extra field `field_name` of an ordinary manager message.
+    """
 
     def __init__(self, field_name: str, message_type: Any) -> None:
         self._field_name = field_name
@@ -29,7 +33,7 @@ class SideMessageCodec(Generic[MessageT]):
         self._envelope_type = msgspec.defstruct("Envelope", fields)
         self._envelope_decoder = msgspec.msgpack.Decoder(self._envelope_type)
         self._message_decoder: msgspec.msgpack.Decoder[MessageT] = msgspec.msgpack.Decoder(message_type)
-        self.prefix = MANAGER_MESSAGE + b"\x84" + msgspec.msgpack.encode(field_name)  # 0x84 begins a map with four entries.
+        self.prefix = MANAGER_MESSAGE + b"\x84" + msgspec.msgpack.encode(field_name)  # 0x84: a msgpack map of four entries.
         """Every encoded message of this kind starts with these bytes."""
 
     def encode(self, message: MessageT, sender: NodeId, view: int) -> bytes:

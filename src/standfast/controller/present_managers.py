@@ -1,5 +1,6 @@
-"""Tracks the manager processes of the current cluster members: which have joined, which coordinates, and their names, releases
-and clocks.
+"""Tracks which manager processes have joined the cluster, and which of them is the coordinator.
+
+It also records each manager's node name, release and wall clock.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ class LocalNodeIdentity:
     """The identity and startup settings of the local node.
 
     `boot` is the unique id of this run of the manager process. `at_a_time` is the default number of operations that the node
-    runs in parallel. NodeSettings explains `standby_at_start` and `is_node_started`.
+    runs in parallel. `standby_at_start` and `is_node_started` are copied from NodeSettings, and are described there.
     """
 
     id: NodeId
@@ -64,7 +65,7 @@ class HostClocks:
     def is_clock_broadcast_due(self, now: Now, local: NodeId) -> bool:
         """Return True if this node should send its time again, because its clock was reset or a day has passed."""
         if local not in self._wall_offsets_s:
-            # This node's first CIB change is still in transit. That change carries its time, so no extra message is needed.
+            # This node's first CIB change has not been delivered yet, and will tell the others its time anyway.
             return False
         return (
             abs(self.wall_clock_offset_s(now, local)) >= CLOCK_JUMP_THRESHOLD_S
@@ -98,8 +99,8 @@ class PresentManagers:
     """Tracks the current cluster membership (`view`) and the managers that run on its members.
 
     A manager is "present" once it has announced itself with ManagerPresent since the last membership change. `since_us` is
-    when the members last began or finished agreeing on a common CIB. `at_a_time` maps each node's name to the number of
-    operations that it may run in parallel.
+    when the members last began or finished synchronizing their CIBs. `action_limits` maps each node's name to the number of
+    operations that the node may run in parallel.
 
     Invariants (`check`): every present node is a member, and the coordinator is present.
     """
@@ -119,8 +120,9 @@ class PresentManagers:
     incarnations: dict[NodeId, str] = field(default_factory=dict)
     """The id of the latest manager process on each node. A manager gets a new id each time that it starts."""
     without_journal: dict[NodeId, str] = field(default_factory=dict)
-    """The nodes whose disks reject journal writes (pending_answers.py). For the local node, the value says why the writes
-    fail. For other nodes it is "".
+    """The nodes that cannot save CIB changes to disk (see pending_answers.py).
+
+    The value is the reason for the local node, and "" for other nodes.
     """
     fenced: dict[str, None] = field(default_factory=dict)
     """The ids of the manager processes that were fenced. They may never take part again, even if their host is still running."""
@@ -130,7 +132,10 @@ class PresentManagers:
     """The release that each node last announced. It is kept when the membership changes."""
     clocks: HostClocks = field(default_factory=HostClocks)
     is_merging: bool = False
-    """True from a partition merge, or the return of a stalled manager, until the cluster next becomes idle."""
+    """True while the cluster recovers after partitions have merged or a stalled manager has returned.
+
+    It is reset when the cluster next becomes idle.
+    """
 
     def install(self, now_us: int, view: View, quorum: Quorum) -> None:
         """Record a new cluster membership. No manager counts as present until it announces itself again."""
@@ -146,8 +151,9 @@ class PresentManagers:
         self.quorum = replace(quorum, reason=self.with_node_names(quorum.reason))
 
     def reset_presence(self, now_us: int) -> None:
-        """Forget the present managers and the coordinator, because the members begin to agree on a common CIB. Each manager
-        announces itself again afterwards.
+        """Forget which managers have joined and which is the coordinator.
+
+        This is called when the members begin to synchronize their CIBs. Each manager announces itself again afterwards.
         """
         self.since_us = now_us
         self._present.clear()
@@ -188,14 +194,16 @@ class PresentManagers:
             self.mark_absent(node)
 
     def is_fenced(self, node: NodeId) -> bool:
-        """Return True if the latest known manager process of `node` was fenced. A manager that has restarted since does not
-        count as fenced.
+        """Return True if the latest known manager process of `node` was fenced.
+
+        A manager that has restarted since does not count as fenced.
         """
         return self.incarnations.get(node, "") in self.fenced
 
     def manager_process_id_of(self, node_name: str) -> str:
-        """Return the id of the latest manager process on the node called `node_name`, or "" if it is unknown. The id changes with
-        each restart.
+        """Return the id of the latest manager process on the node called `node_name`, or "" if it is unknown.
+
+        The id changes with each restart.
         """
         return next((start for node, start in self.incarnations.items() if self.names.get(node) == node_name), "")
 
@@ -232,8 +240,8 @@ class PresentManagers:
     def level(self) -> int:
         """Return the highest protocol version that all managers and cluster engines support (base/releases.py).
 
-        The result is LOWEST_PROTOCOL_LEVEL while any member's manager is absent. The engines' version also accounts for nodes
-        that are not members at present.
+        While the manager of any member has not joined, return LOWEST_PROTOCOL_LEVEL. For the engines, nodes that are currently
+        not members count as well.
         """
         present = self._present
         if self.view is None or len(present) < len(self.view.members):
@@ -242,10 +250,10 @@ class PresentManagers:
 
     @property
     def decodable_protocol_level(self) -> int:
-        """Return the highest protocol level that the managers on all current members can decode.
+        """Return the highest protocol version that the managers on all current members can decode.
 
-        A manager that is temporarily absent is counted with the level that it last announced, because it will return with the
-        same or a newer release. The property `level` differs: it drops to the lowest level while any manager is absent.
+        Unlike `level`, the result does not drop while a manager is temporarily absent. Such a manager counts with the version
+        that it last announced, because it will return with the same or a newer release.
         """
         if self.view is None:
             return LOWEST_PROTOCOL_LEVEL
@@ -272,9 +280,9 @@ class PresentManagers:
         return min(count, self.quorum.expected_votes // 2 + 1)
 
     def has_manager_missing_from_list(self, present: tuple[NodeId, ...] | None) -> bool:
-        """Return True if this node knows of a joined manager whose node is not in `present`.
+        """Return True if `present`, another node's list of joined managers, lacks one that this node knows of.
 
-        `present` is another node's list of the nodes whose managers have joined. If it is None, return False.
+        Return False if `present` is None.
         """
         return present is not None and not self._present.keys() <= set(present)
 
@@ -330,10 +338,10 @@ def _is_address(text: str) -> bool:
 
 
 class FencingGrace:
-    """Decides whether a missing node may be fenced yet, based on the cluster layer's reports (engine/embedded/lost_nodes.py).
+    """Delays the fencing of a missing node until the cluster engine reports it as lost (engine/embedded/lost_nodes.py).
 
-    A cluster layer that sends no such reports is assumed to have waited long enough already. Current members get no grace
-    period, so a member with a failed stop is fenced at once.
+    An engine that sends no such reports is assumed to have waited long enough already. A node that is still a member gets no
+    grace period, so a failed stop leads to fencing at once.
     """
 
     def __init__(self, managers: PresentManagers) -> None:

@@ -21,7 +21,7 @@ from standfast.crm_language import grammar_tables
 class ConfigObject:
     """A configuration object, such as a resource or a constraint, and its XML element.
 
-    For a node, `ident` is the id and not the name. Elements unknown to the grammar have the keyword `xml` and are kept
+    For a node, `ident` is the id and not the name. An element that crm syntax cannot express has the keyword `xml` and is kept
     verbatim.
     """
 
@@ -36,7 +36,10 @@ class ConfigObject:
 
 
 class Configuration:
-    """A private copy of a CIB: the caller's tree is never changed. `version` is the CIB's version when it was read."""
+    """A CIB, with methods to look up its resources, constraints and other objects.
+
+    It holds a copy of the XML, so the caller's tree is never changed. `version` is the CIB's version when it was read.
+    """
 
     def __init__(self, root: etree._Element, version: str = "") -> None:
         """Wrap `root`, a `<cib>` or `<configuration>` element. A missing `<configuration>` is created."""
@@ -225,8 +228,8 @@ class WorkingCopy:
     """A configuration that is being edited in place.
 
     `running` lists the running resources, which may not be deleted. `notices` collects messages about the edit's side effects.
-    Every edit must keep two things up to date: `used`, the set of all ids in the document, and the document's lookup table of
-    ids.
+
+    Code that adds or removes elements must update both `used`, the set of all ids, and the id index of `document`.
     """
 
     def __init__(self, document: Configuration, running: Collection[str] = ()) -> None:
@@ -239,7 +242,10 @@ class WorkingCopy:
         self._constraints: dict[str, list[ConfigObject]] | None = None
 
     def finish(self) -> Configuration:
-        """Return the edited configuration, without its lookup table of ids, which later changes would make stale."""
+        """End the edit and return the edited configuration.
+
+        Its id index is discarded, because later changes would make the index stale.
+        """
         self.document.drop_index()
         return self.document
 
@@ -327,15 +333,17 @@ def assign_unique_ids(element: etree._Element, ids_in_use: set[str], previous: e
 
 
 def assign_operation_id(operation: etree._Element, resource: str, ids_in_use: set[str]) -> None:
-    """Give an operation an id derived from its resource's id, even if the `operations` element has an id of its own."""
+    """Give an `op` element an unused id that starts with its resource's id, such as `vip-monitor-10s`.
+
+    The id of the enclosing `operations` element, if it has one, is ignored.
+    """
     operation.set("id", _id_with_free_suffix(_preferred_id(operation, resource), ids_in_use, {}))
 
 
 def _inherit_ids(element: etree._Element, previous: etree._Element | None) -> None:
     """Copy the ids from `previous`, the element's old version, to `element` and to its descendants that have no id.
 
-    An old and a new child count as the same if their identifying attributes, such as an operation's name and interval, are
-    equal.
+    A new child gets the id of the old child with the same identifying attributes, such as an operation's name and interval.
     IDENTIFYING_ATTRIBUTES_BY_TAG lists those attributes.
     """
     if previous is None:

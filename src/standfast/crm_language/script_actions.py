@@ -30,16 +30,19 @@ from standfast.crm_language.configuration_check import is_single_host_filesystem
 from standfast.crm_language.lexer import ID
 
 EXCLUSIVE_DISK_PLACEHOLDER = "own-disk"
-"""The name of a script placeholder that is computed, not given by the user.
+"""The placeholder with which a script tests whether its file system may be mounted by only one host at a time.
 
-It is set if the script's parameters describe a writable file system that only one host may mount at a time.
+Users do not set it. It is set automatically if the script's parameters describe a writable file system of that kind.
 """
 
 NODES_PARAMETER_NAME = "nodes"
-"""The name of the parameter that lists nodes, separated by spaces or commas.
+"""The name of the script parameter in which the user lists nodes, separated by spaces or commas.
 
-Scripts can use {{nodes:words}}, {{nodes:list}} (with commas), {{nodes:count}} and {{nodes:others}} (a rule for all other
-nodes).
+Scripts can use the list in these forms:
+
+- {{nodes:words}} is the names separated by spaces, and {{nodes:list}} separated by commas.
+- {{nodes:count}} is the number of nodes.
+- {{nodes:others}} is a rule expression that matches all nodes that are not listed.
 """
 
 PORT_MAX = 65_535

@@ -17,7 +17,10 @@ from msgspec import Struct
 from standfast.base.decoding import DECODE_ERRORS
 
 ATTRIBUTE_BYTES_MAX = 64 * 1024
-"""The size limit of the encoded report, because every node keeps it in the CIB. Results beyond it are left out."""
+"""The size limit of an encoded readiness report. Results that do not fit are left out.
+
+The limit is needed because the reports are stored in the CIB of every node.
+"""
 JSON_BYTES_MAX = 8 * 1024 * 1024
 """The size limit of a decompressed report, so that a damaged attribute cannot exhaust the memory."""
 FILE_MISSING = "missing"
@@ -26,7 +29,10 @@ NO_SUCH_USER = -1
 
 
 class ProblemCode(StrEnum):
-    """The codes of the problems that evidence.py treats specially. Any other problem means that the resource would not start."""
+    """The codes of those failed readiness tests that diagnosis/evidence.py evaluates individually.
+
+    Any other code means that the resource would not start on the node.
+    """
 
     INTERFACE = "readiness.interface"
     LIBRARY = "readiness.library"
@@ -34,9 +40,9 @@ class ProblemCode(StrEnum):
     REPLICA_UNUSABLE = "readiness.replica-unusable"
     REPLICATION_UNKNOWN = "readiness.replication-unknown"
     LOSS_ENDS_SERVICE = "readiness.loss-ends-service"
-    """The resource works on this node, but the other nodes could not continue it if this node were lost."""
+    """The resource works on this node, but no other node could take it over if this node were lost."""
     LOSS_LOSES_DATA = "readiness.loss-loses-data"
-    """This node has data that no other node has."""
+    """Losing this node would lose data, because no other node has a copy."""
 
 
 class FileAccess(Struct, frozen=True, array_like=True):
@@ -86,14 +92,17 @@ class Problem(Struct, frozen=True, omit_defaults=True):
 
 
 class ResourceResult(Struct, frozen=True, omit_defaults=True):
-    """The results of one resource's tests on one node.
+    """The results of one resource's readiness tests on one node.
 
-    `tested` is the digest of the resource's definition and test settings. `has_run` means that the resource has run on the node
-    with this definition. `validation_rc` is the exit code of `validate-all`, or None if the agent has no such test.
-    `is_newly_invalid` means that the resource is running, but no longer validates as it did after its start. `edited` is a
-    configuration file that has changed since that start, if no validation covers the change. `is_truncated` means that the
-    resource names more files than were tested. `user_ids` has the users that the resource runs as, each with its id or
-    NO_SUCH_USER. `has_default_route` and `forwards` are set for a failover IP, unless other software controls them.
+    - `tested` is the digest of the resource's definition and test settings.
+    - `has_run` means that the resource has run on the node with this definition.
+    - `validation_rc` is the exit code of `validate-all`, or None if the agent has no such action.
+    - `is_newly_invalid` means that the resource is running, but no longer validates as it did after its start.
+    - `edited` is a configuration file that has changed since that start, if no validation covers the change.
+    - `is_truncated` means that the resource names more files than were tested.
+    - `user_ids` maps each user that the resource runs as to its uid, or to NO_SUCH_USER.
+    - `has_default_route` and `forwards` say whether the node has a default route and forwards packets. They are set only for a
+      failover IP, and not if other software controls these settings.
     """
 
     tested: str
@@ -114,13 +123,10 @@ class ResourceResult(Struct, frozen=True, omit_defaults=True):
 class ReadinessReport(Struct, frozen=True, omit_defaults=True):
     """All readiness test results of one node, by resource id.
 
-    `answered` lists the requests to run the tests that were made before these tests began.
-
-    `key_id` identifies the key with which the files' checksums were computed. Checksums in two reports can be compared only if
-    it is the same.
-
-    `action_limit` is how many operations the node runs at once. `has_own_limit` is True if the cluster option
-    `node-action-limit` does not override that number.
+    - `answered` lists the requests for a test run that this report answers: those made before the tests began.
+    - `key_id` identifies the key used for the files' checksums. Only checksums made with the same key are comparable.
+    - `action_limit` is how many operations the node runs at once.
+    - `has_own_limit` is True if the cluster option `node-action-limit` does not override `action_limit`.
     """
 
     results: Mapping[str, ResourceResult]

@@ -30,13 +30,17 @@ BEFORE_US, AFTER_US = 10 * US_PER_S, 10 * US_PER_S
 
 _FENCING_ACTIONS_THAT_STOP_HOST = ("off", "reboot")
 SIMULTANEITY_WINDOW_US = 5 * US_PER_S
-"""Events on different members within this time count as simultaneous. It allows for clock skew, and for the time that an
-isolated node takes to release its addresses.
+"""Events on different members count as simultaneous if they are at most this far apart.
+
+The value allows for clock skew, and for the time that an isolated node takes to release its addresses.
 """
 
 METRIC_PERIODS_DAYS = (1, 30)
 METRIC_RETENTION_US = 600 * US_PER_S
-"""A failover stays in the metrics this long even if another follows, because both may happen between two scrapes."""
+"""How long a failover stays in the metrics after it happened, even if the same resource fails over again.
+
+Otherwise Prometheus would miss the first of two failovers between two scrapes.
+"""
 
 MetricSample = tuple[str, str, dict[str, str], float]
 """One metric sample: name without prefix, help text, labels and value."""
@@ -75,7 +79,10 @@ class Failover:
 
 
 def failovers(entries: Iterable[Entry] | PlacementReplay) -> tuple[Failover, ...]:
-    """Return all failovers, oldest first, whether one node measured them or they were derived from several nodes' entries."""
+    """Return all failovers in the history, oldest first.
+
+    This includes failovers that no single node recorded, and that show only when the entries of several nodes are combined.
+    """
     found = [entry for entry in replay_placements(entries).entries if entry.kind == "taken" and _has_measured_outage(entry.facts)]
     return tuple(_failover_from_entry(entry, len(found) - place) for place, entry in enumerate(found))
 
@@ -156,8 +163,9 @@ class Downtime:
 
 
 def downtime_of_addresses(history: Sequence[Entry] | PlacementReplay, since_us: int, until_us: int) -> tuple[Downtime, ...]:
-    """Return the downtime of each recorded failover IP. The period starts at `since_us` or at the first entry, whichever is
-    later.
+    """Return the downtime of each failover IP in the history, between `since_us` and `until_us`.
+
+    If the history begins after `since_us`, the period starts at its first entry.
     """
     where = replay_placements(history)
     entries = where.entries
@@ -186,14 +194,14 @@ def downtime_of_addresses(history: Sequence[Entry] | PlacementReplay, since_us: 
 
 @dataclass(slots=True)
 class ReplayedResourceState:
-    """What is known about one resource at a given point while the history entries are read in order.
+    """What the history entries read so far say about one resource.
 
-    - `on` holds the nodes that reported it as up.
-    - `shown_on` is the node that was last shown as taking it over.
-    - `ended` is the entry that began its current outage.
-    - `is_double` means that it runs on both sides of a partition.
-    - `is_clone` means that it has several instances, so that stopping one is not an outage.
-    - `fenced` is the node that ran it when that node was fenced.
+    - `on` holds the nodes that reported the resource as running.
+    - `shown_on` is the node that the corrected history last shows as starting the resource or taking it over.
+    - `ended` is the entry that began the current outage, if there is one.
+    - `is_double` means that the resource runs on both sides of a partition.
+    - `is_clone` means that the resource has several instances, so that stopping one is not an outage.
+    - `fenced` is the node that was fenced while it ran the resource.
     """
 
     on: dict[str, None] = field(default_factory=dict)
@@ -207,8 +215,10 @@ class ReplayedResourceState:
 
 
 def replay_placements(entries: Iterable[Entry] | PlacementReplay) -> PlacementReplay:
-    """Replay the entries, which must be oldest first, into a PlacementReplay. An existing PlacementReplay is
-    returned unchanged."""
+    """Return a PlacementReplay of the history entries, which must be oldest first.
+
+    If `entries` is already a PlacementReplay, return it unchanged.
+    """
     return entries if isinstance(entries, PlacementReplay) else PlacementReplay(tuple(entries))
 
 
@@ -271,7 +281,7 @@ class PlacementReplay:
         elif entry.kind == "begun":
             for each in self.resources.values():
                 if len(each.on) > 1:
-                    # The resource is listed on several nodes, and this one has just restarted, so remove it from the list.
+                    # This node has just restarted and the resource also runs elsewhere, so forget the copy on this node.
                     each.on.pop(entry.node, None)
 
     def _on_node_fenced(self, node: str) -> None:
@@ -310,9 +320,9 @@ class PlacementReplay:
         return entry
 
     def _is_clean_stop(self, entry: Entry) -> bool:
-        """Return True if the entry records that a node released a resource because it was shutting down.
+        """Return True if the history entry records that a node stopped a resource because the node was shutting down.
 
-        This distinguishes it from a node that gives up a resource when a network partition ends.
+        Return False if the node stopped it for another reason, for example as a duplicate after a network partition ended.
         """
         stops_us = self._stops.get(entry.node, ())
         return entry.kind == "released" and bisect_right(stops_us, entry.at_us + AFTER_US) > bisect_left(stops_us, entry.at_us)
@@ -349,16 +359,16 @@ class PlacementReplay:
 
 
 def _view_node_names(view: Entry, field_name: str) -> tuple[str, ...]:
-    """Return the node names in the fact `field_name` (such as "members") of a membership entry.
+    """Return the node names that a history entry about a membership change lists under `field_name`, such as "members".
 
-    A value of an unexpected type, which another release may have stored, is tolerated.
+    Return no names if the value is not a list, because another release may have stored it differently.
     """
     found = view.facts.get(field_name)
     return tuple(map(str, found)) if isinstance(found, list | tuple) else ()
 
 
 def _silence_before_view_ms(view: Entry, node: str) -> int:
-    """Return for how long a lost node had been silent when the view was installed, or 0 if the entry does not say."""
+    """Return how long `node` had been silent before the membership change `view` removed it, or 0 if that was not recorded."""
     by_node = view.facts.get("silent_ms")
     silent_ms = by_node.get(node) if isinstance(by_node, dict) else None
     return silent_ms if isinstance(silent_ms, int) else 0
@@ -396,10 +406,10 @@ def _on_service_ended(entry: Entry, state: ReplayedResourceState, *, is_clean_st
 
 
 def _start_entry_with_outage(entry: Entry, stop_entry: Entry, cause: str, fenced_node: str) -> Entry:
-    """Return a copy of `entry`, a resource's start, with the outage since the resource's earlier stop (`stop_entry`) added.
+    """Return a copy of `entry`, the history entry of a resource's start, that also says how long the resource was down.
 
-    The node that started the resource may not have recorded that outage. It may have missed or forgotten the stop, or the
-    fencing of the previous node (`fenced_node`). `cause` is the cause of the failover.
+    The outage is measured from `stop_entry`, and `cause` says why it happened. This is needed if the starting node did not
+    record the outage itself. That node may have missed or forgotten the stop, or the fencing of `fenced_node`.
     """
     if cause == LOST and not fenced_node:
         return entry
@@ -418,9 +428,10 @@ def _start_entry_with_outage(entry: Entry, stop_entry: Entry, cause: str, fenced
 
 
 def history_metrics(history: Sequence[Entry] | PlacementReplay, now_us: int) -> Iterator[MetricSample]:
-    """Yield the history's gauges, grouped by name.
+    """Yield the Prometheus gauges that are computed from the history, grouped by name.
 
-    They cover the last change of each kind, each resource's last failover, and each failover IP's downtime.
+    They give the time since the membership, services or configuration last changed, each resource's last failover, and each
+    failover IP's downtime.
     """
     where = replay_placements(history)
     changed_us: dict[str, int] = {}

@@ -39,8 +39,9 @@ def run_action(resource: str, agent: str, action: str, parameters: Mapping[str, 
 def run_action_capturing_output(
     resource: str, agent: str, action: str, parameters: Mapping[str, str], timeout_s: float, verbosity: int = 0
 ) -> ActionResult:
-    """Run the action like `run_action`, but capture its output. `verbosity` 1 enables debug messages, and 2 also traces the
-    script.
+    """Run the agent action like `run_action`, but capture its output.
+
+    A `verbosity` of 1 enables debug messages, and 2 also traces the script.
     """
     # Without these settings, ocf-shellfuncs sends messages to the log instead of stderr when there is no terminal.
     more = {

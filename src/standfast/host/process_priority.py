@@ -1,6 +1,9 @@
-"""Sets process priorities: high for the manager and the tools, so that CPU load does not delay them, and idle for the
-background analysis of possible failures. A command runs at normal priority until it calls this module, so this module imports
-almost nothing.
+"""Sets the CPU priorities of Standfast's processes.
+
+The manager and the tools get a high priority, so that CPU load does not delay them. The background analysis of possible
+failures gets idle priority.
+
+A command runs at normal priority until it calls this module, so this module imports almost nothing.
 """
 
 from __future__ import annotations
@@ -37,7 +40,7 @@ def use_interactive_priority() -> None:
         return
     _signal.signal(_signal.SIGPROF, lambda _number, _frame: _drop_real_time_priority())
     _signal.setitimer(_signal.ITIMER_PROF, REAL_TIME_CPU_BUDGET_S)
-    atexit.register(_signal.setitimer, _signal.ITIMER_PROF, 0)  # At exit, Python drops the handler and SIGPROF would kill us.
+    atexit.register(_signal.setitimer, _signal.ITIMER_PROF, 0)  # While Python exits, SIGPROF has no handler and is fatal.
 
 
 def _drop_real_time_priority() -> None:

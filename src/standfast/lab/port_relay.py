@@ -21,20 +21,25 @@ CHUNK_BYTES = 1 << 16
 START_S = 10.0
 
 AS_THIRD = ("sh", "-c", 'exec "$0" "$@" 3<&0 </dev/null')
-"""A command prefix that moves stdin to descriptor 3, because Python refuses to start with a directory as its stdin."""
+"""A command prefix that moves stdin to file descriptor 3.
+
+The relay process inside a lab host gets the sockets' directory as its stdin, and Python refuses to start with such a stdin.
+"""
 
 Serve = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Coroutine[None, None, None]]
 Seen = Callable[[bytes], None]
 
 
 class Relay:
-    """Lets lab hosts reach ports on the real machine's 127.0.0.1. `requests` lists each HTTP request line so far, as (port,
-    line).
+    """Lets lab hosts reach ports on the real machine's 127.0.0.1.
+
+    `requests` lists the HTTP requests that have passed through, as (port, request line).
     """
 
     def __init__(self, folder: Path, ports: tuple[int, ...], through: Mapping[int, int] | None = None) -> None:
-        """Start the relay, with its Unix sockets in `folder`. `through` redirects a port to another local port, such as a
-        proxy's.
+        """Start the relay for `ports`, with its Unix sockets in `folder`.
+
+        `through` maps a port to another local port that gets its connections instead, such as the port of a proxy.
         """
         self.requests: list[tuple[int, str]] = []
         self._folder = folder
@@ -52,7 +57,7 @@ class Relay:
         host.start([*AS_THIRD, sys.executable, __file__, *map(str, self._ports)], self._folder / "relay.log", self._folder)
 
     def writes(self) -> list[str]:
-        """Return the request lines of all requests other than GET. Token requests are included."""
+        """Return the request lines of all HTTP requests other than GET, including requests for an authentication token."""
         return [line for _, line in self.requests if not line.startswith("GET")]
 
     def close(self) -> None:

@@ -1,20 +1,20 @@
-"""Compares the desired state with the observed ports, and plans the next batch of changes. No I/O.
+"""Plans the changes to Neutron ports that let the nodes use their failover IPs in OpenStack. No I/O.
 
-A "pair" is an allowed address pair on a node's port. A "VIP port" is an unbound port that reserves a failover IP. The "mode"
-is the value of the cluster property `openstack-mode`.
+A "pair" is an allowed address pair on a node's port. A "VIP port" is an unbound port that reserves a failover IP. The "holder"
+is the node that runs the failover IP. The "mode" is the value of the cluster property `openstack-mode`.
 
-`plan` returns the changes that can be made concurrently. It is called again on the new state until none remain. So the order
-follows from the state: an address gets its VIP port before any pair, and our ports are deleted last. If a reconciliation is
-interrupted, the next one continues its work.
+`plan` compares the desired state with the observed ports, and returns the changes that can be made concurrently. It is called
+again on the new state until no changes remain. So the order follows from the state: an address gets its VIP port before any
+pair, and the VIP port is deleted last. If a reconciliation is interrupted, the next one continues its work.
 
-Foreign pairs are never removed. A pair is removed only if one of our VIP ports (device_owner `standfast:vip`, device_id this
-cluster) shows that the address was ours. Pairs that existed before that port are listed in its description (`kept ...`) and
-stay.
+Pairs that someone else added are never removed. A pair is removed only if a VIP port of this cluster (device_owner
+`standfast:vip`, device_id this cluster) shows that the address was the cluster's. Pairs that existed before that VIP port are
+listed in its description (`kept ...`) and stay.
 
-The mode `exclusive` makes an address a fixed address of its holder's port, except in a subnet with DHCP. DHCP serves one
-address per port and subnet (dnsmasq the last in text order, OVN the first), so the holder could lose its own address at the
-next renewal. In such a subnet the address keeps its VIP port, and only the holder gets a pair, after all other nodes have lost
-theirs.
+The mode `exclusive` makes a failover IP a fixed IP of its holder's port, except in a subnet with DHCP. DHCP serves one address
+per port and subnet (dnsmasq the last in text order, OVN the first). The holder could therefore lose its own address at the
+next renewal. In such a subnet the failover IP keeps its VIP port, and only the holder gets a pair, after all other nodes have
+lost theirs.
 """
 
 from __future__ import annotations
@@ -40,9 +40,10 @@ from standfast.openstack.neutron_api import (
 from standfast.openstack.wanted_addresses import AddressAllowMode, DesiredAddress, DesiredNode, DesiredState
 
 VIP_PORT_PLACEHOLDER_NODE = "its own port"
-"""Stands in for the node name in a problem report that concerns the port that reserves a failover IP, and no node's port.
+"""Marks an error as concerning the Neutron port that reserves a failover IP, rather than a node's port.
 
-Such a problem does not keep the address from being allowed on the nodes' ports.
+Errors are recorded by (address, node name), and this text takes the place of the node name. Such an error does not keep the
+nodes from using the address.
 """
 PREEXISTING_PAIRS_KEYWORD = "kept"
 PORT_ID_PREFIX_CHARS = 8
@@ -51,10 +52,10 @@ DESCRIPTION_CHARS_MAX = 255
 
 @dataclass(frozen=True, slots=True)
 class FencingMark:
-    """The mark that a node writes into another node's port description when it blocks that port (openstack-mode=fenced).
+    """The note in a Neutron port's description that says that fencing has blocked the port (openstack-mode=fenced).
 
-    `by` says who blocked the port, and `is_down` whether the port was disabled. `number` changes with each write, because
-    Neutron gives the port no new revision for a write that changes nothing.
+    `by` is the node that blocked the port, and `is_down` says whether the port was disabled. Neutron gives a port no new
+    revision for a write that changes nothing, so `number` changes with each write.
     """
 
     by: str
@@ -98,11 +99,13 @@ def _with_address_notes(description: str, addresses: list[str]) -> str:
 
 @dataclass(slots=True)
 class ObservedPorts:
-    """The observed state of the cloud.
+    """The Neutron ports and subnets as they were last read from OpenStack.
 
-    `ports` are the nodes' ports by id, and `of_node` maps each node to its port ids. `vips` maps each wanted address to the
-    ports that have it. `leftovers` are our obsolete VIP ports. `departed` are the ports of removed nodes. `strangers` are all
-    other ports in the nodes' networks, or None if not read.
+    - `ports` are the nodes' ports by id, and `of_node` maps each node to its port ids.
+    - `vips` maps each configured failover IP to the ports that have it.
+    - `leftovers` are ports that this cluster created to reserve failover IPs that it no longer needs.
+    - `departed` are the ports of nodes that were removed from the cluster.
+    - `strangers` are all other ports in the nodes' networks, or None if they were not read.
     """
 
     ports: dict[str, Port] = field(default_factory=dict)
@@ -128,7 +131,7 @@ class ObservedPorts:
         return next((node for node, ports in self.of_node.items() if port in ports), "")
 
     def replace(self, port: Port) -> None:
-        """Update the observed state with the port returned by a write."""
+        """Replace the stored copy of a Neutron port with `port`, the new version that Neutron returned after a change."""
         if port.id in self.ports:
             self.ports[port.id] = port
         self.departed = tuple(port if old.id == port.id else old for old in self.departed)
@@ -148,11 +151,11 @@ class ObservedPorts:
 
 @dataclass(frozen=True, slots=True)
 class HomeNetwork:
-    """The network to which a failover IP belongs.
+    """The Neutron network to which a failover IP belongs.
 
-    `has_subnet` is True if a subnet contains the address, so that the address can have a VIP port. `is_automatic` is True if
-    that subnet does not allow choosing addresses, so that the VIP port cannot have the failover IP as a fixed address.
-    `has_dhcp` is True if the subnet uses DHCP, so that the failover IP must not become a fixed address of a node's port.
+    - `has_subnet`: a subnet contains the address, so a port can reserve the address.
+    - `is_automatic`: that subnet does not allow choosing addresses, so the address cannot be that port's fixed IP.
+    - `has_dhcp`: that subnet uses DHCP, so the address must not become a fixed IP of a node's port.
     """
 
     network: str
@@ -176,7 +179,7 @@ class CreateVipPort:
 
 @dataclass(frozen=True, slots=True)
 class ClaimVipPort:
-    """Action: mark a Neutron port that reserves a failover IP, but names no cluster, as belonging to this cluster."""
+    """Action: record this cluster as the owner of a Neutron port that reserves a failover IP and has no cluster name yet."""
 
     address: DesiredAddress
     port: Port
@@ -184,11 +187,11 @@ class ClaimVipPort:
 
 @dataclass(frozen=True, slots=True)
 class DisablePortSecurity:
-    """Action: turn off port security on the port that reserves a failover IP (its VIP port).
+    """Action: turn off port security on the Neutron port that reserves a failover IP (its VIP port).
 
-    This is needed in a network in which no node has port security. No port there has an allowed address pair, so OVN does not
-    treat the address as virtual, and answers ARP for it with the VIP port's MAC (ignore_lsp_down, Neutron Yoga to 2023.1). OVN
-    does not answer for a port without port security.
+    This keeps OVN from answering ARP for the failover IP with the VIP port's MAC, which no node has. OVN gives that answer
+    unless some port lists the address in an allowed address pair (ignore_lsp_down, Neutron Yoga to 2023.1). No port can do so
+    in a network in which no node has port security. OVN does not answer for a port without port security.
     """
 
     address: DesiredAddress
@@ -199,8 +202,10 @@ class DisablePortSecurity:
 class SetPortAddresses:
     """Action: replace the allowed address pairs, the fixed IPs, or both on a node's port.
 
-    `gives` lists the addresses that this adds, and `takes` those that it removes. `mark`, if set, is the note that fencing
-    left in the port's description, which is removed (address_moves.py). If fencing disabled the port, it is enabled again.
+    `gives` lists the addresses that the action adds, and `takes` those that it removes.
+
+    If `mark` is set, the action also undoes the fencing of the port (address_moves.py). It removes that note from the port's
+    description, and enables the port if fencing disabled it.
     """
 
     node: str
@@ -249,7 +254,7 @@ class AddressProblem:
 
 @dataclass(slots=True)
 class Plan:
-    """The next batch of changes, and the problems that block others."""
+    """The next batch of changes to Neutron ports, and the problems that prevent further changes."""
 
     actions: list[Action] = field(default_factory=list)
     troubles: list[AddressProblem] = field(default_factory=list)
@@ -283,7 +288,7 @@ def plan(desired: DesiredState, observed: ObservedPorts, blocked: Iterable[tuple
             continue
         wanted.setdefault(home.network, []).append(item)
 
-    # Update the nodes' ports only after the address reservations are settled, so that each port is written once.
+    # Change the nodes' ports only once no failover IP is left to reserve, so that each port is written only once.
     if not made.actions:
         _plan_node_port_updates(made, desired, observed, wanted, skip)
         _plan_cleanup(made, desired, observed)
@@ -311,8 +316,9 @@ def home_network_of(desired_address: DesiredAddress, desired: DesiredState, obse
 
 
 def needs_fixed_ip_on_node_port(desired_address: DesiredAddress, desired: DesiredState, observed: ObservedPorts) -> bool:
-    """Return True if the failover IP must be a fixed IP on the port of the node that runs it, instead of being reserved by a
-    separate port.
+    """Return True if the failover IP must be a fixed IP on the port of the node that runs it.
+
+    Otherwise a separate Neutron port reserves the address.
     """
     if desired.mode is not AddressAllowMode.EXCLUSIVE or not is_single_address(desired_address.address):
         return False
@@ -321,10 +327,10 @@ def needs_fixed_ip_on_node_port(desired_address: DesiredAddress, desired: Desire
 
 
 def nodes_holding_address_in_cloud(desired_address: DesiredAddress, desired: DesiredState, observed: ObservedPorts) -> list[str]:
-    """Return the nodes to which Neutron has assigned the failover IP: normally those whose port has it as a fixed IP.
+    """Return the nodes to which Neutron has assigned the failover IP, normally as a fixed IP of their port.
 
-    In a subnet with DHCP, openstack-mode=exclusive uses allowed address pairs instead of fixed IPs. There the node that runs
-    the failover IP is returned once its own ports allow the address and no other node's port does.
+    In a subnet with DHCP, openstack-mode=exclusive uses allowed address pairs instead of fixed IPs. There, the address counts
+    as assigned to the node that runs it as soon as only that node's ports allow it.
     """
     fixed = [node for port in observed.vips.get(desired_address.address, ()) if (node := observed.node_of(port.id))]
     home = home_network_of(desired_address, desired, observed)
@@ -354,18 +360,19 @@ def _is_allowed_on_other_nodes(desired_address: DesiredAddress, observed: Observ
 
 
 def ovn_may_answer_arp(port: Port, observed: ObservedPorts) -> bool:
-    """Return True if OVN may wrongly answer ARP for a failover IP with the MAC of `port`, which only reserves the address.
+    """Return True if OVN may answer ARP for a failover IP with the wrong MAC address.
 
-    That happens if `port` has port security and no node's port in its network does.
+    `port` is the Neutron port that reserves the failover IP and belongs to no server. OVN may answer with its MAC if `port`
+    has port security and no node's port in the same network does.
     """
     nodes = [own.has_port_security for own in observed.ports.values() if own.network == port.network]
     return bool(port.has_port_security and port.fixed_ips) and set(nodes) == {False}
 
 
 def parse_preexisting_pair_ports(description: str) -> tuple[str, ...]:
-    """Return the shortened port ids that are listed in the description of a VIP port (the port that reserves a failover IP).
+    """Return the shortened ids of the node ports that allowed a failover IP before Standfast began to manage the address.
 
-    They identify the node ports that already allowed the address before Standfast created the VIP port.
+    The ids are read from `description`, the description of the Neutron port that reserves the failover IP.
     """
     _, found, rest = description.partition(f"; {PREEXISTING_PAIRS_KEYWORD} ")
     return tuple(rest.split()) if found else ()
@@ -381,7 +388,10 @@ def vip_port_description(desired_address: DesiredAddress, preexisting_port_ids: 
 
 
 def is_own_vip_port(port: Port, cluster: str) -> bool:
-    """Return True if Standfast created `port` to reserve a failover IP, either for `cluster` or without naming a cluster."""
+    """Return True if `port` is a port that Standfast created to reserve a failover IP, and belongs to `cluster`.
+
+    A port that is labelled with no cluster name also counts.
+    """
     return port.owner == VIP_DEVICE_OWNER and port.device in (cluster, "")
 
 
@@ -436,10 +446,10 @@ def _ensure_address_reserved(
                 port_plan.actions.append(DisablePortSecurity(desired_address, port))
         return True
 
-    # The rest of this function plans a Neutron port that reserves the failover IP.
-    # If a user's port already reserves it, the new port only records that this cluster uses the address.
+    # The remaining code plans to create this cluster's Neutron port that reserves the failover IP.
+    # If a manually created port already reserves the address, the new port only records that this cluster uses it.
     if (desired_address.address, VIP_PORT_PLACEHOLDER_NODE) in skipped_pairs:
-        # Neutron refused to create the port that reserves the failover IP. Let the nodes use it without a reservation.
+        # Neutron has refused to create a port that reserves the failover IP, so let the nodes use the address unreserved.
         return True
     if is_fixed and (
         user := next((port for port in observed.strangers or () if port.has_address_pair_for(desired_address.address)), None)
@@ -457,9 +467,9 @@ def _ensure_address_reserved(
 
 
 def _is_foreign_port(port: Port, desired: DesiredState, observed: ObservedPorts) -> bool:
-    """Return True if this unbound port belongs to another cluster, a server or another project.
+    """Return True if `port`, which has a failover IP but is no node's port, belongs to another cluster, server or project.
 
-    An ownerless port in the nodes' project is assumed to be a hand-made reservation for the address.
+    A port without an owner in the nodes' project is not foreign: it is taken for a manual reservation of the address.
     """
     if is_own_vip_port(port, desired.cluster):
         return False
@@ -486,11 +496,12 @@ def _plan_vip_deletion(port_plan: Plan, desired: DesiredState, desired_address: 
 def _plan_fixed_ip_release(
     port_plan: Plan, desired: DesiredState, observed: ObservedPorts, desired_address: DesiredAddress, port: Port
 ) -> bool:
-    """Plan what to do about a failover IP that is a fixed IP of a node's port although it should not be.
+    """Plan to remove a failover IP from the fixed IPs of a node's port, where it should not be.
 
-    If the cluster put the address there (openstack-mode=exclusive), turn it into an allowed address pair. Otherwise it is the
-    node's own address, which is reported as an error. Always return False, because the address is not reserved yet in either
-    case.
+    If the cluster put the address there (openstack-mode=exclusive), turn it into an allowed address pair. Otherwise the
+    address is the node's own, so report an error and change nothing.
+
+    Always return False, which tells the caller that the address is not reserved yet.
     """
     node = observed.node_of(port.id)
     if port.id in port_plan.updated_port_ids:
@@ -548,7 +559,7 @@ def _plan_node_port_update(
         _plan_exclusive_mode_changes(port_plan, desired, observed, node, port, desired_addresses)
         return
     if node.is_fenced:
-        return  # Leave a lost node's port alone here, because address_moves.py is blocking it.
+        return  # The node is being fenced: address_moves.py blocks its port, so do not change it here.
     mark = fencing_mark_of(port)
     if mark is not None and _is_fenced_by_other_partition(mark, desired):
         port_plan.troubles += [
@@ -612,7 +623,7 @@ def _plan_exclusive_mode_changes(
 def _obsolete_address_pairs(desired: DesiredState, observed: ObservedPorts, port: Port) -> tuple[str, ...]:
     """Return the addresses to remove from the allowed address pairs of `port`.
 
-    These are the revoked addresses, and those that Standfast added for a failover IP that no longer exists.
+    These are the addresses named in `crm openstack revoke`, and those that Standfast added for a deleted failover IP.
     """
     found = list(desired.revoked)
     for vip in observed.leftovers:
@@ -622,8 +633,9 @@ def _obsolete_address_pairs(desired: DesiredState, observed: ObservedPorts, port
 
 
 def _obsolete_fixed_ips(desired: DesiredState, observed: ObservedPorts, port: Port) -> tuple[str, ...]:
-    """Return the obsolete fixed addresses that the cluster added to this port under openstack-mode=exclusive. Return none if
-    removing them would leave the port without a fixed address.
+    """Return the fixed IPs that the cluster added to `port` (openstack-mode=exclusive) and no longer needs.
+
+    Return nothing if removing them would leave the port without any fixed IP.
     """
     ours = (*observed.given, *_addresses_noted_in_description(port))
     found = tuple(ip for ip in port.addresses if ip in ours and desired.is_unwanted(ip))
@@ -633,9 +645,7 @@ def _obsolete_fixed_ips(desired: DesiredState, observed: ObservedPorts, port: Po
 def _plan_address_removal(
     port_plan: Plan, node: str, port: Port, removed_pairs: tuple[str, ...], removed_fixed_ips: tuple[str, ...]
 ) -> None:
-    """Plan one write that removes these allowed address pairs and fixed IPs from a node's port. Do nothing if
-    both are empty.
-    """
+    """Plan one write that removes the given allowed address pairs and fixed IPs, if any, from a node's port."""
     if removed_pairs or removed_fixed_ips:
         pairs = port.updated_address_pairs(less=removed_pairs) if removed_pairs else None
         rest = tuple(fixed for fixed, ip in zip(port.fixed_ips, port.addresses, strict=True) if ip not in removed_fixed_ips)

@@ -1,10 +1,9 @@
-"""Assembles the manager's decision logic into `ManagerEventRouter`, which does no I/O. The daemon and the simulator both use
-this class.
+"""Connects the parts of the manager's decision logic in `ManagerEventRouter`, which does no I/O.
 
     ManagerEventRouter.step(now, event) -> effects, in the order in which they must be performed
 
-The class only routes. Each effect of a part of the manager either becomes an event for another part, or is returned to the
-runtime.
+The daemon and the simulator both use this class. It only routes: each effect of one part either becomes an event for another
+part, or is returned to the runtime.
 """
 
 from __future__ import annotations
@@ -172,8 +171,8 @@ class ManagerEventRouter:
     def _on_engine_event(self, now: Now, event: EngineEvent) -> tuple[NodeEffect, ...]:
         """Pass an event of the cluster engine to the controller, and return the resulting effects.
 
-        During a long outage of the engine, the controller works with a substitute membership that contains only this node.
-        If the event announces a real membership again, the substitute is ended first.
+        During a long outage of the engine, the controller is given a made-up membership that contains only this node. When
+        the engine reports a real membership again, the controller is first told that the made-up one has ended.
         """
         effects: tuple[NodeEffect, ...] = ()
         if self._outage.has_single_node_view and isinstance(event.event, ViewInstalled):
@@ -192,7 +191,10 @@ class ManagerEventRouter:
         self.openstack.check()
 
     def _process_internal_events(self, now: Now, effects: Iterable[object], *events: object) -> tuple[NodeEffect, ...]:
-        """Pass effects between the parts until none has an event left to handle. Return the effects for the runtime."""
+        """Deliver `events` and `effects` to the manager's parts, and then the effects that those produce, until none is left.
+
+        Return the I/O effects, which the runtime must perform.
+        """
         waiting: deque[object] = deque(events)
         out: list[NodeEffect] = []
         for _ in range(INTERNAL_EVENTS_MAX):

@@ -13,7 +13,7 @@ from functools import lru_cache
 from standfast.base.cib_values import FALSE, TRUE, parse_score
 from standfast.base.durations import parse_ms
 
-TYPE_CHECKING = False  # Defined here because importing typing would slow down the start of tools.
+TYPE_CHECKING = False  # Replaces typing.TYPE_CHECKING, because importing typing slows down the tools' start.
 if TYPE_CHECKING:
     from lxml import etree
 FEATURE_SET = "3.20.5"
@@ -23,7 +23,10 @@ UINT_MAX = 4_294_967_295
 INT_MAX = 2_147_483_647
 DEFAULT_OPERATION_TIMEOUT_MS = 20_000
 OUT_OF_CLUSTER_ATTRIBUTE = "out-of-cluster"
-"""The transient attribute of a node that has lost its Corosync or etcd. no-quorum-policy=ignore does not apply to that node."""
+"""The transient node attribute that is true while a node has lost its connection to Corosync or etcd.
+
+Such a node stops its resources even with no-quorum-policy=ignore.
+"""
 
 
 class Role(IntEnum):
@@ -116,7 +119,7 @@ def node_name_sort_key(name: str) -> tuple[tuple[int, int, int, str], ...]:
     key: list[tuple[int, int, int, str]] = []
     for part in re.findall(r"\d+|\D", name, re.ASCII):
         if part.isdigit() and part.isascii():
-            # Relative to other characters, a number sorts like the character '0'.
+            # Compared with a letter or a symbol, any number sorts where the digit '0' would.
             key.append((ord("0"), int(part), len(part), ""))
         else:
             key.append((ord(part.lower()) if len(part.lower()) == 1 else ord(part), 0, 0, ""))

@@ -49,8 +49,9 @@ STOPPING_OPERATIONS = frozenset({"stop", "demote", "notify"})
 
 @dataclass(frozen=True, slots=True)
 class DuplicatesToStop:
-    """Top-level resources that run twice after a split brain, and must stop on `losing_node` but keep running on
-    `winning_node`.
+    """Top-level resources that run twice after a split brain.
+
+    They must stop on `losing_node` and keep running on `winning_node`.
     """
 
     resources: tuple[str, ...]
@@ -59,9 +60,9 @@ class DuplicatesToStop:
     copies: frozenset[str]
     """The ids of the duplicate primitives, including members of duplicate groups and clones."""
     inactive_resources: tuple[str, ...]
-    """The ids of the resources that are inactive on the node whose duplicate resources are to be stopped.
+    """The ids of the resources that do not run on `losing_node`.
 
-    The plan that stops the duplicates must not start these resources on that node.
+    The plan that stops the duplicates there must not start any of these on that node.
     """
 
 
@@ -124,10 +125,10 @@ def _duplicates_to_stop(cluster: Cluster, resources: list[Resource], losing_node
 
 
 def _find_demoted_old_primary(cluster: Cluster) -> DuplicatesToStop | None:
-    """Find a former primary that still has to be stopped after a split brain.
+    """Find a clone instance that was demoted as the second primary after a split brain, but has not been stopped yet.
 
-    Such an instance was demoted after another instance had been promoted. Its stop did not follow, because agents update their
-    promotion score when they demote, and that update aborts the transition.
+    The stop can get lost because the agent updates its promotion score during the demote, which aborts the transition. Such an
+    instance is recognized by having been demoted after another instance was promoted.
     """
     for rsc in cluster.resources:
         if rsc.removed or not _is_single_primary_clone(rsc) or not rsc.managed or "multiple-active" in rsc.meta:
@@ -163,7 +164,10 @@ def _surviving_copy_sort_key(
 
 
 def _colocated_sets(cluster: Cluster) -> list[list[Resource]]:
-    """Partition the top-level primitives, groups and single-primary clones into sets linked by positive colocations."""
+    """Group the resources that colocation constraints with a positive score keep together.
+
+    Only top-level primitives, groups and clones with promoted-max=1 are considered.
+    """
     units = [
         rsc
         for rsc in cluster.resources
@@ -185,16 +189,17 @@ def _is_single_primary_clone(rsc: Resource) -> bool:
 
 
 def _single_instance_parts(rsc: Resource) -> Iterable[Resource]:
-    """Return the parts of a resource that may be active on only one node. A promotable clone is returned whole, because only
-    its promoted instance must be unique.
+    """Return the members of a group, or else the resource itself. Each of these may be active on only one node.
+
+    A promotable clone is returned as a whole, because only its promoted instance must be unique.
     """
     return (rsc,) if rsc.promotable else rsc.children or (rsc,)
 
 
 def _nodes_running_resource(rsc: Resource) -> list[Node]:
-    """Return the online nodes that are not unclean and on which the resource is active, unless the resource is blocked.
+    """Return the nodes on which the resource is active, or for a promotable clone those on which it is promoted.
 
-    For a promotable clone, return only the nodes on which it is promoted.
+    Offline and unclean nodes are left out. A blocked resource counts as running nowhere.
     """
     if rsc.promotable and rsc.children:
         return [node for child in rsc.children if child.role is Role.PROMOTED for node in _nodes_running_resource(child)]
@@ -248,8 +253,8 @@ def _keep_only_stops(graph: Graph, copies: frozenset[str]) -> Graph:
 
     The prerequisites of those stops are kept, but anything that depends on a start is dropped.
 
-    If a remote connection is duplicated, actions on its remote node are dropped too, because the other connection manages
-    them.
+    If the duplicate is a connection to a Pacemaker Remote node, the actions on that node are dropped too. The surviving
+    connection still manages that node's resources.
     """
     there = {action.id for action in graph.actions if action.node in copies}
     rest = (action for action in graph.actions if action.id not in there)

@@ -55,8 +55,8 @@ def _derive_quorum_policy(cluster: Cluster) -> None:
     value = cluster.option("no-quorum-policy")
     cluster.policy = QuorumPolicy.FENCE if value == "suicide" else QuorumPolicy[value.upper()]
     if cluster.policy == QuorumPolicy.IGNORE and not cluster.quorate and _has_lost_membership_layer(cluster.root):
-        # This node has only lost its Corosync or etcd, so the other nodes are still alive and may take over.
-        # Resources must therefore stop here despite no-quorum-policy=ignore.
+        # This node lacks quorum only because its Corosync or etcd is gone, so the other nodes may be alive and take over.
+        # Resources must therefore stop on this node despite no-quorum-policy=ignore.
         cluster.policy = QuorumPolicy.STOP
     if cluster.policy != QuorumPolicy.FENCE:
         return

@@ -76,8 +76,8 @@ class LinkedResources:
 class ConstraintLinks:
     """Groups the top-level resources into sets that are linked, directly or indirectly, by constraints.
 
-    `simple` is true if all resource ids are unique and every name in a constraint is a resource or a tag of resources. Only
-    then may the scheduler save time by skipping unchanged resources.
+    The scheduler may skip unchanged resources only if these sets are reliable, which the attribute `simple` says. It is True
+    if all resource ids are unique and every constraint names only existing resources or tags.
     """
 
     def __init__(self, root: etree._Element) -> None:
@@ -145,7 +145,7 @@ class ConstraintLinks:
         for top in self.tops.values():
             key = id(tops[top])
             if key not in by_top:
-                # Sort the linked resources in document order, so that equal sets compare equal however they were built.
+                # Sort the resources in their order in the CIB, so that two sets with the same members compare equal.
                 members = tops[top] if len(tops[top]) == 1 else self._in_document_order(tops[top])
                 by_top[key] = LinkedResources(tuple(members), tuple(constraints.get(key, ())))
 
@@ -157,9 +157,9 @@ class ConstraintLinks:
 
 
 def _can_plan_independently(cluster: Cluster) -> bool:
-    """Return True if resources that no constraint links can be planned independently of each other.
+    """Return True if resources with no constraint between them cannot affect each other's placement or actions.
 
-    Some cluster-wide features make that impossible, because they let unrelated resources affect each other.
+    That is not so if the cluster uses a feature such as utilization, shutdown locks, unfencing or remote nodes.
     """
     return not (
         uses_utilization(cluster)
@@ -218,10 +218,10 @@ def _has_no_outside_orderings(parts: list[Resource]) -> bool:
 
 
 def _replayable_effects_of_resource(cluster: Cluster, top: Resource) -> SkippedResourceEffects | None:
-    """Return the side effects that planning the top-level resource `top` had on the rest of this scheduler run.
+    """Return how planning the top-level resource `top` affected other resources: the node load and action ids that it added.
 
-    A later run saves time by not planning `top` again if it is unchanged, and replays these effects instead. Return None if a
-    replay is impossible, because some actions of `top` were created while other resources were planned.
+    A later scheduler run skips `top` if it is unchanged, and applies these saved effects instead. Return None if that would be
+    wrong, because some actions of `top` were created while other resources were being planned.
     """
     parts = list(walk_resources([top]))
     first, end = cluster.notes.action_id_ranges[top]
@@ -246,19 +246,19 @@ class WronglySkippedError(Exception):
 
 
 def _placeholder_for_skipped_resource(rsc: Resource, effects: SkippedResourceEffects) -> Resource:
-    """Return a placeholder for an unchanged resource that the scheduler does not plan again.
+    """Return a stand-in for a resource that the scheduler skips because it is unchanged.
 
-    The placeholder replays `effects`, the side effects that planning the resource had in an earlier run.
+    The stand-in carries `effects`: how many instances the resource put on each node, and how many action ids it used.
     """
     managed = has_flag_recursive(rsc, "managed")
     return Resource(rsc.id, Variant.PRIMITIVE, rsc.xml, None, settled=effects, priority=rsc.priority, managed=managed)
 
 
 def replay_assignment(cluster: Cluster, rsc: Resource, *_: object, **__: object) -> None:
-    """Count an unchanged resource on the nodes where the previous scheduler run placed it, instead of placing it again.
+    """Add a skipped, unchanged resource to the resource count of each node on which an earlier scheduler run placed it.
 
-    The number of resources on each node breaks ties between nodes with equal scores. Raise WronglySkippedError if such a tie
-    decided this resource's placement and the numbers have changed since.
+    The scheduler uses these counts to choose between nodes with equal scores. Raise WronglySkippedError if the counts decided
+    this resource's placement and have changed since.
     """
     settled = rsc.settled
     assert settled is not None
@@ -271,10 +271,9 @@ def replay_assignment(cluster: Cluster, rsc: Resource, *_: object, **__: object)
 
 
 def skip_action_ids_of_resource(cluster: Cluster, rsc: Resource) -> None:
-    """Advance the action id counter past the ids that the optional actions of `rsc` would have used.
+    """Advance the action id counter as if `rsc` had been planned, although the scheduler skips it as unchanged.
 
-    The resource is unchanged, so the scheduler does not plan it again. All later actions still get the same ids as if it had
-    been planned.
+    The actions of later resources then get the same ids as in a run that skips nothing.
     """
     assert rsc.settled is not None
     cluster.next_action_id += rsc.settled.actions
@@ -375,11 +374,11 @@ class UnchangedResources:
     def _histories_to_unpack(
         self, state: etree._Element, planned_ids: list[str | None]
     ) -> tuple[list[tuple[ResourceHistory, int]], int]:
-        """Return the operation histories of a node that this scheduler run must unpack.
+        """Return one node's operation histories for the scheduler to read, without those of unchanged resources.
 
-        The histories of unchanged resources are skipped to save time. Unpacking them would have used up action ids, and later
-        actions must get the same ids either way. Each returned history therefore comes with the number of ids that the skipped
-        histories before it would have used. The second return value is the number of ids for the skipped histories at the end.
+        Reading a history can use up action ids, and later actions must get the same ids as if nothing were left out. Each
+        history is therefore paired with the number of ids to skip before it. The second return value is the number of ids to
+        skip after the last history.
         """
         rows, named, place = self._rows[state], self._named[state], self._place
         wanted = sorted((row for name in planned_ids if name in named for row in named[name]), key=place.__getitem__)
@@ -465,14 +464,14 @@ class UnchangedResources:
 
         self.stop_skipping([name for name in changed if name is not None])
         if [row for row in before if row in rows] != [row for row in rows if row in before]:
-            self.stop_skipping(None)  # The node's resource histories were reordered, so plan all resources again.
+            self.stop_skipping(None)  # The node's operation histories changed order in the CIB, so plan everything.
 
     # ---- during and after a run ----
 
     def check_skipping_is_still_valid(self, cluster: Cluster) -> None:
-        """Check that the resources which this scheduler run skips as unchanged really need no planning.
+        """Raise WronglySkippedError if this scheduler run skips a resource whose inputs have in fact changed.
 
-        Raise WronglySkippedError if a cluster option or node that affects one of them has changed since the previous run.
+        The inputs compared here are the cluster options, the node states and the node attributes.
         """
         view = self._snapshot_shared_inputs(cluster)
         before, self._view = self._view, view
@@ -497,7 +496,7 @@ class UnchangedResources:
             raise WronglySkippedError(named)
 
     def record_scheduler_run(self, cluster: Cluster, plan: Plan) -> bool:
-        """Record which resources the next scheduler run need not plan again if they stay unchanged.
+        """After a scheduler run, remember the resources that needed no action, so that the next run can skip them.
 
         Return False if the run that has just ended skipped a resource that needed planning.
         """
@@ -527,10 +526,7 @@ class UnchangedResources:
         return _ClusterWideInputs(general, tuple(dict(node.attrs) for node in cluster.nodes))
 
     def check(self) -> None:
-        """Assert, for tests, that resources that are linked by constraints are treated alike.
-
-        The scheduler saves time by skipping unchanged resources, but it must skip either all linked resources or none of them.
-        """
+        """Assert, for tests, that the scheduler skips either all or none of the resources that constraints link to each other."""
         for top, skippable in self._skippable.items():
             assert skippable.placeholder.settled is not None
             assert top in skippable.linked.tops

@@ -48,9 +48,9 @@ EVENTS_PER_MS_MAX = 20_000
 """More events than this in one simulated millisecond indicate a livelock, such as a timer in the past or a message loop."""
 
 EVENTS_PER_NODE_PAIR_MAX = 16
-"""The events allowed per pair of nodes in one simulated millisecond, before a large cluster is considered livelocked.
+"""Scales the livelock limit (events per simulated millisecond) for large clusters: this many per pair of nodes.
 
-Startup takes nine datagrams per pair, as measured with 64 nodes.
+A normal startup takes nine datagrams per pair, as measured with 64 nodes.
 """
 
 PAUSED_ENGINE_QUEUE_MAX = 4096
@@ -154,7 +154,7 @@ class EngineWorld:
         """Handle the start of an engine process. Subclasses override this hook."""
 
     def engine_ended(self, host: EngineHost) -> None:
-        """Handle the end of an engine process, which breaks the manager's connection. Subclasses override this hook."""
+        """React to the end of a host's engine process, which disconnects that host's manager. Subclasses override this hook."""
 
     def attach(self, node: NodeId) -> None:
         """Connect a node's manager to its engine. If the engine is paused, retry until it resumes."""
@@ -173,7 +173,10 @@ class EngineWorld:
             self.give(node, ClientGone(is_restart))
 
     def kill(self, node: NodeId, *, power: bool = False) -> None:
-        """Kill a node's engine. With `power`, the whole host goes silent. Otherwise its kernel sends "port unreachable"."""
+        """Kill a node's engine, or with `power` switch off the whole host.
+
+        A host that is still on answers datagrams with ICMP "port unreachable". A host that is off answers nothing.
+        """
         host = self.hosts[node]
         host.engine = None
         host.is_attached = False
@@ -302,8 +305,7 @@ class EngineWorld:
             self.at(there_us, asked)
 
     def cut_off(self, _host: EngineHost) -> str:
-        """Return the reason, such as a lost carrier, why a host knows that it is cut off from the network, or "" if it does
-        not.
+        """Return why the host knows that it has no network, such as a lost carrier, or "" if it sees no such fault.
 
         This base class always returns "", because its simulated network faults cause no carrier loss.
         """

@@ -54,7 +54,7 @@ def config(totem: str = "", own: str = ""):
         ("token: 2000", "silence_floor_ms: 3000", 3000, 3000),
     ],
 )
-def test_token_and_silence_floor_settings_set_the_limits_of_the_peer_timeout(
+def test_token_and_silence_floor_ms_determine_the_shortest_and_longest_peer_timeout(
     totem: str, own: str, shortest_ms: int, longest_ms: int
 ) -> None:
     times = timeouts_from_config(config(totem, own))
@@ -94,7 +94,7 @@ def test_timeout_table_in_the_protocol_documentation_matches_the_code() -> None:
     assert [[int(cell) for cell in row.split("|")[2:-1]] for row in rows] == derived
 
 
-def test_config_check_names_the_configured_token_and_the_way_to_faster_failover() -> None:
+def test_config_check_shows_the_timeout_from_a_long_token_and_the_setting_that_shortens_it() -> None:
     said = summary(config("token: 30000"))
     assert "declared down after 30650 ms\n" in said
     assert "standfast.silence_floor_ms" in said

@@ -36,7 +36,7 @@ def test_a_host_that_loses_etcd_stops_its_services_before_another_starts_them(tm
 
 
 @pytest.mark.parametrize("delay_ms", [1, 40])
-def test_old_etcd_leader_revoking_every_lease_stops_no_service(tmp_path: Path, delay_ms: int) -> None:
+def test_no_service_stops_if_an_old_etcd_release_revokes_all_leases_at_a_leader_change(tmp_path: Path, delay_ms: int) -> None:
     async def story() -> None:
         cluster = EtcdCluster(tmp_path, delay_ms=delay_ms)
         cluster.etcd.version = "3.4.23"
@@ -55,7 +55,7 @@ def test_old_etcd_leader_revoking_every_lease_stops_no_service(tmp_path: Path, d
 
 
 @pytest.mark.parametrize("revoked", [slice(0, 1), slice(1, 2), slice(1, 3)], ids=str)
-def test_old_etcd_leader_revoking_some_leases_stops_no_service(tmp_path: Path, revoked: slice) -> None:
+def test_no_service_stops_if_an_old_etcd_release_revokes_some_leases_at_a_leader_change(tmp_path: Path, revoked: slice) -> None:
     async def story() -> None:
         cluster = EtcdCluster(tmp_path, delay_ms=40)
         cluster.etcd.version = "3.4.23"
@@ -71,7 +71,7 @@ def test_old_etcd_leader_revoking_some_leases_stops_no_service(tmp_path: Path, r
 
 
 @pytest.mark.parametrize(("version", "elections", "waits_s"), [("3.4.23", 0, 0), ("3.4.23", 1, 1), ("3.4.31", 1, 0)])
-def test_removal_of_a_dead_host_is_delayed_only_after_a_leader_change_in_old_etcd(
+def test_dead_host_is_removed_with_a_delay_only_if_an_old_etcd_release_has_changed_its_leader(
     tmp_path: Path, version: str, elections: int, waits_s: int
 ) -> None:
     async def story() -> None:
@@ -246,7 +246,7 @@ def test_cluster_starts_even_if_etcd_is_full_of_old_revisions(tmp_path: Path) ->
     play(story)
 
 
-def test_shared_etcd_is_reported_when_nearly_full(tmp_path: Path) -> None:
+def test_etcd_shared_with_other_applications_is_reported_when_nearly_full(tmp_path: Path) -> None:
     async def story() -> None:
         cluster = EtcdCluster(tmp_path)
         await cluster.serve()
@@ -264,7 +264,7 @@ def test_shared_etcd_is_reported_when_nearly_full(tmp_path: Path) -> None:
     play(story)
 
 
-def test_filling_etcd_is_reported_if_the_user_may_not_defragment_it(tmp_path: Path) -> None:
+def test_nearly_full_etcd_is_reported_if_the_etcd_user_may_not_defragment_it(tmp_path: Path) -> None:
     async def story() -> None:
         cluster = EtcdCluster(tmp_path, count=1)
         cluster.etcd.user_is_root = False

@@ -192,7 +192,9 @@ def test_receive_never_raises_for_arbitrary_input(data: bytes, link: int, host: 
 
 @given(kind=st.sampled_from(LinkDatagramKind), content=st.binary(max_size=120))
 @settings(max_examples=examples(300), deadline=None)
-def test_authenticated_garbage_does_not_disturb_the_session(kind: LinkDatagramKind, content: bytes) -> None:
+def test_correctly_encrypted_datagram_with_invalid_content_leaves_the_session_working(
+    kind: LinkDatagramKind, content: bytes
+) -> None:
     lab = pair()
     session = lab.nodes[B].session(A)
     nonsense = _sealed_by_key_holder(lab, kind, content)

@@ -114,7 +114,7 @@ def test_address_in_a_subnet_created_later_gets_its_vip_port() -> None:
     assert rig.own_port("10.7.0.9") is not None
 
 
-def test_address_released_in_exclusive_mode_is_kept_if_added_to_the_port_by_hand() -> None:
+def test_former_failover_ip_manually_added_to_a_port_is_not_removed_in_exclusive_mode() -> None:
     """What was once ours on a port is an ordinary address of it later, and is left alone."""
     rig = Rig()
     rig.want(DesiredAddress(VIP, "ha-vip", holder="a"), mode=AddressAllowMode.EXCLUSIVE)

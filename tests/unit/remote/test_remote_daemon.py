@@ -299,7 +299,7 @@ def test_attribute_change_on_a_remote_node_is_forwarded_as_an_attrd_updater_call
     assert words == [["attrd_updater", "-n", "ping", "-N", "far", "-U", "7"]]
 
 
-def test_command_fails_with_102_if_the_remote_node_has_no_cluster_connection() -> None:
+def test_command_exits_with_code_102_if_the_remote_node_has_no_cluster_connection() -> None:
     host = Host()
     host.step(LocalRequestReceived(3, {"id": 1, "verb": "node.local"}, "root"))
     reply = host.take(AnswerCaller)[0].reply
@@ -317,7 +317,7 @@ def test_pending_command_fails_when_the_cluster_node_disconnects() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(20))
-def test_each_operation_gets_exactly_one_result_in_random_histories(seed: int) -> None:
+def test_each_operation_gets_exactly_one_result_in_random_event_sequences(seed: int) -> None:
     draw, host = random.Random(seed), Host()
     host.answers_at_once = False
     node = Pacemaker(host, 1)

@@ -57,20 +57,20 @@ def test_patroni_alert_ignores_a_host_that_is_online_or_will_be_fenced() -> None
         ({"no-quorum-policy": "ignore"}, True, ["Quorate"], "a may keep serving without a majority"),
     ],
 )
-def test_patroni_leader_is_released_only_if_the_lost_host_cannot_have_quorum(
+def test_patroni_leader_lock_is_released_only_if_the_lost_host_cannot_still_be_serving(
     options: dict[str, str], quorate: bool, flags: list[str], why: str
 ) -> None:
     assert why_host_might_still_serve("a", "ha-vip", status(options), {"quorate": quorate, "flags": flags}).startswith(why)
 
 
-def test_patroni_leader_is_not_released_if_the_address_is_in_maintenance() -> None:
+def test_patroni_leader_lock_is_not_released_if_the_failover_ip_is_in_maintenance() -> None:
     """The Patroni on that host may still be the leader."""
     quorum = {"quorate": True, "flags": ["Quorate"]}
     assert not why_host_might_still_serve("a", "ha-vip", status({}), quorum)
     assert "ha-vip is in maintenance" in why_host_might_still_serve("a", "ha-vip", status({}, managed=False), quorum)
 
 
-def test_patroni_alert_waits_for_the_address_lease_and_refuses_unbounded_ones() -> None:
+def test_patroni_alert_reads_the_failover_ip_lifetime_and_refuses_an_ip_that_never_expires() -> None:
     def primitive(parameters: str, kind: str = "IPaddr2", meta: str = "", template: str = "") -> etree._Element:
         agent = f'class="ocf" provider="heartbeat" type="{kind}"'
         sets = f"<instance_attributes>{parameters}</instance_attributes><meta_attributes>{meta}</meta_attributes>"
@@ -95,7 +95,7 @@ def test_patroni_alert_waits_for_the_address_lease_and_refuses_unbounded_ones() 
             failover_ip_lifetime_s(bad)
 
 
-def test_patroni_leader_is_released_through_patronis_own_python(
+def test_patroni_alert_releases_the_leader_lock_with_the_python_interpreter_that_runs_patroni(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     device = etree.fromstring('<resources><primitive class="stonith"><meta_attributes/></primitive></resources>')
@@ -117,7 +117,7 @@ def test_patroni_leader_is_released_through_patronis_own_python(
     assert alert_patroni.main([]) == 0, "a host without Patroni"
 
 
-def test_unfencing_device_is_recognised_through_its_template() -> None:
+def test_storage_only_fencing_device_is_detected_if_its_template_provides_unfencing() -> None:
     unfences = '<meta_attributes><nvpair name="provides" value="unfencing"/></meta_attributes>'
     template = f'<template id="t" class="stonith" type="fence_scsi">{unfences}</template>'
     assert has_storage_only_fencing(etree.fromstring(f'<resources>{template}<primitive id="disks" template="t"/></resources>'))

@@ -51,7 +51,9 @@ def test_empty_node_name_is_refused_instead_of_meaning_the_local_node(cib: Manag
     assert in_force(cib) == {"node1": "100"}
 
 
-def test_last_dampened_update_applies_the_values_of_all_nodes(cib: Manager, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_dampened_values_of_all_nodes_take_effect_together_when_the_last_delay_ends(
+    cib: Manager, monkeypatch: pytest.MonkeyPatch
+) -> None:
     seen: list[dict[str, str]] = []
 
     def other_node(seconds: float) -> None:
@@ -84,7 +86,7 @@ def test_dampened_update_is_not_applied_while_another_nodes_later_update_is_pend
 @pytest.mark.parametrize(
     ("timeout_ms", "delay", "wait_s"), [("60000", "5s", 5.0), ("10000", "30s", 2.5), ("", "30", 30.0), ("", "0", 0.0)]
 )
-def test_dampening_delay_is_capped_at_a_share_of_the_agents_timeout(
+def test_dampening_delay_is_capped_at_a_fraction_of_the_calling_agents_timeout(
     monkeypatch: pytest.MonkeyPatch, timeout_ms: str, delay: str, wait_s: float
 ) -> None:
     monkeypatch.setenv("OCF_RESKEY_CRM_meta_timeout", timeout_ms)

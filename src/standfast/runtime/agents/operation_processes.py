@@ -1,4 +1,7 @@
-"""Performs the executor's effects: runs agents, watches agents of an earlier manager, and calls systemd_units.py."""
+"""Carries out the resource operations that the executor requests.
+
+It runs agents, watches the agents that a previous manager process left running, and controls systemd units.
+"""
 
 from __future__ import annotations
 
@@ -19,9 +22,9 @@ AGENT_STATE_DIR = "/run/resource-agents"
 
 
 class OperationProcesses:
-    """Performs the effects RunAgent, RunUnit, WatchProcess and KillAgent.
+    """Starts, watches and kills the agent processes and systemd jobs that carry out resource operations.
 
-    Invariant: every run causes exactly one call of `exited`, never from inside `perform`.
+    Invariant: every operation causes exactly one call of `on_exit`, never from inside `perform`.
     """
 
     def __init__(

@@ -45,13 +45,16 @@ FILE_OWNER = "hacluster"
 DIGESTS_FILE_BYTES_MAX = 4096
 
 WRITE_BATCH_WINDOW_S = 0.05
-"""CIB changes within this time are written to cib.xml together.
+"""How long the manager waits after a CIB change before it writes cib.xml, so that a burst of changes needs one write.
 
-The delay is shorter than the startup time of pcs, so a backup that pcs makes right after a change includes that change.
+pcs takes longer than this to start, so a backup that pcs makes right after a change includes that change.
 """
 
 CIB_FILE_CHECK_INTERVAL_S = 5.0
-"""How often the manager checks whether cib.xml is missing or the cluster's key has changed, and repeats a failed write."""
+"""How often the manager checks that cib.xml still exists and that the cluster's key is unchanged.
+
+A failed write of cib.xml is retried at the same interval.
+"""
 
 
 class CibFileCopy:
@@ -193,19 +196,17 @@ class CibFileCopy:
             write_file(self._digests, _digest(xml) + b"\n" + _digest(present or b""))
             write_file(self._path, xml)
             _chown_to_hacluster(self._path)
-            # The digest file lists the versions of cib.xml that this manager wrote, so drop the previous version from it.
-            # If the previous cib.xml ever reappears, it is then recognized as a restored backup.
+            # The digest file lists the versions of cib.xml that count as this manager's own, so keep only the new one.
+            # If the previous cib.xml reappears, the manager then recognizes it as a restored backup.
             write_file(self._digests, _digest(xml))
         self._is_written = True
 
     def _on_write_failed(self, reason: str) -> None:
-        """Handle a failed write of cib.xml by deleting the outdated file, so that a pcs backup cannot save an old
-        configuration.
-        """
+        """Delete the outdated cib.xml after a failed write, so that a pcs backup cannot save an old configuration."""
         self._is_written = False
         with contextlib.suppress(OSError, Refused):
-            # Also delete the file with the cluster's identity digest.
-            # If that file remained without cib.xml, the next start would conclude that the cluster was destroyed.
+            # Before deleting cib.xml, delete the file that identifies the cluster (runtime/cluster_stamp.py).
+            # If only cib.xml were missing, the next start could conclude that pcs has destroyed the cluster.
             self._stamp.remove()
             present = read_file(self._path, XML_BYTES_MAX)
             if present is not None and self._was_written_by_us(present) and not self._signature.exists():
@@ -236,8 +237,9 @@ def _digest(data: bytes) -> bytes:
 
 
 def _chown_to_hacluster(path: Path) -> None:
-    """Make hacluster the file's owner, if that user exists. Pacemaker runs as that user, and needs the file if the cluster is
-    switched back to it.
+    """Make hacluster the file's owner, if that user exists.
+
+    Pacemaker runs as that user, and needs the file if the cluster is switched back to Pacemaker.
     """
     with contextlib.suppress(KeyError, OSError):
         user = pwd.getpwnam(FILE_OWNER)

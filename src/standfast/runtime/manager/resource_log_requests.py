@@ -29,7 +29,7 @@ LOG_TAIL_BYTES_MAX = 1 << 20
 JOURNAL_LINES_MAX = 5000
 """Only this many of the last lines in systemd's journal are searched, so that a log request costs the manager little time."""
 LOG_READ_TIMEOUT_S = 3.0
-"""How long a client waits for a node's log. The disk or the node may hang."""
+"""How long a client waits for a node's log lines. Without a limit, a hung disk or node would block the client forever."""
 OPEN_LOG_REQUESTS_MAX = 16
 """At most this many clients may wait for log lines, and at most this many log reads may wait for the disk."""
 

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 STARTUP_WAIT_S_MAX = 86_400
 REKEY_PROPAGATION_TIMEOUT_S = 3.0
 DISKLESS_NODES_MIN = 3
-"""The smallest cluster that keeps a majority after losing one node, which diskless SBD requires."""
+"""The fewest nodes with which diskless SBD works. A majority must remain after one node is lost."""
 _JOIN_USAGE = "join [--replace] [FILE]\njoin [--replace] -c MEMBER"
 _ACTIONS_WITHOUT_SYSTEMD = {"start": node_services.start_background_node, "stop": node_services.stop_background_node}
 
@@ -143,7 +143,7 @@ class ClusterLevel(Level):
             self.output.info(f"The manager (process {pid}) hung, and has been replaced")
 
     def _stop_local_node(self) -> bool:
-        self._replace_hung_manager()  # stopping resources needs a working manager
+        self._replace_hung_manager()  # A hung manager could not stop this node's resources.
         is_there = node_services.has_systemd() or node_services.is_background_node_running()
         if not (is_there or is_engine_running() or is_node_running(Path(RUN_DIR))):
             self.output.info("The cluster stack already stopped on this node")
@@ -171,7 +171,7 @@ class ClusterLevel(Level):
         if any(word not in takes for word in call.words if word.startswith("-")) or bool(names) is (ALL in call.words):
             raise usage_error(self.table[verb].usage)
         stops_some = bool(names) and (verb == "stop" or (verb == "disable" and NOW in call.words))
-        # A restart takes down only one node at a time, so check the effect of losing just one.
+        # A restart takes down one node at a time, so for a restart check only whether one node may stop.
         leaving = names if stops_some else names[:1]
         if (stops_some or verb == "restart") and not self._confirm_nodes_may_stop(leaving):
             return False
@@ -179,7 +179,10 @@ class ClusterLevel(Level):
 
     @staticmethod
     def keyword_help_page(word: str, names: Sequence[str] = ()) -> str:
-        """Return the long help page for `init`, whose options do not fit in a usage line. Return "" for other words."""
+        """Return the help page of `crm cluster init`, whose options do not fit in a usage line.
+
+        Return "" if `word` is any other command.
+        """
         if word != "init" or names:
             return ""
         from standfast.shell.crmsh_options import INIT_HELP
