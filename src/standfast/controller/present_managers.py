@@ -171,18 +171,18 @@ class PresentManagers:
         node: NodeId,
         node_name: str,
         release: ManagerRelease,
-        at_a_time: int = 0,
+        action_limit: int = 0,
         incarnation_id: str = "",
-        came_with: int = 1,
+        partition_size: int = 1,
     ) -> None:
         self.incarnations[node] = incarnation_id
         if node in self.members and not self.is_fenced(node):
             self._present[node] = release
             self.names[node] = node_name
-            self.partition_sizes[node_name] = came_with
-            self.is_merging |= came_with == 0
-            if at_a_time > 0:
-                self.action_limits[node_name] = at_a_time
+            self.partition_sizes[node_name] = partition_size
+            self.is_merging |= partition_size == 0
+            if action_limit > 0:
+                self.action_limits[node_name] = action_limit
             self._last_releases[node] = release
 
     def mark_fenced(self, incarnation_ids: Iterable[str]) -> None:

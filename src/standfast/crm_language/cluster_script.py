@@ -388,7 +388,7 @@ def expand_template_form(text: str, name: str) -> str:
     return join_continuations("\n".join(filter(None, statements)))
 
 
-def _parse_form_header(head: str) -> tuple[dict[str, str], list[str]]:
+def _parse_form_header(header: str) -> tuple[dict[str, str], list[str]]:
     """Parse the part of a crmsh template in which the user fills in values.
 
     Return the values, keyed by `PREFIX:NAME`, and the names of the required values that are missing.
@@ -396,7 +396,7 @@ def _parse_form_header(head: str) -> tuple[dict[str, str], list[str]]:
     values: dict[str, str] = {}
     missing = []
     prefix, is_required = "", False
-    for line in head.splitlines():
+    for line in header.splitlines():
         word, _, rest = line.strip().partition(" ")
         if word == "%pfx":
             prefix = rest.strip()

@@ -63,7 +63,7 @@ def raise_priority() -> bool:
     return True
 
 
-def use_idle_priority(name: str, processor_s_max: int) -> None:
+def use_idle_priority(process_name: str, processor_s_max: int) -> None:
     """Make this process a background job that runs only on an idle CPU, for at most `processor_s_max` of CPU time.
 
     It is also the first process to be killed when memory runs out (SCHED_IDLE in sched(7), oom_score_adj in proc(5)).
@@ -73,7 +73,7 @@ def use_idle_priority(name: str, processor_s_max: int) -> None:
     os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
     resource.setrlimit(resource.RLIMIT_CPU, (processor_s_max, processor_s_max))
     _write("/proc/self/oom_score_adj", "1000")
-    _write("/proc/self/comm", name)
+    _write("/proc/self/comm", process_name)
     if os.getsid(0) == os.getpid():
         _write(AUTOGROUP_FILE, "19")
 

@@ -126,9 +126,9 @@ class ObservedPorts:
         found = [self.ports[own] for own in self.of_node.get(node, ()) if own in self.ports]
         return tuple(port for port in found if network in (None, port.network))
 
-    def node_of(self, port: str) -> str:
+    def node_of(self, port_id: str) -> str:
         """Return the node that owns the port, or "" if none does."""
-        return next((node for node, ports in self.of_node.items() if port in ports), "")
+        return next((node for node, ports in self.of_node.items() if port_id in ports), "")
 
     def replace(self, port: Port) -> None:
         """Replace the stored copy of a Neutron port with `port`, the new version that Neutron returned after a change."""
@@ -478,18 +478,20 @@ def _is_foreign_port(port: Port, desired: DesiredState, observed: ObservedPorts)
     return bool(port.owner or port.device) or is_of_another_project
 
 
-def _plan_vip_deletion(port_plan: Plan, desired: DesiredState, desired_address: DesiredAddress, unbound: list[Port]) -> None:
+def _plan_vip_deletion(
+    port_plan: Plan, desired: DesiredState, desired_address: DesiredAddress, unbound_ports: list[Port]
+) -> None:
     """Plan to delete the ports with which this cluster reserves the address.
 
     With openstack-mode=exclusive, the address can then become a fixed IP on the port of the node that runs it.
     """
-    foreign = next((port for port in unbound if not is_own_vip_port(port, desired.cluster)), None)
+    foreign = next((port for port in unbound_ports if not is_own_vip_port(port, desired.cluster)), None)
     if foreign is not None:
         port_plan.troubles.append(AddressProblem(desired_address.address, "", _address_reserved_report(desired_address, foreign)))
     else:
         port_plan.actions += [
             DeleteVipPort(port, f"{desired_address.address} becomes an address of {desired_address.holder}'s port")
-            for port in unbound
+            for port in unbound_ports
         ]
 
 
@@ -531,12 +533,12 @@ def _plan_node_port_updates(
     port_plan: Plan,
     desired: DesiredState,
     observed: ObservedPorts,
-    addresses_by_node: dict[str, list[DesiredAddress]],
+    addresses_by_network: dict[str, list[DesiredAddress]],
     skipped_pairs: frozenset[tuple[str, str]],
 ) -> None:
     busy = port_plan.updated_port_ids
     for node in desired.nodes:
-        for network, items in addresses_by_node.items():
+        for network, items in addresses_by_network.items():
             ports = observed.ports_of(node.name, network)
             if not ports:
                 port_plan.troubles += [AddressProblem(item.address, node.name, _no_port_warning(item, node)) for item in items]

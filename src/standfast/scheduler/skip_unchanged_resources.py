@@ -372,7 +372,7 @@ class UnchangedResources:
         return found
 
     def _histories_to_unpack(
-        self, state: etree._Element, planned_ids: list[str | None]
+        self, node_state: etree._Element, planned_ids: list[str | None]
     ) -> tuple[list[tuple[ResourceHistory, int]], int]:
         """Return one node's operation histories for the scheduler to read, without those of unchanged resources.
 
@@ -380,9 +380,9 @@ class UnchangedResources:
         history is therefore paired with the number of ids to skip before it. The second return value is the number of ids to
         skip after the last history.
         """
-        rows, named, place = self._rows[state], self._named[state], self._place
+        rows, named, place = self._rows[node_state], self._named[node_state], self._place
         wanted = sorted((row for name in planned_ids if name in named for row in named[name]), key=place.__getitem__)
-        left_out = self._numbers.get(state, {}).copy()
+        left_out = self._numbers.get(node_state, {}).copy()
         for row in wanted:
             left_out.pop(row, None)
         numbered = sorted(left_out, key=place.__getitem__)
@@ -439,21 +439,26 @@ class UnchangedResources:
         self._stale.clear()
 
     def _compare_node_histories(
-        self, state: etree._Element, before: dict[etree._Element, ResourceHistory], rows: dict[etree._Element, ResourceHistory]
+        self,
+        node_state: etree._Element,
+        old_histories: dict[etree._Element, ResourceHistory],
+        new_histories: dict[etree._Element, ResourceHistory],
     ) -> None:
-        gone = [(row, history.id) for row, history in before.items() if rows.get(row) is not history]
-        changed = [name for _, name in gone] + [history.id for row, history in rows.items() if before.get(row) is not history]
-        numbers = self._numbers.get(state, {})
+        gone = [(row, history.id) for row, history in old_histories.items() if new_histories.get(row) is not history]
+        changed = [name for _, name in gone] + [
+            history.id for row, history in new_histories.items() if old_histories.get(row) is not history
+        ]
+        numbers = self._numbers.get(node_state, {})
         for row, _ in gone:
             numbers.pop(row, None)
             self._place.pop(row, None)
 
         named: dict[str | None, list[etree._Element]] = {}
-        for place, (row, history) in enumerate(rows.items()):
+        for place, (row, history) in enumerate(new_histories.items()):
             self._place[row] = place
             named.setdefault(history.id, []).append(row)
 
-        self._named[state] = named
+        self._named[node_state] = named
         links = self._links
         assert links is not None
         for name in changed:
@@ -463,7 +468,7 @@ class UnchangedResources:
                 self._owners[name] = None if name is None else links.owner(name)
 
         self.stop_skipping([name for name in changed if name is not None])
-        if [row for row in before if row in rows] != [row for row in rows if row in before]:
+        if [row for row in old_histories if row in new_histories] != [row for row in new_histories if row in old_histories]:
             self.stop_skipping(None)  # The node's operation histories changed order in the CIB, so plan everything.
 
     # ---- during and after a run ----

@@ -104,13 +104,13 @@ def _failed_with_on_fail_block(cluster: Cluster, node: Node, rsc: Resource, entr
     return False
 
 
-def _is_failure_of(name: str, op: etree._Element, entry: HistoryEntry) -> bool:
+def _is_failure_of(resource_id: str, op: etree._Element, entry: HistoryEntry) -> bool:
     interval = interval_ms(op.get("interval"))
     if interval != entry.interval_ms or (op.get("name") or "").lower() != entry.task.lower():
         return False
-    if entry.id == f"{name}_last_failure_0":
+    if entry.id == f"{resource_id}_last_failure_0":
         return True
-    return entry.id == f"{name}_{op.get('name')}_{interval}" and entry.rc != entry.target_rc
+    return entry.id == f"{resource_id}_{op.get('name')}_{interval}" and entry.rc != entry.target_rc
 
 
 def clear_failcount(cluster: Cluster, rsc: Resource, node: Node, reason: str) -> Op:

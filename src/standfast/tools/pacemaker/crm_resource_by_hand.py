@@ -88,17 +88,17 @@ def _target_primitive(invocation: Invocation, command: str) -> Resource:
 
 
 def _print_action_result(
-    invocation: Invocation, command: str, name: str, agent: str, overrides: dict[str, str], ended: ActionResult
+    invocation: Invocation, command: str, name: str, agent: str, overrides: dict[str, str], result: ActionResult
 ) -> None:
-    reasons = [line.removeprefix(REASON_PREFIX) for line in ended.stderr.splitlines() if line.startswith(REASON_PREFIX)]
+    reasons = [line.removeprefix(REASON_PREFIX) for line in result.stderr.splitlines() if line.startswith(REASON_PREFIX)]
     for key, value in overrides.items():
         whose = f" for '{name}'" if name else ""
         invocation.output.say(f"Overriding the cluster configuration{whose} with '{key}' = '{value}'\n")
 
-    words = ": ".join([ocf_exit_code_text(ended.code), *reasons[-1:]])
-    invocation.output.say(f"Operation {command}{f' for {name}' if name else ''} ({agent}) returned {ended.code} ({words})\n")
-    is_shown = command != "validate" or invocation.output.is_verbose or ended.code
-    invocation.output.say(ended.stdout + ended.stderr if is_shown else "")
+    words = ": ".join([ocf_exit_code_text(result.code), *reasons[-1:]])
+    invocation.output.say(f"Operation {command}{f' for {name}' if name else ''} ({agent}) returned {result.code} ({words})\n")
+    is_shown = command != "validate" or invocation.output.is_verbose or result.code
+    invocation.output.say(result.stdout + result.stderr if is_shown else "")
     tree = invocation.output.tree
     if tree is None:
         return
@@ -106,8 +106,8 @@ def _print_action_result(
     standard, *provider, kind = agent.split(":")
     about = {"action": command, "class": standard, "type": kind, "rsc": name or None, "provider": next(iter(provider), None)}
     status = {
-        "code": str(ended.code),
-        "message": ocf_exit_code_text(ended.code),
+        "code": str(result.code),
+        "message": ocf_exit_code_text(result.code),
         "execution_code": "0",
         "execution_message": "complete",
     }
@@ -116,5 +116,5 @@ def _print_action_result(
             for key, value in overrides.items():
                 tree.add_empty_element("override", name=key, value=value, rsc=name or None)
         tree.add_empty_element("agent-status", **status, reason=reasons[-1] if reasons else None)
-        if ended.stdout or ended.stderr:
-            tree.command(ended.code, ended.stdout, ended.stderr)
+        if result.stdout or result.stderr:
+            tree.command(result.code, result.stdout, result.stderr)
