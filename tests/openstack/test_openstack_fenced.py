@@ -33,7 +33,7 @@ def node_b(cloud: OpenStackLab) -> Port:
     return cloud.ports()["node-b"]
 
 
-def test_pair_of_a_lost_node_is_removed_verified_and_restored_on_return(cloud: OpenStackLab) -> None:
+def test_allowed_address_pair_is_removed_from_a_lost_nodes_port_and_restored_when_it_returns(cloud: OpenStackLab) -> None:
     memory = CloudCache()
     go(cloud.owner, wanted(cloud), memory)
     before = node_b(cloud).description
@@ -57,7 +57,7 @@ def test_pair_of_a_lost_node_is_removed_verified_and_restored_on_return(cloud: O
     assert node_b(cloud).description == before
 
 
-def test_lost_node_with_a_subnet_wide_address_pair_has_its_port_disabled_until_it_returns(cloud: OpenStackLab) -> None:
+def test_lost_nodes_port_is_disabled_until_it_returns_if_its_address_pair_covers_the_subnet(cloud: OpenStackLab) -> None:
     memory = CloudCache()
     cloud.set_pairs(node_b(cloud), "172.16.0.0/24")
     go(cloud.owner, wanted(cloud), memory)
@@ -74,7 +74,7 @@ def test_lost_node_with_a_subnet_wide_address_pair_has_its_port_disabled_until_i
     assert fencing_mark_of(port) is None
 
 
-def test_read_only_credentials_cannot_block_a_lost_node(cloud: OpenStackLab) -> None:
+def test_fencing_a_lost_nodes_port_fails_and_is_reported_with_read_only_credentials(cloud: OpenStackLab) -> None:
     memory = CloudCache()
     go(cloud.owner, wanted(cloud), memory)
     outcome = go(Session("lab-reader"), wanted(cloud, "node-b"), CloudCache())
@@ -86,7 +86,7 @@ def test_read_only_credentials_cannot_block_a_lost_node(cloud: OpenStackLab) -> 
     assert stranger.closed.done == ()
 
 
-def test_second_partition_does_not_fence_the_partition_that_fenced_it(cloud: OpenStackLab) -> None:
+def test_node_whose_port_was_fenced_first_does_not_fence_the_other_nodes_port_in_return(cloud: OpenStackLab) -> None:
     go(cloud.owner, wanted(cloud), CloudCache())
     first = run_request_generator(
         cloud.owner, ReconcileRound(wanted(cloud, "node-b", is_sure=False), CloudCache(), local="node-a").request_batches()

@@ -337,7 +337,7 @@ def test_concurrent_changes_in_two_partitions_converge_on_one_file() -> None:
     assert world.members(1) == world.members(2) == (1, 2)
 
 
-def test_change_made_without_quorum_is_replaced_by_the_majoritys_file() -> None:
+def test_corosync_conf_changed_without_quorum_is_replaced_by_the_majoritys_after_the_merge() -> None:
     world = Listing(16, 1, 2, 3)
     for node in (1, 2):
         world.network.cut(NodeId(node), NodeId(3), 0)
@@ -372,7 +372,7 @@ def test_change_made_without_quorum_reaches_the_second_node_when_it_starts() -> 
     assert world.members(1) == (1, 2)
 
 
-def test_node_that_restarts_during_an_unconfirmed_change_receives_it_once_it_is_confirmed() -> None:
+def test_node_restarted_before_a_config_change_is_confirmed_gets_the_change_after_confirmation() -> None:
     world = Listing(14, 1, 2, 3)
     world.comment = "on trial"
     world.change(1, 1, 2, 3, confirm_s=20)
@@ -391,7 +391,7 @@ def test_node_that_restarts_during_an_unconfirmed_change_receives_it_once_it_is_
     assert world.members(1) == world.members(3) == (1, 2, 3)
 
 
-def test_change_that_needs_confirmation_is_rejected_while_a_node_is_offline() -> None:
+def test_config_change_with_a_confirmation_timeout_is_rejected_while_a_node_is_offline() -> None:
     world = Listing(15, 1, 2, 3)
     world.kill(NodeId(3))
     world.run(2 * US_PER_S)

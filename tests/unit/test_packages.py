@@ -146,7 +146,7 @@ def test_reinstalling_replaces_old_files_and_removes_obsolete_ones(tmp_path: Pat
         assert [path.name for path in host.parent.iterdir()] == ["standfast"]
 
 
-def test_commands_that_agents_call_get_the_fast_start_launcher(tmp_path: Path) -> None:
+def test_commands_that_resource_agents_call_are_installed_with_a_faster_python_launcher(tmp_path: Path) -> None:
     """All of them, wherever their modules are: what is written as pip does takes half as long again."""
     scripts = tomllib.loads((PACKAGING.parent / "pyproject.toml").read_text())["project"]["scripts"]
     for name, target in scripts.items():

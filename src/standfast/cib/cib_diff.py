@@ -40,7 +40,10 @@ PATH_STEPS_MAX = 64
 
 
 class AttributeOrder(Enum):
-    """How a diff treats reordered attributes: it ignores them, records a change, or also lists each attribute that moved."""
+    """How a patchset treats an element whose XML attributes have been reordered.
+
+    IGNORED records no change. KEPT records a `modify` change. LISTED also names each moved attribute in that change.
+    """
 
     IGNORED = "ignored"
     KEPT = "kept"
@@ -60,8 +63,8 @@ def element_patchset(before: Element, after: Element, *, with_digest: bool) -> E
     """Return the `<diff>` between any two elements with the same tag, or None if they are equal."""
     if compact_xml(before) == compact_xml(after):
         return None
-    # For a whole CIB, first try a patchset that ignores attribute order, as Pacemaker does.
-    # If that patchset does not reproduce `after` exactly, try one that also records the attribute order.
+    # For a whole CIB, first try a patchset that ignores the order of XML attributes, as Pacemaker does.
+    # If applying that patchset does not give exactly the new CIB, try one that also records the attribute order.
     ways = (AttributeOrder.IGNORED, AttributeOrder.KEPT) if with_digest else (AttributeOrder.LISTED,)
     for order in ways:
         patchset = _empty_patchset(before, after, with_digest=with_digest)
@@ -125,10 +128,10 @@ def _pair_children(old: Element, new: Element) -> dict[Element, Element]:
 
 
 def _moved_children(old: list[Element], new: list[Element], pairs: dict[Element, Element]) -> dict[Element, None]:
-    """Return the children in `new` whose position has changed, so that the patchset needs a `move` for them.
+    """Return the children in `new` that need a `move` change in the patchset, because their position has changed.
 
-    `pairs` maps each child in `new` to its counterpart in `old`. The algorithm is Pacemaker's mark_child_moved. Once a child
-    is found to have moved, it is left out of either the old or the new list when the positions of later children are compared.
+    `pairs` maps each child in `new` to its counterpart in `old`. The algorithm is Pacemaker's mark_child_moved. A child that
+    has moved is skipped in one of the two lists, so that its move does not make the later children count as moved.
     """
     order = [pairs[child] for child in new if child in pairs]
     kept = dict.fromkeys(order)
@@ -273,7 +276,7 @@ def patch_element(root: Element, patchset: Element, *, check: bool) -> None:
 
 
 def _check_version_increases(patchset: Element) -> None:
-    """Raise Refused if the patchset increases none of the three version counters, because it is then stale."""
+    """Raise Refused if the patchset is stale, that is, if it raises none of admin_epoch, epoch and num_updates."""
     source = patchset.find("version/source")
     target = patchset.find("version/target")
     if source is None or target is None:

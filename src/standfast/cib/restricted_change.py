@@ -52,9 +52,8 @@ def permitted_operations(cib: Cib, change: Change, caller: Caller) -> tuple[Oper
     if (outcome_version.admin_epoch, outcome_version.epoch) > (automatic.admin_epoch, automatic.epoch):
         if access[cib.root] == "write":
             return (_version_operation(outcome_version, changes_configuration=changes_configuration), *operations)
-        # Tools raise the epoch of every CIB that they edit, even for a user whom the ACLs forbid to write the epoch.
-        # Tolerate a raised epoch if it comes with a real change, because the cluster ignores that value and counts the epoch
-        # itself.
+        # Tools raise the epoch of every CIB that they edit, even if the ACLs forbid the user to write the epoch.
+        # Tolerate a raised epoch that comes with a real change, because the cluster computes the new epoch itself.
         if not operations or outcome_version.admin_epoch != before.admin_epoch:
             raise permission_error(caller, "change the version of", cib.root)
     return operations or (_NO_OP_OPERATION,)
@@ -147,8 +146,8 @@ class _AclFilteredCib:
                 given.pop(name, None)
             given |= {name: value for name, value in original.items() if name in (*VERSION_COUNTERS, *LAST_CHANGE_ATTRIBUTES)}
         if original in self._unreadable:
-            # Refuse a write to an unreadable element even if the value is unchanged.
-            # If such a write succeeded, the user could test whether a guessed password is right.
+            # Refuse any write to an element that the user may not read, even a write of the current value.
+            # If writing the current value were allowed, the user could test whether a guessed password is right.
             if given.keys() - {"id"} and len(edited) == 0:
                 raise permission_error(self._caller, "modify", original)
             given = dict(original.items()) | given
@@ -158,10 +157,10 @@ class _AclFilteredCib:
             result.set(name, value)
 
     def _remove_visible_parts(self, original: Element, result: Element) -> None:
-        """Remove `result`, the copy of `original`, from its parent, except for the parts that are hidden from the user.
+        """Delete an element on behalf of a user, but keep the parts of it that the ACLs hide from that user.
 
-        A hidden element is kept whole. A section or attribute set with hidden descendants is kept, and loses only its visible
-        parts.
+        `result` is the element to delete, and is a copy of `original`. A hidden element is kept whole. A section or attribute
+        set with hidden descendants is kept, and loses only its visible parts.
         """
         if original in self._hidden:
             return
@@ -202,9 +201,9 @@ def _root_operations(old: Element, new: Element) -> Iterator[Operation]:
 
 
 def _diff_operations(old: Element, new: Element, path: str) -> list[Operation]:
-    """Return operations that turn `old`, the element at the XPath `path`, into `new`.
+    """Return the CIB operations that turn `old`, the element at the XPath `path`, into `new`.
 
-    They write as little as possible, because the status may change before they are applied.
+    The operations write as little as possible, so that they do not overwrite status changes made in the meantime.
     """
     if compact_xml(old) == compact_xml(new):
         return []
@@ -226,7 +225,10 @@ def _diff_operations(old: Element, new: Element, path: str) -> list[Operation]:
 
 
 def _can_update_in_place(old: Element, new: Element, path: str) -> bool:
-    """Return True if setting attributes, and editing, deleting and appending children, can turn `old` into `new`."""
+    """Return True if `old` can be turned into `new` by small edits, without replacing the whole element.
+
+    The possible edits are to set attributes, and to edit, delete and append children.
+    """
     if set(old.keys()) - set(new.keys()):
         return False
     # A MODIFY operation would read a value such as `epoch++` as an increment, so it cannot set this value.

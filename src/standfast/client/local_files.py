@@ -23,17 +23,19 @@ FREE_DISK_BYTES_MIN = 1 << 20
 CIB_FILE_VARIABLE = "CIB_file"
 CIB_SHADOW_VARIABLE = "CIB_shadow"
 CIB_USER_VARIABLE = "CIB_user"
-"""The environment variable that names the user whose permissions apply."""
+"""The environment variable with which root makes a command run under another user's ACL permissions."""
 RUN_AS_USER_VERBS = ("cib.query", "cib.apply", "status")
-"""The API calls that root may make with another user's permissions."""
+"""The requests to the manager that root can run under another user's ACL permissions, by setting CIB_user."""
 SHADOW_FOLDER_VARIABLE = "CIB_shadow_dir"
 SYSTEM_SHADOW_FOLDER = "/var/lib/pacemaker/cib"
 """The folder for the shadow CIBs of root and hacluster. It is the same as Pacemaker's, so that other shells find them too."""
 
 
 def is_disk_full(folder: str) -> bool:
-    """Return True if the folder's file system has less than FREE_DISK_BYTES_MIN free. Return False if the folder
-    does not exist."""
+    """Return True if the file system of `folder` has less than FREE_DISK_BYTES_MIN free.
+
+    Return False if the folder does not exist.
+    """
     try:
         found = os.statvfs(folder)
     except OSError:
@@ -48,7 +50,10 @@ def selected_cib_file() -> str:
 
 
 def run_as_user_fields(verb: str) -> dict[str, object]:
-    """Return the request fields that apply the permissions of the user in CIB_user, or no fields if it is not set."""
+    """Return the fields to add to a request to the manager, so that it runs with the permissions of the user in CIB_user.
+
+    Return no fields if CIB_user is not set, or if the request `verb` cannot run as another user.
+    """
     user = os.environ.get(CIB_USER_VARIABLE, "")
     return {"user": user, "as_user": True} if user and verb in RUN_AS_USER_VERBS else {}
 

@@ -53,7 +53,10 @@ class KeeperRequests:
         self._starts = FailedStartRechecks()
         self._configuration: Configuration | None = None
         self._resources: dict[str, tuple[str, ...]] = {}
-        """The ids of the failover IP resources for each address, cached for the version in `_configuration`."""
+        """A cache that maps each IP address to the ids of the failover IP resources that are configured with it.
+
+        The cache is valid for the configuration version in `_configuration`.
+        """
 
     def messages_for_keeper(self, request: RunNativeOperation | KeeperRequest | AddressMoved) -> Iterator[ToKeeper]:
         """Yield the message to send to the address keeper for a request from another part of the manager."""
@@ -70,7 +73,7 @@ class KeeperRequests:
             case AddressMoved(_, node):
                 if node != self._controller.identity.name:
                     return
-                # Announce the address again: OpenStack dropped the announcements sent before it allowed the address here.
+                # OpenStack has just allowed the address on this node, and dropped earlier gratuitous ARPs. So send them again.
                 request = AnnounceAgain()
         yield ToKeeper(request)
 
@@ -106,8 +109,8 @@ class KeeperRequests:
         others = tuple(name for name in names if name != resource)
         heir = ""
         if others and action == "stop" and resource not in names:
-            # The failover IP's resource was renamed, so the stop may pass the address to the new name without removing it.
-            # That is safe while the new name has no history here: the cluster then probes this node before any start.
+            # The failover IP's resource was renamed, so stopping the old name may leave the address up for the new name.
+            # That is safe only if the new name has no history on this node: the cluster then probes here before any start.
             state = element_lookup.node_state(self._controller.cib.root, str(self._controller.identity.id))
             known: set[str | None] = set()
             if state is not None:
@@ -151,9 +154,9 @@ class KeeperRequests:
         yield result
 
     def _on_stray_address(self, resource: str, address: str) -> Iterator[Effect]:
-        """Handle a failover IP that another program has added to this host.
+        """Handle the address of a failover IP that another program has added to an interface of this host.
 
-        It is removed from this host only if the cluster manages the address and runs it on another node.
+        Remove the address from this host only if the cluster manages the resource and runs it on another node.
         """
         controller = self._controller
         root = controller.cib.root
@@ -179,10 +182,10 @@ class KeeperRequests:
 
 
 class TransientStartFailure(Enum):
-    """A temporary reason why a failover IP failed to start.
+    """A temporary reason why a failover IP failed to start: its network was down, or another host had its address.
 
-    Each member holds the log text for when the problem clears, the retry interval, and the number of consecutive successful
-    checks required.
+    Each value has three parts: the text to log when the problem is gone, the interval between checks, and how many checks in a
+    row must succeed.
     """
 
     NETWORK = ("its network is back", 5 * US_PER_S, 2)
@@ -196,8 +199,7 @@ class TransientStartFailure(Enum):
 
 @dataclass(frozen=True, slots=True)
 class _FailedStartRecheck:
-    """A failover IP whose start failed for a temporary reason, and which is checked periodically to see whether it could start
-    now.
+    """The state of the periodic check of whether a failover IP can start again after a temporary failure.
 
     `successes` counts the consecutive successful checks, and the next check is due at `due_us`.
     """
@@ -209,13 +211,14 @@ class _FailedStartRecheck:
 
 
 class FailedStartRechecks:
-    """Rechecks failover IPs that failed to start on this node for a temporary reason.
+    """Checks periodically whether failover IPs that failed to start on this node for a temporary reason could start now.
 
-    A failed start bans a resource from its node until an administrator cleans it up. If one node's network is restarted today
-    and the other's next month, the address would stay down for good. The same happens if another host used the address for a
-    while (keepalived, a cloned machine). Neither case is a fault of the node, so the keeper is asked periodically whether the
-    address could start. The network must pass two checks in a row, to avoid a flapping interface. For an address conflict, one
-    round of unanswered probes is enough.
+    A failed start bans a resource from its node until an administrator cleans it up. Suppose that one node's network is
+    restarted today and the other's next month. Both nodes would be banned, and the address would stay down. The same happens
+    if another host used the address for a while (keepalived, a cloned machine). Neither case is a fault of the node.
+
+    The address keeper performs the checks. After a network failure, two checks in a row must pass, in case the interface is
+    flapping. After an address conflict, one round of unanswered probes is enough.
 
     A check uses the negated run id of the failed start, so each new check replaces the previous one.
 
@@ -250,9 +253,7 @@ class FailedStartRechecks:
             self._waiting[start.resource] = _FailedStartRecheck(start, obstacle, now_us + obstacle.every_us)
 
     def stop_rechecking(self, resource: str) -> None:
-        """Stop checking whether the cause of the failed start of `resource` has gone, because the failure was cleared or the
-        resource deleted.
-        """
+        """Stop checking whether `resource` could start again. Call this when it is cleaned up or deleted."""
         self._waiting.pop(resource, None)
 
     def take_due_checks(self, now_us: int) -> tuple[RunIpOperation, ...]:
@@ -262,12 +263,12 @@ class FailedStartRechecks:
         return tuple(replace(one.start, run=-one.start.run, action="validate-all") for one in due)
 
     def on_check_result(self, check: RunIpOperation, result: NativeOperationDone) -> TransientStartFailure | None:
-        """Record the result of testing again whether a failover IP can start, after its start failed for a temporary reason.
+        """Record the result of a check of whether a failover IP can start again after a temporary failure.
 
-        Return that reason if it has gone away, so that the failover IP may start here again. Otherwise return None.
+        Return the reason for the failure if the problem is now gone, otherwise None.
 
-        The caller's report of the recovery can get lost while the members resynchronize the CIB. So every later successful
-        test returns the reason again, until `stop_rechecking` is called.
+        The caller reports the recovery, but that report can get lost while the members resynchronize the CIB. So every later
+        successful check returns the reason again, until `stop_rechecking` is called.
         """
         one = self._waiting.get(check.resource)
         if one is None:

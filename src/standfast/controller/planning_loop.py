@@ -70,8 +70,10 @@ class RequestPlan:
 
 @dataclass(frozen=True, slots=True)
 class ExecuteAction:
-    """Execute one action of the transition. The action is complete when an OperationEnded with this `key` arrives or, if it
-    has no operation result, when `Coordinator.on_action_done` is called.
+    """A request to execute one action of the running transition.
+
+    An agent operation is complete when an OperationEnded with this `key` arrives. Any other action is complete when
+    `Coordinator.on_action_done` is called.
     """
 
     action: Action
@@ -91,17 +93,17 @@ class TransitionProgress:
 
 @dataclass(frozen=True, slots=True)
 class PlanAgain:
-    """Feedback that asks the coordinator for a new plan because something outside the CIB has changed."""
+    """A message that asks the coordinator for a new plan, because something outside the CIB has changed."""
 
     reason: str
 
 
 @dataclass(frozen=True, slots=True)
 class FencingFailed:
-    """Feedback that a fencing action failed.
+    """Tells the coordinator that a fencing action has failed, and when to try again.
 
     If `again` is true, the coordinator replans at once. If `later` is true, it replans within a minute. Otherwise it waits for
-    the next change.
+    the next change in the cluster.
     """
 
     action_id: int
@@ -112,14 +114,14 @@ class FencingFailed:
 
 @dataclass(frozen=True, slots=True)
 class StartReleased:
-    """Feedback that a delayed start may proceed."""
+    """Tells the coordinator that a resource start, which was held back on purpose, may now be executed."""
 
     start: ExecuteAction
 
 
 @dataclass(frozen=True, slots=True)
 class StartWithdrawn:
-    """Feedback that a delayed start was abandoned without being executed."""
+    """Tells the coordinator that a resource start, which was held back on purpose, will not be executed."""
 
     action_id: int
     reason: str
@@ -134,10 +136,10 @@ Effect = RequestPlan | ExecuteAction | LogReport | TransitionProgress | SetTimer
 
 
 class Coordinator:
-    """Asks the scheduler for plans and executes them as transitions, like Pacemaker's DC. It limits the rate of plans and
-    times actions out.
+    """Asks the scheduler for plans and executes them as transitions, like Pacemaker's DC.
 
-    Each input method returns the resulting effects in order.
+    It also limits the rate of plans, and fails actions that time out. Each method that handles an input returns the resulting
+    effects in order.
 
     Invariants (`check`): at most one plan request is open. A transition exists exactly in the state RUNNING. Only the
     coordinator node starts actions, and never for a resource instance that has an operation in progress from an earlier
@@ -145,9 +147,7 @@ class Coordinator:
     """
 
     def __init__(self, uuid: str) -> None:
-        """Create an idle coordinator. `uuid` identifies this run of the manager process, and becomes part of each transition
-        key.
-        """
+        """Create an idle coordinator. `uuid` identifies this manager process, and is part of each transition key."""
         self.uuid = uuid
         self.state = CoordinatorState.IDLE
         self.plan: Plan | None = None
@@ -163,18 +163,25 @@ class Coordinator:
         self._recheck_at_us: int | None = None
         self._stopped: set[str] = set()
         self._was_aborted_by_status = False
-        """True if a status change has aborted a transition, and only notifications have completed since."""
+        """True if a change in the CIB's status section aborted a transition, and only `notify` operations have ended since.
+
+        The next such change then pauses the transition instead, so that agents' notifications cannot abort every transition.
+        """
         self._outdated_by = ""
-        """The description of a cluster change that arrived while the transition was paused and a new plan was being computed,
-        or "" if there was none.
+        """Describes a cluster change that came too late for the plan that was requested when the transition was paused.
+
+        It is "" if there was no such change.
         """
         self._to_compare: tuple[str, frozenset[tuple[str, str, str]]] = "", frozenset()
-        """Set while the running transition is paused, to see whether a new plan has the same operations.
+        """Why the running transition was paused, and the operations that it had not started by then.
 
-        It holds the reason for the pause, and the operations that the transition had not started yet.
+        The transition resumes if a new plan consists of exactly these operations.
         """
         self._primaries: frozenset[Primary] = frozenset()
-        """Primaries that failed while a replica was starting. They are promoted again without waiting for that start."""
+        """Promoted instances that failed while another instance of the same clone was starting.
+
+        They are promoted again without waiting for that start to finish.
+        """
 
     # ---- Inputs ----
 
@@ -185,9 +192,9 @@ class Coordinator:
         return self._request_plan(now_us, "a new view")
 
     def on_cib_resync_started(self) -> tuple[Effect, ...]:
-        """Drop the running transition while the members agree on a CIB again.
+        """Drop the running transition, because the members have begun to resynchronize their copies of the CIB.
 
-        Operations in progress continue, and their post notifications are still sent.
+        Operations in progress continue, and the clone notifications that follow them are still sent.
         """
         self._earlier.on_view_changed(self._run, self._deadline_us)
         return self._become_idle()
@@ -284,8 +291,8 @@ class Coordinator:
         limits = TransitionLimits(graph.batch_limit, graph.migration_limit, at_a_time)
         self._run = RunningTransition(graph, self._number, self.uuid, limits)
         self.state = CoordinatorState.RUNNING
-        # A plan that holds only the first part of the work must be followed by another plan, so request one.
-        # If operations of an earlier plan are still running, no request is needed: their completion triggers a plan.
+        # If the scheduler has planned only the first part of the work, request another plan after this transition.
+        # That is unnecessary while operations of an earlier transition are running, because their end triggers a plan.
         if plan.is_first_part and not under_way:
             self._replan_reason = "that was the first part"
         first = TransitionProgress(self._number, "running", len(graph.actions))
@@ -308,8 +315,8 @@ class Coordinator:
         self._was_aborted_by_status = self._was_aborted_by_status and ended.action == "notify"
         is_good = ended.status == 0 and ended.rc == key.target_rc
         if is_good or self._run.ignores_failure(key.action):
-            # Remember a resource as cleanly stopped, so that the next node can start a failover IP without ARP probes.
-            # A stop with an exit reason did not find the failover IP on its node, so an outside host may be using it.
+            # Remember a clean stop, so that the next node can start a failover IP without probing for a duplicate address.
+            # A stop that gives an exit reason is not clean: it found the address missing, so another host may be using it.
             if is_good and ended.action == "stop" and not ended.reason:
                 self._stopped.add(ended.resource)
             return self._start_actions(now_us, self._run.on_action_succeeded(key.action))
@@ -338,9 +345,9 @@ class Coordinator:
         return self._start_actions(now_us, self._run.on_action_succeeded(action_id))
 
     def on_action_failed(self, now_us: int, action_id: int, reason: str) -> tuple[Effect, ...]:
-        """Abort the transition because an action could not be executed.
+        """Abort the transition because one of its actions could not be executed.
 
-        No new plan is requested, because it would only contain the same action again.
+        No new plan is requested, because a new plan would contain the same action again.
         """
         if self._run is None:
             return ()
@@ -383,7 +390,7 @@ class Coordinator:
         return self._run is not None and self._run.state is RunState.ENDING
 
     def start_waiting_only_for_stop(self, stop: Action) -> Action | None:
-        """Return the start that waits only for `stop` in the running transition, or None if there is none."""
+        """Return the running transition's start action whose only unfinished prerequisite is the action `stop`, or None."""
         return None if self._run is None else self._run.start_waiting_only_for_stop(stop)
 
     def is_action_in_progress(self, key: TransitionKey) -> bool:
@@ -391,9 +398,7 @@ class Coordinator:
         return self._run is not None and self._run.is_action_in_progress(key)
 
     def on_timer(self, now_us: int) -> tuple[Effect, ...]:
-        """Handle the timer: fail overdue actions, and request a delayed or periodic plan if one is due. Early calls are
-        harmless.
-        """
+        """Fail overdue actions, and request a delayed or periodic plan if one is due. Calling too early is harmless."""
         out: list[Effect] = []
         if self.state is CoordinatorState.HOLDING and now_us >= self._request_times_us[-1] + PLAN_BURST_WINDOW_US:
             self.state = CoordinatorState.SETTLED
@@ -458,10 +463,11 @@ class Coordinator:
         return independent_actions_graph(plan.graph, under_way, self._primaries, unordered)
 
     def _pause_and_replan(self, reason: str) -> tuple[Effect, ...]:
-        """Pause the running transition instead of aborting it, and request a new plan to see whether it is still valid.
+        """Pause the running transition, and request a new plan to see whether the transition is still valid.
 
         Some agents write a new promotion score on every notification and monitor. Pacemaker aborts the transition on each such
-        write. No plan then ever completes, and two promoted instances can remain forever. Pausing avoids that.
+        write. No transition then ever completes, and two instances can stay promoted forever. Pausing instead of aborting
+        avoids that.
         """
         assert self._run is not None
         if self._run.is_paused:
@@ -553,9 +559,9 @@ class Coordinator:
         self.state = CoordinatorState.SETTLED
         state = "complete" if run.state is RunState.COMPLETE else "aborted"
         if run.state is RunState.COMPLETE and any(action.operation == FENCING_OPERATION for action in run.graph.actions):
-            # Replan, because fencing erases the target's status, which can enable actions that the plan lacked.
-            # For example, a plan does not recover the resources of a node in maintenance.
-            # A partial plan also omits the actions that wait for the fencing.
+            # Request a new plan after fencing, because fencing erases the fenced node's status and so allows more actions.
+            # For example, the resources of a node in maintenance mode are recovered only after its status is erased.
+            # Also, a plan that covered only the first part of the work omitted the actions that wait for the fencing.
             self._replan_reason = self._replan_reason or "actions that waited only for fencing may begin"
         out: tuple[Effect, ...] = (TransitionProgress(run.number, state, len(run.graph.actions), run.abort_reason),)
         if run.abort_reason:
@@ -570,7 +576,7 @@ class Coordinator:
 
     @property
     def _can_abandon_transition(self) -> bool:
-        """Return True if an aborted transition only waits for operations that may keep running alongside the next plan."""
+        """Return True if the next plan may be requested without waiting for the aborted transition's last operations to end."""
         run = self._run
         if run is None or run.state is not RunState.ENDING or not self._replan_reason:
             return False

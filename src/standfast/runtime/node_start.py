@@ -1,6 +1,6 @@
-"""Startup steps that all daemons share: read the configuration, find this host's node in it, and wait for the node's address.
+"""Startup steps that all daemons share: read corosync.conf, find this host's node in it, and wait for the node's IP address.
 
-The address can be late because DHCP is slow, an interface or name server comes up late, or the file is being corrected.
+The address can be late because DHCP is slow, an interface or name server comes up late, or corosync.conf is being corrected.
 config/nodelist.py diagnoses the problem, and each problem is reported once.
 """
 
@@ -63,8 +63,9 @@ class StartupConfig:
 
 
 def load_startup_config(paths: NodePaths) -> StartupConfig:
-    """Read the configuration and find this host's node in it. Raises Refused, with the code NO_ADDRESS_CODE if the address may
-    still appear.
+    """Read the configuration and find this host's node in it. Raise Refused if that fails.
+
+    The error has the code NO_ADDRESS_CODE if the node's IP address is missing but may still appear.
     """
     read_s = time.monotonic()
     config = local_host.load_config(paths.config, awaits_names=True)
@@ -78,12 +79,13 @@ def load_startup_config(paths: NodePaths) -> StartupConfig:
 
 
 def await_startup_config(paths: NodePaths) -> StartupConfig:
-    """Read the configuration at a daemon's start, and wait until this host has its cluster address. Raises Refused.
+    """Read the configuration at a daemon's start, and wait until this host has its IP address from the nodelist.
 
-    Every daemon waits, because the cause may be a mistake in corosync.conf that the user is about to correct.
+    Every daemon waits instead of exiting, because the cause may be a mistake in corosync.conf that the user is about to
+    correct. Other errors raise Refused.
 
-    The exception is a host whose cluster engine is already running. Such a host had its address and has lost it, and its
-    services still need to be managed.
+    There is no wait if the cluster engine is already running. The host then had its address and has lost it, and its services
+    still need to be managed.
     """
 
     def attempt() -> StartupConfig:
@@ -102,8 +104,9 @@ def await_startup_config(paths: NodePaths) -> StartupConfig:
 
 
 def wait_for_cluster_address(startup: StartupConfig) -> StartupConfig:
-    """Return `startup` if this host has its cluster address. Otherwise wait for the address and return the reloaded
-    configuration.
+    """Wait until this host has its IP address from the nodelist, and return the startup configuration.
+
+    The result is `startup` if no wait was needed, otherwise the configuration is read again.
     """
 
     def attempt() -> StartupConfig:
@@ -119,7 +122,10 @@ def wait_for_cluster_address(startup: StartupConfig) -> StartupConfig:
 
 
 def broken_link_warnings(startup: StartupConfig) -> tuple[Report, ...]:
-    """Return a warning for each of this node's links that cannot work. Interfaces are inspected only if a route is missing."""
+    """Return a warning for each of this node's cluster links that cannot work.
+
+    The network interfaces are inspected only if there is no route to some peer.
+    """
     others = [dict(other.addresses) for other in startup.config.nodelist if other.id != startup.node.id]
     works = all(has_route(own, other[link]) for link, own in startup.node.addresses for other in others if link in other)
     return () if works else local_link_problems(startup.config)
@@ -145,16 +151,19 @@ def _require_address(config: ClusterConfig, node: NodeConfig) -> None:
 
 
 def _require_no_address_conflict(node: NodeConfig) -> None:
-    """Raise Refused (NO_ADDRESS_CODE) if an engine on another host uses this node's address. Both hosts would act as
-    the same node."""
+    """Raise Refused (NO_ADDRESS_CODE) if a cluster engine on another host uses this node's address.
+
+    Both hosts would otherwise act as the same node.
+    """
     for _, own in node.addresses:
         if mac := find_conflicting_engine(own):
             raise Refused(address_in_use_error(own, mac), exit_code=EXIT_CONFIG)
 
 
 def _report_startup_wait(paths: NodePaths, report: Report) -> None:
-    """Log a startup problem before regular logging is set up, and save it in a file for the tools, since no daemon answers
-    yet.
+    """Log why the daemon is waiting to start, and save the reason in a file.
+
+    Regular logging is not set up yet. Command-line tools read the file, because no daemon answers them yet.
     """
     with contextlib.suppress(OSError):
         make_folder(paths.run_dir, 0o755)

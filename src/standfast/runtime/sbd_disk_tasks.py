@@ -23,8 +23,9 @@ DISK_TIMEOUT_S = 10.0
 
 @dataclass(frozen=True, slots=True)
 class DiskOutcome:
-    """The result of a task on one disk. `text` is the task's output or the error. `is_open` is False if the disk could not be
-    opened.
+    """The result of a task on one SBD disk.
+
+    `text` is the task's output or the error. `is_open` is False if the disk could not be opened.
     """
 
     path: str
@@ -100,7 +101,7 @@ def _fork_disk_task(path: str, task: Work) -> int:
         if os.fork():
             os._exit(0)
         null = os.open(os.devnull, os.O_RDWR)
-        for each in range(3):  # Detach stdio, so that a reader of the command's output does not wait for this process.
+        for each in range(3):  # Detach stdio, or a pipe from the command would stay open while this process hangs.
             os.dup2(null, each)
         os.write(writer, _run_task_on_disk(path, task).encode("utf-8", "surrogateescape")[:TEXT_BYTES_MAX])
     finally:

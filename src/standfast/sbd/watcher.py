@@ -1,15 +1,15 @@
-"""The SBD watcher feeds the hardware watchdog while it has evidence that this host has not been fenced, and resets the host
-otherwise.
+"""The SBD watcher, which feeds the hardware watchdog only while it has evidence that this host has not been fenced.
 
-A source of such evidence is said to vouch for the host. There are two sources.
+Without such evidence, the host is reset. A source of evidence is said to vouch for the host. There are two sources: the SBD
+disks and the cluster.
 
-A disk vouches for `WatcherSettings.disk_read_validity_us` after it was last read. With three disks, two must vouch. A fencing
-node writes to a majority of the disks, so at least one of the disks read here has the message.
+A disk vouches for the time `WatcherSettings.disk_read_validity_us` after it was last read. With three disks, two must vouch. A
+fencing node writes to a majority of the disks, so at least one of the disks read here has the message.
 
 The cluster vouches for the same time after the engine last confirmed this node's membership and the manager last answered. A
-long `token` extends the confirmation by its grace, within which no node is fenced (engine/embedded/engine_settings.py). The
+long `token` timeout adds a grace period, within which no node is fenced (engine/embedded/engine_settings.py). This node's
 partition must be the only one that can have quorum. The cluster stops vouching as soon as it fences this host. After a clean
-stop of the cluster on this host, nothing is left to fence, so it vouches indefinitely.
+stop of the cluster on this host, nothing is left to fence, so the cluster vouches indefinitely.
 
 With disks, either source is enough, so losing the disks is harmless while the cluster is healthy. Without disks, the cluster
 alone decides, but only once it has vouched for the first time. A booting host therefore has no deadline.
@@ -40,10 +40,10 @@ WATCHDOG_ROUNDING_MARGIN_US = US_PER_S
 
 @dataclass(frozen=True, slots=True)
 class WatcherSettings:
-    """The watcher's settings, from the SBD configuration and the disk headers.
+    """The SBD watcher's settings, from the SBD configuration and the disk headers.
 
-    `is_continued` means that an earlier watcher has crashed since this host booted. A message in this node's mailbox on a disk
-    is then current, rather than left over from before the boot.
+    `is_continued` is True if this watcher replaces one that crashed since the host booted. A fencing message on a disk is then
+    current, rather than left over from before the boot.
     """
 
     disks: tuple[str, ...] = ()
@@ -79,7 +79,7 @@ class WatcherSettings:
 
     @property
     def is_msgwait_sufficient(self) -> bool:
-        """Return True if msgwait is long enough to guarantee that a fenced host has been reset when it expires."""
+        """Return True if SBD's msgwait is long enough that a fenced host is certain to be reset before msgwait is over."""
         return self.msgwait_s >= self.watchdog_s + 2 * self.loop_s + 1
 
     @property
@@ -128,10 +128,10 @@ class Watcher:
         self._broken = [False for _ in rules.disks]
         self._membership = ConfirmedMembership()
         self._longest_lease_us = 0
-        """The longest membership lease seen so far.
+        """The longest time for which the cluster engine has guaranteed this node's membership in advance.
 
-        With each confirmation, the cluster engine guarantees this node's membership until some later time: that span is the
-        lease. The end of the current lease, minus this value, shows when the membership was last confirmed.
+        The engine reports only when its guarantee ends. Subtracting this value from that end gives the time at which the
+        membership was last confirmed.
         """
         self._confirmed_us = -FOREVER_US
         self._manager = ManagerAnswered(-FOREVER_US)
@@ -227,12 +227,12 @@ class Watcher:
         return min(confirmed_us, self._manager.asked_us) + self._rules.disk_read_validity_us
 
     def _on_membership(self, now_us: int, membership: ConfirmedMembership) -> None:
-        # The cluster engine has withdrawn its guarantee of this node's membership, or has restarted.
-        # Forget the longest guarantee seen so far, because future ones may be shorter.
+        # An end time of 0 means that the engine has restarted, or no longer guarantees this node's membership.
+        # The engine's next guarantees may be shorter, so forget the longest one seen so far.
         if not membership.until_us:
             self._longest_lease_us = 0
-        # How far ahead the engine guarantees membership depends on the failure timeout (`token`), which has changed.
-        # So forget the longest guarantee seen so far.
+        # The failure timeout (`token`) has changed, which changes for how long the engine guarantees membership.
+        # So forget the longest membership guarantee seen so far.
         if membership.grace_us != self._membership.grace_us:
             self._longest_lease_us = 0
         self._membership = membership
@@ -379,8 +379,9 @@ class DiskFailed:
 
 @dataclass(frozen=True, slots=True)
 class ManagerAnswered:
-    """This host's manager has answered the query sent at `asked_us`. `is_fenced` means that the cluster is fencing or has
-    fenced this host.
+    """An event that shows that this host's cluster manager is alive: it has answered the query sent at `asked_us`.
+
+    `is_fenced` is True if the cluster is fencing or has fenced this host.
     """
 
     asked_us: int
@@ -389,7 +390,10 @@ class ManagerAnswered:
 
 @dataclass(frozen=True, slots=True)
 class ClusterServicesMayRun:
-    """Says whether cluster services may be running on this host, because a manager was started and has not stopped cleanly."""
+    """An event that tells the watcher whether cluster services may be running on this host.
+
+    `is_running` is True from the start of the cluster manager until it has stopped cleanly.
+    """
 
     is_running: bool
 
@@ -414,8 +418,9 @@ class FeedWatchdog:
 
 @dataclass(frozen=True, slots=True)
 class ResetHost:
-    """Take this host down immediately. `action` is reboot, off or crashdump. If `flushes` is set, pending writes may be
-    flushed first.
+    """A request to take this host down immediately.
+
+    `action` is reboot, off or crashdump. If `flushes` is set, pending writes may be flushed first.
     """
 
     action: str

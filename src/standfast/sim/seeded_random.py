@@ -14,7 +14,10 @@ T = TypeVar("T")
 
 
 class SeededRandom:
-    """A random stream for one purpose. Python hashes its string seed with SHA-512, so PYTHONHASHSEED has no effect."""
+    """A reproducible stream of random numbers, determined by a seed and the name of the stream's purpose.
+
+    Python hashes the resulting string seed with SHA-512, so PYTHONHASHSEED has no effect.
+    """
 
     __slots__ = ("_bits",)
 

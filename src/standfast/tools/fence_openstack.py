@@ -24,7 +24,10 @@ from standfast.openstack.openstack_effects import HttpRequest, Reply, read_reply
 OPENRC_BYTES_MAX = 1 << 16
 PASSWORD_SCRIPT_TIMEOUT_S = 20
 PASSWORD_PLACEHOLDER = "$OS_PASSWORD_INPUT"
-"""The placeholder that Horizon's openrc files have instead of a password, because they prompt for it when run."""
+"""The text that an openrc file from OpenStack's dashboard (Horizon) has in place of a password.
+
+Such a file prompts for the password when it is sourced.
+"""
 STATUS_MESSAGES = {
     ("status", 0): "Status: ON\n",
     ("status", 2): "Status: OFF\n",
@@ -32,7 +35,7 @@ STATUS_MESSAGES = {
     ("off", 0): "Success: Powered OFF\n",
     ("reboot", 0): "Success: Rebooted\n",
 }
-"""The messages that fence-agents prints, keyed by action and exit code."""
+"""The success and status messages of the standard fence-agents package, keyed by action and exit code."""
 USAGE = f"""\
 usage: {NAME} -o ACTION [--cloud NAME] [-n SERVER] [--PARAMETER VALUE ...], or name=value lines on standard input
 ACTIONS are on, off, reboot, status, list, list-status, monitor, metadata, validate-all; metadata lists the parameters.
@@ -107,8 +110,9 @@ def cloud_config_from_parameters(settings: FenceSettings) -> dict[str, Any]:
 
 
 def cloud_config_from_openrc(path: str) -> dict[str, Any]:
-    """Parse the OS_* variables of an openrc file into a cloud configuration, without executing it. Raise Refused if it is
-    invalid.
+    """Parse the OS_* variables of an openrc file into a cloud configuration, without executing the file.
+
+    Raise Refused if the file is unreadable or invalid.
     """
     try:
         with Path(path).open("rb") as file:

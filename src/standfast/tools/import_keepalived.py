@@ -75,7 +75,10 @@ def _read_config_file(path: str) -> str:
 
 
 def _included_files(pattern: str, including_file: str) -> Iterator[tuple[str, str]]:
-    """Yield the path and text of each file that an `include` pattern matches. Relative patterns start at the including file."""
+    """Yield the path and text of each file that an `include` pattern matches.
+
+    A relative pattern is resolved against the directory of `including_file`.
+    """
     for path in sorted(glob.glob(str(Path(including_file).parent / pattern))):
         if os.path.isfile(path):
             yield path, _read_config_file(path)

@@ -50,7 +50,7 @@ def test_stonith_timeout_shorter_than_msgwait_is_reported(option: str) -> None:
     assert (what, remedy) == ("stonith-timeout is too short: 100 s", "crm configure property stonith-timeout=144")
 
 
-def test_device_writing_to_a_disk_that_no_host_reads_is_reported() -> None:
+def test_sbd_fence_device_that_writes_to_a_disk_that_no_host_watches_is_reported() -> None:
     """They would count all the same, and the host's services start a second time."""
     ((what, remedy),) = said(cib("external/sbd", f"sbd_device={B}"), SbdDiskTimeouts(B, 5, 10))
     assert (what, remedy) == (f"s writes to {B}, and the hosts read {A}", f"crm cluster init sbd -s {A}")
@@ -78,7 +78,7 @@ def test_unreadable_disk_and_differing_disk_timeouts_are_reported() -> None:
     assert found[1][1] == "crm sbd configure watchdog-timeout=10 msgwait-timeout=20"
 
 
-def test_disks_come_from_the_device_or_else_from_the_sbd_settings() -> None:
+def test_sbd_disks_are_taken_from_the_fence_device_or_else_from_the_sbd_settings() -> None:
     assert disks_in_use(cib("external/sbd", f"sbd_device={B};{A}"), ON_DISK) == (B, A)
     assert disks_in_use(cib(), ON_DISK) == (A,)
     assert said(cib(), settings=SbdSettings()) == [("s has no disk to write to", "crm cluster init sbd -s DEVICE")]
@@ -97,7 +97,7 @@ def test_diskless_sbd_reports_a_too_short_stonith_watchdog_timeout(options: str,
     assert (report.severity, report.remedy) == (severity, "crm configure property stonith-watchdog-timeout=10")
 
 
-def test_doubled_automatic_or_zero_watchdog_timeout_raises_no_report() -> None:
+def test_diskless_sbd_accepts_a_sufficient_automatic_or_zero_stonith_watchdog_timeout() -> None:
     for value in ("10", "-1", "0"):
         assert said(cib("", options=f"stonith-watchdog-timeout={value}"), settings=SbdSettings()) == []
 

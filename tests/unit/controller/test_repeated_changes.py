@@ -133,7 +133,7 @@ def test_config_changes_discarded_in_two_successive_partition_merges_are_reappli
     assert {"one", "two3", "later"} <= set(values(rig, "n2"))
 
 
-def test_reapplied_option_that_was_later_deleted_stays_deleted_after_a_restart() -> None:
+def test_option_set_in_a_partition_and_deleted_after_the_merge_stays_deleted_after_a_restart() -> None:
     rig = changed_apart()
     rig.install(1, 2)
     rig.host("n1").is_up = False

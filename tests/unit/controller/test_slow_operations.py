@@ -35,7 +35,7 @@ def recovered_after_s(rig: Rig, resource: str) -> float:
     return (rig.now_us - began_us) / SECOND
 
 
-def test_a_service_is_recovered_while_members_try_to_reach_a_dead_remote_host() -> None:
+def test_failed_service_is_recovered_without_waiting_for_a_reconnect_to_a_dead_remote_node() -> None:
     rig = with_far(start_s=20)
     rig.configure("n1", "resources", DUMMY, "create")
     rig.run(2)
@@ -65,7 +65,7 @@ def test_resource_ordered_after_a_slow_start_waits_for_that_start(with_slow: Rig
     assert not [ran for ran in with_slow.ran if "After start" in ran]
 
 
-def test_slow_start_is_not_repeated_and_keeps_the_wait_request_pending(with_slow: Rig) -> None:
+def test_slow_start_is_not_repeated_and_a_wait_request_is_answered_only_after_it_ends(with_slow: Rig) -> None:
     rig = with_slow
     recovered_after_s(rig, "dummy")
     rig.run(2)
@@ -111,7 +111,9 @@ def reaches(graph: Graph, first: int, then: int) -> bool:
 
 
 @given(plans(), st.data())
-def test_actions_allowed_during_a_running_operation_exclude_those_related_to_it(graph: Graph, data: st.DataObject) -> None:
+def test_actions_that_depend_on_a_running_operation_are_left_out_of_the_next_transition(
+    graph: Graph, data: st.DataObject
+) -> None:
     real = [action for action in graph.actions if action.kind is ActionKind.RSC_OP]
     if not real:
         return
@@ -135,7 +137,7 @@ def fences_between(graph: Graph) -> bool:
     return any(action.operation == "stonith" for action in graph.actions)
 
 
-def test_only_fencing_may_start_if_the_plan_omits_an_operation_in_progress() -> None:
+def test_new_plan_runs_only_its_fencing_if_it_omits_a_promotion_that_is_still_running() -> None:
     agent = ("ocf", "heartbeat", "Dummy")
     start = Action(1, ActionKind.RSC_OP, "start", "", "n1", "1", "b", agent, 0, (), ())
     fencing = Action(2, ActionKind.CRM, "stonith", "", "n3", "3", "", ("", "", ""), 0, (), ())

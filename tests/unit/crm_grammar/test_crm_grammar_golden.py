@@ -76,7 +76,7 @@ def test_loading_the_output_of_show_changes_nothing(name: str) -> None:
     assert notices == ()
 
 
-def test_session_example_is_shown_in_the_crmsh_format() -> None:
+def test_show_prints_a_two_node_failover_ip_configuration_in_the_crmsh_format() -> None:
     text = show(loaded("session"))
     assert text.startswith("node 1: node1\nnode 2: node2\nprimitive ha-vip IPaddr2 \\\n\tparams ip=172.16.0.100 cidr_netmask=32")
     assert "property cib-bootstrap-options: \\\n\thave-watchdog=false \\\n\tdc-version=1.1.18-2b07d5c5a9 \\\n" in text

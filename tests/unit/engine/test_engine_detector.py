@@ -85,7 +85,7 @@ def test_unsolicited_ping_reply_does_not_extend_the_timeout() -> None:
     assert lost_after(d, last_us) == 375
 
 
-def test_short_token_also_shortens_the_timeout_of_frozen_peers() -> None:
+def test_short_token_also_shortens_the_timeout_of_a_silent_peer_that_answers_pings() -> None:
     d = detector(token_ms=400)
     last_us = alive_until(d, 2_000)
     assert answering(d, last_us, last_us + 60_000 * MS) == 600
@@ -118,7 +118,7 @@ def test_timeout_grows_with_packet_gaps_and_decays_slowly() -> None:
     assert bounds_us[-1] == 375 * MS
 
 
-def test_peer_stall_causes_no_timeout_within_an_hour_of_an_equally_long_stall() -> None:
+def test_peer_timeout_stays_raised_for_an_hour_after_a_stall() -> None:
     d = detector()
     now_us = alive_until(d, 1_000)
     d.on_packet(now_us + 425 * MS, P, 7)
@@ -252,7 +252,7 @@ def test_peer_keeps_its_invariants_for_every_state_and_event(state: PeerState, s
         assert p.state is state
 
 
-def test_closed_port_triggers_a_probe_and_a_reply_clears_the_suspicion() -> None:
+def test_peer_with_a_closed_udp_port_is_probed_and_counts_as_alive_once_it_replies() -> None:
     d = detector()
     last_us = alive_until(d, 1_000)
     d.on_port_closed(last_us + 10 * MS, P)
@@ -270,7 +270,7 @@ def test_peer_with_a_closed_port_gets_one_second_to_restart() -> None:
     assert heard_until_counted(d, last_us + 2_000 * MS, boot=8) == last_us + 2_000 * MS, "no probation: the process was another"
 
 
-def test_restart_timeout_is_capped_by_token_and_lease() -> None:
+def test_time_allowed_for_a_peers_engine_restart_is_capped_by_token_and_the_address_lease() -> None:
     assert EngineTimeouts(token_ms=400).restart_us_max == 400 * MS, "never longer than the user's token"
     assert EngineTimeouts(token_ms=10_000).restart_us_max == 1_000 * MS
     assert EngineTimeouts(lease_ms=1_300).restart_us_max // MS == 790, (

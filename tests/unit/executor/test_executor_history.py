@@ -103,7 +103,7 @@ def test_pending_operation_gets_an_entry_and_cancelled_monitor_loses_its_entry()
     assert lrm_rsc_op.cancelled_entry_id(result()) is None
 
 
-def test_only_a_recovered_health_check_deletes_its_last_failure() -> None:
+def test_successful_monitor_deletes_the_last_failure_entry_only_for_the_health_check_agent() -> None:
     good, bad = result("monitor", 0, OpStatus.DONE, 2000), result("monitor", 190, OpStatus.DONE, 2000)
     check = Agent(AgentClass.OCF, "standfast", "check")
     ended = [

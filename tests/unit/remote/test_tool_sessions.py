@@ -38,7 +38,7 @@ def test_recorded_tool_messages_are_translated_into_manager_requests() -> None:
     assert len(asked) == 2
 
 
-def test_crm_node_is_told_the_remote_nodes_name_as_an_event() -> None:
+def test_crm_node_request_on_a_remote_node_is_answered_by_an_event_with_the_nodes_name() -> None:
     sessions, (question,) = request(
         "crmd", {"crm_task": "node-info", "reference": "r-1", "crm_sys_from": "uuid"}, wants_reply=False
     )

@@ -26,15 +26,17 @@ from standfast.engine.engine_contract import LostNodes
 from standfast.engine.engine_effects import CheckLinks, StepOutput
 
 LINK_CHECK_INTERVAL_US = US_PER_S
-"""The interval at which an isolated host checks the carrier of its links."""
+"""How often a host that hears no peer checks whether its own network links have a carrier."""
 
 _NOTHING_LOST = LostNodes((), "")
 
 
 class LostNodeWatch:
-    """Tracks the nodes that are missing from the view, and notifies the manager when they may be fenced.
+    """Tracks the nodes that are missing from the membership, and tells the manager when they may be fenced.
 
-    Invariants: every lost node is missing from the view. This host counts as cut off only while some node is missing.
+    A missing node is called lost once it has been gone long enough to be fenced.
+
+    Invariants: every lost node is missing from the membership. This host counts as isolated only while some node is missing.
     """
 
     def __init__(self) -> None:
@@ -80,25 +82,28 @@ class LostNodeWatch:
         self._merged_us = now_us
 
     def record_lost_node_stop_time(self, now_us: int, stopping_us: int) -> None:
-        """Record that the missing nodes may keep running their services for another `stopping_us`.
+        """Record that the nodes missing from the membership may keep running their services for another `stopping_us`.
 
-        Each member of a new view estimates this time, and `stopping_us` is the longest estimate. This host's own estimate is
-        not enough, because a missing node may have stayed in contact with another member for longer.
+        Each member estimates this time when the membership changes, and `stopping_us` is the longest estimate. This host's own
+        estimate is not enough, because a missing node may have stayed in contact with another member for longer.
         """
         self._handover_until_us = now_us + stopping_us if stopping_us else 0
 
     def all_services_stopped_by_us(self, peers: Mapping[NodeId, Peer], members: Sequence[NodeId]) -> int:
-        """Return the time by which all missing nodes, if they are merely isolated, have stopped their services."""
+        """Return the time, in microseconds, by which all missing nodes will have stopped their services on their own.
+
+        That assumes that those nodes are merely isolated. Return 0 if no node is missing.
+        """
         missing = [p for node, p in peers.items() if node not in members and node not in self._left]
         if not missing:
             return 0
         return max(self._handover_until_us, *map(self._services_stopped_by_us, missing))
 
     def _services_stopped_by_us(self, peer: Peer) -> int:
-        """Return the time by which the missing node `peer` will have stopped its services, or 0 if nothing is known about it.
+        """Return the time by which the missing node `peer` will have stopped its services, or 0 if that is unknown.
 
-        That time is a fixed delay after the peer's last packet. If two partitions have merged since then, the delay counts
-        from the merge instead. The peer may have been active in the other partition until the merge, unheard by this host.
+        The time is a fixed delay after the peer's last packet. But if another partition has merged with this one since then,
+        the peer may have been active in that partition. The delay then counts from the merge.
         """
         heard_us = max(peer.heard_us, self._merged_us)
         if not heard_us:
@@ -108,7 +113,7 @@ class LostNodeWatch:
         return heard_us + peer.times.takeover_us
 
     def compensate_for_local_stall(self, late_us: int) -> None:
-        """Compensate for a local stall of `late_us`, which must not count towards any node's absence."""
+        """Exclude `late_us`, the time for which this process was stalled, from the time that each node has been missing."""
         self._missing_us = {node: since_us + late_us for node, since_us in self._missing_us.items()}
 
     def on_peer_left(self, node: NodeId) -> None:
@@ -128,13 +133,14 @@ class LostNodeWatch:
         return min(times, default=None)
 
     def run_timers(self, now_us: int, peers: Mapping[NodeId, Peer], output: StepOutput) -> None:
-        """Update the lost nodes and notify the manager. If no peer is reachable, check the local links before reporting a
-        loss.
+        """Find the missing nodes that may now be fenced, and tell the manager.
+
+        If no peer is reachable, this host may be the isolated one, so check its own links first.
         """
         if not self._is_wanted:
             return
         if not self._missing_us and not self._settled_us and self._last_reported == _NOTHING_LOST:
-            return  # This is the usual case, and it is tested for every heartbeat.
+            return  # Nothing is missing and nothing needs reporting. Return early, because this runs for every heartbeat.
         lost = tuple(node for node in self._missing_us if node in peers and now_us >= self._counts_as_lost_at_us(peers[node]))
         is_more = any(node not in self._lost for node in lost)
         self._lost = lost
@@ -181,8 +187,8 @@ class LostNodeWatch:
         silent_us = min((peer.heard_us or since_us) + peer.times.fencing_us, since_us + peer.times.fencing_us_max)
         if not peer.times.grace_us:
             return max(since_us, silent_us)
-        # If corosync.conf sets a long `token` timeout, a lost node keeps feeding its SBD watchdog for a while.
-        # The node must not be fenced until that time is over, counted from its last contact with any member.
+        # With a long `token` timeout in corosync.conf, a missing node keeps feeding its SBD watchdog for a while.
+        # Do not fence the node until that time has passed since its last contact with any member.
         return max(since_us, silent_us, self._fencing_us_min.get(peer.node, 0))
 
     def _notify_manager(self, output: StepOutput) -> None:

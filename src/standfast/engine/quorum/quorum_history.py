@@ -24,15 +24,18 @@ from standfast.base.ids import NodeId
 from standfast.engine.quorum_settings import Handover
 
 PROMISED_VIEWS_MAX = 16
-"""The most views that a node remembers having agreed to join since it last had quorum. The oldest are forgotten first."""
+"""The most proposed membership views that a node remembers having agreed to join since it last had quorum.
+
+Beyond this limit, the oldest are forgotten.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class RememberedView:
     """An earlier membership view that had quorum, or may have had it.
 
-    `expected_votes` lists each value that its members may be using, because last_man_standing lowers it on a timer.
-    `tie_breaker` is None without auto_tie_breaker.
+    `expected_votes` lists every value of expected_votes that the view's members may be using. There can be several, because
+    last_man_standing lowers the value after a delay. `tie_breaker` is None without auto_tie_breaker.
     """
 
     seq: int
@@ -41,11 +44,10 @@ class RememberedView:
     tie_breaker: NodeId | None
 
     def allows_quorum_for(self, members: Collection[NodeId], votes: Mapping[NodeId, int]) -> bool:
-        """Return True if a new view of `members` may have quorum after this earlier view, without risking two quorate
-        partitions.
+        """Return True if a new view of `members` can have quorum after this earlier view without a risk of split brain.
 
-        The nodes of this view that are not among `members` must be unable to have quorum by themselves. `votes` has every
-        configured node.
+        The nodes of this earlier view that are not among `members` must be unable to have quorum by themselves. `votes` maps
+        every configured node to its votes.
         """
         staying = [node for node in self.members if node in members]
         rest = [node for node in self.members if node not in members]
@@ -68,7 +70,9 @@ class RememberedView:
 
 
 class QuorumHistory:
-    """One node's last quorate view, and the proposed views that the node has accepted (promised) since.
+    """One node's memory of the membership views that may have had quorum.
+
+    It holds the node's last quorate view, and its promised views: the proposed views that it has agreed to join since.
 
     Invariants: the promised views are later than the quorate one, and there are at most PROMISED_VIEWS_MAX of them.
     """
@@ -92,17 +96,16 @@ class QuorumHistory:
             del self._promised[min(self._promised)]
 
     def forget_promised_view(self, seq: int) -> None:
-        """Forget the proposed view number `seq`, which this node had agreed to join and had remembered as possibly having
-        quorum.
+        """Forget that this node agreed to join the proposed view number `seq`, and that this view may have had quorum.
 
         This is safe only if no other member can consider that view quorate while this node does not.
         """
         self._promised.pop(seq, None)
 
     def latest_conflicting_view_seq(self, members: Collection[NodeId], votes: Mapping[NodeId, int]) -> int:
-        """Return the number of the latest earlier view that forbids quorum for a new view of `members`, or 0 if none does.
+        """Return the number of the latest remembered view that forbids quorum for a new view of `members`, or 0 if none does.
 
-        For example, the nodes of an earlier view that are not in `members` may still have quorum by themselves. Giving the new
+        A view forbids quorum if, for example, its nodes outside `members` may still have quorum by themselves. Giving the new
         view quorum too would cause a split brain.
         """
         views = [view for view in (self._quorate, *self._promised.values()) if view is not None]
@@ -124,7 +127,9 @@ def is_quorum_vetoed_by_history(handovers: Collection[Handover]) -> bool:
 
 
 def has_member_without_history(handovers: Iterable[Handover]) -> bool:
-    """Return True if a member has had no quorum since it started. Such a member may have forgotten which node is the current
-    tie-breaker.
+    """Return True if some member of the new view has had no quorum since it started.
+
+    Such a member may have forgotten which node is the current tie-breaker. `handovers` holds what each member remembers of
+    earlier views.
     """
     return any(handover.quorate_seq == 0 for handover in handovers)

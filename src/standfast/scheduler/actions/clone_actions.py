@@ -12,7 +12,7 @@ from standfast.scheduler.placement.instance_placement import instance_number
 
 
 def _instance_state_flags(instances: list[Resource]) -> tuple[bool, bool, bool, bool]:
-    """Return four flags: whether any instance is starting, stopping, restarting and active."""
+    """Return (starting, stopping, restarting, active). Each flag is True if it applies to any of the clone `instances`."""
     starting = stopping = restarting = active = False
     for leaf in (leaf for instance in instances for leaf in primitives(instance)):
         active = active or bool(leaf.active_nodes)
@@ -134,8 +134,8 @@ def _probe_replica(cluster: Cluster, bundle: Resource, replica: Replica, node: N
     if remote is not None and remote.variant_methods().create_probe(cluster, remote, node):
         for probe in find_actions(remote, "monitor", node)[:1]:
             created = True
-            # A bundle's remote connection may use the name of the container's host as its address.
-            # Probe the remote connection only after its container has started, because its host is unknown before that.
+            # Probe a bundle's remote connection only after its container has started.
+            # The connection may use the container's host as its address, and that host is unknown before the start.
             new_ordering(cluster, (container, "start"), probe, Order.NESTED_REMOTE_PROBE)
 
     return created

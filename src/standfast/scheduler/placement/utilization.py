@@ -33,7 +33,10 @@ def _utilization_value(table: dict[str, str], name: str) -> int:
 
 
 def compare_capacities(a: Node, b: Node) -> int:
-    """Return a negative number if `a` has more free capacity than `b` in most attributes, a positive one if less, otherwise 0."""
+    """Compare two nodes by free capacity, for sorting the node with more free capacity first.
+
+    The result is negative if `a` leads in more utilization attributes than `b`, positive if `b` leads in more, otherwise 0.
+    """
     result = 0
     for name in {**a.utilization, **b.utilization}:
         x, y = _utilization_value(a.utilization, name), _utilization_value(b.utilization, name)

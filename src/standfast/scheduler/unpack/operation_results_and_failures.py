@@ -35,7 +35,10 @@ class HistoryReplayState:
 
 @dataclass(slots=True)
 class _InterpretedOperationResult:
-    """The result of a history entry during interpretation. `rc` and `status` start as recorded and may be remapped."""
+    """The result of one operation in a resource's history, as the scheduler interprets it.
+
+    `rc` and `status` start with the recorded values, which the interpretation may change.
+    """
 
     rsc: Resource
     node: Node
@@ -45,8 +48,9 @@ class _InterpretedOperationResult:
 
     @property
     def is_masked_probe_failure(self) -> bool:
-        """True if this is a failed probe that Pacemaker treats as "not running", such as "not installed". Never true inside a
-        bundle.
+        """Return True if this is a failed probe that counts as "not running", as in Pacemaker.
+
+        An example is a probe that returns "not installed". The rule does not apply to a resource inside a bundle.
         """
         return self.entry.is_maskable_probe_failure and self.rsc.bundle() is None
 
@@ -100,7 +104,11 @@ def _validate_entry(cluster: Cluster, rsc: Resource, node: Node, entry: HistoryE
 def _remap_operation_result(
     cluster: Cluster, result: _InterpretedOperationResult, replay: HistoryReplayState, expired: bool
 ) -> None:
-    """Remap an operation's result: degraded and expected results become successes, and some errors become hard errors."""
+    """Change a recorded operation result into the result that the scheduler acts on.
+
+    A "degraded" exit code and the expected exit code count as success. Some errors become hard errors, which ban the resource
+    from the node.
+    """
     entry = result.entry
     if result.rc in (e.RC_DEGRADED, e.RC_DEGRADED_PROMOTED):
         result.rc = e.RC_OK if result.rc == e.RC_DEGRADED else e.RC_PROMOTED
@@ -168,7 +176,10 @@ def _mark_hard_error(cluster: Cluster, result: _InterpretedOperationResult, expi
 
 
 def _can_ignore_expired_entry(cluster: Cluster, result: _InterpretedOperationResult, original_rc: int) -> bool:
-    """Return True if an expired history entry can be ignored. An expired recurring failure is marked for rescheduling."""
+    """Return True if a history entry whose failure-timeout has expired can be ignored.
+
+    If the entry is a failed recurring operation, also mark that operation to be scheduled again.
+    """
     rsc, entry = result.rsc, result.entry
     if result.is_masked_probe_failure and original_rc != entry.target_rc:
         if rsc.role <= Role.STOPPED:
@@ -253,7 +264,7 @@ def _apply_success(cluster: Cluster, result: _InterpretedOperationResult, rc: in
                 _set_default_active_role(rsc)
 
     stays = replay.on_fail in (OnFail.STOP, OnFail.BAN, OnFail.STANDBY, OnFail.FENCE)
-    # If a remote connection has a reconnect interval, it restarts only after its failure has been cleared.
+    # A failed Pacemaker Remote connection with a reconnect interval may restart only after its failure is cleared.
     if replay.on_fail == OnFail.RESET_REMOTE and rsc.reconnect_ms:
         stays = True
     if clears and not stays:
@@ -281,7 +292,7 @@ def _apply_missing_agent_failure(cluster: Cluster, result: _InterpretedOperation
 def _apply_error_result(cluster: Cluster, result: _InterpretedOperationResult, replay: HistoryReplayState) -> None:
     rsc, connection = result.rsc, result.node.remote
     if result.status == e.NOT_CONNECTED and result.node.kind == "remote" and connection is not None and connection.managed:
-        # The status "not connected" means that the connection to the remote node is broken, so mark it as failed.
+        # The status "not connected" means that the remote node is unreachable, so mark its connection resource failed.
         connection.failed = connection.stop_if_failed = True
 
     on_fail, role = _failure_policy(cluster, result)
@@ -382,8 +393,8 @@ def _is_state_unknown_on(cluster: Cluster, rsc: Resource, node: str) -> bool:
 def _migration_endpoints(cluster: Cluster, entry: HistoryEntry, node: Node, node_side: str) -> tuple[str, str] | None:
     """Return the (source, target) node names of the live migration recorded in `entry`.
 
-    `node_side` is "source" or "target", and says which of the two must be `node`. Report an error and return None if that one is
-    another node, or if a name is missing.
+    `node_side` is "source" or "target": the role that `node` must have in the migration. Report an error and return None if
+    the entry names another node for that role, or lacks one of the names.
     """
     source, target = entry.migrate_source, entry.migrate_target
     if not source or not target:

@@ -68,10 +68,9 @@ See docs/rest_api.rst in Patroni's sources.
 """
 
 HEALTHY_HOST_SCORE = 100_000
-"""The location score for a host whose health check passes.
+"""The location score that a failover IP has on each host where its health check passes.
 
-The score outweighs stickiness, so the failover IP moves to such a host. If the check fails on all hosts, the IP stays where it
-is.
+The score outweighs stickiness, so the IP moves to such a host. If the check fails on all hosts, the IP does not move.
 """
 
 HEALTH_CHECK_TUNING_OPTIONS = ("--interval", "--fall", "--rise", "--timeout")
@@ -87,8 +86,9 @@ location {address}-where-{name} {address} rule {rule}
 
 @dataclass(frozen=True, slots=True)
 class InitialFailoverIp:
-    """The initial failover IP of a new cluster (ADDRESS or ADDRESS/PREFIX), and the health check, if any, that decides on
-    which host it runs.
+    """The failover IP that `crm cluster init` configures in a new cluster.
+
+    `vip` is ADDRESS or ADDRESS/PREFIX. `followed` is the health check, if any, that decides on which host the IP runs.
     """
 
     vip: str = ""
@@ -145,7 +145,7 @@ def _matches_existing_config(cluster: str, links: Sequence[str]) -> bool:
 
 
 def _is_init_interrupted_before_start() -> bool:
-    """Return True if an interrupted `cluster init` wrote the existing files and no manager has run since."""
+    """Return True if an interrupted `cluster init` wrote the existing corosync.conf, and the cluster has never run here."""
     with contextlib.suppress(OSError, Refused):
         config = read_cluster_config()
         addresses = [ipaddress.ip_interface(address) for node in config.nodelist for _, address in node.addresses]
@@ -224,8 +224,9 @@ def _configure(session: CommandContext, vip: Interface | None, health_check: Fai
 
 @dataclass(frozen=True, slots=True)
 class FailoverIpHealthCheck:
-    """A health check that places a failover IP: the IP prefers the hosts where the check passes. If `is_strict` is set, it may
-    run only on those hosts.
+    """A health check that decides where a failover IP runs. The IP prefers the hosts where the check passes.
+
+    If `is_strict` is set, the IP may run only on those hosts.
     """
 
     parameters: tuple[tuple[str, str], ...]
@@ -233,7 +234,10 @@ class FailoverIpHealthCheck:
     is_strict: bool = False
 
     def configuration(self, address: str, name: str) -> str:
-        """Return the crm statements that define this check as `name` and make the IP resource `address` follow it."""
+        """Return the crm statements that define this health check as the resource `name`.
+
+        They include a location rule that places the failover IP resource `address` where the check passes.
+        """
         params = " ".join(format_name_value(key, value) for key, value in self.parameters)
         rule = f"-inf: {name} eq 0" if self.is_strict else f"{HEALTHY_HOST_SCORE}: {name} eq 1"
         return HEALTH_CHECK_CRM_TEMPLATE.format(address=address, name=name, params=params, interval=self.interval, rule=rule)

@@ -25,7 +25,7 @@ from standfast.tools.xml_input import parse_or_none, read_xml_file, stdin_bytes
 EXIT_DIFFERENT = 1
 _COMMENT_PLACEHOLDER_TAG = "_comment"
 _COMMENT_PATH_SUFFIX = "/comment"
-"""The final component of a patch path that refers to a comment. The change's `position` says which comment."""
+"""The end of a path in a patch that selects an XML comment. The `position` attribute of the change says which comment."""
 HELP = """\
 usage: crm_diff ORIGINAL (NEW | PATCH) [OPTIONS]
 
@@ -68,7 +68,7 @@ def main(options: Options, argv: Sequence[str]) -> int:
         from standfast.compat.result_xml import begin_pacemaker_result, end_pacemaker_result
 
         tree = begin_pacemaker_result(" ".join(["crm_diff", *argv]))
-        if text:  # Pacemaker 2.1.5's crm_diff has no XML output, so the result is wrapped in the XML elements of Pacemaker 3.
+        if text:  # Use Pacemaker 3's element names, because Pacemaker 2.1.5's crm_diff has no XML output.
             tree.add_cdata_element("updated" if "patch" in options else "patchset", text)
         write_output(options, end_pacemaker_result(tree, code, [f"crm_diff: {problem}" for problem in problems]))
     else:
@@ -137,7 +137,8 @@ def _create_patch(original: Element, changed: Element, *, is_cib: bool, no_versi
 
 def _apply_patch(original: Element, patch: Element, *, is_cib: bool) -> Element:
     digest = ""
-    if next(patch.iter(etree.Comment), None) is not None or any(map(_deletes_comment, patch)):  # the patch involves comments
+    # The patch contains or deletes XML comments.
+    if next(patch.iter(etree.Comment), None) is not None or any(map(_deletes_comment, patch)):
         digest = patch.attrib.pop("digest", "") if is_cib else ""
         _comments_to_placeholders(original, "old")
         _comments_to_placeholders(patch, "new")
@@ -157,7 +158,7 @@ def _apply_patch(original: Element, patch: Element, *, is_cib: bool) -> Element:
 
 
 def _comments_to_placeholders(root: Element, name: str) -> None:
-    """Replace each XML comment with a placeholder element.
+    """Replace each XML comment below `root` with a placeholder element, because the patch code handles only elements.
 
     The placeholders' ids start with `name`, so that the ids of two documents do not clash.
     """
@@ -172,11 +173,10 @@ def _replace_element(old: Element, new: Element) -> None:
 
 
 def _resolve_comment_deletions(root: Element, patch: Element) -> None:
-    """Rewrite the patch's deletions of XML comments, so that they select their target by id instead of by position.
+    """Rewrite each deletion of an XML comment in `patch`, so that it selects its target by id instead of by position.
 
-    In `root`, each comment has been replaced by a placeholder element with an id.
-    A position in the patch refers to the document as it is after the patch's earlier deletions.
-    As in Pacemaker, deleting a missing comment is not an error.
+    The comments in `root` must already have been replaced by placeholder elements, which have ids. A position in the patch
+    refers to the document as it is after the patch's earlier deletions. As in Pacemaker, a missing comment is ignored.
     """
     trial = copy.deepcopy(root)
     for change in patch.findall("change[@operation='delete']"):

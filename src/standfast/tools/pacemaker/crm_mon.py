@@ -56,15 +56,14 @@ DEFAULT_REFRESH_INTERVAL_S = 5.0
 REFRESH_INTERVAL_S_MIN = 0.5
 PID_FILE = "/tmp/ClusterMon.pid"  # noqa: S108  # Programs written for Pacemaker's crm_mon expect this path.
 EXTERNAL_AGENT_TIMEOUT_S = 300.0
-"""The timeout for the external program of -E. Later events are delayed while it runs."""
+"""The timeout for the program that -E (--external-agent) runs for each event. Later events wait while it runs."""
 RECONNECT_INTERVAL_S = 2.0
 _XML_FORMATS = ("xml", "legacy")
 
 SCHEMA_WITH_NEW_NAMES = "/usr/share/pacemaker/api/crm_mon-2.42.rng"
-"""The path of a Pacemaker schema whose presence decides which attribute names crm_mon uses in its XML.
+"""The path of a Pacemaker schema file. If the file exists, crm_mon uses Pacemaker's newer attribute names in its XML.
 
-pcs validates that XML against the installed schemas. This schema requires some newer attribute names, which earlier schemas
-forbid.
+pcs validates crm_mon's XML against the installed schemas. This schema requires the newer names; earlier ones forbid them.
 """
 COMMAND = Command(
     "crm_mon",
@@ -161,7 +160,10 @@ def _display_options_from(options: Options, *, is_xml: bool, is_live: bool) -> S
 
 
 def _sections(options: Options, level: int, *, is_xml: bool) -> tuple[set[str], str]:
-    """Return the sections to show, and the id prefix that filters the bans. Later options override earlier ones."""
+    """Return the status sections to show, and the prefix that a ban constraint's id must have to be listed.
+
+    Later command-line options override earlier ones.
+    """
     shown = {*(ALL if is_xml else DEFAULT_SECTIONS)} - {*FENCING_SECTIONS} | {*FENCING_SECTIONS[: {0: 0, 1: 2}.get(level, 3)]}
     if "quiet" in options:
         shown -= {"times"}
@@ -260,8 +262,9 @@ class StatusRenderer:
         self._form = form
         self._request = request
         self.faults: tuple[Report, ...] = ()
-        """The problems found while the status was last rendered as text. They are printed on stderr, because scripts parse
-        stdout.
+        """The link and network problems that the last text rendering of the status found.
+
+        They are printed on stderr, because scripts parse stdout.
         """
         self._view: StatusDisplayOptions = _display_options_from(
             options, is_xml=form in _XML_FORMATS, is_live=not selected_cib_file()
@@ -359,7 +362,7 @@ def watch(options: Options, interval_s: float, path: str, draw: Callable[[], Non
 
 
 def _forward_events_until(deadline: float, agent: str, options: Options) -> None:
-    """Wait until the deadline, running the external program for each relevant event meanwhile."""
+    """Wait until `deadline`, and meanwhile run the --external-agent program `agent` for each relevant cluster event."""
     if not agent:
         time.sleep(max(0.0, deadline - time.monotonic()))
         return
@@ -392,7 +395,10 @@ def _crm_notify_variables(event: dict[str, Any], *, with_fencing: bool) -> dict[
 
 
 def _daemonize(pid_file: str) -> bool:
-    """Daemonize and write the pid file. Return True in the daemon and False in the parent. Raise Refused if one already runs."""
+    """Fork into the background and write the pid file. Return True in the daemon and False in the parent.
+
+    Raise Refused if the pid file names a process that is still running.
+    """
     with contextlib.suppress(OSError, ValueError), open(pid_file, encoding="ascii") as stream:
         other = int(stream.read())
         os.kill(other, 0)

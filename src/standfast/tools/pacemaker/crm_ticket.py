@@ -1,5 +1,6 @@
-"""`crm_ticket` shows, grants and revokes tickets, which allow one site of a multi-site cluster to run a resource. Booth and
-administrators call it.
+"""`crm_ticket` shows, grants and revokes tickets. A ticket allows one site of a multi-site cluster to run a resource.
+
+Administrators and the Booth ticket manager call this command.
 """
 
 from __future__ import annotations
@@ -63,7 +64,7 @@ _ATTRIBUTES_BY_SHORTHAND = {
 
 @tool_entry_point(COMMAND)
 def main(options: Options, output: Output) -> int:
-    # As in Pacemaker, a query option wins if an option that changes the ticket is given too.
+    # If the command line has both a query and a change to the ticket, only the query runs, as in Pacemaker.
     action = options.last(_QUERIES) or options.last(_WRITE_COMMANDS)
     if not action:
         raise refusal("crm_ticket.usage", "Must supply a command", "", "crm_ticket -l lists them", exit_code=EXIT_USAGE)

@@ -60,9 +60,9 @@ HELLO_INTERVAL_US = 100 * US_PER_MS
 """The minimum interval between HELLO datagrams to a peer that has no session."""
 
 STALE_SESSION_GRACE_US = 10 * US_PER_S
-"""For this long after a new session or key, datagrams of an unknown session are expected and not logged.
+"""How long datagrams of an unknown session are not logged after a session starts or the authkey changes.
 
-Old datagrams may still be in flight, and the peer may not have noticed the change.
+Such datagrams are normal then: old ones may still be in flight, and the peer may not have noticed the change.
 """
 
 
@@ -115,7 +115,10 @@ class Message(Struct, frozen=True):
 
 
 class Inbound(Struct, frozen=True):
-    """The results of receiving one datagram. `established` holds the sender's id if the datagram started a new session."""
+    """The outcome of receiving one datagram: complete messages, datagrams to send in reply, and reports to log.
+
+    `established` holds the sender's node id if the datagram started a new session.
+    """
 
     messages: tuple[Message, ...] = ()
     replies: tuple[SendDatagram, ...] = ()
@@ -156,9 +159,9 @@ class Links:
     """
 
     def __init__(self, config: LinksConfig, entropy: Entropy) -> None:
-        """Create the links, drawing this engine run's random id and handshake secret from `entropy`.
+        """Set up the links in `config`. Raise Refused if two peers have the same address.
 
-        Raise Refused if two peers have the same address.
+        `entropy` supplies the handshake secret and the boot id, a random id that identifies this engine process.
         """
         self._config = config
         self.levels = ProtocolLevels()
@@ -241,7 +244,10 @@ class Links:
         return next((report for report in found if report is not None), None)
 
     def is_stuck_in_handshake(self, now_us: int, peer: NodeId) -> bool:
-        """Return True if `peer` has sent HELLO recently. If that persists, the peer is not receiving this node's replies."""
+        """Return True if `peer` has recently sent a HELLO, the first message of a handshake.
+
+        A peer that keeps sending HELLO is not receiving this node's replies.
+        """
         return self._peers[peer].is_stuck_in_handshake(now_us)
 
     @property
@@ -271,9 +277,10 @@ class Links:
     def set_nodelist(self, now_us: int, config: LinksConfig) -> None:
         """Switch to the nodelist in `config`, and keep the sessions of the peers that are still listed.
 
-        If the address of a running peer changes, its old address is accepted until the next nodelist change, because the peer
-        may switch a moment later. The old address of an absent peer is dropped at once, because another host is replacing that
-        peer.
+        A running peer whose address changes may start to use the new address a moment later. So its old address is still
+        accepted, until the next nodelist change.
+
+        If the peer is absent, a new address means that another host replaces it. Its old address is then dropped at once.
         """
         self._config = config
         known = self._peers
@@ -343,7 +350,7 @@ class Links:
         return out
 
     def due_mtu_probes(self, now_us: int, peer: NodeId) -> tuple[SendDatagram, ...]:
-        """Return the path MTU probes that are due for `peer`. Call this for every heartbeat."""
+        """Return the path MTU probes that are due for `peer`. Call this method each time a heartbeat is sent."""
         p = self._peers[peer]
         if p.session is None or not p.paths:
             return ()
@@ -498,7 +505,7 @@ class Links:
             data = peer_links.assembly.add(now_us, body)
         else:
             raise Malformed("content.kind", f"{kind[0]} is unknown")
-        # A peer whose network path passes only tiny datagrams could not work as a member, so its messages are dropped.
+        # Drop the message if the peer's links carry only tiny datagrams, because such a peer cannot work as a member.
         if data is None or peer_links.is_cut_off:
             return _EMPTY_INBOUND
         return Inbound(messages=(Message(peer_links.id, session.number, link, data),))
@@ -580,10 +587,10 @@ class Links:
     def _reply_with_challenge(
         self, now_us: int, peer_links: PeerLinks, header: DatagramHeader, peer_challenge: bytes = b""
     ) -> Inbound:
-        """Return this node's next handshake message, which contains a challenge for the peer to echo.
+        """Reply to the peer's handshake message with a challenge, a value that the peer must echo to authenticate itself.
 
-        A HELLO is answered with a CHALLENGE. A CHALLENGE is answered with an ANSWER, which also echoes the peer's challenge
-        `peer_challenge`.
+        The reply to a HELLO datagram is a CHALLENGE datagram. The reply to a CHALLENGE datagram is an ANSWER datagram, which
+        also echoes `peer_challenge`.
         """
         ours = self._challenger.challenge(now_us, peer_links.id, header.boot, peer_links.epoch)
         if header.kind is LinkDatagramKind.HELLO:
@@ -619,8 +626,8 @@ class Links:
     def _begin_session(self, now_us: int, peer_links: PeerLinks, header: DatagramHeader, level: int) -> None:
         """Start a session with a peer that has completed the handshake. `level` is the peer's newest protocol version.
 
-        The boot id in `header` identifies the peer's engine process. An earlier session with the same process is resumed, not
-        replaced. That keeps the record of received datagrams, so that they cannot be replayed.
+        If there was an earlier session with the same engine process of the peer (the same boot id in `header`), resume that
+        session. It remembers which datagrams were received, so an attacker cannot replay them.
         """
         session = peer_links.session_for_boot(header.boot)
         if session is None:

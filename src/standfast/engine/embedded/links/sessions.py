@@ -122,8 +122,9 @@ class HandshakeChallenger:
 
 @dataclass(frozen=True, slots=True)
 class ProtocolLevels:
-    """The protocol versions that a node announces: the `newest` that it supports, and the one that its cluster uses
-    (`needed`).
+    """The protocol versions that a node announces in a handshake.
+
+    `newest` is the newest version that the node supports. `needed` is its cluster's version, which a peer must support.
     """
 
     newest: int = NEWEST_PROTOCOL_LEVEL
@@ -134,11 +135,10 @@ class ProtocolLevels:
         return self.newest >= other.needed and other.newest >= self.needed
 
     def levels_for_hello_datagram(self) -> ProtocolLevels:
-        """Return the protocol versions to announce in the first handshake message (HELLO), with no minimum required of the
-        peer.
+        """Return the protocol versions for a HELLO, the first handshake message. They require no minimum version of the peer.
 
-        Releases 0.2.0 and 0.3.0 ignore a HELLO that requires more than they support, but a starting node needs their reply to
-        learn that they are running. All later handshake messages state the real requirement.
+        Releases 0.2.0 and 0.3.0 ignore a HELLO that requires more than they support. But a starting node needs their reply to
+        learn that they are running. All later handshake messages state the real minimum.
         """
         return ProtocolLevels(self.newest, needed=FIRST_RELEASE_LEVELS.needed)
 
@@ -192,19 +192,21 @@ def decode_handshake_proof(content: bytes, *, is_answer: bool) -> HandshakeProof
 
 
 class Session:
-    """An authenticated session with one run of a peer's engine, with the keys for both directions.
+    """An authenticated session with one engine process of a peer, with the keys for both directions.
 
-    `boot` is the random id of that run. `window` and `greetings` protect data and handshake datagrams against replay.
-    Invariant: both are kept when the key changes, because the peer does not reset its datagram counters then.
+    `boot` is the boot id, a random id of that process. `window` is the replay window for data datagrams, and `greetings` is
+    the one for handshake datagrams.
+
+    Invariant: both replay windows are kept when the key changes, because the peer does not reset its datagram counters then.
     """
 
     __slots__ = ("boot", "greetings", "has_new", "level", "number", "opens", "order", "outward", "seals", "window")
 
     def __init__(self, boot: bytes, level: int, order: int = 0) -> None:
-        """Create a session with the run of the peer's engine that `boot` identifies.
+        """Create a session with the peer's engine process whose random id is `boot`.
 
-        `level` is the newest protocol version that the peer supports. `order` is higher for runs that this node first heard
-        later.
+        `level` is the newest protocol version that the peer supports. `order` numbers the peer's engine processes in the order
+        in which this node first heard them.
         """
         assert len(boot) == BOOT_ID_BYTES
         self.boot = boot
@@ -219,7 +221,7 @@ class Session:
         self.opens: dict[bytes, TrafficKey] = {}
 
     def derive_traffic_keys(self, keys: tuple[ClusterKey, ...], local: NodeId, local_boot: bytes, peer: NodeId) -> None:
-        """Derive the session's traffic keys from the cluster `keys`, of which the first is used for sending."""
+        """Derive the session's encryption keys for both directions from the cluster's `keys`. Sending uses `keys[0]`."""
         self.outward = tuple(key.derive_traffic_key(local, local_boot, peer, self.boot) for key in keys)
         self.seals = self.outward[0]
         self.has_new = False
@@ -239,8 +241,7 @@ class Session:
 
 DATA_DATAGRAMS_PER_S_MAX = 20_000
 HANDSHAKES_PER_S_MAX = 10_000
-"""The most handshake datagrams per second that are accepted from one peer. The excess is dropped before it costs more CPU
-time.
+"""The most handshake datagrams per second that are accepted from one peer, so that a flood cannot use up the CPU.
 
 For comparison, a disconnected peer sends ten HELLOs a second on each link. Data has a separate limit: two otherwise idle
 members that exchange 64 KiB messages send 9,000 datagrams a second.
@@ -250,10 +251,13 @@ FORMER_SESSIONS_MAX = 32
 """How many former sessions of a peer are kept, together with their replay windows."""
 
 SESSION_SILENCE_TIMEOUT_US = US_PER_S
-"""After this much silence the peer may have lost the session, so the handshake is repeated."""
+"""How long a peer may be silent before the handshake is repeated, because the peer may have lost the session."""
 
 STUCK_HANDSHAKE_EXPIRY_US = 3 * US_PER_S
-"""A peer counts as stuck in the handshake for this long after each HELLO. A stuck peer sends at least one HELLO a second."""
+"""How long a peer counts as stuck in the handshake after its last HELLO, the first message of a handshake.
+
+A stuck peer repeats its HELLO at least once a second, so it never exceeds this time.
+"""
 
 DUPLICATE_NODE_EXPIRY_US = 10 * US_PER_S
 """How long a conflict with a second host that uses a peer's node id, such as a cloned VM, is remembered.
@@ -264,9 +268,10 @@ The time counts from that host's last attempt to take over the peer's session.
 
 @dataclass(slots=True, eq=False)
 class PeerLinks:
-    """The mutable session and link state of one peer, owned by Links.
+    """The state of this node's connection to one peer: its session and its links. Only the Links class changes it.
 
-    Invariants: `former` never contains the current session, and `heard_us` refers to the current session.
+    Invariants: `former`, the earlier sessions, never contains the current session. The receive times in `heard_us` belong to
+    the current session.
     """
 
     id: NodeId
@@ -289,7 +294,7 @@ class PeerLinks:
     paths: dict[int, PathMtu] = field(default_factory=dict)
     """The path MTU state for each link number. It is empty until the first session begins."""
     is_cut_off: bool = False
-    """True if every link on which the peer is heard drops datagrams of a useful size."""
+    """True if the peer is heard only on links whose path MTU is too small for cluster traffic."""
 
     def working_links(self, lag_us: int) -> list[int]:
         """Return the links to this peer that are working.
@@ -328,7 +333,7 @@ class PeerLinks:
         self.is_cut_off = bool(heard)
 
     def session_for_boot(self, boot: bytes) -> Session | None:
-        """Return the current or former session with the peer's boot id `boot`, or None."""
+        """Return the current or an earlier session with the peer's engine process whose random id is `boot`, or None."""
         if self.session is not None and self.session.boot == boot:
             return self.session
         return self.former.get(boot)
@@ -343,11 +348,10 @@ class PeerLinks:
         return self.hello_us is not None and now_us - self.hello_us < STUCK_HANDSHAKE_EXPIRY_US
 
     def accepts_new_boot(self, now_us: int, boot: bytes) -> bool:
-        """Decide whether a peer that shows the new engine run id `boot` has restarted, or is a second host with the same node
-        id.
+        """Return True if another engine process of the peer, whose random id is `boot`, may replace the current session.
 
-        Return True if a session with that run may replace the current session. If two hosts appear to use the node id, record
-        the time in `twin_us`.
+        Either the peer has restarted, or a second host uses the same node id. If it appears to be a second host, record the
+        time in `twin_us`. The process that this node heard first then gets the session.
         """
         present = self.session
         former = self.former.get(boot)
