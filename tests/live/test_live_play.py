@@ -41,7 +41,7 @@ def test_lab_hosts_resolve_each_others_names_and_have_separate_file_systems() ->
             assert two.type(f"getent hosts {name}").split() == [address, name]
 
 
-def test_lab_hosts_see_precompiled_bytecode() -> None:
+def test_lab_precompiles_python_modules_so_that_its_hosts_need_not() -> None:
     """Otherwise each host of a clone in /tmp compiles 300 files while the demo times its `init` or `join`."""
     compiled = Path(importlib.util.cache_from_source(str(Path(standfast.__file__).parent / "processes/remote.py")))
     compiled.unlink(missing_ok=True)

@@ -43,7 +43,7 @@ def test_third_node_with_a_smaller_mtu_does_not_prevent_failover(carries_bytes: 
     assert world.checks.unsettled((B, C)) == ""
 
 
-def test_cluster_recovers_after_a_duplicate_of_one_host_is_shut_down() -> None:
+def test_cluster_recovers_after_a_cloned_vm_of_one_node_is_shut_down() -> None:
     world = running(2)
     world.start_twin(B)
     world.run(20 * US_PER_S)

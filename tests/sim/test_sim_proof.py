@@ -77,7 +77,7 @@ def test_failure_prediction_reports_the_simulated_outage_of_a_failover_ip(pair: 
     assert proved(cluster(IP + UNFENCED), patient).sentence().startswith("Any one node can fail: worst outage 0.9")
 
 
-def test_failure_prediction_reports_no_outage_time_without_a_membership_simulation() -> None:
+def test_failure_prediction_omits_the_outage_duration_if_node_loss_was_not_simulated() -> None:
     assert proved(cluster(IP + UNFENCED)).sentence() == "Any one node can fail"
     assert proved(cluster(UNFENCED)).sentence() == ""
 
@@ -146,7 +146,7 @@ def test_failure_prediction_warns_that_an_uncleared_failure_prevents_failover() 
         (WEB.replace(" op ", " meta target-role=Stopped op ") + "location never web -inf: beta\n", []),
     ],
 )
-def test_failure_prediction_lists_the_harm_for_each_risky_configuration(text: str, harm: list[str]) -> None:
+def test_failure_prediction_names_what_would_go_wrong_in_each_risky_configuration(text: str, harm: list[str]) -> None:
     assert harms(proved(cluster(text + UNFENCED))) == harm
 
 
@@ -155,7 +155,7 @@ def test_failure_prediction_warns_that_a_single_online_host_has_no_failover() ->
     assert proved(cluster(IP + UNFENCED, nodes=1)).sentence() == said
 
 
-def test_failure_prediction_needs_a_usable_fence_device_and_adds_the_measured_fencing_time(
+def test_failure_prediction_adds_fencing_time_to_the_outage_and_warns_if_no_device_can_fence(
     pair: tuple[PartitionsAfterFault, ...],
 ) -> None:
     text = IP + 'primitive power stonith:fence_ipmilan params pcmk_host_list="alpha beta"\nlocation here ip 100: alpha\n'

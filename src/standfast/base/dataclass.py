@@ -150,4 +150,4 @@ _FROZEN: dict[str, Any] = {
     "__getstate__": _get_pickle_state,
     "__setstate__": _set_pickle_state,
 }
-"""Methods of a frozen class. `__getstate__` and `__setstate__` let `copy` work although `__setattr__` raises."""
+"""The methods that make a class immutable. `copy` would fail on `__setattr__`, so it gets `__getstate__` and `__setstate__`."""

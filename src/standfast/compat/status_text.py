@@ -65,8 +65,8 @@ def render_status_text(
         sections.append(section("Tickets", [line.replace("\t", ": ", 1) for line in tickets]))
     if view.bans is not None:
         sections.append(section("Negative Location Constraints", list(_ban_lines(situation, view))))
-    # Pacemaker's output has no sections for merge conflicts and outages.
-    # Print those sections last, so that they do not disturb scripts that parse the output.
+    # The last two sections (changes that conflicted after a split, services that are down) do not exist in Pacemaker.
+    # They come last so that they do not disturb scripts that parse the output.
     if view.failures:
         conflicts = [f"{each['text']}: {each['remedy']}" for each in status.get("conflicts", ())]
         sections.append(section("Conflicting Changes (made during a split)", conflicts))
@@ -88,9 +88,9 @@ def failure_prediction_line(status: Mapping[str, Any]) -> str:
 
 
 def replace_outdated_prediction(prediction: dict[str, Any]) -> dict[str, Any]:
-    """Return the prediction of what the next failure would do to the services. If it is outdated, a notice replaces its text.
+    """Return `prediction` (what the next failure would do), with "outdated" as its text if the cluster has changed since.
 
-    The text is not replaced if it warns about the loss of a host.
+    A prediction that warns about the loss of a host keeps its text even then.
     """
     if not prediction.get("text") or prediction["is_current"] or _is_prediction_a_warning(prediction):
         return prediction
@@ -356,7 +356,7 @@ def _friendly_failure_line(operation: OperationStatus, date: Date) -> str:
 
 
 def _operation_resource_name(operation: OperationStatus) -> str:
-    """Return the resource name from the operation's key, which keeps the instance number of a unique clone."""
+    """Return the name of the operation's resource. An instance of a globally unique clone keeps its number, as in `ip:1`."""
     tail = f"_{operation.task}_{operation.interval_ms}"
     return operation.key.removesuffix(tail) if operation.key.endswith(tail) else strip_instance_number(operation.resource)
 

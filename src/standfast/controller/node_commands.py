@@ -40,9 +40,10 @@ Order = Request | RequestRemoteOperation | FencingApproved
 
 @dataclass(slots=True)
 class _UnconfirmedBatch:
-    """Commands that wait until this node's broadcast `number` comes back, which shows that the node is still a member.
+    """Commands that are held back until this node knows that it is still a cluster member.
 
-    `seq` is that message's position in the cluster's message order, or None until it is delivered.
+    The evidence is that the cluster delivers this node's own broadcast `number` back to it. `seq` is that broadcast's position
+    in the cluster's message order, or None until it is delivered.
     """
 
     number: int
@@ -116,7 +117,7 @@ class StaleCommandGuard:
     def on_messages_stable(self, seq: int) -> None:
         """Record that every member has received all messages up to `seq`.
 
-        Then execute the queued commands that were waiting for this evidence that this node is still a member.
+        That can confirm that this node is still a member. Execute the queued commands that waited for this confirmation.
         """
         self._stable_seq = max(self._stable_seq, seq)
         self._execute_confirmed_commands()
@@ -152,7 +153,10 @@ def _is_harmful_if_stale(command: Order) -> bool:
 
 
 def _command_target(command: Order) -> tuple[str, str]:
-    """Return the resource, remote node or fencing job that the command acts on. Commands for one target stay in order."""
+    """Return what the command acts on, as (kind, name): a resource, a remote node or a fencing job.
+
+    Commands with the same result are executed in the order in which they arrived.
+    """
     match command:
         case Request():
             return "resource", command.resource
@@ -171,7 +175,10 @@ class OperationReport:
 
 
 def can_be_batched(result: Result) -> bool:
-    """Return True if reporting the result is not urgent. Failures and results for failover IPs are urgent."""
+    """Return True if an operation's result may wait, to be reported to the cluster together with others.
+
+    Failures and results for failover IPs must be reported at once.
+    """
     return not lrm_rsc_op.has_failed(result) and result.request.agent.parts != FAILOVER_IP
 
 
@@ -234,7 +241,7 @@ def report_operation(
         )
     if not key:
         return None
-    # This is the result of cancelling a recurring operation on request, so report it as a successful cancel action.
+    # The cluster asked to cancel this recurring operation, so report that the cancel action succeeded.
     if request.interval_ms:
         note = OperationEnded(*where, "cancel", request.interval_ms, key, lrm_rsc_op.expected_rc(key), int(OpStatus.DONE), "")
         deletions = (
@@ -252,10 +259,11 @@ NOBODY_UID = 65534
 
 
 def remote_tool_request(tool_request: AskManager, admin_gid: int | None) -> ClientRequested:
-    """Convert a request from a tool on a remote node into a local API request.
+    """Convert a request from a command-line tool on a remote node into a request to this node's API.
 
-    The remote daemon admits only root and the group haclient. The request gets a negative connection id, so that it cannot
-    collide with local clients. The Answer is sent back as ToolAnswered.
+    A caller other than root is treated as a member of haclient, because the remote node's daemon admits nobody else. The
+    request gets a negative connection id, so that it cannot collide with local clients. The Answer is sent back as
+    ToolAnswered.
     """
     groups: tuple[str, ...]
     if tool_request.user == "root":
@@ -298,8 +306,8 @@ class RemoteNodeRelay:
 
         match event:
             case RemoteNodeConnected(node, is_new, again):
-                # If the CIB has operation history for this remote node, the current plan was based on that history.
-                # The reconnection must then trigger a new plan.
+                # If the CIB has operation history for this remote node, the scheduler has planned with that history.
+                # In that case report the connection as an unexpected change, so that the scheduler runs again.
                 is_known = status_records.has_history(root, node)
                 attributes: tuple[StatusChange, ...] = ()
                 if again and not is_new:
@@ -329,23 +337,24 @@ class RemoteNodeRelay:
             self._out.propose(report.operations, event=RemoteOperationEnded(node, report.operation_ended), expected=True)
 
     def save_attributes_before_cib_sync(self) -> None:
-        """Save the remote nodes' attributes before the members agree on a CIB."""
+        """Remember the remote nodes' transient attributes, because another partition's CIB may be about to replace this one."""
         view = self._managers.view
         self._attributes.save(self._replica.cib.root, is_parted=view is None or bool(view.left))
 
     def on_cib_agreed(self, *, replaced: bool) -> None:
-        """Report the state of this node's remote nodes again if it may have been lost while the members chose a common CIB.
+        """Report the state of this node's remote nodes again, if it may have been lost while the members chose a common CIB.
 
-        `replaced` is True if another node's CIB was chosen. Reporting the state restarts the recurring monitors, without which
-        a service that failed in the meantime would never be recovered.
+        `replaced` is True if another node's CIB was chosen. The report also restarts the recurring monitors on the remote
+        nodes. Without the monitors, a service that failed in the meantime would never be recovered.
         """
         self._attributes.on_cib_agreed(has_met=self._managers.is_merging)
         if replaced or self.needs_resend:
             self._resend_state()
 
     def on_report_dropped(self) -> None:
-        """Handle the loss of a message about a remote node, by reporting the state of all remote connections again once the
-        CIB is in sync.
+        """Report the state of this node's remote nodes to the cluster again, because an earlier report was lost.
+
+        If the members have not agreed on a CIB yet, the new report waits until they have.
         """
         self.needs_resend = True
         if self._replica.is_synced:
@@ -358,8 +367,9 @@ class RemoteNodeRelay:
     # ---- Totally ordered commands and results ----
 
     def on_command(self, remote: str, command: Execute | Cancel | Forget, guard: StaleCommandGuard) -> None:
-        """Queue `command` for the remote node `remote`. The queue `guard` relays it once this node is confirmed to
-        be still a member.
+        """Forward the coordinator's `command` to the remote node `remote`, if the command is for this node to carry out.
+
+        `guard` holds the command back until this node has confirmed that it is still a cluster member.
         """
         local = self._managers.local
         match command:

@@ -27,9 +27,9 @@ from standfast.engine.engine_contract import Broadcast, Congested
 
 WAITING_REQUESTS_MAX = 4096
 JOURNAL_REQUEST_DELAY_US = US_PER_S
-"""If a change that all members have received is still unsaved after this long, ask them to write their journals."""
+"""How long to wait for the members to confirm that a CIB change is on their disks, before asking them to write it."""
 JOURNAL_TIMEOUT_US = 5 * US_PER_S
-"""If a change is still not in enough journals after this long, acknowledge it with a warning."""
+"""How long a client waits for enough members to save its CIB change to disk. After that it gets a reply with a warning."""
 
 Json = dict[str, Any]
 Line = tuple[int, Json]
@@ -55,9 +55,10 @@ class Requester:
 class _ChangeAwaitingReply:
     """A CIB change whose client is waiting for the reply.
 
-    `stable_at` is the change's position in the cluster's message order, as (membership id, sequence number), or None until it
-    is applied. `version` is the configuration version that the members must save to disk, or None if the configuration did not
-    change. `since_us` is when the wait for that began.
+    - `stable_at`: the change's position in the cluster's message order, as (membership id, sequence number). It is None until
+      the change is applied.
+    - `version`: the CIB version that the members must save to disk, or None if the configuration did not change.
+    - `since_us`: when the wait for the members to save that version began.
     """
 
     asker: Requester
@@ -68,8 +69,9 @@ class _ChangeAwaitingReply:
     is_asked: bool = False
 
     def due_us(self) -> int | None:
-        """Return the next deadline for this change: when to ask the members to write their journals or, if they were already
-        asked, when to stop waiting for them. Return None if the wait for journals has not begun.
+        """Return when this change next needs attention, or None if the wait for the members to save it has not begun.
+
+        The first deadline is for asking the members to write the change to disk. The second is for giving up the wait.
         """
         if self.since_us is None:
             return None
@@ -80,10 +82,12 @@ class _ChangeAwaitingReply:
 
 @dataclass(slots=True)
 class PendingAnswers:
-    """The client requests that await a reply.
+    """The API requests that this node has accepted but cannot answer yet.
 
-    Invariants: each request is in exactly one table, and there are at most WAITING_REQUESTS_MAX requests (`check`). Requests of
-    disconnected clients are removed.
+    A request waits for a CIB change, the scheduler, an idle cluster, a fencing result or further events.
+
+    Invariants: each request waits for exactly one of these, and there are at most WAITING_REQUESTS_MAX requests (`check`).
+    Requests of disconnected clients are removed.
     """
 
     _changes: dict[int, _ChangeAwaitingReply] = field(default_factory=dict)
@@ -94,7 +98,10 @@ class PendingAnswers:
     _token: int = 0
 
     def register_change_waiter(self, message_number: int, requester: Requester, answer: Json) -> None:
-        """Register `requester` to get `answer` once this message's CIB change is saved. Raise Refused if too many wait."""
+        """Register a client that gets `answer` once its CIB change, broadcast as `message_number`, is saved.
+
+        Raise Refused if too many requests are waiting.
+        """
         self._allocate_token()
         self._changes[message_number] = _ChangeAwaitingReply(requester, dict(answer))
 
@@ -119,10 +126,10 @@ class PendingAnswers:
             waiting.answer["version"] = str(version)
 
     def on_duplicate_change(self, message_number: int, position: tuple[int, int], version: Version) -> None:
-        """Record this node's CIB change `message_number` as applied, although the local CIB skipped it as a duplicate.
+        """Record that a client's CIB change `message_number` succeeded, although this node skipped it as a duplicate.
 
-        The other nodes applied the change while this node was stalled or disconnected, so the CIB at `version`, which came
-        from them, contains it.
+        The other nodes applied the change while this node was stalled or disconnected. This node then received their CIB
+        (`version`), which already contains the change.
         """
         waiting = self._changes.get(message_number)
         if waiting is not None and waiting.stable_at is None:
@@ -135,12 +142,12 @@ class PendingAnswers:
         return [waiting.asker.failure_reply(refusal)]
 
     def on_messages_stable(self, now_us: int, view: int, seq: int, *, is_agreed: bool) -> None:
-        """Start waiting for this node's CIB changes to be saved to disk, now that every member has received them.
+        """Record that every member has received the messages up to number `seq` of the membership `view`.
 
-        That applies to the changes up to message `seq` of the membership numbered `view`.
+        The clients' CIB changes in those messages now start to wait until enough members have saved them to disk.
 
-        A change from an earlier membership may exist on this node alone, and be lost when partitions merge. For such a change,
-        the wait starts only once the members have agreed on a CIB (`is_agreed`).
+        A change from an earlier membership may exist on this node alone, and be lost when partitions merge. Such a change
+        starts to wait only once the members have agreed on a CIB (`is_agreed`).
         """
         for change in self._changes.values():
             if change.since_us is not None or change.stable_at is None or change.stable_at > (view, seq):
@@ -179,10 +186,10 @@ class PendingAnswers:
         return out
 
     def take_due_journal_request(self, now_us: int, *, at_once: bool = False) -> bool:
-        """Return True if it is time to ask all nodes to save the pending configuration changes to disk, and mark those changes
-        as requested.
+        """Return True if this node should now ask all members to write the unconfirmed CIB changes to disk.
 
-        With `at_once`, return True as soon as any change is pending, without the usual delay.
+        That is due once a change has waited for JOURNAL_REQUEST_DELAY_US, or without delay if `at_once` is set. The changes
+        are marked, so that the delay triggers only one request for each.
         """
         waiting = [change for change in self._changes.values() if change.version is not None]
         late_us = now_us - JOURNAL_REQUEST_DELAY_US
@@ -200,9 +207,9 @@ class PendingAnswers:
         return any(change.since_us is not None for change in self._changes.values())
 
     def register_plan_waiter(self, requester: Requester, render: Callable[[Any], Json]) -> int:
-        """Register a client that waits for the scheduler, and return the number for the scheduler request.
+        """Register a client that waits for the result of a scheduler run. Return the id to give to that run.
 
-        The number is negative, to distinguish it from the coordinator's requests.
+        The id is negative, which tells the run apart from those that the coordinator (the DC) starts to manage the cluster.
         """
         self._allocate_token()
         self._plans[-self._token] = (requester, render)
@@ -218,7 +225,10 @@ class PendingAnswers:
         return [asker.success_reply(**render(plan))]
 
     def register_idle_waiter(self, now_us: int, requester: Requester, timeout_s: float) -> int:
-        """Register a client that waits for the cluster to become idle, and return the token for its AwaitSettled request."""
+        """Register a client that waits for the cluster to become idle.
+
+        Return the request id to send to the coordinator (the DC) in an AwaitSettled message.
+        """
         self._allocate_token()
         self._settled[self._token] = (requester, now_us + int(timeout_s * US_PER_S))
         return self._token
@@ -237,7 +247,7 @@ class PendingAnswers:
         return tuple(self._settled)
 
     def next_timeout_us(self) -> int | None:
-        """Return the earliest deadline of the requests that wait for an idle cluster or for journals, or None."""
+        """Return the earliest deadline of the clients that wait for an idle cluster or for a CIB change to be saved, or None."""
         dues = [due_us for change in self._changes.values() if (due_us := change.due_us()) is not None]
         return min((*(at_us for _, at_us in self._settled.values()), *dues), default=None)
 
@@ -312,8 +322,9 @@ class PendingAnswers:
         return out + self._fail_fencing_requests(refusal)
 
     def on_excluded(self) -> list[Line]:
-        """Return failure replies for all pending fencing requests, because this node was out of contact and their targets may
-        have rejoined.
+        """Return failure replies for all pending fencing requests, because the cluster may have carried on without this node.
+
+        The requests may be outdated: a node that was to be fenced may have rejoined in the meantime.
         """
         return self._fail_fencing_requests(_view_lost_refusal("this node was frozen, starved or cut off"))
 
@@ -372,7 +383,10 @@ def concurrent_change_refusal(base_version: str, version: Version) -> Refused:
 
 
 UNWRITABLE_JOURNAL_VERSION = (-1, 0, 0, 0)
-"""The journal version that a node reports when its disk rejects writes. It sorts before every real version in all releases."""
+"""What a node reports as its last saved CIB version when its disk rejects writes.
+
+The value is lower than every real version, so no release takes it as confirmation that a change is saved.
+"""
 
 
 class JournalConfirmations:
@@ -398,7 +412,8 @@ class JournalConfirmations:
         self._replica = replica
         self._peer_records: dict[NodeId, Record] = {}
         self._reported_record: Record = NO_RECORD
-        # The number of this node's message that reports its saved CIB version and is still in transit, or 0 if none is.
+        # The number of the broadcast that tells the other members which CIB version this node has saved.
+        # It is 0 unless that broadcast is still undelivered.
         self.report_in_transit = 0
         self._has_disk_failed = False  # True while this node's disk rejects writes.
 
@@ -426,8 +441,10 @@ class JournalConfirmations:
         return len(self._managers.members) > 1
 
     def on_disk_failed(self, event: DiskFailed) -> tuple[ToEngine | Answer, ...]:
-        """Mark this node's journal as unwritable. Return the messages and replies that were waiting for the disk write,
-        changed to report that the write failed.
+        """Record that this node can no longer save the CIB to disk.
+
+        Return the outgoing messages and client replies that were held back for the failed write. They are changed so that they
+        no longer claim that this node has saved the CIB.
         """
         self._has_disk_failed = True
         self._reported_record = NO_RECORD
@@ -435,9 +452,9 @@ class JournalConfirmations:
         return tuple(self._with_journal_marked_failed(effect) for effect in event.held)
 
     def on_disk_recovered(self) -> None:
-        """Record that this node's disk works again, so that its journal counts as a saved copy of CIB changes.
+        """Record that this node's disk accepts writes again, so that this node can confirm CIB changes as saved.
 
-        Outgoing messages from now on wait until the journal has been rewritten.
+        From now on, outgoing messages are held back until the CIB has been written to disk anew.
         """
         self._has_disk_failed = False
         self._reported_record = NO_RECORD
@@ -471,13 +488,13 @@ class JournalConfirmations:
             del self._managers.without_journal[node]
 
     def on_manager_absent(self, node: NodeId) -> None:
-        """Forget the journal report of a node whose manager is gone, because it may return with a different journal."""
+        """Forget which CIB version `node` has saved to disk, because its manager is gone and may return with another version."""
         self._peer_records.pop(node, None)
         if node != self._managers.local:
             self._managers.without_journal.pop(node, None)
 
     def on_message(self, sender: NodeId, message: ManagerMessage) -> None:
-        """Record the journal version that a delivered message reports for its sender."""
+        """Record which CIB version the sender has saved to disk. Messages between managers carry that version."""
         if self._managers.view is None or message.view != self._managers.view.id.seq or sender not in self._managers.view.members:
             return
         if sender == self._managers.local and message.number >= self.report_in_transit:
@@ -518,7 +535,7 @@ class JournalConfirmations:
 
     @property
     def _may_lose_merge(self) -> bool:
-        """Return True if this partition lacks quorum, so that a conflicting change in another partition would win."""
+        """Return True if a CIB change made here could be lost when partitions merge, because this partition lacks quorum."""
         quorum = self._managers.quorum
         return (
             quorum is not None

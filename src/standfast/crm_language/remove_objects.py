@@ -35,7 +35,11 @@ from standfast.crm_language.configuration import (
 
 
 def remove(draft: WorkingCopy, items: Iterable[ConfigObject], *, quietly: bool = False) -> None:
-    """Remove objects and their dependents. `quietly` suppresses notices, as when a loaded text replaces everything."""
+    """Remove objects from the configuration `draft`, along with the objects that depend on them.
+
+    `quietly` is for when the whole configuration is being replaced. It suppresses the notices about constraints and tags, and
+    a removed group or clone does not pass its constraints on to its members.
+    """
     waiting = deque(items)
     gone: dict[str, None] = {}
     while waiting:
@@ -61,7 +65,10 @@ def remove(draft: WorkingCopy, items: Iterable[ConfigObject], *, quietly: bool =
 
 
 def redirect_constraints(draft: WorkingCopy, member: str, container: str) -> None:
-    """Retarget the constraints of `member` to its new container. Drop any that would relate the container to itself."""
+    """Make the constraints on the resource `member` apply to `container`, the group or clone that it was put into.
+
+    A constraint that would then relate the container only to itself is deleted.
+    """
     for item in draft.constraints_on(member):
         draft.rename_references(item, member, container)
         draft.add_notice(f"{item.keyword}:{item.ident} now applies to {container} instead of {member}")
@@ -173,10 +180,10 @@ def constrained_resource_pairs(element: etree._Element) -> Pairs:
 
 
 def _deduplicate_references(element: etree._Element, name: str) -> Pairs:
-    """Remove all but one reference to the resource `name` from a constraint's resource sets.
+    """Make a constraint's resource sets mention the resource `name` only once.
 
-    The sets relate pairs of resources, as in "x starts before y". The reference that preserves the most pairs is kept.
-    Return the pairs that the constraint no longer relates.
+    The sets imply relations between pairs of resources, such as "x starts before y". The mention that preserves the most
+    relations is kept. Return the pairs whose relation is lost.
     """
     places = [reference for reference in element.iterfind("resource_set/resource_ref") if reference.get("id") == name]
     if len(places) < 2:
@@ -191,7 +198,7 @@ def _deduplicate_references(element: etree._Element, name: str) -> Pairs:
 
 
 def _copy_with_single_reference(element: etree._Element, name: str, index: int) -> etree._Element:
-    """Return a copy of the constraint that keeps only reference number `index` to the resource `name`."""
+    """Return a copy of the constraint that mentions the resource `name` only once. `index` selects the mention to keep."""
     copy = etree.fromstring(etree.tostring(element, with_tail=False))
     named = [reference for reference in copy.iterfind("resource_set/resource_ref") if reference.get("id") == name]
     for reference in (*named[:index], *named[index + 1 :]):
@@ -210,8 +217,9 @@ def _remove_resource_reference(reference: etree._Element) -> None:
 
 
 def _replace_with_members(element: etree._Element, name: str, members: Sequence[str]) -> None:
-    """Replace the constraint's references to `name` with `members`. The constraint is converted to sets (without ids) if
-    needed.
+    """Make a constraint name the resources `members` in place of their group `name`.
+
+    A constraint without resource sets is first converted to sets. The new sets have no ids yet.
     """
     if any(element.get(end) == name for end, _ in _RESOURCE_ATTRIBUTES_BY_TAG[str(element.tag)]):
         _convert_to_resource_sets(element)
@@ -222,9 +230,9 @@ def _replace_with_members(element: etree._Element, name: str, members: Sequence[
 
 
 def _convert_to_resource_sets(element: etree._Element) -> None:
-    """Rewrite a constraint that names two resources in its attributes, so that it names them in resource sets instead.
+    """Convert a simple constraint (such as `first`/`then`) to the equivalent form with resource sets.
 
-    If both resources have the same role or action, they go into one set, because crm's syntax cannot separate two such sets.
+    Two resources with the same role or action go into one set, because crm's syntax cannot separate two such sets.
     """
     ends = [
         (element.attrib.pop(end), element.attrib.pop(quality, ""))
@@ -242,7 +250,7 @@ def _convert_to_resource_sets(element: etree._Element) -> None:
 
 
 def _simplify_sets(element: etree._Element) -> None:
-    """Convert a constraint's sets back to the simple form if that form can express them."""
+    """Rewrite a constraint with resource sets as a simple one (such as `first`/`then`), if the meaning stays the same."""
     sets = element.findall("resource_set")
     named = [reference for found in sets for reference in found]
     is_parallel = any(len(found) > 1 and found.get("sequential") == "false" for found in sets)

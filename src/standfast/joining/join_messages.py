@@ -34,7 +34,10 @@ MAGIC = b"Sj"
 WIRE_FORMAT_VERSION = 1
 CONVERSATION_ID_BYTES = 8
 JOIN_PACKAGE_CHUNK_BYTES = 1000
-"""The number of join package bytes per datagram, small enough to avoid IP fragmentation."""
+"""How many bytes of the JoinPackage (a new member's configuration and key) go into one datagram.
+
+The value is small enough to avoid IP fragmentation.
+"""
 
 ANSWER_BYTES_MAX = 1 << 20
 
@@ -58,7 +61,9 @@ class JoinDatagramHeader(Struct, frozen=True):
     number: int
 
     def packed(self) -> bytes:
-        """Serialize the header. These bytes are also the associated data that authenticates it along with the body."""
+        """Serialize the header. The bytes are also used as AES-GCM associated data, so that the header cannot be tampered
+        with.
+        """
         return (
             Writer()
             .raw(MAGIC)
@@ -72,7 +77,7 @@ class JoinDatagramHeader(Struct, frozen=True):
 
     @property
     def prologue(self) -> bytes:
-        """The Noise prologue, which binds the handshake to this token and conversation."""
+        """Return the bytes that both sides hash into the Noise handshake, so that it is valid only for this join attempt."""
         return MAGIC + bytes([WIRE_FORMAT_VERSION]) + self.token + self.conversation
 
 
@@ -91,9 +96,10 @@ class JoinRequest(Struct, frozen=True):
 
 
 class JoinReply(Struct, frozen=True):
-    """The member's reply: a `refusal` (code, what, why, remedy), or one of `parts` chunks of the JoinPackage.
+    """A cluster member's reply to a host that asks to join.
 
-    If it has neither, the admission is still in progress and the host must ask again.
+    It holds either a `refusal` (code, what, why, remedy), or in `data` one chunk of the JoinPackage, which has `parts` chunks.
+    If it holds neither, the admission is still in progress and the host must ask again.
     """
 
     parts: int = 0
@@ -241,7 +247,7 @@ class Handshake:
     def _mix_dh_shared_secret(self, peer_public_key: bytes) -> None:
         try:
             shared = self._ephemeral.exchange(X25519PublicKey.from_public_bytes(peer_public_key))
-        except ValueError:  # A low-order point would give a shared secret that anyone can compute.
+        except ValueError:  # The peer's key is a weak one (a low-order point): anyone could compute the shared secret.
             raise Malformed("join.handshake", "no usable public key") from None
         self._chain, self._key = _hkdf_derive_keys(self._chain, shared, 2)
 

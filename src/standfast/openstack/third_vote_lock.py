@@ -37,13 +37,17 @@ from standfast.openstack.openstack_effects import CallCloudApi, CloudApiReplied,
 
 ARBITER_CALL_TAG = "arbiter"
 IDLE_LOCK_POLL_INTERVAL_US = 45 * US_PER_S
-"""How often to read the lock while it is not needed. This keeps the Keystone token and the connection fresh, and reveals
-faults early.
+"""How often to read the tie-breaker lock from Neutron while both nodes are members and nobody needs the lock.
+
+The reads keep the Keystone token and the connection fresh, and reveal faults before a failover.
 """
 RETRY_DELAY_US_MIN = 100 * US_PER_MS
 LOCK_TAKEOVER_MARGIN_US = 500 * US_PER_MS
 CONSECUTIVE_CALLS_MAX = 5
-"""The most consecutive calls without a pause. This covers read, delete, create and a lost race, but stops endless loops."""
+"""The most Neutron calls that are sent in a row without a pause.
+
+That is enough to read, delete and create the lock and to lose one race against the peer, but it prevents a busy loop.
+"""
 RENEWALS_PER_LOCK_LIFETIME = 5
 """How many times the lock is renewed within its lease duration (`hold_ms`), so that the lock survives a few failed calls."""
 API_CALL_TIMEOUT_MS_MAX = 3_000
@@ -51,7 +55,10 @@ API_CALL_TIMEOUT_MS_MAX = 3_000
 
 @dataclass(frozen=True, slots=True)
 class LockSettings:
-    """The lock's settings: the cloud's name in clouds.yaml, a network id, a free address in it, and the lease duration."""
+    """Where in OpenStack the tie-breaker lock (a Neutron port) is created, and how long it lasts without renewal.
+
+    `cloud` is a name in clouds.yaml, `network` is a network id, and `address` is an unused IP address in that network.
+    """
 
     cloud: str
     network: str
@@ -61,10 +68,10 @@ class LockSettings:
 
 @dataclass(frozen=True, slots=True)
 class PeerLost:
-    """Event: the other node has left the membership.
+    """Event: the other node of the two-node cluster has left the membership.
 
-    `free_us` is the time by which that node will have stopped counting itself as a member. It is None if that node was not in
-    this node's previous membership.
+    `free_us` is when that node's membership lease expires, so that it stops counting itself as a member. `free_us` is None if
+    that node was not in this node's previous membership.
     """
 
     free_us: int | None
@@ -87,10 +94,10 @@ class LockState(Enum):
 
     TOGETHER = auto()
     ASKING = auto()
-    """The node is alone and lacks the lock, because the peer holds it or Neutron does not answer."""
+    """The peer is lost, and this node is trying to get the lock: the peer holds it, or Neutron has not answered yet."""
     HELD = auto()
     LAPSED = auto()
-    """The lock was not renewed in time. The vote is lost, but the lock port may still be ours."""
+    """This node did not renew the lock in time and has lost the tie-breaking vote. Its port may still exist in Neutron."""
 
 
 class _LockCall(Enum):
@@ -121,7 +128,8 @@ class NeutronLockArbiter:
         self.state = LockState.TOGETHER
         self._now_us = 0
         self._number = 0
-        self._open: tuple[_LockCall, int, HttpRequest, str] | None = None  # (kind, send time, request, port id)
+        # The Neutron call that awaits its reply, if any: (kind of call, send time, request, port id).
+        self._open: tuple[_LockCall, int, HttpRequest, str] | None = None
         self._due_us: int | None = None
         self._again_us = RETRY_DELAY_US_MIN
         self._hops = 0
@@ -129,7 +137,8 @@ class NeutronLockArbiter:
         self._until_us = 0
         self._from_us = 0
         self._free_us: int | None = None
-        # The other node's lock port, if one was seen: (port id, description, time since which it is unchanged).
+        # The lock port that someone else holds, as last read: (port id, description, time when it last changed).
+        # Each renewal changes the description, so a port that stays unchanged for too long can be taken over.
         self._watched: tuple[str, str, int] | None = None
         self._logged_outcome = ""
         self._out: list[ArbiterEffect] = []
@@ -159,7 +168,7 @@ class NeutronLockArbiter:
 
     def _on_peer_lost(self, peer_lease_end_us: int | None) -> None:
         if self.state is not LockState.TOGETHER:
-            return  # The other node was already known to be lost, so the tie-breaker lock and its timers stay as they are.
+            return  # The peer's loss was already reported, and this node already holds the lock or is trying to get it.
         self.state = LockState.ASKING
         self._again_us, self._hops = RETRY_DELAY_US_MIN, 0
         self._holding_number += 1
@@ -173,7 +182,7 @@ class NeutronLockArbiter:
         self.state = LockState.TOGETHER
         self._id, self._until_us = "", 0
         if self._open is None:
-            # The tie-breaker lock is no longer needed. Look up the lock port, in order to delete it if it is this node's.
+            # With both nodes in the cluster, nobody needs the lock. Read it from Neutron, to delete it if this node owns it.
             self._send_lock_call(_LockCall.LOOK)
 
     # ---- time --------------------------------------------------------------------------------------------------------
@@ -271,8 +280,9 @@ class NeutronLockArbiter:
                 self._on_no_answer(error_text(reply))
 
     def _on_no_answer(self, why: str) -> None:
-        """Handle a call without a usable reply by scheduling another call. If the unanswered call was a write, the next one
-        shows whether it took effect.
+        """Schedule a retry after a Neutron call has timed out or failed.
+
+        A failed write may have taken effect anyway. The reply to the next call shows whether it did.
         """
         self._open = None
         self._schedule_call(IDLE_LOCK_POLL_INTERVAL_US if self.state is LockState.TOGETHER else self._next_backoff_us())
@@ -316,10 +326,10 @@ class NeutronLockArbiter:
             self._logged_outcome = "won"
 
     def _on_lock_vanished(self) -> None:
-        """Give up the tie-breaking vote and try to get the lock again, because someone else deleted this node's lock port.
+        """Give up the tie-breaking vote and compete for the lock again, because someone else deleted this node's lock port.
 
-        The other node may have held the lock meanwhile. If this node gets the lock back, it must therefore wait for the lock's
-        full lease time (`hold_ms`) before it takes over services.
+        The peer may have held the lock in the meantime. So if this node wins again, it waits for a full lease (`hold_ms`)
+        before it takes over services.
         """
         self._id, self._free_us = "", None
         if self.state is LockState.HELD:
@@ -343,7 +353,7 @@ class NeutronLockArbiter:
 
         port: Json = next((p for p in ports if isinstance(p, dict) and _string_field(p, "id")), {})
         if self.state is LockState.TOGETHER:
-            # Both nodes are members again, so no tie-breaker lock is needed. Each node deletes only its own lock port.
+            # Both nodes are members, so the lock is not needed. Delete it if this node created it, and leave the peer's alone.
             is_ours = _string_field(port, "device_id").startswith(self._holder.rpartition(":")[0] + ":")
             if is_ours and _string_field(port, "device_owner") == neutron_api.LOCK_DEVICE_OWNER:
                 self._send_call_or_back_off(_LockCall.DROP, port["id"])
@@ -358,7 +368,7 @@ class NeutronLockArbiter:
         elif _string_field(port, "device_id") == self._lock_holder_id:
             self._send_call_or_back_off(_LockCall.RENEW, port["id"])
         elif _string_field(port, "device_id").startswith(f"{self._holder}:"):
-            # This node created the lock during an earlier split, and a lock is never reused, so delete it.
+            # The lock is left over from an earlier time when this node lost its peer. Locks are never reused, so delete it.
             self._send_call_or_back_off(_LockCall.DROP, port["id"])
         else:
             self._on_foreign_lock(port)

@@ -1,4 +1,7 @@
-"""The flags, policies and small records of the scheduler's model that do not refer to nodes, resources or actions."""
+"""The scheduler's basic types: action flags, ordering flags, policy enums and small records.
+
+None of them depends on the classes for nodes, resources or actions.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +26,7 @@ class Digest:
 
 
 class ScoreAdditionsSummary(NamedTuple):
-    """A summary of a series of additions to one node score, from which their combined effect can be computed.
+    """Several additions to a resource's score on one node, condensed so that they can be applied in one step.
 
     `total` is their sum, and `low` and `high` are the extremes of the running sum. Infinite terms are not summed:
     `has_minus_infinity` records a -INFINITY and `has_infinity` an INFINITY.
@@ -79,7 +82,7 @@ ON_DC: Final = 32  # The action runs on the DC, whichever node it concerns.
 ALWAYS_IN_GRAPH: Final = 64  # The action is added to the graph even if it is optional.
 DEDUPLICATED: Final = 128
 GRAPHED: Final = 256
-ON_PATH: Final = 512  # The action is on the current path of the cycle search.
+ON_PATH: Final = 512  # The depth-first search for ordering cycles has entered this action and not yet left it.
 MIGRATION_ABORT: Final = 1024
 PARAMS_SET: Final = 2048
 
@@ -216,9 +219,9 @@ class SchedulerRunDependencies:
             self.unskippable.add(self.current_subject)
 
     def record_action_ids(self, history: etree._Element, id_count: int) -> None:
-        """Record that unpacking `history` used up `id_count` action ids.
+        """Record how many action ids the scheduler allocated while it read one resource's operation history on one node.
 
-        `history` is the operation history, on one node, of the resource that is being processed.
+        A later run that skips the resource skips as many ids, so that the other actions keep their ids.
         """
         self.numbers[history] = id_count
         if id_count:

@@ -83,7 +83,9 @@ def authkey_faults(config: ClusterConfig) -> tuple[Report, ...]:
 
 
 def _local_host_faults(config: ClusterConfig) -> tuple[Report, ...]:
-    """Return what would fail on this host although the file is valid."""
+    """Return the problems of this host that a valid corosync.conf does not reveal: a bad authkey, or programs that need
+    Corosync.
+    """
     if config.own.engine != "embedded":
         return ()
     reports = authkey_faults(config)
@@ -96,10 +98,10 @@ def _local_host_faults(config: ClusterConfig) -> tuple[Report, ...]:
 
 
 def _authkey_needed_warning(config: ClusterConfig) -> tuple[Report, ...]:
-    """Return a warning that the nodes need an authkey, if `config` turns encryption off, as Debian's default corosync.conf
-    does.
+    """Return a warning that every node needs an authkey, if `config` turns encryption off.
 
-    Corosync needs no key with such a file, so its hosts probably have none. Standfast's built-in engine always needs a key.
+    Debian's default corosync.conf does so. Corosync then needs no key, so the hosts probably have none. Standfast's embedded
+    engine always needs a key.
     """
     totem = {item.key: item.value for section in config.tree.sections("totem") for item in section.pairs()}
     is_plain = totem.get("crypto_hash") == "none" or totem.get("secauth") == "off"

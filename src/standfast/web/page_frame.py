@@ -77,7 +77,7 @@ def page(title: str, visitor: PageVisitor, *content: Content, is_live: bool = Fa
 
 
 def section(ident: str, title: str, *content: Content) -> Html:
-    """Render a page section with a heading. Live updates replace it by its id."""
+    """Render a page section with a heading. `ident` is the HTML id by which the page's script finds and refreshes it."""
     return element("section", element("h2", title), *content, id=ident)
 
 
@@ -102,7 +102,7 @@ def page_url(*parts: str, **query: str) -> str:
 
 
 def table(headings: Sequence[str], rows: Iterable[Sequence[Content]]) -> Html:
-    """Render a table whose cells carry their column's name, so that they can be stacked on a phone."""
+    """Render a table. Each cell also carries its column's heading, which labels the cell in the layout for narrow screens."""
     top = element("thead", element("tr", *(element("th", head, scope="col") for head in headings)))
     body = [
         element(
@@ -116,7 +116,10 @@ def table(headings: Sequence[str], rows: Iterable[Sequence[Content]]) -> Html:
 
 
 def preview_link(action: Action, label: str = "", described: str = "") -> Html:
-    """Render a link to an action's preview. `described` is the label for screen readers."""
+    """Render a button that opens the page on which the user reviews `action` before confirming it.
+
+    `described` is the label for screen readers.
+    """
     fields = {name: value for name, value in action.fields.items() if value}
     return element("a", label or f"{action.label} …", href=page_url("preview", **fields), class_="button", aria_label=described)
 

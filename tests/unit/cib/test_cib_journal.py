@@ -49,7 +49,7 @@ def test_journal_truncated_at_any_byte_recovers_its_last_complete_record() -> No
         assert [report.code for report in found.reports] == (["cib.journal-cut"] if found.lost_bytes else [])
 
 
-def test_stale_blocks_after_a_torn_write_are_not_read_as_a_record() -> None:
+def test_journal_whose_last_record_ends_in_zeroed_blocks_recovers_the_previous_record() -> None:
     data, ends = file_of(1, 2, 3)
     for cut in range(ends[1], len(data)):
         found = recover_newest_record(data[:cut] + b"\0" * (len(data) - cut))

@@ -131,7 +131,7 @@ def test_device_without_a_host_list_is_asked_which_nodes_it_can_fence() -> None:
     assert [a for a in rig.asked if "monitor" not in a] == ["n2 metadata", "n2 list", "n2 reboot n1"]
 
 
-def test_empty_device_host_list_is_reported_as_a_possible_disk_problem() -> None:
+def test_fence_device_that_lists_no_nodes_is_reported_as_possibly_unable_to_read_its_disk() -> None:
     """`fence_sbd` exits successfully with an empty list when it cannot read any of its disks."""
     rig = fenced(2, device("disk"), stonith_max_attempts="1")
     rig.replies["list"] = (0, b"")
@@ -415,7 +415,7 @@ def test_never_seen_node_is_fenced_only_after_the_startup_grace_period() -> None
     assert rig.where("n2")["dummy"] == "n2"
 
 
-def test_only_the_coordinators_watchdog_state_sets_have_watchdog() -> None:
+def test_have_watchdog_property_follows_the_coordinators_watchdog_and_no_other_nodes() -> None:
     """As in Pacemaker, the coordinator overwrites any `have-watchdog` value that an administrator or an imported file sets."""
     rig = FencedRig()
     rig.run(1)
@@ -433,7 +433,7 @@ def test_only_the_coordinators_watchdog_state_sets_have_watchdog() -> None:
         assert shown() == expected
 
 
-def test_dc_version_from_an_imported_configuration_is_corrected_once() -> None:
+def test_imported_dc_version_property_is_corrected_once_and_not_rewritten_endlessly() -> None:
     """The imported options have their own XML ids. A duplicate under the default id would be rewritten endlessly."""
     rig = FencedRig()
     rig.run(1)
@@ -473,7 +473,7 @@ def test_unfenced_lost_node_blocks_recovery_even_if_removed_from_the_configurati
 
 
 @pytest.mark.parametrize(("stalled_s", "is_fenced"), [(4, False), (12, True)])
-def test_member_with_a_stalled_disk_is_fenced_only_after_the_announcement_timeout(stalled_s: int, *, is_fenced: bool) -> None:
+def test_member_with_a_stalled_disk_is_fenced_after_a_long_stall_but_not_a_short_one(stalled_s: int, *, is_fenced: bool) -> None:
     """A member announces itself only after its journal has the agreed CIB. Found by simulation seed 923038."""
     rig = fenced(3)
     slow, touch = rig.host("n2"), rig.touch

@@ -56,7 +56,7 @@ def test_service_start_is_delayed_until_the_lost_hosts_stop_deadline(operation: 
     assert not setting.wait.delay_if_needed(cib(), start())
 
 
-def test_stops_and_starts_of_ips_or_fence_devices_are_not_delayed_by_a_lost_host() -> None:
+def test_lost_host_delays_no_stop_and_no_start_of_a_failover_ip_or_fence_device() -> None:
     wait = Setting().wait
     assert not wait.delay_if_needed(cib(), start(FAILOVER_IP)), "who takes an address asks for it"
     assert not wait.delay_if_needed(cib(), start(("stonith", "", "fence_ipmilan")))

@@ -101,7 +101,7 @@ def hosts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Hosts:
     return Hosts(tmp_path)
 
 
-def test_identical_standby_has_no_problems_but_is_unverified_until_it_has_run_the_service(hosts: Hosts) -> None:
+def test_standby_that_passes_all_checks_is_unverified_until_it_has_run_the_service(hosts: Hosts) -> None:
     assert hosts.verdict((hosts.folder / "etc/web.log").unlink) == NEVER_RAN
     assert findings_to_json(TakeoverEvidence(hosts.question)) == ()
     hosts.tested(cluster(f"{hosts.web}\n{UNFENCED}location there web 100: beta\n"), "beta")
@@ -129,7 +129,7 @@ def test_file_that_differs_between_nodes_makes_readiness_unproven_unless_ignored
     assert hosts.verdict(lambda: hosts.site.write_text("third"), f"{hosts.web} meta readiness-ignore=*/shop\n") == NEVER_RAN
 
 
-def test_checksums_are_not_compared_while_the_nodes_have_different_keys(hosts: Hosts) -> None:
+def test_files_are_not_reported_as_different_while_the_nodes_have_different_checksum_keys(hosts: Hosts) -> None:
     assert hosts.verdict(lambda: hosts.write("key", "another")) == NEVER_RAN
 
 
@@ -239,7 +239,7 @@ def test_readiness_test_fails_if_a_redis_replica_is_not_replicating_from_its_pri
         ("location {} {{}}", NEVER_RAN),
     ],
 )
-def test_directory_that_a_configuration_file_needs_must_exist(hosts: Hosts, directive: str, verdict: str) -> None:
+def test_standby_is_checked_for_the_directories_that_a_config_file_requires(hosts: Hosts, directive: str, verdict: str) -> None:
     directory = hosts.folder / "shop-files"
     directory.mkdir()
     hosts.site.write_text(directive.format(directory))
@@ -276,14 +276,18 @@ def test_file_permissions_are_reported_only_if_the_standby_grants_less_access(
     assert bool(list(readiness_faults.access_differences(own, held, "beta", "alpha"))) is is_doubt
 
 
-def test_user_of_the_unit_must_exist_on_the_standby(hosts: Hosts, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_outage_is_predicted_if_the_standby_lacks_the_user_of_a_systemd_unit(
+    hosts: Hosts, monkeypatch: pytest.MonkeyPatch
+) -> None:
     hosts.write("units/shop.service", "[Service]\nUser=root\n")
     said = hosts.verdict(lambda: monkeypatch.setattr(pwd, "getpwnam", {}.__getitem__), "primitive web systemd:shop\n")
     assert said == "If alpha fails, web stays down: the user root is missing on beta"
 
 
 @pytest.mark.parametrize(("listen", "is_bindable"), [("127.0.0.1", True), ("192.0.2.7", False)])
-def test_listen_address_must_be_local_or_an_earlier_failover_ip(listen: str, is_bindable: bool) -> None:
+def test_listen_address_is_reported_missing_unless_local_or_a_failover_ip_that_starts_first(
+    listen: str, is_bindable: bool
+) -> None:
     def lacks_address(**addresses: object) -> bool:
         subject = ResourceUnderTest("web", ("ocf", "site", "Web"), {}, **addresses)
         return HostNetwork("beta").test_port(80, listen, subject).lacks_address

@@ -94,7 +94,7 @@ def test_survivor_takes_over_about_two_seconds_after_its_peer_loses_power() -> N
 
 
 @pytest.mark.parametrize("phase_s", range(0, 10, 2))
-def test_survivor_keeps_its_resources_while_an_old_qnetd_is_slow_to_detect_the_death(phase_s: int) -> None:
+def test_survivor_keeps_its_resources_while_qnetd_3_0_0_is_slow_to_notice_the_peers_death(phase_s: int) -> None:
     """Version 3.0.0 checks every ten seconds, and drops the clients that were silent since the previous check."""
     pair = Pair(is_old=True)
     pair.world.run(phase_s * US_PER_S)
@@ -114,7 +114,7 @@ def test_with_an_old_qnetd_an_isolated_node_stops_before_its_peer_takes_over() -
     assert pair.begins(B)
 
 
-def test_survivor_eventually_stops_if_qnetd_never_decides() -> None:
+def test_survivor_eventually_loses_quorum_if_qnetd_never_notices_the_peers_death() -> None:
     pair = Pair(is_old=True)
     pair.device.server.timed_out_connections = lambda _now_us: []  # type: ignore[union-attr, method-assign]
     pair.world.kill(A, power=True)
@@ -132,7 +132,7 @@ def test_fully_isolated_node_stops_before_its_peer_takes_over() -> None:
     assert not any(each[0] for each in seen[200:])
 
 
-def test_vote_holder_that_loses_qnetd_stops_before_its_peer_takes_over() -> None:
+def test_node_with_the_qnetd_vote_that_is_cut_off_from_qnetd_stops_before_its_peer_takes_over() -> None:
     pair = Pair()
     pair.part()
     pair.watch(4 * US_PER_S)
@@ -170,7 +170,7 @@ def test_without_qnetd_connected_nodes_keep_quorum_and_partitioned_nodes_lose_it
 
 
 @pytest.mark.parametrize("away_s", [1, 8, 12])
-def test_lone_vote_holder_tolerates_a_qnetd_outage_under_ten_seconds(away_s: int) -> None:
+def test_sole_surviving_node_keeps_quorum_only_if_a_qnetd_outage_is_under_ten_seconds(away_s: int) -> None:
     pair = Pair()
     pair.world.kill(B, power=True)
     pair.watch(5 * US_PER_S)
@@ -214,7 +214,7 @@ def test_survivor_keeps_serving_despite_high_latency_to_qnetd(phase_ms: int) -> 
     assert all(each[0] for each in pair.watch(5 * US_PER_S))
 
 
-def test_membership_is_still_confirmed_without_the_qnetd_vote() -> None:
+def test_partitioned_node_without_qnetd_loses_quorum_but_keeps_a_valid_membership() -> None:
     pair = Pair()
     pair.device.stop()
     pair.part()

@@ -25,7 +25,7 @@ def hold(rig: Rig, holder: str, *ips: str) -> None:
 
 @pytest.mark.parametrize("driver", ["ovs", "ovn"])
 @pytest.mark.parametrize("ip", ["172.16.0.100", "172.16.0.200"])
-def test_in_mode_exclusive_dhcp_keeps_giving_each_node_its_own_address(driver: str, ip: str) -> None:
+def test_dhcp_offers_each_node_only_its_own_address_after_failovers_in_exclusive_mode(driver: str, ip: str) -> None:
     rig = cloud_with_dhcp(driver)
     for holder, other in ("ab", "ba", "ab"):
         hold(rig, holder, ip)
@@ -80,7 +80,7 @@ def test_node_without_port_security_on_a_dhcp_subnet_needs_no_allowed_address_pa
     assert rig.owned[-1].owners == ((VIP, "b"),)
 
 
-def test_ovn_does_not_answer_for_the_address_of_nodes_without_port_security() -> None:
+def test_ovn_is_kept_from_answering_arp_for_the_vip_if_the_nodes_have_no_port_security() -> None:
     rig = without_port_security(Rig())
     rig.want(VIP)
     rig.run(15)
@@ -99,7 +99,7 @@ def test_refusal_to_disable_port_security_is_logged_once() -> None:
     assert "update_port:port_security_enabled" in rig.reports[-1].why
 
 
-def test_vip_port_keeps_port_security_while_any_node_has_it() -> None:
+def test_port_security_of_the_vip_port_stays_on_if_only_some_nodes_have_it_off() -> None:
     rig = Rig()
     rig.cloud.driver = "ovn"
     rig.cloud.ports[rig.nodes["a"]]["port_security_enabled"] = False

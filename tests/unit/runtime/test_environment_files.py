@@ -15,7 +15,7 @@ from standfast.runtime.local_host import (
 )
 
 
-def test_files_are_read_as_systemd_and_shells_read_them(tmp_path: Path) -> None:
+def test_environment_files_accept_the_quotes_comments_and_exports_of_systemd_and_shells(tmp_path: Path) -> None:
     first, second = tmp_path / "corosync", tmp_path / "pacemaker"
     first.write_text("# OPTIONS=x\nhttp_proxy=http://old:1\n")
     second.write_text(
@@ -41,7 +41,7 @@ def test_agents_inherit_proxy_variables_but_not_reserved_ones() -> None:
     assert dict(variables_for_agents(environment, files)) == {"https_proxy": "http://by-hand", "LIBVIRT_DEFAULT_URI": "qemu:///x"}
 
 
-def test_node_start_state_applies_to_a_node_start_but_not_a_manager_restart(tmp_path: Path) -> None:
+def test_pcmk_node_start_state_applies_when_the_node_starts_but_not_after_a_manager_crash(tmp_path: Path) -> None:
     told: list[Report] = []
     wanted = {"PCMK_node_start_state": "standby"}
     assert not has_node_started_marker(tmp_path)

@@ -77,7 +77,7 @@ def host(tmp_path: Path) -> Host:
     return Host(tmp_path)
 
 
-def test_every_host_reads_the_same_nodelist_whatever_its_own_name_is() -> None:
+def test_unnamed_nodelist_entry_does_not_get_the_local_host_name() -> None:
     """Else one would refuse what another one has applied."""
     config = parse_config(OLD.replace("nodeid: 1", "nodeid: 1\n    name: a").encode(), "corosync.conf")
     assert [node.name for node in engine_nodes(config)] == ["a"]
@@ -245,7 +245,7 @@ def test_crash_while_installing_a_missed_corosync_conf_leaves_file_and_version_c
     assert not host.source.staged_path.exists()
 
 
-def test_staged_corosync_conf_is_discarded_if_an_earlier_release_wrote_the_version_file(host: Host) -> None:
+def test_crash_recovery_keeps_the_old_corosync_conf_if_the_version_file_has_an_older_format(host: Host) -> None:
     host.path.with_name(VERSION_FILE).write_text("7 2 1 0 0 0\n")
     host.source.staged_path.write_text(NEW)
     recover_interrupted_change(host.source, host.path.parent)

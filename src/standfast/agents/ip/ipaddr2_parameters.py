@@ -17,14 +17,14 @@ from standfast.base.report import Refused, error
 from standfast.base.unknown_names import did_you_mean
 
 VALUE_CHARS_MAX = 256
-LABEL_CHARS_MAX = 15  # IFNAMSIZ - 1, for `interface:label`
+LABEL_CHARS_MAX = 15  # Linux's limit on the length of `interface:label` (IFNAMSIZ - 1).
 LEASE_S_DEFAULT = 2
 LEASE_S_MAX = 60
 ADDRESS_LABEL_DEFAULT = 99
 
 _TRUE_SPELLINGS = ("1", "yes", "true", "on", "ja", "y", "t")
 _FALSE_SPELLINGS = ("0", "no", "false", "off", "n", "f")
-_INTERFACE_NAME_PATTERN = re.compile(r"[^\s/:]{1,127}")  # An alternative name may be longer than a primary one (ALTIFNAMSIZ).
+_INTERFACE_NAME_PATTERN = re.compile(r"[^\s/:]{1,127}")  # Linux allows 127 characters in an interface's altname (ALTIFNAMSIZ).
 _LABEL_PATTERN = re.compile(r"[A-Za-z0-9_.-]+")
 
 Address = IPv4Address | IPv6Address
@@ -34,8 +34,11 @@ Address = IPv4Address | IPv6Address
 class Parameters:
     """The validated parameters of a failover IP.
 
-    If `prefix` or `nic` is None, the routes decide. `broadcast` is "", "+", "-" or an address. If `preferred_s` is None, the
-    address is preferred for as long as it is valid. A `lease_s` of 0 turns the lease off. `address_label` is only for IPv6.
+    - `prefix`, `nic`: if None, they are taken from the routing table.
+    - `broadcast`: "", "+", "-" or an address.
+    - `preferred_s`: the address's preferred lifetime. If None, the address is preferred for as long as it is valid.
+    - `lease_s`: how long the address stays up unless it is renewed. 0 means that it never expires.
+    - `address_label`: the label for source address selection, only for IPv6.
     """
 
     ip: Address
@@ -94,7 +97,10 @@ def parse(parameters: tuple[tuple[str, str], ...]) -> Parameters:
 
 
 def parse_ip_only(parameters: tuple[tuple[str, str], ...]) -> Address | None:
-    """Return just the address, or None if it is invalid. A stop uses this, so that other errors cannot keep an address up."""
+    """Return the `ip` parameter as an address, or None if it is missing or invalid.
+
+    The stop action uses this function, so that an error in another parameter cannot prevent the removal of the address.
+    """
     for name, value in parameters:
         if name == "ip":
             try:

@@ -61,15 +61,16 @@ The checks then follow each other without a pause.
 """
 
 EMPTY_NETWORK_SURVEY_TIMEOUT_MS = 160
-"""How long each reachability check waits for an ARP reply on a network where no neighbouring hosts are known.
+"""How long each round of ARP requests waits for a reply on a network where this node knows no other hosts.
 
-On such a network a node cannot tell that it is cut off, so it keeps its failover IPs, and another node may hold them too. The
-wait is short so that the end of the split, and with it the duplicate, is noticed quickly.
+There a node cannot tell that it is cut off, so during a split two nodes may hold the same failover IP. The wait is short so
+that the duplicate address is noticed soon after the split ends.
 """
 
 CONNECTED_SURVEY_INTERVAL_US = 2 * US_PER_S
-"""The time between reachability checks while neighbouring hosts answer. The checks continue because this node may still be cut
-off after its peer has failed.
+"""The pause between two tests of this node's network (ARP requests to neighbouring hosts) after a test has succeeded.
+
+The tests continue after a success, because this node can lose its network later too, while its peer is still missing.
 """
 
 RECENT_ISOLATION_WINDOW_US = 3 * US_PER_S
@@ -78,39 +79,39 @@ reachability check.
 """
 
 EARLY_SURVEY_ANSWER_VALIDITY_US = 300 * US_PER_MS
-"""For this long, an ARP reply from a neighbouring host shows that this node's interface is connected.
+"""How long an ARP reply that arrived before a peer was declared down still shows that this node's network works.
 
-The limit applies to replies that arrive just before another cluster node is declared down. Such a reply is used only until the
-next reachability check has a result.
+Such a reply lets a takeover begin before the first test of the network after the peer's loss has a result.
 """
 
 SURVEY_RETRY_US = US_PER_S
 """The delay before a survey of the neighbouring hosts is retried if its requests could not be sent."""
 
 WITNESS_CHECK_INTERVAL_US = 10 * US_PER_S
-"""The time between ping checks of the neighbouring hosts, on an interface behind a hypervisor's virtual switch.
+"""How often this node pings its neighbouring hosts, on an interface behind a hypervisor's virtual switch.
 
-A host that does not answer is forgotten after one check, or after two if no host answers.
+The pings find out which hosts normally answer. A host that misses one round of pings is no longer expected to answer. If all
+hosts miss a round, they get one more round.
 """
 
 WITNESS_AGE_S_MAX = 600
-"""A host that exchanged packets with this node within this time is expected to answer ARP, and is called a witness.
+"""How long after its last packet a neighbouring host is still expected to answer ARP. Such a host is called a witness.
 
-If no witness answers, the node concludes that it is cut off. That is wrong if all witnesses have left the network, and stays
-wrong until a new host asks for the failover IP.
+If no witness answers, this node concludes that it is cut off from the network. The conclusion is wrong if all witnesses have
+left the network. It then stays wrong until a new host asks for the failover IP.
 """
 
 WITNESS_REFRESH_AGE_S = WITNESS_AGE_S_MAX // 2
-"""The holder of a failover IP sends ARP requests to its neighbouring hosts once all of them have been silent for this long.
+"""How long all neighbouring hosts may be silent before the holder of a failover IP sends them ARP requests.
 
-Idle clients answer, and so stay on the list of hosts that are used to test whether a node is cut off.
+Nodes use recently heard hosts to test whether they are cut off. Without these requests, idle clients would drop off that list.
 """
 
 SHARING_AFTER_ANNOUNCEMENT_US = ANNOUNCEMENT_PERIOD_US + US_PER_S
-"""How long after its last gratuitous ARP a node still reports newly seen neighbouring hosts to the other nodes.
+"""How long after announcing a failover IP (by gratuitous ARP) a node keeps telling its peers about new neighbouring hosts.
 
-Only the holder of a failover IP sends these reports. A holder repeats its gratuitous ARP periodically, so a longer silence
-means that the node holds no failover IP any more.
+Only the holder of a failover IP should do so. A holder announces periodically, so a node that has not announced for this long
+is no longer a holder.
 """
 
 WITNESS_SHARE_INTERVAL_US_MIN = 500 * US_PER_MS
@@ -152,12 +153,12 @@ class _InterfaceSurvey:
 
 @dataclass(slots=True)
 class _WitnessCheck:
-    """The state of a periodic ping of the neighbouring hosts, on a link that this node shares with other cluster nodes.
+    """Which neighbouring hosts on one interface normally answer pings, and when to ping them again.
 
-    The pings find hosts that normally answer. If those hosts fall silent during a network split, this node is cut off.
+    A hypervisor's virtual switch (`is_virtual`) answers ARP even without an uplink, so only pings can test the network behind
+    it. If the hosts in `witnesses` stop answering during a cluster split, this node is cut off.
 
-    `witnesses` are the hosts beyond the hypervisor's virtual switch that have answered. `was_empty` means that no host
-    answered the last check. A network split may have begun then without being detected yet.
+    `was_empty` is True if no host answered the last pings. That can be the start of a split that is not detected yet.
     """
 
     due_us: int | None
@@ -168,9 +169,9 @@ class _WitnessCheck:
 
 @dataclass(frozen=True, slots=True)
 class _SharedWitnesses:
-    """A list of reachable neighbouring hosts on one interface, which a failover IP's holder sent at `shared_us`. The holder
-    may be this node.
+    """The neighbouring hosts that the holder of a failover IP has recently heard on one interface.
 
+    The holder (possibly this node) sent the list at `shared_us`, so that every node can test its own network with these hosts.
     `former_ips` come from earlier lists. They get ARP requests too, but their silence does not show that this node is cut off.
     """
 
@@ -197,15 +198,16 @@ class IsolationCheck:
         self._shared: dict[str, _SharedWitnesses] = {}
         self._neighbours_read_us: dict[str, int] = {}
         self._peer_macs: dict[bytes, str] = {}
-        """The MACs that have answered for a peer's address, with the most recent last."""
+        """Maps each MAC address seen for another cluster node to that node's IP address. The most recently seen is last."""
         self._answered_us: dict[str, int] = {}
         self._settling_since_us: dict[str, int] = {}
         self._settled_by_answer: set[str] = set()
-        """The interfaces on which a real host, not a virtual switch, has answered since their link came back up. An interface
-        is removed when its link changes again.
+        """The interfaces whose switch port is known to forward traffic again since the link last came up.
+
+        The evidence is an ARP reply from a real host. A reply from a hypervisor's virtual switch does not count.
         """
         self._silent_until_us: dict[str, int] = {}
-        """For each interface, the last time during a possible split at which no host answered."""
+        """For each interface, when this node's ARP requests to neighbouring hosts last went unanswered there."""
 
     def check(self) -> None:
         assert self.is_split_possible or self._surveys.keys() <= self._settling_since_us.keys(), self._surveys
@@ -230,11 +232,9 @@ class IsolationCheck:
     def is_cut_off(self, interface: str, *, is_announced: bool) -> bool:
         """Return True if this node is cut off from the interface's network, so that no client could reach an address there.
 
-        `is_announced` is True if this node has sent gratuitous ARP for the failover IP. Behind a hypervisor's virtual switch,
-        the result is False until then.
-
-        There, the hosts that should answer may have died along with the other node's hypervisor. Only packets from clients can
-        show that the network still works, and clients send them only after the gratuitous ARP.
+        Behind a hypervisor's virtual switch, return False until this node has sent gratuitous ARP for the failover IP
+        (`is_announced`). The hosts that should answer there may have died with the other node's hypervisor. Then only packets
+        from clients can show that the network works, and clients send none before the gratuitous ARP.
         """
         return self.result(interface) is ReachabilityResult.CUT_OFF and (
             is_announced or not self.is_behind_virtual_switch(interface)
@@ -246,12 +246,11 @@ class IsolationCheck:
         return f"this node is cut off on {interface}: neither {names} nor any other node answers there"
 
     def may_be_cut_off(self, now_us: int, interface: str) -> bool:
-        """Return True if the cluster may be split and no neighbouring host has yet shown that `interface` is connected.
+        """Return True if the cluster may be split and no neighbouring host has answered on `interface` yet.
 
-        Return False behind a hypervisor's virtual switch.
-
-        Also return False if silence would mean nothing. That is so if this node knows no host that should answer, and no
-        holder of a failover IP has sent it a list of such hosts. An empty list counts as a list.
+        Return False where the lack of an answer proves nothing. One such case is an interface behind a hypervisor's virtual
+        switch. The other is that this node knows no host that should answer, and has no list of hosts from a failover IP's
+        holder, not even an empty one.
         """
         if not self.is_split_possible or self.is_behind_virtual_switch(interface):
             return False
@@ -274,8 +273,9 @@ class IsolationCheck:
         return self.has_witnesses(interface) or bool(self._shared_witnesses(now_us, interface))
 
     def was_isolated(self, now_us: int, interface: str) -> bool:
-        """Return True if this node is, or was until a moment ago, unable to reach any host on `interface` while the cluster
-        may be split.
+        """Return True if this node could reach no host on `interface` at some time in the last RECENT_ISOLATION_WINDOW_US.
+
+        While the cluster may be split, also return True until the first test of the interface has a result.
         """
         survey = self._surveys.get(interface)
         if self.is_split_possible and survey is not None and survey.result is ReachabilityResult.UNKNOWN:
@@ -292,8 +292,9 @@ class IsolationCheck:
         return self.is_split_possible and interface in self._settling_since_us
 
     def is_cluster_link_forwarding(self, network: NetworkState) -> bool:
-        """Return True if an interface that leads to the other nodes has had a reply from some host since its link came back
-        up.
+        """Return True if a link to the other cluster nodes has come back up and is known to carry traffic again.
+
+        The evidence is an ARP reply from any host on that link.
         """
         return any(self._peers_on(name, network) for name in self._settled_by_answer)
 
@@ -315,19 +316,23 @@ class IsolationCheck:
     # ---- Changes of the cluster and the network ----
 
     def on_split_changed(self, now_us: int, *, is_alone: bool) -> None:
-        """Discard the reachability results of all interfaces when a split becomes possible or ends."""
+        """Record whether the cluster may be split (`is_alone`). If that has changed, forget on which interfaces hosts
+        answered.
+        """
         if is_alone == self.is_split_possible:
             return
         self._silent_until_us |= {name: now_us for name in self._surveys if self.was_isolated(now_us, name)}
         self.is_split_possible = is_alone
         self._surveys.clear()
         for census in self._censuses.values():
-            # Repeat the link's ping check now, because a virtual switch answers for a node only once that node's port is up.
+            # Test again now whether the interface is behind a hypervisor's virtual switch.
+            # Such a switch reveals itself by answering ARP for a peer, which it does only while the peer's port is up.
             census.due_us = now_us
 
     def on_peers_changed(self, peers: tuple[str, ...]) -> None:
-        """Apply a new nodelist. A host that has become a cluster node no longer counts as evidence that this node's network
-        works.
+        """Replace the addresses of the other cluster nodes after a nodelist change.
+
+        A host that has become a cluster node is no longer used to test this node's network.
         """
         self.peers = peers
         self._peer_macs = {mac: ip for mac, ip in self._peer_macs.items() if ip in peers}
@@ -342,8 +347,9 @@ class IsolationCheck:
                 survey.result = ReachabilityResult.EMPTY
 
     def on_network_changed(self, now_us: int, before: NetworkState, after: NetworkState) -> None:
-        """Discard the reachability results of each link that went down or came up. The hosts that are expected to answer there
-        are kept, except behind a virtual switch.
+        """Forget whether neighbouring hosts answered on each link that has gone down or come up, so that it is tested anew.
+
+        The list of hosts that should answer on such a link is kept, except behind a hypervisor's virtual switch.
         """
         self._are_censuses_current = False
         for link in after.interfaces:
@@ -373,10 +379,9 @@ class IsolationCheck:
     # ---- Sharing witnesses between nodes ----
 
     def begin_witness_list_update(self, now_us: int, interface: str) -> tuple[ReadNeighbours, ...]:
-        """Return an effect that reads the kernel's neighbour table, to refresh the list of reachable hosts that is sent to the
-        other nodes.
+        """Return a request to read the kernel's neighbour table, so that the hosts in it can be reported to the other nodes.
 
-        Return nothing if that list has just been refreshed.
+        Return nothing if there are no other nodes, or if the table has just been read.
         """
         last_us = self._neighbours_read_us.get(interface)
         if not self.peers or (last_us is not None and now_us - last_us < WITNESS_SHARE_INTERVAL_US_MIN):
@@ -387,10 +392,10 @@ class IsolationCheck:
     def on_neighbours_read(
         self, now_us: int, event: NeighboursRead, network: NetworkState, failover_ips: Container[str]
     ) -> tuple[ShareWitnesses | SurveyReachability, ...]:
-        """Handle the kernel's neighbour table: return an effect that sends the most recently seen hosts to the other nodes.
+        """Return a request to send the most recently seen hosts in the kernel's neighbour table to the other nodes.
 
-        Those nodes use the hosts to test whether they are cut off. If all the hosts have long been silent, also send them ARP
-        requests.
+        Those nodes send ARP requests to these hosts to test whether they are cut off. If all the hosts have long been silent,
+        also return a request to check by ARP that they are still there.
         """
         name = event.interface
         announced_us = self._neighbours_read_us.get(name)
@@ -402,11 +407,9 @@ class IsolationCheck:
         return (ShareWitnesses(name, self.peers[:NEIGHBOURS_MAX], ips), *self._survey_of_idle_neighbours(event))
 
     def _survey_of_idle_neighbours(self, event: NeighboursRead) -> tuple[SurveyReachability, ...]:
-        """Return an effect that sends ARP requests to the neighbouring hosts, if all of them have been silent for
-        WITNESS_REFRESH_AGE_S.
+        """Return a request to probe the neighbouring hosts by ARP, if all of them have been silent for WITNESS_REFRESH_AGE_S.
 
-        A reply renews the host's entry in the kernel's neighbour table, so the host remains usable for testing this node's
-        network.
+        Only recently heard hosts are used to test a node's network. A reply makes an idle host count as recently heard again.
         """
         ages_s = [seen.age_s for seen in event.known if seen.ip not in self.peers and not self.is_peer(seen.mac)]
         if not ages_s or min(ages_s) < WITNESS_REFRESH_AGE_S or not self._may_run_extra_survey(event.interface):
@@ -458,9 +461,10 @@ class IsolationCheck:
             self._surveys[interface].due_us = now_us
 
     def survey_while_peer_suspect(self, interface: str) -> tuple[SurveyReachability, ...]:
-        """Return an effect that checks whether the hosts that a failover IP's holder reported as its neighbours are reachable.
+        """Return a request to test this node's network while a peer is unresponsive but not yet declared down.
 
-        It runs while a peer is unresponsive but not yet declared down, so that a takeover need not wait for the result.
+        Testing this early means that a takeover need not wait for the result. The ARP requests go to the hosts that the holder
+        of a failover IP reported as its neighbours.
         """
         if interface not in self._shared or not self._may_run_extra_survey(interface):
             return ()
@@ -469,7 +473,7 @@ class IsolationCheck:
     def take_due_surveys(
         self, now_us: int, interfaces: tuple[str, ...], network: NetworkState, failover_ips: tuple[str, ...] = ()
     ) -> tuple[SurveyReachability, ...]:
-        """Return the effects that start the reachability checks that are due now, and mark those checks as running.
+        """Return requests for the network tests (ARP or ping to neighbouring hosts) that are due, and mark them as started.
 
         `failover_ips` are this node's failover IPs, and `interfaces` are their interfaces.
         """
@@ -492,8 +496,8 @@ class IsolationCheck:
 
     def _survey_effect(self, interface: str, network: NetworkState, failover_ips: tuple[str, ...]) -> SurveyReachability:
         survey = self._surveys[interface]
-        # Also ask for the peers' IPv4 addresses on other networks, to learn the peers' MACs on this interface.
-        # Linux answers ARP for any of its addresses on every interface (arp_ignore=0).
+        # Also send ARP requests for the peers' IPv4 addresses in other subnets, to learn the peers' MAC addresses here.
+        # That works because Linux answers ARP for any of its addresses on every interface (arp_ignore=0).
         peers = (*self._peers_on(interface, network), *(ip for ip in self.peers if ":" not in ip))
         if self.is_split_possible and self.is_behind_virtual_switch(interface):
             window_ms = CUT_OFF_SURVEY_TIMEOUT_MS if survey.result is ReachabilityResult.CUT_OFF else SURVEY_TIMEOUT_MS
@@ -522,10 +526,10 @@ class IsolationCheck:
                 )
 
     def _witness_check_due_times(self) -> dict[str, int]:
-        """Return, for each interface, when to check again which hosts answer pings.
+        """Return, for each interface, when to ping the neighbouring hosts next, to learn which of them normally answer.
 
-        No such check is due during a network split or on a link that has just come up, because ARP reachability checks run
-        there instead.
+        No pings are due while the cluster may be split, or on a link that has just come up. The test of whether this node is
+        cut off runs there instead.
         """
         if self.is_split_possible:
             return {}
@@ -533,10 +537,10 @@ class IsolationCheck:
         return {name: due_us for name, due_us in waiting if due_us is not None}
 
     def _interfaces_to_survey(self, interfaces: tuple[str, ...], network: NetworkState) -> tuple[str, ...]:
-        """Return the interfaces on which neighbouring hosts must be checked for reachability.
+        """Return the interfaces on which this node must test, by ARP requests, whether it can reach other hosts.
 
-        These are the interfaces that have just come up and could get a failover IP. While a network split is possible, they
-        also include `interfaces`.
+        An interface that has just come up is always tested if it could get a failover IP. The interfaces that have failover
+        IPs (`interfaces`) are tested while the cluster may be split.
         """
         if not self._settling_since_us and not self.is_split_possible:
             return ()
@@ -553,23 +557,25 @@ class IsolationCheck:
     def on_reachability_result(
         self, now_us: int, event: ReachabilitySurveyDone, failover_ips: tuple[str, ...]
     ) -> ReachabilitySurveyDone:
-        """Record which neighbouring hosts answered a reachability check. Return `event` without the answers that cannot be
-        trusted.
+        """Record which neighbouring hosts answered a test of this node's network, and decide whether the interface is cut off.
+
+        Return `event` with the hosts that count as having answered. ARP replies forged by a hypervisor's virtual switch do not
+        count.
         """
         name = event.interface
         self._record_peer_macs(event.known)
         census = self._update_witness_check(now_us, event, failover_ips)
-        # An ARP reply is "mirrored" if a switch or router built it from this node's own request.
-        # Without a virtual switch, a mirrored reply counts as an answer: a router mirrors only for its own address.
+        # `event.mirrored` lists the ARP replies that a switch or router made by turning this node's request around.
+        # Unless the interface is behind a virtual switch, they count as answers: a router does that only for its own address.
         if census is None:
             event = replace(event, answered=tuple(dict.fromkeys((*event.answered, *event.mirrored))))
-        # Record the time of the answers only if this check sent nothing but ARP requests.
-        # A check with `is_strict` also pings the hosts, so the answers that it reports may be up to a second old.
+        # Record when a host last answered on this interface.
+        # Skip a test that also pings (`is_strict`), because the answers that it reports can be up to a second old.
         if event.answered and not event.is_strict:
             self._answered_us[name] = now_us
         survey = self._surveys.get(name)
         if survey is None or not survey.is_running:
-            return event  # No running reachability check on this interface waits for the result, so there is none to update.
+            return event  # This was an extra or outdated test, so it must not change the interface's state.
         survey.is_running = False
         if census is None:
             seen = (
@@ -605,9 +611,10 @@ class IsolationCheck:
     def _update_witness_check(
         self, now_us: int, event: ReachabilitySurveyDone, failover_ips: tuple[str, ...]
     ) -> _WitnessCheck | None:
-        """Update and return the record of which hosts answer pings on the interface of `event`.
+        """Update and return the list of hosts that answer pings, if the tested interface is behind a virtual switch.
 
-        Return None unless the interface is behind a hypervisor's virtual switch, where ARP replies prove nothing.
+        A hypervisor's virtual switch answers ARP itself, so only pings can test the network there. Return None for any other
+        interface.
         """
         census = self._censuses.get(event.interface)
         if census is None or not (census.is_virtual or self.includes_peer(event.mirrored)):

@@ -49,10 +49,10 @@ class QnetdServerSettings:
 
 
 class QnetdConnection:
-    """Runs the qnetd protocol client over a TCP connection.
+    """Connects the qnetd protocol client, a state machine without I/O, to a TCP socket, TLS and a timer.
 
-    Invariants: Connect and Encrypt are answered exactly once, never from inside `perform`. Events from an earlier connection
-    are ignored.
+    Invariants: each Connect or StartTls request of the client gets exactly one result, and never from inside `perform`. Events
+    from an earlier connection are ignored.
     """
 
     def __init__(
@@ -151,8 +151,8 @@ class QnetdConnection:
         except TimeoutError:
             self._step_protocol_client(qnetd.ConnectionLost("it cannot be reached"))
         except OSError as fault:
-            # Look the error message up by errno, because asyncio replaces strerror with its own wording.
-            # The exception is a name resolution error (gaierror), whose number is not an errno.
+            # asyncio replaces the system's error text with its own wording, so look the text up by errno.
+            # That does not work for a name resolution error (gaierror), whose number is not an errno.
             is_resolved = fault.errno is not None and not isinstance(fault, socket.gaierror)
             self._step_protocol_client(
                 qnetd.ConnectionLost(os.strerror(fault.errno or 0) if is_resolved else fault.strerror or str(fault))
@@ -317,7 +317,7 @@ def _export_certificate(folder: Path) -> bytes:
     target = ["-o", f"/dev/fd/{writing}", "-W", ""]
     source = ["-d", f"sql:{folder}", "-n", CLIENT_CERTIFICATE_NICKNAME, "-k", f"{folder}/pwdfile.txt"]
     with os.fdopen(reading, "rb") as pipe:
-        # The exported certificate (about 3 kB) fits into the pipe's buffer, so the pipe can be read after pk12util exits.
+        # Nothing reads the pipe until pk12util exits. That cannot block, because the export (about 3 kB) fits into the pipe.
         try:
             done = subprocess.run(
                 ["pk12util", *target, *source],

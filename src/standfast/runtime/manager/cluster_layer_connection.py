@@ -57,10 +57,10 @@ class NodeNames:
         lost_node_times_ms: Mapping[NodeId, tuple[int, int]] = MappingProxyType({}),
         faults: Sequence[NetworkFault] = (),
     ) -> EngineStatus:
-        """Build the status of Corosync or etcd in the form that the tools print.
+        """Build the membership and quorum status that tools such as corosync-quorumtool print, for Corosync or etcd.
 
-        - `reachable` says which nodes Corosync or etcd counts as members, even if their managers are not running.
-        - `lost_node_times_ms` has two ages for each lost node: since it was last heard, and since it was declared lost.
+        - `reachable` says which nodes Corosync or etcd counts as members, even if Standfast's manager is not running there.
+        - `lost_node_times_ms` gives, for each lost node, the time since it was last heard and since it was declared lost.
         """
         members = () if view is None else view.members
         up = {node: node in members or reachable.get(node, False) for node in self.names}

@@ -71,8 +71,10 @@ def check(session: CommandContext, steps: Sequence[ScriptStep], name: str) -> bo
 
 
 def run_script_steps(session: CommandContext, steps: Sequence[ScriptStep], name: str) -> bool:
-    """Run a script's steps in order, and return False at the first failure. Raise Refused if required manual steps are not
-    confirmed.
+    """Run a script's steps in order, and return False at the first failure.
+
+    Steps that change the hosts are only listed, for the user to do by hand. Raise Refused if the user then declines to
+    continue, or if the script has no other steps.
     """
     by_hand = [step for step in steps if step.kind not in SUPPORTED_STEP_KINDS]
     if len(by_hand) == len(steps):

@@ -116,7 +116,7 @@ def resolve_addresses(desired: DesiredState, words: Sequence[str]) -> tuple[Desi
 
 
 def check_source_addresses(items: Sequence[DesiredAddress], *, is_forced: bool) -> None:
-    """Raise Refused for an address that a host could not use as the source of its packets.
+    """Raise Refused for an address that no host may send from, such as a multicast or loopback address.
 
     Unless `is_forced` is set, also refuse a network that is larger than a /8.
     """
@@ -176,7 +176,7 @@ def query_cloud_state(worker: CloudRequestSender, desired: DesiredState, *, is_d
 
 
 def findings(desired: DesiredState, snapshot: CloudSnapshot) -> list[Finding]:
-    """Return the problems for `crm openstack doctor`: where the cloud's state `snapshot` differs from the `desired` one.
+    """Return the problems that `crm openstack doctor` lists: the differences between the cloud and what the cluster needs.
 
     The check also uses this host's addresses and the cluster's UDP ports.
     """
@@ -184,14 +184,17 @@ def findings(desired: DesiredState, snapshot: CloudSnapshot) -> list[Finding]:
 
 
 def describe_cloud_type(desired: DesiredState, snapshot: CloudSnapshot) -> Json:
-    """Describe the type of the cloud, and its consequences for this cluster's quorum setup."""
+    """Return the cloud's Neutron driver, release and network settings, and what they mean for this cluster."""
     config = _local_cluster_config()
     has_third_vote = config is not None and config.quorum.device is not None and config.quorum.device.is_asked
     return describe_cloud(desired, snapshot, has_third_vote=has_third_vote)
 
 
 def set_property_operations(root: _Element, name: str, value: str) -> list[dict[str, object]]:
-    """Return CIB operations that update a cluster property in every set that has it, or add it. An empty value deletes it."""
+    """Return the CIB operations that set the cluster property `name` to `value`, or delete it if `value` is empty.
+
+    An existing property is changed in every property set that contains it.
+    """
     sets = root.iterfind("configuration/crm_config/cluster_property_set")
     pairs = [(block.get("id", ""), pair.get("id", "")) for block in sets for pair in block if pair.get("name") == name]
     if not value:

@@ -282,7 +282,7 @@ class ResourceLevel(Level):
         lines: list[str] = []
 
         def tell(line: str, about: str = key) -> None:
-            """Queue an output line, with the secrets in its value masked."""
+            """Queue a line of output. If the attribute `about` holds a secret, mask its value in the line."""
             lines.append(ATTRIBUTE_VALUE_PATTERN.sub(lambda value: masked_value(about, value[0]), line))
 
         def alter(configuration: Configuration) -> None:
@@ -469,7 +469,5 @@ class MaintenanceLevel(Level):
         return run_configured_action(self.output, configuration, name, action)
 
     def _is_in_maintenance(self, name: str) -> bool:
-        """Return True if the resource is in maintenance, whether that is set on itself, its container, its node or the
-        cluster.
-        """
+        """Return True if maintenance is set for the resource, for its group or clone, for its node, or for the whole cluster."""
         return any(item["maintenance"] for item in self.cluster.resources() if str(item["id"]).partition(":")[0] == name)

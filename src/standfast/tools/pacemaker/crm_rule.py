@@ -79,8 +79,8 @@ def _check_rules(options: Options, answers: list[tuple[str, RuleCheckResult]]) -
         raise _rule_error(f"Invalid date specified: '{options.value('date')}'", EXIT_DATA)
     root = _read_input_cib(options)
     answers.extend((rule, check_rule(root, rule, now_s)) for rule in rules)
-    # As in Pacemaker, the exit code is the result of the last rule that was checked.
-    # A date_spec rule that is in effect is passed over, so the rule before it decides.
+    # As in Pacemaker, the exit code is the result of the last rule on the command line.
+    # Rules with a date_spec that are in effect do not count for the exit code.
     return next((int(a.effect) for _, a in reversed(answers) if a.effect is not RuleCheckCode.IN_EFFECT or not a.is_spec), 0)
 
 

@@ -118,8 +118,8 @@ def _open_shadow_in_editor(name: str) -> int:
 def _run_command(action: str, name: str, cluster: Manager, output: Output) -> int:
     force = "force" in output.options
     is_other = os.environ.get(CIB_SHADOW_VARIABLE, name) != name
-    # Resetting a shadow CIB needs --force, unless that shadow CIB is the one in use.
-    # The exception exists because crmsh resets the one in use without passing --force.
+    # Commit and delete need --force, and so does resetting a shadow CIB other than the active one.
+    # Resetting the active one needs no --force, because crmsh does not pass it.
     if not force and (action in {"commit", "delete"} or (action == "reset" and is_other)):
         raise _force_required_error(action, name)
     if action == "commit":
@@ -144,8 +144,7 @@ def _run_command(action: str, name: str, cluster: Manager, output: Output) -> in
             shadow_cibs.read(name)  # Only a check: this raises Refused if the shadow CIB does not exist.
         replace = force or action == "reset"
         if not replace and shadow_cibs.exists(name):
-            # The shadow CIB exists, so this write raises the "already exists" error and changes nothing.
-            # Failing here avoids fetching the cluster's CIB in vain.
+            # Let `write` raise its "already exists" error now, before the cluster's CIB is fetched in vain.
             shadow_cibs.write(name, "")
         shadow_cibs.write(name, shadow_cibs.cluster_cib_xml(cluster), replace=replace, is_copy=True)
 
