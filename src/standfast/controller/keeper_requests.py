@@ -191,10 +191,10 @@ class TransientStartFailure(Enum):
     NETWORK = ("its network is back", 5 * US_PER_S, 2)
     IN_USE = ("no other host has its address any more", 2 * US_PER_S, 1)
 
-    def __init__(self, over: str, every_us: int, calm: int) -> None:
-        self.cleared_text = over
+    def __init__(self, cleared_text: str, every_us: int, successes_needed: int) -> None:
+        self.cleared_text = cleared_text
         self.every_us = every_us
-        self.successes_needed = calm
+        self.successes_needed = successes_needed
 
 
 @dataclass(frozen=True, slots=True)

@@ -256,18 +256,18 @@ class Watcher:
         self._broken[event.disk] = False
         self._read_us[event.disk] = event.asked_us
 
-    def _on_fencing_message(self, message: Message, sender: str, name: str, out: list[Effect]) -> None:
+    def _on_fencing_message(self, message: Message, sender: str, disk_path: str, out: list[Effect]) -> None:
         if self.state is WatcherState.STARTING and self._rules.starts_clean_only and not self._rules.is_continued:
             what = (
                 f"this host was fenced ({message.word}, by {sender or 'nobody named'}), and may start only after a clean shutdown"
             )
             remedy = "find out why; then: sbd -d DEVICE message LOCAL clear"
-            out.append(LogReport(error("sbd.was-fenced", what, "SBD_STARTMODE=clean", remedy, name)))
+            out.append(LogReport(error("sbd.was-fenced", what, "SBD_STARTMODE=clean", remedy, disk_path)))
             self._disarm_or_reset_host(out, DisarmAndExit(1))
             return
         action = "reboot" if message == Message.RESET else message.word
         what = f"{sender or 'another node'} fences this host: {message.word}"
-        self._disarm_or_reset_host(out, ResetHost(action, Report("sbd.fenced", Severity.CRITICAL, what, f"on {name}")))
+        self._disarm_or_reset_host(out, ResetHost(action, Report("sbd.fenced", Severity.CRITICAL, what, f"on {disk_path}")))
 
     # ---- the watchdog ----------------------------------------------------------------------------------------------
 

@@ -57,12 +57,12 @@ def _run_import(argv: Sequence[str]) -> int:
     return 0
 
 
-def _parse_host_argument(word: str, number: int) -> Host:
-    name, has_name, path = word.partition("=")
-    path = path if has_name else word
+def _parse_host_argument(argument: str, file_index: int) -> Host:
+    name, has_name, path = argument.partition("=")
+    path = path if has_name else argument
     text = _read_config_file(path)
-    name = name if has_name else _guess_host_name(text, number)
-    return Host(name, read(text, path, name, _included_files), is_named=bool(has_name) or number == 0)
+    name = name if has_name else _guess_host_name(text, file_index)
+    return Host(name, read(text, path, name, _included_files), is_named=bool(has_name) or file_index == 0)
 
 
 def _read_config_file(path: str) -> str:
@@ -101,12 +101,12 @@ def _read_check_script(command: str) -> str:
     return ""
 
 
-def _guess_host_name(text: str, number: int) -> str:
+def _guess_host_name(config_text: str, file_index: int) -> str:
     """Guess the host name for a keepalived.conf: the local name for the first file, otherwise its `router_id`.
 
     A `router_id` that is not a valid host name, such as LVS_DEVEL from keepalived's examples, is ignored.
     """
-    if number == 0:
+    if file_index == 0:
         return platform.node().partition(".")[0]
-    found = re.search(r'^[^#!\n]*\brouter_id\s+"?([A-Za-z0-9][A-Za-z0-9.-]*)(?![\w.-])', text, re.MULTILINE)
-    return found[1] if found else f"HOST-{number + 1}"
+    found = re.search(r'^[^#!\n]*\brouter_id\s+"?([A-Za-z0-9][A-Za-z0-9.-]*)(?![\w.-])', config_text, re.MULTILINE)
+    return found[1] if found else f"HOST-{file_index + 1}"

@@ -154,9 +154,9 @@ def _is_init_interrupted_before_start() -> bool:
     return False
 
 
-def initial_corosync_conf(cluster: str, name: str, links: Sequence[Interface]) -> str:
+def initial_corosync_conf(cluster_name: str, node_name: str, links: Sequence[Interface]) -> str:
     addresses = "\n".join(f"    ring{number}_addr: {each.ip}" for number, each in enumerate(links))
-    return COROSYNC_CONF_TEMPLATE.format(cluster=cluster, addresses=addresses, name=name, log=cluster_members.LOG_FILE)
+    return COROSYNC_CONF_TEMPLATE.format(cluster=cluster_name, addresses=addresses, name=node_name, log=cluster_members.LOG_FILE)
 
 
 def _local_link_addresses(vip: Interface | None, links: Sequence[str]) -> list[Interface]:
@@ -173,9 +173,9 @@ def _local_link_addresses(vip: Interface | None, links: Sequence[str]) -> list[I
     return found
 
 
-def _with_prefix_length(vip: Interface, text: str, local_networks: Sequence[Interface]) -> Interface:
+def _with_prefix_length(vip: Interface, vip_as_typed: str, local_networks: Sequence[Interface]) -> Interface:
     """Return the failover IP with the prefix length of its local network, unless the user specified a prefix."""
-    if "/" in text:
+    if "/" in vip_as_typed:
         return vip
     near = next((each for each in local_networks if vip.ip in each.network), local_networks[0])
     return ipaddress.ip_interface(f"{vip.ip}/{near.network.prefixlen}")
@@ -233,14 +233,16 @@ class FailoverIpHealthCheck:
     interval: str = INTERVAL
     is_strict: bool = False
 
-    def configuration(self, address: str, name: str) -> str:
-        """Return the crm statements that define this health check as the resource `name`.
+    def configuration(self, ip_resource: str, check_name: str) -> str:
+        """Return the crm statements that define this health check as the resource `check_name`.
 
-        They include a location rule that places the failover IP resource `address` where the check passes.
+        They include a location rule that places the failover IP resource `ip_resource` where the check passes.
         """
         params = " ".join(format_name_value(key, value) for key, value in self.parameters)
-        rule = f"-inf: {name} eq 0" if self.is_strict else f"{HEALTHY_HOST_SCORE}: {name} eq 1"
-        return HEALTH_CHECK_CRM_TEMPLATE.format(address=address, name=name, params=params, interval=self.interval, rule=rule)
+        rule = f"-inf: {check_name} eq 0" if self.is_strict else f"{HEALTHY_HOST_SCORE}: {check_name} eq 1"
+        return HEALTH_CHECK_CRM_TEMPLATE.format(
+            address=ip_resource, name=check_name, params=params, interval=self.interval, rule=rule
+        )
 
 
 def health_check_from_options(option_values: Mapping[str, str]) -> FailoverIpHealthCheck | None:

@@ -107,12 +107,12 @@ def _diff_error(message: str, exit_code: int) -> Refused:
     return refusal("diff.input", message, exit_code=exit_code)
 
 
-def _read_input_xml(options: Options, keys: tuple[str, ...], name: str, *, comments: bool) -> Element | None:
-    chosen = options.last(keys)
+def _read_input_xml(options: Options, option_keys: tuple[str, ...], ordinal: str, *, comments: bool) -> Element | None:
+    chosen = options.last(option_keys)
     if chosen.endswith("string"):
         return parse_or_none(options.value(chosen).encode(), comments=comments)
     if "stdin" in options or options.value(chosen) == "-":
-        sys.stderr.write(f"Input {name} XML fragment:" if "stdin" in options else "")
+        sys.stderr.write(f"Input {ordinal} XML fragment:" if "stdin" in options else "")
         return parse_or_none(stdin_bytes(), comments=comments)
     try:
         return parse_or_none(read_xml_file(options.value(chosen)), comments=comments) if chosen else None
@@ -157,13 +157,15 @@ def _apply_patch(original: Element, patch: Element, *, is_cib: bool) -> Element:
     return original
 
 
-def _comments_to_placeholders(root: Element, name: str) -> None:
+def _comments_to_placeholders(root: Element, id_prefix: str) -> None:
     """Replace each XML comment below `root` with a placeholder element, because the patch code handles only elements.
 
-    The placeholders' ids start with `name`, so that the ids of two documents do not clash.
+    The placeholders' ids start with `id_prefix`, so that the ids of two documents do not clash.
     """
     for number, comment in enumerate(list(root.iter(etree.Comment))):
-        _replace_element(comment, etree.Element(_COMMENT_PLACEHOLDER_TAG, {"id": f"{name}-{number}", "text": comment.text or ""}))
+        _replace_element(
+            comment, etree.Element(_COMMENT_PLACEHOLDER_TAG, {"id": f"{id_prefix}-{number}", "text": comment.text or ""})
+        )
 
 
 def _replace_element(old: Element, new: Element) -> None:

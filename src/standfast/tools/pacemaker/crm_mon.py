@@ -159,12 +159,14 @@ def _display_options_from(options: Options, *, is_xml: bool, is_live: bool) -> S
     )
 
 
-def _sections(options: Options, level: int, *, is_xml: bool) -> tuple[set[str], str]:
+def _sections(options: Options, fence_history_level: int, *, is_xml: bool) -> tuple[set[str], str]:
     """Return the status sections to show, and the prefix that a ban constraint's id must have to be listed.
 
     Later command-line options override earlier ones.
     """
-    shown = {*(ALL if is_xml else DEFAULT_SECTIONS)} - {*FENCING_SECTIONS} | {*FENCING_SECTIONS[: {0: 0, 1: 2}.get(level, 3)]}
+    shown = {*(ALL if is_xml else DEFAULT_SECTIONS)} - {*FENCING_SECTIONS} | {
+        *FENCING_SECTIONS[: {0: 0, 1: 2}.get(fence_history_level, 3)]
+    }
     if "quiet" in options:
         shown -= {"times"}
     bans = ""

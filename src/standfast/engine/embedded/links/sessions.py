@@ -332,11 +332,11 @@ class PeerLinks:
                 return
         self.is_cut_off = bool(heard)
 
-    def session_for_boot(self, boot: bytes) -> Session | None:
-        """Return the current or an earlier session with the peer's engine process whose random id is `boot`, or None."""
-        if self.session is not None and self.session.boot == boot:
+    def session_for_boot(self, boot_id: bytes) -> Session | None:
+        """Return the current or an earlier session with the peer's engine process whose random id is `boot_id`, or None."""
+        if self.session is not None and self.session.boot == boot_id:
             return self.session
-        return self.former.get(boot)
+        return self.former.get(boot_id)
 
     def is_silent(self, now_us: int) -> bool:
         return now_us - max(self.heard_us.values(), default=0) >= SESSION_SILENCE_TIMEOUT_US
@@ -347,14 +347,14 @@ class PeerLinks:
     def is_stuck_in_handshake(self, now_us: int) -> bool:
         return self.hello_us is not None and now_us - self.hello_us < STUCK_HANDSHAKE_EXPIRY_US
 
-    def accepts_new_boot(self, now_us: int, boot: bytes) -> bool:
-        """Return True if another engine process of the peer, whose random id is `boot`, may replace the current session.
+    def accepts_new_boot(self, now_us: int, boot_id: bytes) -> bool:
+        """Return True if another engine process of the peer, whose random id is `boot_id`, may replace the current session.
 
         Either the peer has restarted, or a second host uses the same node id. If it appears to be a second host, record the
         time in `twin_us`. The process that this node heard first then gets the session.
         """
         present = self.session
-        former = self.former.get(boot)
+        former = self.former.get(boot_id)
         if present is None or self.is_silent(now_us):
             return True
         if former is None and not self.has_duplicate_node(now_us):
