@@ -96,13 +96,13 @@ def _compile_method(cls: type, name: str, arguments: list[str], lines: list[str]
     return method
 
 
-def _make_lazy_comparison_method(cls: type, name: str, operator: str, values: str) -> Method:
+def _make_lazy_comparison_method(cls: type, name: str, operator: str, fields_template: str) -> Method:
     """Return a comparison method that compiles itself on first use. It compares objects of the same class field by field."""
 
     def first(self: object, other: object) -> Any:
         lines = [
             "if other.__class__ is self.__class__:",
-            f" return ({values.format('self')}) {operator} ({values.format('other')})",
+            f" return ({fields_template.format('self')}) {operator} ({fields_template.format('other')})",
             "return NotImplemented",
         ]
         method = _compile_method(cls, name, ["self", "other"], lines, {})
@@ -112,9 +112,9 @@ def _make_lazy_comparison_method(cls: type, name: str, operator: str, values: st
     return first
 
 
-def _make_lazy_hash_method(cls: type, values: str) -> Method:
+def _make_lazy_hash_method(cls: type, fields_template: str) -> Method:
     def first(self: object) -> int:
-        method = _compile_method(cls, "__hash__", ["self"], [f"return hash(({values.format('self')}))"], {})
+        method = _compile_method(cls, "__hash__", ["self"], [f"return hash(({fields_template.format('self')}))"], {})
         type.__setattr__(cls, "__hash__", method)
         return int(method(self))
 

@@ -301,11 +301,11 @@ def fail_count(situation: ObservedClusterState, resource: str, node: str) -> Fai
     return FailCount(resource, node, 0, int(text) if text.isdecimal() else INFINITY, 0)
 
 
-def _fail_count_text(count: FailCount, date: Date) -> str:
+def _fail_count_text(count: FailCount, format_date: Date) -> str:
     """Format a fail count as `migration-threshold=N fail-count=N last-failure='DATE'`."""
     text = f"migration-threshold={count.threshold}"
     text += f" fail-count={count.count}" if count.count else ""
-    return text + (f" last-failure='{date(count.last_failure_s)}'" if count.last_failure_s else "")
+    return text + (f" last-failure='{format_date(count.last_failure_s)}'" if count.last_failure_s else "")
 
 
 def task_name(operation: OperationStatus) -> str:

@@ -108,9 +108,9 @@ class PendingAnswers:
     def is_change_awaited(self, message_number: int) -> bool:
         return message_number in self._changes
 
-    def renumber_resent_change(self, old: int, new: int) -> None:
+    def renumber_resent_change(self, old_number: int, new_number: int) -> None:
         """Track a waiting change under its new message number after it was resent."""
-        self._changes[new] = self._changes.pop(old)
+        self._changes[new_number] = self._changes.pop(old_number)
 
     def on_change_applied(
         self, message_number: int, position: tuple[int, int], version: Version, *, changed_configuration: bool
@@ -155,10 +155,10 @@ class PendingAnswers:
             if is_agreed or change.stable_at[0] == view:
                 change.since_us = now_us
 
-    def take_confirmed_replies(self, now_us: int, verdict: Callable[[Version, bool], Json | Refused | None]) -> list[Line]:
+    def take_confirmed_replies(self, now_us: int, decide_reply: Callable[[Version, bool], Json | Refused | None]) -> list[Line]:
         """Remove and return the client replies that can be sent now, because their CIB changes are saved or have timed out.
 
-        `verdict(version, is_late)` decides for each change. It returns extra reply fields, a refusal, or None to keep waiting.
+        `decide_reply(version, is_late)` returns, for each change, extra reply fields, a refusal, or None to keep waiting.
         `is_late` is True once the change has waited for JOURNAL_TIMEOUT_US.
 
         Nodes save versions in order. So while one change must wait, newer changes wait too, unless they are late.
@@ -173,7 +173,7 @@ class PendingAnswers:
             elif oldest_waiting is not None and change.version >= oldest_waiting and not is_late:
                 continue
             else:
-                added = verdict(change.version, is_late)
+                added = decide_reply(change.version, is_late)
             if added is None:
                 oldest_waiting = change.version
                 continue

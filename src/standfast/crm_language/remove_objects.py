@@ -179,28 +179,28 @@ def constrained_resource_pairs(element: etree._Element) -> Pairs:
     return frozenset((one, other) for one, other in (*inside, *between) if one != other)
 
 
-def _deduplicate_references(element: etree._Element, name: str) -> Pairs:
-    """Make a constraint's resource sets mention the resource `name` only once.
+def _deduplicate_references(constraint: etree._Element, resource_id: str) -> Pairs:
+    """Make a constraint's resource sets mention the resource `resource_id` only once.
 
     The sets imply relations between pairs of resources, such as "x starts before y". The mention that preserves the most
     relations is kept. Return the pairs whose relation is lost.
     """
-    places = [reference for reference in element.iterfind("resource_set/resource_ref") if reference.get("id") == name]
+    places = [reference for reference in constraint.iterfind("resource_set/resource_ref") if reference.get("id") == resource_id]
     if len(places) < 2:
         return frozenset()
-    wanted = constrained_resource_pairs(element)
-    trials = [(_copy_with_single_reference(element, name, place), place) for place in range(len(places))]
+    wanted = constrained_resource_pairs(constraint)
+    trials = [(_copy_with_single_reference(constraint, resource_id, place), place) for place in range(len(places))]
     best, _ = max(trials, key=lambda trial: (len(constrained_resource_pairs(trial[0]) & wanted), trial[1]))
-    for found in element.findall("resource_set"):
-        element.remove(found)
-    element.extend(best.findall("resource_set"))
-    return wanted - constrained_resource_pairs(element)
+    for found in constraint.findall("resource_set"):
+        constraint.remove(found)
+    constraint.extend(best.findall("resource_set"))
+    return wanted - constrained_resource_pairs(constraint)
 
 
-def _copy_with_single_reference(element: etree._Element, name: str, index: int) -> etree._Element:
-    """Return a copy of the constraint that mentions the resource `name` only once. `index` selects the mention to keep."""
-    copy = etree.fromstring(etree.tostring(element, with_tail=False))
-    named = [reference for reference in copy.iterfind("resource_set/resource_ref") if reference.get("id") == name]
+def _copy_with_single_reference(constraint: etree._Element, resource_id: str, index: int) -> etree._Element:
+    """Return a copy of the constraint that mentions the resource `resource_id` only once. `index` selects the mention to keep."""
+    copy = etree.fromstring(etree.tostring(constraint, with_tail=False))
+    named = [reference for reference in copy.iterfind("resource_set/resource_ref") if reference.get("id") == resource_id]
     for reference in (*named[:index], *named[index + 1 :]):
         _remove_resource_reference(reference)
     return copy
@@ -229,44 +229,46 @@ def _replace_with_members(element: etree._Element, name: str, members: Sequence[
         _remove_resource_reference(reference)
 
 
-def _convert_to_resource_sets(element: etree._Element) -> None:
+def _convert_to_resource_sets(constraint: etree._Element) -> None:
     """Convert a simple constraint (such as `first`/`then`) to the equivalent form with resource sets.
 
     Two resources with the same role or action go into one set, because crm's syntax cannot separate two such sets.
     """
     ends = [
-        (element.attrib.pop(end), element.attrib.pop(quality, ""))
-        for end, quality in _RESOURCE_ATTRIBUTES_BY_TAG[str(element.tag)]
+        (constraint.attrib.pop(end), constraint.attrib.pop(quality, ""))
+        for end, quality in _RESOURCE_ATTRIBUTES_BY_TAG[str(constraint.tag)]
     ]
     if len({quality for _, quality in ends}) > 1:
         groups = [([name], quality) for name, quality in ends]
     else:
         names = [name for name, _ in ends]
-        groups = [(names[::-1] if element.tag == "rsc_colocation" else names, ends[0][1])]
+        groups = [(names[::-1] if constraint.tag == "rsc_colocation" else names, ends[0][1])]
     for names, quality in reversed(groups):
-        found = etree.Element("resource_set", {_SET_QUALIFIER_BY_TAG.get(str(element.tag), "role"): quality} if quality else {})
+        found = etree.Element(
+            "resource_set", {_SET_QUALIFIER_BY_TAG.get(str(constraint.tag), "role"): quality} if quality else {}
+        )
         found.extend(etree.Element("resource_ref", {"id": name}) for name in names)
-        element.insert(0, found)
+        constraint.insert(0, found)
 
 
-def _simplify_sets(element: etree._Element) -> None:
+def _simplify_sets(constraint: etree._Element) -> None:
     """Rewrite a constraint with resource sets as a simple one (such as `first`/`then`), if the meaning stays the same."""
-    sets = element.findall("resource_set")
+    sets = constraint.findall("resource_set")
     named = [reference for found in sets for reference in found]
     is_parallel = any(len(found) > 1 and found.get("sequential") == "false" for found in sets)
-    is_simple = element.tag in ("rsc_order", "rsc_colocation", "rsc_ticket") and len(named) == len(
-        _RESOURCE_ATTRIBUTES_BY_TAG[str(element.tag)]
+    is_simple = constraint.tag in ("rsc_order", "rsc_colocation", "rsc_ticket") and len(named) == len(
+        _RESOURCE_ATTRIBUTES_BY_TAG[str(constraint.tag)]
     )
     if not is_simple or is_parallel or any(found.get("score") for found in sets):
         return
-    if len(sets) == 1 and element.tag == "rsc_colocation":
+    if len(sets) == 1 and constraint.tag == "rsc_colocation":
         named.reverse()
-    for reference, (name, quality) in zip(named, _RESOURCE_ATTRIBUTES_BY_TAG[str(element.tag)], strict=True):
+    for reference, (name, quality) in zip(named, _RESOURCE_ATTRIBUTES_BY_TAG[str(constraint.tag)], strict=True):
         holder = reference.getparent()
         assert holder is not None
-        element.set(name, reference.get("id") or "")
-        value = holder.get(_SET_QUALIFIER_BY_TAG.get(str(element.tag), "role"))
+        constraint.set(name, reference.get("id") or "")
+        value = holder.get(_SET_QUALIFIER_BY_TAG.get(str(constraint.tag), "role"))
         if value:
-            element.set(quality, value)
+            constraint.set(quality, value)
     for found in sets:
-        element.remove(found)
+        constraint.remove(found)

@@ -76,9 +76,9 @@ def page(title: str, visitor: PageVisitor, *content: Content, is_live: bool = Fa
     return join_html([Html("<!DOCTYPE html>\n"), element("html", head, body, lang="en")])
 
 
-def section(ident: str, title: str, *content: Content) -> Html:
-    """Render a page section with a heading. `ident` is the HTML id by which the page's script finds and refreshes it."""
-    return element("section", element("h2", title), *content, id=ident)
+def section(html_id: str, title: str, *content: Content) -> Html:
+    """Render a page section with a heading. `html_id` is the HTML id by which the page's script finds and refreshes it."""
+    return element("section", element("h2", title), *content, id=html_id)
 
 
 def render_state_badge(text: str, tone: str) -> Html:

@@ -85,8 +85,8 @@ def read_desired_state(cluster: RunningCluster, cloud: str, nodes: Sequence[str]
     return found, root
 
 
-def _cloud_name(given: str) -> str:
-    name = given or os.environ.get("OS_CLOUD", "") or ("envvars" if os.environ.get("OS_AUTH_URL") else "")
+def _cloud_name(given_name: str) -> str:
+    name = given_name or os.environ.get("OS_CLOUD", "") or ("envvars" if os.environ.get("OS_AUTH_URL") else "")
     if not name:
         what = "no cloud is specified"
         remedy = "crm configure property openstack-cloud=NAME (of clouds.yaml), or --cloud NAME, or OS_CLOUD"
@@ -269,24 +269,24 @@ def _udp_ports() -> tuple[int, ...]:
 Json = dict[str, Any]
 
 
-def cloud_type_text(cloud: str, kind: Json) -> str:
-    head = f"Cloud {cloud}: driver {kind['driver']}, release {kind['release']}"
-    head += f", port security {kind['port_security']}, DHCP {kind['dhcp']}"
-    return "\n".join([head, *(f"  * {text}" for text in kind["consequences"])])
+def cloud_type_text(cloud: str, cloud_type: Json) -> str:
+    head = f"Cloud {cloud}: driver {cloud_type['driver']}, release {cloud_type['release']}"
+    head += f", port security {cloud_type['port_security']}, DHCP {cloud_type['dhcp']}"
+    return "\n".join([head, *(f"  * {text}" for text in cloud_type["consequences"])])
 
 
-def status_text(value: Json) -> str:
+def status_text(status: Json) -> str:
     """Return the text that `crm openstack status` prints."""
-    lines = [f"Cloud {value['cloud']}, mode {value['mode']}", "", "Nodes:"]
-    for node in value["nodes"]:
+    lines = [f"Cloud {status['cloud']}, mode {status['mode']}", "", "Nodes:"]
+    for node in status["nodes"]:
         lines.append(f"  * {node['name']}: server {node['server'] or 'unknown'}")
         lines += list(_format_ports(node["ports"]))
     lines += ["", "Failover IPs:"]
-    for item in value["addresses"]:
+    for item in status["addresses"]:
         lines += list(_format_address(item))
-    if not value["addresses"]:
+    if not status["addresses"]:
         lines.append("  none: crm configure primitive ha-vip IPaddr2 params ip=ADDRESS")
-    for item in value["leftovers"]:
+    for item in status["leftovers"]:
         remedy = f"crm openstack revoke {quoted_words(item['addresses'])}"
         lines.append(
             f"  * {', '.join(item['addresses'])}: port {item['port']} is left over, no resource has the address ({remedy})"
