@@ -30,7 +30,7 @@ PATHS = {"plain": ("", "/v2.1"), "prefix": ("/networking", "/compute/v2.1/{proje
 """What follows the host in the endpoints of Neutron and Nova."""
 
 
-def test_a_server_that_uses_the_address_is_found_on_the_last_page(cloud: OpenStackLab) -> None:
+def test_server_that_already_uses_the_failover_ip_is_found_on_the_last_page_of_the_port_list(cloud: OpenStackLab) -> None:
     network = next(iter(cloud.ports().values())).network
     with contextlib.ExitStack() as ends:
         others = [make_port(cloud.owner, network_id=network, device_id=f"server-{number}") for number in range(PAGE + 1)]

@@ -68,7 +68,7 @@ def nodes_whose_cibs_to_merge(hellos: Hellos, excluded_nodes: Iterable[NodeId] =
 
 
 def common_merge_rules_version(hellos: Hellos) -> int:
-    """Return the newest version of the merge rules that all members support."""
+    """Return the newest version of the algorithm for merging diverged CIBs that every member supports."""
     return min(hello.merge_rules for hello in hellos.values())
 
 
@@ -85,11 +85,11 @@ def nodes_that_kept_quorum(node: NodeId, hellos: Hellos) -> tuple[NodeId, ...]:
 
 
 def _rank_independent_clusters(ranked: list[NodeId], hellos: Hellos) -> tuple[NodeId, ...]:
-    """Correct the ranking of the nodes' CIBs if they come from clusters that have never met.
+    """Reorder the nodes in `ranked`, best CIB first, if their CIBs come from separately created clusters.
 
-    CIBs are normally ranked by the sequence number of their last quorate membership (`lineage`). These numbers are not
-    comparable between unrelated clusters: a reinstalled host that had booted alone a few times would win over years of
-    changes. Such CIBs are therefore ranked by their confirmed epochs (`agreed`) instead.
+    CIBs are normally ranked by the sequence number of their last quorate membership (`lineage`). Unrelated clusters count
+    these numbers separately. A reinstalled host that had booted alone a few times could thus win over years of changes.
+    Unrelated CIBs are therefore ranked by their last confirmed admin_epoch and epoch (`agreed`) instead.
     """
     foundings: list[list[NodeId]] = []
     for node in ranked:
@@ -114,10 +114,10 @@ def all_hellos_have_ancestry(hellos: Hellos) -> bool:
 
 
 def hellos_of_merged_members(hellos: Hellos, owner: NodeId, states: Iterable[State]) -> tuple[Hello, ...]:
-    """Return the Hello messages of the members that lost no change when the members' CIBs were synchronized.
+    """Return the Hello messages of the members whose changes are all contained in the newly synchronized CIB.
 
-    Each member describes its CIB in one Hello message. `states` lists the configuration states that the resulting CIB has gone
-    through. If it is unknown whose changes the result contains, return only the message of `owner`, the node whose CIB won.
+    A Hello message describes one member's CIB before the synchronization. `states` lists the past configuration states of the
+    new CIB. If those members cannot be determined, return only the message of `owner`, the node whose CIB won.
     """
     found = tuple(hello for hello in hellos.values() if hello.past and includes_state(states, hello.past[-1]))
     if found and all_hellos_have_ancestry(hellos):
@@ -135,10 +135,12 @@ def cib_sync_round_id(hellos: Hellos) -> int:
 
 
 def sync_rank_of_merged_cib(hellos: Iterable[Hello]) -> tuple[int, Configuration]:
-    """Return the rank of a merged CIB, which is the highest rank among the source CIBs that `hellos` describe.
+    """Return the priority that a merged CIB has in later conflicts: the highest priority of the CIBs that went into it.
 
-    A rank is the pair (`lineage`, `agreed`). `lineage` is the sequence number of the last quorate membership that synchronized
-    a CIB. `agreed` is the last (admin_epoch, epoch) that enough managers confirmed.
+    `hellos` describes those CIBs. A priority is a pair of two values:
+
+    - `lineage`, the sequence number of the last quorate membership that synchronized the CIB.
+    - `agreed`, the last (admin_epoch, epoch) that enough managers confirmed.
     """
     return max((hello.lineage, _confirmed_epochs(hello)) for hello in hellos)
 
@@ -157,10 +159,9 @@ def configuration_epochs(version: Version) -> Configuration:
 
 
 def _confirmed_epochs(hello: Hello) -> Configuration:
-    """Return the last confirmed (admin_epoch, epoch) of the CIB that a Hello message describes.
+    """Return the newest (admin_epoch, epoch) of a member's CIB that enough nodes are known to have reached.
 
-    A version is confirmed once enough managers in a quorate membership have reached it: more than half of the cluster, or all
-    current members.
+    The nodes must have been in a quorate membership. Enough means more than half of the cluster, or all current members.
     """
     if hello.agreed is None:
         return hello.version[:2]
@@ -176,10 +177,8 @@ def version_after_sync(best: Hello, members: Hellos, included: tuple[Hello, ...]
     - After a merge, the result is higher than every member's version.
     - A CIB loaded from disk may already have used any num_updates in the block that its journal reserved. Counting therefore
       resumes with the next block.
-    - If a losing CIB that is in use has the same or a higher version, the epoch rises. That CIB's configuration may have
-      differed.
-    - If a different configuration with the same epoch is replaced, the epoch rises, because users may have read the replaced
-      one.
+    - If a losing CIB that is in use has the same or a higher version, the epoch rises. Its configuration may have differed.
+    - If a different configuration with the same epoch is replaced, the epoch rises, because users may have read the old one.
 
     The last case can apply even to a CIB that is merely behind, since a synchronization may raise the epoch without a change.
     """

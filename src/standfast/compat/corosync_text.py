@@ -106,8 +106,8 @@ def quorum_text(status: Status, date: str, table: MemberTableOptions) -> str:
     members = view["members"] if view else []
     local = status["local"]
     provider = _quorum_provider(status)
-    # While both nodes are members, Standfast's engine leaves the quorum device's vote out of its vote total.
-    # corosync-quorumtool includes that vote, so add it here.
+    # Standfast's engine does not count the quorum device's vote while both nodes are members.
+    # corosync-quorumtool does count it, so add that vote to the total that is shown.
     more = int(is_qdevice_voting(status) and len(members) > 1)
     ring = f"{view['id']['coordinator']:x}.{view['id']['seq']:x}" if view else "0.0"
     lines = [
@@ -179,10 +179,10 @@ def _qdevice_column(status: Status) -> str:
 
 
 def is_qdevice_voting(status: Status) -> bool:
-    """Return True if the quorum device's vote is added to the votes of this node's partition.
+    """Return True if the quorum device's vote currently counts for this node's partition.
 
-    A node that has lost contact with its peer does not add the vote at once. The peer may still consider itself a member, so
-    the node waits until the peer's membership lease has expired.
+    After a node loses contact with its peer, the vote does not count at once. The peer may still consider itself a member, so
+    the node first waits for the peer's membership to expire.
     """
     device, view = status.get("device"), status["view"]
     if not device or not view:
@@ -204,7 +204,10 @@ def _local_node_header(status: Status) -> str:
 
 
 def _quorum_provider(status: Status) -> str:
-    """Return the configured quorum provider, or votequorum if the engine reports no configuration."""
+    """Return `quorum.provider` from corosync.conf, or "" if it is not set.
+
+    Assume votequorum if the status contains no corosync.conf settings at all.
+    """
     keys: dict[str, str] = {key: value for key, _, value in status["cmap"]}
     return keys.get("quorum.provider", "" if any(key.startswith("totem.") for key in keys) else VOTEQUORUM_PROVIDER_NAME)
 

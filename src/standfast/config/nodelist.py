@@ -28,9 +28,10 @@ Resolve = Callable[[str, str], str | None]
 """A resolver that maps (host name, totem.ip_version) to an IP address, or to None if the name is unknown."""
 
 OwnAddress = Callable[[str, Collection[str], str], str | None]
-"""Maps (host name, all node names, a peer's address) to this host's source address for reaching that peer.
+"""A function that finds this host's real IP address when its own host name resolves to a loopback address.
 
-It returns None if the host name does not refer to this host.
+Its arguments are that host name, the names of all nodes, and a peer's address. It returns the source address from which this
+host reaches the peer, or None if the name is not this host's.
 """
 
 UNRESOLVED_NAME_CODE = "unknown-name"
@@ -51,10 +52,10 @@ def _ip_version(address: str) -> int:
 
 
 def with_legacy_members_as_nodelist(tree: Section) -> Section:
-    """Return `tree` with a nodelist generated from legacy `interface { member { memberaddr } }` entries, if it has no
-    nodelist.
+    """Convert the `member { memberaddr }` entries of an old corosync.conf into a nodelist, and return the new tree.
 
-    Corosync 1 and 2 used this form with udpu. Members on different rings are matched by position.
+    Corosync 1 and 2 used such entries with udpu. Members on different rings are matched by position. A tree that already has a
+    nodelist is returned unchanged.
     """
     if tree.sections("nodelist"):
         return tree
@@ -309,8 +310,8 @@ def broken_link_reports(
     try:
         node = local_node(config, usable_addresses, uname)
     except Refused as refused:
-        # No single nodelist entry matches this host.
-        # If the host has some of the listed addresses (`usable_addresses`), they must belong to several different nodes.
+        # This host matches either no nodelist entry or several.
+        # If it has any listed address, it matches several, and the original error says so.
         return refused.reports if usable_addresses else (_not_in_nodelist_error(listed_addresses(config), interfaces, uname),)
     if not any(is_host_name(address) for _, address in node.addresses) and any(
         address in usable_addresses for _, address in node.addresses
@@ -363,10 +364,10 @@ def address_in_use_error(address: str, mac: str) -> Report:
 def _diagnose_broken_link(
     link: int, address: str, usable_addresses: Collection[str], interfaces: Sequence[Interface]
 ) -> tuple[str, str, str] | None:
-    """Return (what, why, remedy) for a warning if this host's `address` on cluster link `link` does not work, or else None.
+    """Explain why this host's `address` on the cluster link `link` does not work. Return None if it works.
 
-    `usable_addresses` holds the addresses that this host can use. The caller ensures that the node has at least one working
-    address.
+    The result is the (what, why, remedy) of a warning. `usable_addresses` holds the addresses that this host can use. The
+    caller ensures that the node has at least one working address.
     """
     holder = next((each for each in interfaces for held in each.addresses if held.text == address), None)
     if found := _unusable_address_fault([address], interfaces):
@@ -382,10 +383,9 @@ def _diagnose_broken_link(
 
 
 def _unusable_address_fault(addresses: Sequence[str], interfaces: Sequence[Interface]) -> tuple[str, str, str] | None:
-    """Return (what, why, remedy) for an error report if the kernel does not let this host use one of `addresses`, or else
-    None.
+    """Explain why the kernel does not let this host use one of `addresses`, as (what, why, remedy), or return None.
 
-    That is the case while duplicate address detection is still running, or after it has found a duplicate.
+    An address is unusable while duplicate address detection is still running, or after it has found a duplicate.
     """
     for each in interfaces:
         for held in each.addresses:

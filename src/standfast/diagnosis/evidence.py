@@ -29,7 +29,10 @@ _RUNNING_INSTANCE_FAULT_CODES = (
     *(PORT_CLOSED_CODE, CERTIFICATE_EXPIRED_CODE, "readiness.command"),
     *(ProblemCode.REPLICA_UNUSABLE, ProblemCode.REPLICATION_UNKNOWN),
 )
-"""The codes of the faults that affect the clients of a running instance. Other faults matter only for a start or a promotion."""
+"""The codes of the faults that keep an already running clone instance from serving clients.
+
+Other faults matter only for a start or a promotion.
+"""
 _DRBD_IN_SYNC_SCORE = 10_000
 """The promotion score that DRBD's agent sets by default on a node that is up to date and connected."""
 
@@ -54,7 +57,7 @@ class TakeoverObstacle(NamedTuple):
 
 
 class TakeoverEvidence:
-    """Answers what is known about each resource and fence device on each node of one CIB.
+    """Tells, from one CIB, whether each resource and fence device would work on each node after a failover.
 
     The CIB must be the real one. A simulated CIB contains operations that never ran.
     """
@@ -79,9 +82,7 @@ class TakeoverEvidence:
         return [each for each in self._all_obstacles_on_node(resource, node_name) if each.code not in _NODE_LOSS_PROBLEM_CODES]
 
     def obstacles_of_running_instance(self, resource: str, node_name: str) -> list[TakeoverObstacle]:
-        """Return the reasons why the clone instance that already runs on the node could not take over the clients of a lost
-        instance.
-        """
+        """Return the reasons why the node's running clone instance could not serve the clients of an instance that is lost."""
         return [each for each in self._all_obstacles_on_node(resource, node_name) if each.code in _RUNNING_INSTANCE_FAULT_CODES]
 
     def obstacles_after_loss_of(self, node_name: str) -> Iterator[TakeoverObstacle]:
@@ -106,7 +107,7 @@ class TakeoverEvidence:
                 yield from (obstacle._replace(resource=each) for each in followers or [name])
 
     def is_untested(self, resource: str, node_name: str) -> bool:
-        """Return True if the node should have readiness results for the resource, but has none for its present configuration."""
+        """Return True if the node could test whether it can run the resource, but has not tested the current configuration."""
         rsc = self.primitive_instance(resource)
         node = self.cluster.find_node(node_name)
         if rsc is None or node is None:
@@ -124,10 +125,9 @@ class TakeoverEvidence:
         return self._objections[resource, node_name]
 
     def missing_evidence_message(self, resource: str, node_name: str) -> str:
-        """Return a message if it is unknown whether the resource would work on the node, including the command that would test
-        it.
+        """Explain why it is unknown whether the resource would work on the node, and name the command that would test it.
 
-        Return "" if there is evidence that it would work.
+        Return "" if there is evidence that the resource would work.
         """
         rsc = self.primitive_instance(resource)
         node = self.cluster.find_node(node_name)
@@ -143,7 +143,8 @@ class TakeoverEvidence:
             readiness_plan.has_run_with_current_parameters(self.cluster, each, node) for each in self._instances[resource]
         )
         if rsc.fence_device and is_testable:
-            # A fence device need not have run here: its readiness test logs in to the device, which is all that a start does.
+            # A fence device counts as tried even if it never ran on this node.
+            # Starting a device only logs in to it, and `crm cluster readiness` tests the same login.
             has_run = True
         if not has_run and self.checks.follows_leader(rsc):
             return f"{resource} has never run on {node_name} (switch the leader over once)"
@@ -165,8 +166,9 @@ class TakeoverEvidence:
                     yield from self._all_obstacles_on_node(name, node.name)
 
     def unvalidated_config_file_edits(self, resource: str) -> Iterator[tuple[str, str]]:
-        """Yield the node and path of each configuration file that has changed since the resource started there, unless the
-        agent has validated the changed configuration successfully.
+        """Yield (node, path) for each configuration file that was edited after the resource started on that node.
+
+        A file is left out if the agent has validated the edited configuration successfully.
         """
         for rsc in self._instances.get(resource, ()):
             for node in rsc.active_nodes:
@@ -181,7 +183,10 @@ class TakeoverEvidence:
         return False
 
     def _readiness_result(self, rsc: Resource, node: Node) -> ResourceResult | None:
-        """Return the node's test results for the resource, or None if there are none for its present configuration."""
+        """Return the result of the node's test of whether it could run the resource (`crm cluster readiness`).
+
+        Return None if the node has not tested the resource's current configuration.
+        """
         report = self._reports[node.name]
         result = None if report is None else report.results.get(rsc.xml_id)
         if result is None or result.tested != readiness_plan.readiness_test_input_digest(self.cluster, rsc, node):
@@ -199,8 +204,9 @@ class TakeoverEvidence:
             yield TakeoverObstacle(weight, code, rsc.xml_id, node.name, text, remedy)
 
     def _failed_health_check_faults(self, rsc: Resource, node: Node) -> Iterator[Fault]:
-        """Yield a fault for each health check that the resource's location rules use, if it succeeds on the resource's current
-        node but fails on `node`.
+        """Yield a fault for each health check that fails on `node` but succeeds where the resource runs now.
+
+        Only the health checks that the resource's location rules refer to are considered.
         """
         for check in self.checks.checks_followed_by(rsc):
             if not self.checks.fails_on(check, node) or not any(map(check.succeeds_on, rsc.active_nodes)):
@@ -238,7 +244,8 @@ class TakeoverEvidence:
             *readiness_faults.port_faults(result, held, node.name, self._ports_of_related_resources(rsc, node)),
         ]
         yield from faults
-        # Compare the `validate-all` results only if no fatal fault was found, because they would just repeat that fault.
+        # A fatal fault usually makes the agent's `validate-all` fail too, and should not be reported twice.
+        # So compare the two nodes' `validate-all` results only if there is no fatal fault.
         if all(weight != EvidenceSeverity.FAILS for weight, *_ in faults):
             yield from readiness_faults.validation_difference(result, held, node.name)
 
@@ -259,8 +266,9 @@ class TakeoverEvidence:
         return {port.number for result in results if result is not None for port in result.ports}
 
     def _drill_failure_obstacles(self, rsc: Resource, node: Node) -> Iterator[TakeoverObstacle]:
-        """Yield an obstacle if the resource failed on `node` in the last failover drill, unless it has been started or stopped
-        there since.
+        """Yield an obstacle if the resource failed on `node` in the last failover test (`crm drill`).
+
+        The failure no longer counts once the resource has been started or stopped successfully on that node.
         """
         attribute = FAILED_DRILL_ATTRIBUTE_PREFIX + rsc.xml_id
         second, _, text = node.attrs.get(attribute, "").partition(" ")
@@ -296,8 +304,9 @@ def no_readiness_results_text(resource: str, node: str) -> str:
 
 
 def findings_to_json(evidence: TakeoverEvidence) -> tuple[dict[str, Any], ...]:
-    """Return all known obstacles to failing any resource over as JSON, the most serious first. cluster_findings.py reads this
-    format.
+    """Return, as JSON, all known reasons why a resource might not work after a failover, the most serious first.
+
+    cluster_findings.py reads this format.
     """
     found = []
     for each in sorted(evidence.all_obstacles(), key=lambda each: each.weight):

@@ -1,8 +1,8 @@
-"""What the manager does while the embedded engine is gone, whether it crashed or was stopped without the manager.
+"""Makes the cluster manager stop its services while the membership engine on its node is down.
 
-The other nodes take over the services of a node whose engine is silent, so those services must stop first. A manager that has
-no engine for a grace period therefore gets a single-node view without quorum, as during an outage of Corosync or etcd
-(layer_outage.py). The manager keeps that view until an engine reports a real one.
+When a node's engine has crashed or was stopped alone, the other nodes take over that node's services. The services must
+therefore stop there first. After a grace period, the manager is given a membership view with only its own node and no quorum.
+It keeps that view until an engine reports a real one. layer_outage.py does the same for an outage of Corosync or etcd.
 """
 
 from __future__ import annotations
@@ -19,9 +19,9 @@ from standfast.engine.view_numbers import encode_view_number_file
 ENGINE_GRACE_TIMER = "engine-grace"
 
 STALL_THRESHOLD_US = 200 * US_PER_MS
-"""A timer that fires this late shows that the manager process was not running, and so could not reconnect to the engine.
+"""How late a timer must fire to show that the manager process itself was frozen.
 
-The manager is then given this much additional time to reconnect, once.
+A frozen manager had no chance to reconnect to the engine. It therefore gets this much extra time, once.
 """
 
 
@@ -57,7 +57,10 @@ class EngineOutage:
         return self._lone_partition is not None
 
     def on_manager_restarted(self, now_us: int) -> tuple[SetTimer, ...]:
-        """Start the wait for the engine after a manager restart, because the previous manager process left services running."""
+        """Start the grace period for reaching the engine, after the manager has restarted.
+
+        The previous manager process left services running, and they must stop if no engine answers.
+        """
         self._may_run_services = True
         return self.on_engine_lost(now_us)
 
@@ -89,8 +92,8 @@ class EngineOutage:
             self._was_extended = True
             return (SetTimer(now_us + STALL_THRESHOLD_US, ENGINE_GRACE_TIMER),)
 
-        # The single-node view needs a new view number, but nothing has to be written to disk for it.
-        # The engine has already reserved that number on disk, and will not reuse it.
+        # The single-node view takes the next view number without saving it to disk.
+        # That is safe, because the engine has already reserved that number on disk and will not reuse it.
         votes = dict.fromkeys(self._names, 1)
         self._lone_partition = SingleNodeView(
             self._local, votes, self._names, encode_view_number_file(self._last_view_seq), tells_along=True

@@ -98,10 +98,12 @@ class Executor:
 
     `step` takes one input and returns the effects in the order in which to perform them.
 
-    Invariants (`check`): a resource has at most one running operation, which is indexed by its id. An operation of a built-in
-    agent is forgotten once its result is reported. A recurring operation is queued only once. No queue is empty, and all
-    limits
-    are respected.
+    `check` asserts these invariants:
+
+    - A resource has at most one running operation, which is indexed by its id.
+    - An operation of a built-in agent is forgotten once its result is reported.
+    - A recurring operation is queued only once.
+    - No queue is empty, and all limits are respected.
     """
 
     def __init__(
@@ -116,8 +118,7 @@ class Executor:
     ) -> None:
         """Create an executor with no operations.
 
-        - `parallel_max` is twice the number of cores. It limits concurrent one-shot operations and, separately, recurring
-          ones.
+        - `parallel_max` limits concurrent one-shot operations and, separately, recurring ones. It is twice the core count.
         - `own_action_limit`, unless 0, limits one-shot operations regardless of the cluster's options.
         - `first_call_id` must exceed every call-id in this node's CIB history, because the scheduler sorts by call-id.
         - `asks_agents` makes the executor fetch each agent's meta-data and include it in the results.
@@ -244,9 +245,9 @@ class Executor:
     def _adopt_inherited_operation(self, event: InheritedOperation) -> None:
         queue = self._queues.setdefault(event.resource, OperationQueue(event.resource))
         if queue.active is not None or len(self._queues) > RESOURCES_MAX:
-            # Do not track this process of the previous manager if the resource already has a running operation.
-            # A manager never runs two operations on one resource, so something else must have started one of the two.
-            # The process is not tracked either if too many resources have operations.
+            # Do not track this agent process, which the previous manager process left running.
+            # Either too many resources have operations, or this resource already has a running one.
+            # A manager never runs two operations on one resource, so another program must have started one of them.
             return
         times = (event.deadline_us, self._now_us, self._wall_s)
         run = JobExecution(self._next_run, queue, None, RunKind.AGENT, *times, 0, event.resource, RunState.LEFT, self._now_us)
@@ -351,8 +352,8 @@ class Executor:
     def _on_run_timeout(self, run: JobExecution) -> None:
         job = run.pending_job
         if run.kind is RunKind.UNIT and job.request.action in MONITOR_ACTIONS and not run.has_queried_systemd:
-            # The monitor of a systemd unit has timed out, so find out whether the unit is slow or systemd is unresponsive.
-            # The KillAgent effect below makes our D-Bus client report at once which of the two it is.
+            # The monitor of a systemd unit has timed out, either because the unit is slow or because systemd hangs.
+            # To find out which, send KillAgent: our D-Bus client then reports the cause at once.
             run.has_queried_systemd = True
             run.deadline_us = self._now_us + STALL_THRESHOLD_MS * US_PER_MS
             self._out.append(KillAgent(run.run, force=False))
@@ -389,7 +390,7 @@ class Executor:
         self._drop_queue_if_empty(run.queue)
 
     def _ignore_cancellation(self, _run: JobExecution) -> None:
-        """Ignore the cancellation of a run whose result has already been reported."""
+        """Do nothing, because the operation to be cancelled has no result left to report."""
 
     def _end_run(self, run: JobExecution, *, force: bool) -> None:
         """Terminate a running operation, with SIGKILL if `force` is set and with SIGTERM if not.
@@ -427,10 +428,12 @@ class Executor:
     # ---- starting ---------------------------------------------------------------------------------------------------
 
     def _start_due_jobs(self) -> bool:
-        """Start one due job for each idle resource, within the concurrency limits. Stops go first, then the oldest jobs.
+        """Start the next due operation of each idle resource, within the concurrency limits.
 
-        Return True if any job left its queue without running, so that its resource is free for the next job. That happens if
-        the job's result is known at once, or if the cluster must first confirm that it still wants the job.
+        Stops go first, then the oldest operations.
+
+        Return True if the caller should call again, because an operation left its queue without running and the next may
+        start. `_start_job` lists the cases in which that happens.
         """
         if not self._agenda.ready:
             return False
@@ -459,11 +462,12 @@ class Executor:
         return refused
 
     def _start_job(self, queue: OperationQueue, job: QueuedOperation) -> bool:
-        """Start a queued job. Return False if the job left the queue without running.
+        """Start a queued operation. Return False if it was removed from the queue without being run.
 
-        A job leaves without running in two cases:
+        An operation is not run in two cases:
+
         - Its result is known without running an agent.
-        - It is a resource start that had to wait, and may be outdated. The cluster must first confirm that it still wants it.
+        - It is a `start` that had to wait, and may be outdated. The cluster must request the `start` again.
         """
         queue.waiting.remove(job)
         has_waited = job.request is not self._event
@@ -551,7 +555,7 @@ class Executor:
                 self._advance_run_state(run, RunStateEvent.WITHDRAWN)
 
     def _time_out_blocked_jobs(self, queue: OperationQueue) -> None:
-        """Report a timeout for each job that has been queued behind unkillable processes for its entire timeout."""
+        """Time out the queued operations that have waited too long for an earlier operation's unkillable processes to exit."""
         run = queue.active
         if run is None or run.job is not None or run.state is RunState.LEFT:
             return
@@ -585,7 +589,7 @@ class Executor:
         if again_us is not None or request.interval_ms:
             if again_us is None:
                 self._report_result_if_changed(job, outcome, run.began_s, exec_ms, run.queue_ms)
-            # The interval counts from the end of the last run.
+            # A recurring operation's interval counts from the end of its last run.
             job.due_us = again_us or self._now_us + request.interval_ms * US_PER_MS
             job.order = self._next_queue_sequence_number()
             run.queue.waiting.append(job)
@@ -601,7 +605,7 @@ class Executor:
             self._report_result(job, outcome, began_s, exec_ms, queue_ms)
 
     def _report_cancelled(self, job: QueuedOperation) -> None:
-        """Report a job as cancelled, unless it is a recurring job that has already reported a result."""
+        """Report that an operation was cancelled, unless it is a recurring one that has already reported a result."""
         if job.last_reported is None:
             self._report_result(job, Outcome(OpStatus.CANCELLED, Rc.OK), self._wall_s)
 

@@ -123,9 +123,10 @@ def has_failed(result: Result) -> bool:
 
 
 def history_entries_for_result(result: Result, node: str, metadata: AgentMetadata | None = None) -> tuple[LrmRscOp, ...]:
-    """Return the history entries that record `result` on `node`. Cancelled and UNRECORDED_OPERATIONS operations have none.
+    """Return the `lrm_rsc_op` entries that record an operation's `result` on `node`.
 
-    If the agent's `metadata` is None, the entries have no restart digest and no secure digest.
+    Return no entries if the operation was cancelled or is in UNRECORDED_OPERATIONS. If the agent's `metadata` is None, the
+    entries lack `op-restart-digest` and `op-secure-digest`.
     """
     if result.request.action in UNRECORDED_OPERATIONS or result.status is OpStatus.CANCELLED:
         return ()
@@ -137,15 +138,18 @@ def history_entries_for_result(result: Result, node: str, metadata: AgentMetadat
 
 
 def pending_history_entries(request: Request, node: str, now_s: int) -> tuple[LrmRscOp, ...]:
-    """Return the history entries that mark an operation as in progress (`record-pending`). UNRECORDED_OPERATIONS
-    operations have none."""
+    """Return the `lrm_rsc_op` entries that mark an operation as in progress (`record-pending`).
+
+    Return no entries if the operation is in UNRECORDED_OPERATIONS.
+    """
     result = Result(request, PENDING_CALL_ID, OpStatus.PENDING, PENDING_RC, "", now_s, now_s, 0, 0)
     return history_entries_for_result(result, node)
 
 
 def cancelled_entry_id(result: Result) -> str | None:
-    """Return the id of the history entry to delete if the result cancels a recurring operation. A real failure of that
-    operation stays in the history.
+    """Return the id of the history entry to delete if `result` reports a cancelled recurring operation, or else None.
+
+    An entry that records an earlier failure of the operation is kept.
     """
     is_cancelled = result.status is OpStatus.CANCELLED and result.request.interval_ms > 0
     if is_cancelled:
@@ -154,10 +158,10 @@ def cancelled_entry_id(result: Result) -> str | None:
 
 
 def is_degraded_entry_of(entry: LrmRscOp, request: Request) -> bool:
-    """Return True if `entry` records a degraded result of the operation `request`.
+    """Return True if `entry` records that the operation `request` returned a "degraded" exit code.
 
-    Such an entry must be deleted when the operation is cancelled. It would otherwise become the latest result, and a failover IP
-    that has long been back would count as suspended.
+    Such an entry must be deleted when the operation is cancelled, or it would become the resource's latest result. A failover
+    IP that recovered long ago would then still count as suspended.
     """
     is_done = entry.get("op-status") == str(int(OpStatus.DONE))
     is_degraded = any(entry.get("rc-code") == str(int(rc)) for rc in DEGRADED_EXIT_CODES)
@@ -165,9 +169,9 @@ def is_degraded_entry_of(entry: LrmRscOp, request: Request) -> bool:
 
 
 def failure_entry_id_to_delete(result: Result) -> str | None:
-    """Return the id of the CIB's last_failure entry to delete because a health check resource has recovered, or else None.
+    """Return the id of the last_failure entry to delete if `result` shows that a health check has recovered, or else None.
 
-    Other resources keep their last failure for the administrator to inspect.
+    Only health check resources lose this entry. Other resources keep it for the administrator to inspect.
     """
     is_check = result.request.agent.parts == HEALTH_CHECK_AGENT
     is_over = is_check and result.request.interval_ms > 0 and result.status is OpStatus.DONE and not has_failed(result)
@@ -218,8 +222,8 @@ def _attributes(result: Result, node: str, reason: str) -> tuple[tuple[str, str]
 def _recorded_operation_name(result: Result) -> str:
     """Return the operation name to record in the resource's history in the CIB.
 
-    The scheduler derives a resource's state from the recorded operations. For that purpose, a completed reload is recorded as
-    a start, and any other reload as a monitor.
+    The scheduler derives a resource's state from these names, so a reload is recorded under another name. A reload that ran to
+    its end is recorded as `start`, and any other reload as `monitor`.
     """
     if result.request.action in _RELOAD_ACTIONS:
         if result.status is OpStatus.DONE:
@@ -229,10 +233,10 @@ def _recorded_operation_name(result: Result) -> str:
 
 
 def parameters_for_op_digest(request: Request) -> dict[str, str]:
-    """Return the parameters that `op-digest` covers.
+    """Return the parameters from which the `op-digest` attribute is computed.
 
-    For a recurring operation, they include the timeout from the transition graph. The effective timeout of a fencing device
-    can differ from that one (pcmk_monitor_timeout).
+    For a recurring operation, they include the timeout that the scheduler requested. That is not always the timeout in effect,
+    which pcmk_monitor_timeout overrides for a fence device.
     """
     timeout = dict(request.meta).get("timeout", str(request.timeout_ms))
     return parameters_covered_by_digest(dict(request.parameters)) | ({"CRM_meta_timeout": timeout} if request.interval_ms else {})

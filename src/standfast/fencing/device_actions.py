@@ -54,9 +54,9 @@ _CLUSTER_PARAMETER_PATTERN = re.compile(
 class AgentCapabilities:
     """The capabilities of a fence agent, according to its meta-data.
 
-    `argument` is the parameter that names the target, or "" if there is none. `on_target` are the actions that must run on the
-    target itself. `unfences` means that the agent cuts off a running node's access, and restores it with `on` when the node
-    rejoins.
+    - `argument` is the agent's parameter for the node to fence (`plug` or `port`), or "" if there is none.
+    - `on_target` lists the actions that can run only on the node to be fenced.
+    - `unfences` is True if the agent cuts off access, such as to a disk, and restores it with `on` when the node rejoins.
     """
 
     actions: frozenset[str] = frozenset({"on", "off", "reboot"})
@@ -95,8 +95,9 @@ def fence_agent_path(agent: str, sbin: str = SBIN, bundled_agents: Pairs = ()) -
 
 
 def agent_stdin(parameters: Pairs, action: str, extra_parameters: Pairs = ()) -> bytes:
-    """Return a fence agent's standard input: `action=...`, then the device's parameters. Raise Refused if one contains a line
-    break.
+    """Return a fence agent's standard input: `action=...`, then the device's parameters.
+
+    Raise Refused if a parameter contains a line break.
     """
     given = dict(parameters)
     out = {"action": given.get(f"pcmk_{action}_action", action), **dict(extra_parameters)}
@@ -115,10 +116,10 @@ def agent_stdin(parameters: Pairs, action: str, extra_parameters: Pairs = ()) ->
 
 
 def agent_stdin_for_target(job: Job, action: str, argument: str, listed_port: str = "") -> bytes:
-    """Return a fence agent's standard input for an action on the job's target.
+    """Return the `name=value` lines that tell a fence agent to perform `action` on the node to be fenced.
 
-    It includes the target's name and, if the agent takes one, its port. `listed_port` is the port as the device's host list
-    spells it.
+    The lines include the node's name and, if the agent takes one, the node's port on the device. `listed_port` is that port as
+    it is spelled in the output of the agent's `list` action.
     """
     given = dict(job.parameters)
     extra = [("nodename", job.target)]
@@ -209,9 +210,9 @@ class FencingJobRunner:
     ) -> None:
         """Create the runner of fencing jobs for the node named `node`.
 
-        - `entropy` seeds the random delays, and must differ at each start.
-        - `own` has the name and path of each fence agent that ships with Standfast.
-        - `asks` makes the runner ask the cluster for approval (RequestFencingApproval) before each action.
+        - `entropy` seeds the random fencing delays, and must differ each time the process starts.
+        - `own` lists the (name, path) of each fence agent that ships with Standfast.
+        - If `asks` is True, the runner asks the cluster for approval (RequestFencingApproval) before each action.
         """
         self._asks = asks
         self._node = node
@@ -221,7 +222,7 @@ class FencingJobRunner:
         self._own = own
         self._works: dict[str, _ActiveJob] = {}
         self._kill_us: dict[int, int] = {}
-        """The time of the next SIGKILL for each terminated process that has not exited yet, by run id."""
+        """The time at which to send SIGKILL to each agent process that has not exited after SIGTERM, by run id."""
         self._abilities: dict[str, AgentCapabilities] = {}
         self._done: dict[str, FencingJobResult] = {}
         self._next_run = -1
@@ -294,8 +295,9 @@ class FencingJobRunner:
             self._launch_agent(active_job, FencingJobStage.ABILITIES, "metadata")
 
     def _wait_for_watchdog(self, active_job: _ActiveJob) -> None:
-        """Wait until the target's watchdog must have reset it. No agent is run: a target that learns that it is being fenced
-        resets itself.
+        """Fence a node by waiting until its own watchdog must have reset it.
+
+        No fence agent is run, because a node resets itself when it learns that it is being fenced.
         """
         if active_job.job.action == "on":
             self._finish_job(active_job, ok=False, reason="a watchdog cannot power a node on", unfit=True)

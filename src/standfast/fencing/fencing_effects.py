@@ -27,10 +27,11 @@ class Phase(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Job:
-    """One action of one fencing device, to be run by one node. Each assignment to a node gets a new `id`.
+    """A fencing job: one action of one fence device against `target`, to be run by one node.
 
-    `delay_ms` is added to the device's own delay, and -1 disables both. `start` identifies the manager process on the target
-    node, and changes when that restarts.
+    - `id` is new each time the job is assigned to a node.
+    - `delay_ms` is added to the device's configured delay. A value of -1 means no delay at all.
+    - `start` is the id of the cluster manager process on the target. The id changes when that process restarts.
     """
 
     id: str
@@ -199,12 +200,12 @@ class FencingOperationBegan:
 
 @dataclass(frozen=True, slots=True)
 class FencingOperationEnded:
-    """A fencing operation has ended.
+    """Effect: announce that a fencing operation has ended.
 
-    - `who` lists all its requesters.
-    - `is_final` means that a retry is pointless until something changes.
-    - `lapsed` means that it was cancelled, because the target rejoined before any device acted.
-    - `is_busy` means that other fencing must finish first.
+    - `who` identifies everyone who requested the operation.
+    - `is_final` is True if a retry is pointless until something changes.
+    - `lapsed` is True if the operation was cancelled, because the target rejoined before any device acted.
+    - `is_busy` is True if another fencing operation must finish first.
     """
 
     id: str
@@ -230,7 +231,7 @@ class RequestFencingApproval:
 
 @dataclass(frozen=True, slots=True)
 class FencingJobFinished:
-    """A fencing job has finished. If the same job is assigned again, this result is repeated."""
+    """Effect: report the result of a fencing job. A job that is received twice is not run again, but reported again."""
 
     ran: FencingJobResult
 
@@ -281,8 +282,9 @@ class FencingHistory:
         return tuple(sorted(found, key=lambda r: (r.phase is not Phase.PENDING, -r.completed_s, -r.began_s)))
 
     def last_fenced_manager_ids(self) -> tuple[str, ...]:
-        """Return, for each fenced node, the id of the manager process that was running there when it was last fenced, if
-        known.
+        """Return the ids of the cluster manager processes that fencing has ended.
+
+        Only the latest fencing of each node counts, among those that recorded such an id.
         """
         last: dict[str, Record] = {}
         for record in self._records.values():

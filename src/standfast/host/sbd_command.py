@@ -34,7 +34,7 @@ _UUID_LINE_PATTERN = re.compile(r"^UUID\s*: (\S+)", re.MULTILINE)
 def read_disks(paths: Sequence[str]) -> tuple[SbdDiskTimeouts, ...]:
     """Return the timeouts of each SBD disk, or why it cannot be read. Raise Refused if `sbd` is not installed.
 
-    A disk that this user lacks permission for is returned without timeouts and without a fault.
+    If this user may not access a disk, its entry has no timeouts, but this does not count as an error.
     """
     return tuple(
         SbdDiskTimeouts(path) if os.path.exists(path) and not os.access(path, os.R_OK | os.W_OK) else _read_disk(path)
@@ -51,9 +51,9 @@ def read_header(path: str) -> tuple[dict[str, int], str]:
 
 
 def mailbox_owners(path: str) -> set[str]:
-    """Return the lower-case names of the nodes that have a mailbox on the disk. Raises Refused.
+    """Return the lower-case names of the nodes that have a message slot on the SBD disk. Raise Refused if `sbd` fails.
 
-    A node's watcher allocates its mailbox when it first starts.
+    A node's SBD daemon allocates the node's slot when it first starts.
     """
     return {name.lower() for name in _SLOT_LINE_PATTERN.findall(_run_sbd(("-d", path, "list"), DISK_READ_TIMEOUT_S))}
 
@@ -92,7 +92,7 @@ def _run_sbd(words: Sequence[str], patience_s: float) -> str:
     try:
         out, err = process.communicate(timeout=patience_s)
     except subprocess.TimeoutExpired:
-        process.kill()  # Do not wait: it cannot exit while the disk hangs.
+        process.kill()  # Do not wait for `sbd`, which cannot exit while the disk hangs.
         raise Refused(error("sbd.no-answer", f"{line} failed", f"no answer within {patience_s:g} s")) from None
     if process.returncode:
         raise Refused(error("sbd.failed", f"{line} failed", _error_from_stderr(err)))
@@ -100,8 +100,9 @@ def _run_sbd(words: Sequence[str], patience_s: float) -> str:
 
 
 def sbd_faults(root: Element, *, has_third_vote: bool) -> tuple[Report, ...]:
-    """Return the problems of the SBD setup for a `cib` or `configuration` element. Return nothing if the cluster does not use
-    SBD.
+    """Return the problems of the SBD setup, or nothing if the cluster does not use SBD.
+
+    `root` is a `cib` or `configuration` element.
     """
     return tuple(fault.report for fault in sbd_faults_with_fixes(root, has_third_vote=has_third_vote))
 

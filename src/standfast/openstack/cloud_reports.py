@@ -83,8 +83,9 @@ class RoundOutcome:
     writes: int = 0
     moved: list[tuple[str, str]] = field(default_factory=list)
     closed: BlockedPorts | None = None
-    """With openstack-mode=fenced, the result of blocking the failover IPs on the ports of lost nodes. It is set before the
-    rest of the pass has finished.
+    """The result of blocking the failover IPs on the Neutron ports of lost nodes (openstack-mode=fenced).
+
+    The field is set as soon as that step ends, before the other ports have been corrected.
     """
 
     @property
@@ -161,8 +162,9 @@ def rejection_error(action: Action, verdict: ResponseVerdict, reply: Reply) -> R
 
 
 def no_reservation_warning(action: CreateVipPort, verdict: ResponseVerdict, reply: Reply) -> Report:
-    """Return the warning that the port that should reserve a failover IP could not be created, although the nodes may use the
-    address.
+    """Return the warning that no Neutron port could be created to reserve a failover IP.
+
+    The nodes can use the address nevertheless.
     """
     item, detail = action.address, neutron_api.error_text(reply)
     if action.is_fixed:
@@ -190,7 +192,7 @@ def permission_denied_error(problem: str, policy_rule: str, detail: str) -> Repo
 
 
 def dvr_update_notice(address: str, node: str) -> Report:
-    """Return the notice that a port was updated so that a distributed router learns the address's new holder."""
+    """Return the notice that a node's Neutron port was updated to make distributed routers (DVR) send `address` there."""
     why = "a distributed router ignores announcements and follows only port updates"
     return notice("openstack.nudged", f"the port of {node} was updated, so that routers find {address} there", why)
 
@@ -211,7 +213,10 @@ def port_not_blocked_error(node: str, port: Port, detail: str) -> Report:
 
 
 def external_removal_warning(node: str, port: Port, removed_ips: tuple[str, ...], count: int) -> Report:
-    """Return the warning that another client removed addresses from a port. Neutron records when, but not who."""
+    """Return the warning that another OpenStack client removed failover IPs from a node's port.
+
+    The warning cannot name that client, because Neutron records only the time of a change.
+    """
     what = f"something else removed {', '.join(removed_ips)} from port {port.id} of {node}"
     now = ", ".join(pair.ip for pair in port.pairs) or "none"
     why = f"the port was written at {port.updated_at or 'an unknown time'} (revision {port.revision}); its pairs are now: {now}"
@@ -246,12 +251,18 @@ HTTP_FAULT_REMEDIES = (
     (HttpFault.TLS, "mismatch", _HOST_NAME_REMEDY),
     (HttpFault.TLS, "", "name the certificate of the authority that signed it in clouds.yaml, on each node: cacert: FILE"),
 )
-"""Rows of (fault, text in the error detail, remedy). The first match wins. The TLS texts are OpenSSL's."""
+"""The remedies for failed OpenStack API calls, as rows of (fault, text in the error message, remedy).
+
+The first matching row is used. The texts for TLS errors are OpenSSL's.
+"""
 FALLBACK_REMEDIES = {
     Service.NETWORK: "openstack port list, with the same credentials, on this node",
     Service.COMPUTE: "openstack server list, with the same credentials, on this node",
 }
-"""The fallback remedy for each service, for errors that are temporary or whose cause only the cloud knows."""
+"""The command to suggest for each OpenStack service if a failed call matches no row of HTTP_FAULT_REMEDIES.
+
+Such errors are temporary, or have a cause that only the cloud knows.
+"""
 
 
 def api_outage_report(outcome: RoundOutcome, lasts_s: int = 0) -> Report:
@@ -273,7 +284,7 @@ def api_outage_report(outcome: RoundOutcome, lasts_s: int = 0) -> Report:
 
 
 def failed_read_remedy(service: Service, verdict: ResponseVerdict, reply: Reply) -> str:
-    """Return the remedy for one failed read while other reads succeed."""
+    """Return what to do about one OpenStack API query that failed although the others succeeded."""
     if verdict in (ResponseVerdict.FORBIDDEN, ResponseVerdict.REFUSED):
         return "let the credentials read it; with access rules, the application credential has to list the request"
     return _remedy_for_http_fault(service, reply.fault, reply.detail)

@@ -1,8 +1,7 @@
 """Keeps the Neutron ports in line with the configured failover IPs. It runs on the coordinator node.
 
 This module schedules the read-and-correct passes (reconcile_round.py), limits their rate and logs their results. With
-openstack-mode=pairs, addresses start, stop and move without waiting for a pass. An API error never changes where an address
-runs.
+openstack-mode=pairs, addresses start, stop and move without waiting for a pass. An API error never moves an address.
 """
 
 from __future__ import annotations
@@ -38,15 +37,16 @@ RECONCILE_INTERVAL_US = 10 * US_PER_S
 RECONCILE_JITTER_US = 2 * US_PER_S
 RECONCILE_DELAY_AFTER_CHANGE_US = 3 * US_PER_S // 2
 FIRST_RECONCILE_DELAY_US = 3 * US_PER_S
-"""The delay before a new coordinator's first reconcile round, so that a running failover finishes first. There is no delay if
-moving a failover IP needs an API call.
+"""The delay before a new coordinator first checks the Neutron ports, so that a failover in progress can finish.
+
+There is no delay if moving a failover IP needs an API call.
 """
 FULL_RECONCILE_INTERVAL_US = 600 * US_PER_S
 FIRST_FULL_RECONCILE_DELAY_US = 30 * US_PER_S
-"""The delay from a change to the next thorough reconciliation pass, which also searches for obsolete ports.
+"""The delay from a change until the next full check of Neutron, which also searches for ports that are no longer needed.
 
-The delay doubles after each such pass, up to FULL_RECONCILE_INTERVAL_US. The search is repeated because a stale read at the
-time of the change may have hidden objects that must be removed.
+Neutron may return outdated data just after a change, so one search can miss such ports. The search is therefore repeated, and
+the delay doubles each time, up to FULL_RECONCILE_INTERVAL_US.
 """
 REFUSED_CHANGE_RETRY_US = 20 * US_PER_S
 OUTAGE_LOG_INTERVAL_US = 600 * US_PER_S
@@ -70,12 +70,15 @@ It equals the normal polling interval. The API's recovery is therefore noticed w
 """
 RETRY_AFTER_MAX_US = 60 * US_PER_S
 BACKOFF_JITTER_DIVISOR = 4
-"""Random jitter lengthens a back-off by at most the back-off divided by this number."""
+"""Limits the random extra delay before a retry: 4 means at most a quarter of the back-off delay."""
 
 
 @dataclass(frozen=True, slots=True)
 class DesiredStateChanged:
-    """Event: the desired state changed. It is None if this node does not reconcile. `local` is this node's name."""
+    """Event: the configuration that the Neutron ports should have has changed.
+
+    `desired` is None if this node is not responsible for the ports. `local` is this node's name.
+    """
 
     desired: DesiredState | None
     local: str
@@ -91,22 +94,23 @@ Effect = CallCloudApi | SetTimer | LogReport | AddressMoved | BlockedPorts | Add
 
 
 class Reconciler:
-    """Checks and corrects the Neutron ports periodically while a desired state is set, with at most one API call per second
-    and node.
+    """Periodically compares the Neutron ports with the desired state, and corrects them.
 
-    One such pass is called a round. The reconciler waits RECONCILE_INTERVAL_US after a round without changes and
-    RECONCILE_DELAY_AFTER_CHANGE_US after a change, and backs off during an outage.
+    One such pass is called a round. The next round begins RECONCILE_INTERVAL_US after a round without changes, and
+    RECONCILE_DELAY_AFTER_CHANGE_US after a change. During an API outage the reconciler backs off. It makes at most one API
+    call per second and node.
 
     Invariants: a round runs only while there is a desired state, calls are made only during a round, and at most
     PENDING_API_CALLS_MAX calls are pending.
     """
 
     def __init__(self, seed: int) -> None:
-        """Create an idle reconciler. `seed` randomises its retry delays, so that clusters hit by the same outage do not retry
-        together.
+        """Create an idle reconciler.
+
+        `seed` randomises the retry delays, so that clusters hit by the same outage do not retry together.
         """
         self.outcome: RoundOutcome | None = None
-        """The outcome of the last reconciliation pass that reached the cloud, or of the first failed one."""
+        """The result of the last check of the Neutron ports that OpenStack answered, or else of the first failed check."""
 
         self._desired: DesiredState | None = None
         self._local = ""
@@ -167,13 +171,13 @@ class Reconciler:
         if desired is None or before is None or desired.cloud != before.cloud or desired.cluster != before.cluster:
             lasting = self._outage if desired is not None and before is not None else None
             self._reset()
-            # An API outage that was in progress is remembered across the change of settings.
-            # Its last log line is backdated, so that the result of the next API call is logged without the usual pause.
+            # If the OpenStack API was down before the settings changed, keep the time at which that outage began.
+            # Backdate the outage's last log message, so that the next failed call is logged at once.
             self._outage = (lasting[0], lasting[0] - OUTAGE_LOG_INTERVAL_US) if lasting else None
 
         if desired is None:
-            # This node has stopped reconciling, and another node may take over.
-            # Withdraw this node's report of which node owns each address, because the report will become stale.
+            # This node no longer manages the Neutron ports, and another node may change them from now on.
+            # So withdraw this node's report of which node's port has each failover IP.
             if before is not None and before.mode is AddressAllowMode.EXCLUSIVE:
                 self._out.append(AddressOwners((), "the ports have not been read yet"))
             self._abort_round()
@@ -206,11 +210,10 @@ class Reconciler:
     def _schedule_round(self, now_us: int, before: DesiredState | None, desired: DesiredState) -> None:
         """Schedule the next pass that reads and corrects the Neutron ports, after the desired state has changed.
 
-        The pass normally begins at once, with two exceptions. A new coordinator's first pass waits for
-        FIRST_RECONCILE_DELAY_US, unless a failover needs an API call. After failed API calls, the back-off delay stays in
-        force.
+        The pass begins at once if a node has just been lost. Otherwise it is delayed in two cases:
 
-        Neither exception applies if a node has just been lost.
+        - A new coordinator waits for FIRST_RECONCILE_DELAY_US, unless a failover needs an API call.
+        - After failed API calls, the back-off delay stays in force.
         """
         if before is None or _without_address_placement(before) != _without_address_placement(desired):
             self._thorough_at_us, self._thorough_gap_us = now_us, FIRST_FULL_RECONCILE_DELAY_US
@@ -223,8 +226,9 @@ class Reconciler:
             self._next_round_us = now_us
 
     def _failover_needs_api_call(self, desired: DesiredState) -> bool:
-        """Return True if moving a failover IP needs an API call, as with openstack-mode=exclusive or a distributed router
-        (DVR).
+        """Return True if moving a failover IP needs an OpenStack API call.
+
+        That is the case with openstack-mode=exclusive, or with a distributed router (DVR).
         """
         return (
             desired.mode is AddressAllowMode.EXCLUSIVE
@@ -233,7 +237,7 @@ class Reconciler:
         )
 
     def _reset(self) -> None:
-        """Discard all cached state, because the cloud has changed or another node has reconciled meanwhile."""
+        """Forget all that is cached about the Neutron ports, because the cloud's settings or the responsible node changed."""
         self._memory = CloudCache()
         self._refused.clear()
         self._logged.clear()
@@ -244,9 +248,7 @@ class Reconciler:
         self._writing_rounds = 0
 
     def _remember_removed_nodes(self, before: DesiredState, desired: DesiredState) -> None:
-        """Record the ports of nodes that were removed from the configuration, so that the allowed address pairs get removed
-        from those ports.
-        """
+        """Remember the Neutron ports of nodes that left the configuration, so that their allowed address pairs get removed."""
         names = {node.name for node in desired.nodes}
         last = self.outcome.seen.of_node if self.outcome is not None else {}
         for node in before.nodes:
@@ -255,9 +257,7 @@ class Reconciler:
                     self._memory.departed[port] = node.name
 
     def _remember_obsolete_vip_ports(self, desired: DesiredState) -> None:
-        """Record the Neutron ports that reserved addresses which are no longer configured, so that the next pass reads and
-        deletes them.
-        """
+        """Mark for deletion the Neutron ports that reserve failover IPs which are no longer configured."""
         desired_addresses = {item.address for item in desired.addresses}
         gone = [address for address in self._memory.vips if address not in desired_addresses]
         self._memory.leftovers += tuple(own for address in gone for own in self._memory.vips.pop(address))
@@ -274,8 +274,9 @@ class Reconciler:
     # ---- running a round ---------------------------------------------------------------------------------------------
 
     def _run_due_work(self, now_us: int, desired: DesiredState) -> None:
-        """Start a reconciliation pass if one is due, time out late API calls, send those that the rate limit allows, and set
-        the timer.
+        """Do all work that is due, and set the timer for the next.
+
+        Begin a scheduled check of the Neutron ports, time out late API calls, and send those that the rate limit allows.
         """
         if self._steps is None and now_us >= self._next_round_us:
             self._begin_round(now_us, desired)
@@ -340,9 +341,9 @@ class Reconciler:
             self._out.append(said)
 
     def _report_address_owners(self, outcome: RoundOutcome, desired: DesiredState) -> None:
-        """With openstack-mode=exclusive, report which node's port has each address.
+        """With openstack-mode=exclusive, report which node's Neutron port has each failover IP.
 
-        This runs after every read and write, because resource starts wait for the report.
+        The start of a failover IP waits for this report, so the report is updated after every API read and write.
         """
         if desired.mode is not AddressAllowMode.EXCLUSIVE or (outcome.outage is None and not outcome.seen.vips):
             return
@@ -422,9 +423,9 @@ class Reconciler:
         self._outage = (since_us, told_us)
 
     def _report_addresses_in_use(self, outcome: RoundOutcome) -> None:
-        """Report the failover IPs that something outside the cluster already uses in OpenStack, if their list has changed.
+        """Tell the cluster which failover IPs are already used by something else in OpenStack, if that list has changed.
 
-        A failover IP is left out if it is already an allowed address pair on the Neutron port of a cluster node.
+        An IP is not listed if a cluster node's Neutron port already has it as an allowed address pair.
         """
         used = {trouble.address: trouble.report.why for trouble in outcome.troubles if trouble.report.code == "openstack.used"}
         is_let_through = [ip for ip in used for port in outcome.seen.ports.values() if port.has_address_pair_for(ip)]
@@ -466,13 +467,16 @@ def _without_address_placement(desired: DesiredState) -> DesiredState:
 
 
 class CallRateLimiter:
-    """Keeps OpenStack API calls at least API_CALL_SPACING_US apart, separately for each rate-limit bucket."""
+    """Keeps OpenStack API calls at least API_CALL_SPACING_US apart.
+
+    Each call belongs to a group (`lane`), such as the calls for one node. The groups are limited separately.
+    """
 
     def __init__(self) -> None:
         self._next_us: dict[str, int] = {}
 
     def next_call_allowed_us(self, lane: str) -> int:
-        """Return the earliest time at which the rate-limit bucket `lane` allows another call, or 0 if it was never used."""
+        """Return the earliest time for the next API call in the group `lane`, or 0 if that group has made no call."""
         return self._next_us.get(lane, 0)
 
     def record_call(self, lane: str, now_us: int) -> None:
@@ -480,7 +484,7 @@ class CallRateLimiter:
         self._next_us[lane] = now_us + API_CALL_SPACING_US
 
     def forget_idle_rate_limits(self, lanes: tuple[str, ...], now_us: int) -> None:
-        """Forget each rate-limit bucket whose waiting time has passed, unless it is listed in `lanes`."""
+        """Free the rate-limit entries that no longer delay any API call, except those of the call groups in `lanes`."""
         self._next_us = {lane: at for lane, at in self._next_us.items() if lane in lanes or at > now_us}
 
 

@@ -60,7 +60,7 @@ class CommandContext:
         options: Options | None = None,
         now_s: Callable[[], float] = time.time,
     ) -> None:
-        """Create the context. `now_s` returns the wall-clock time, which is used for lifetimes and for dates in the status."""
+        """Create the context. `now_s` is the wall clock, used for the lifetimes of constraints and for dates in the status."""
         self.output = output
         self.cluster = cluster if cluster is not None else RunningCluster()
         self.cluster.on_reports = output.print_reports
@@ -68,11 +68,11 @@ class CommandContext:
         self.now_s = now_s
         self.edit: EditState | None = None
         self.is_one_line = False
-        """True if the current level was entered only to run the current command, as in `configure show`."""
+        """True if a level was typed with its command, as in `configure show`, so the shell leaves the level afterwards."""
         self.is_from_command_line = False
         """True if the current command came from the `crm` command line, so the shell exits after it."""
         self.custom_exit_code = 0
-        """An exit code that a command sets to replace the default of 1. `crm doctor` uses it for monitoring systems."""
+        """The exit code that a failed command wants instead of 1. `crm doctor` sets it to a monitoring plugin's code."""
         self.simulated_status: SimulatedStatus | None = None
         """The simulated cluster status that the user has edited, or None if there is none."""
 
@@ -148,8 +148,9 @@ def tool_module_name(name: str) -> str:
 
 
 def run_tool(name: str, *arguments: str) -> int:
-    """Run one of Standfast's tools and return its exit code. It runs as a child process, because tools take over the standard
-    streams and may exit.
+    """Run one of Standfast's command-line tools and return its exit code.
+
+    The tool runs as a child process, because tools take over the standard streams and may exit.
     """
     import subprocess
 

@@ -37,8 +37,8 @@ NO_FENCING_REPORT_CODE = "crm.no-fencing"
 class Diagnosis(NamedTuple):
     """The result of `crm doctor`.
 
-    `stopped` lists resources that an administrator stopped, and `notes` holds configuration warnings. Neither affects the exit
-    code.
+    `stopped` lists resources that an administrator stopped, and `notes` holds configuration warnings.
+    Neither affects the exit code.
     """
 
     code: int
@@ -150,7 +150,7 @@ def _diagnosis_lines(diagnosis: Diagnosis) -> Iterator[str]:
         yield ""
         for finding in case:
             if finding.at_s and QuotedFailure(finding.resource, finding.why) in case[0].quoted_failures:
-                continue  # Omit this failed operation, because the text for the first finding in the same group already names it.
+                continue  # Skip this failed operation: the group's first finding already quotes it.
             yield from _labelled_field(f"{number}." if finding is case[0] else "", finding.state, 3)
             for place, cause in enumerate(finding.causes):
                 yield from _labelled_field("" if place else "   Cause:", cause)

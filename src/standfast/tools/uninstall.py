@@ -30,8 +30,7 @@ INSTALLED_FILES_LIST_PATH = "usr/lib/standfast/installed-files"
 UNITS = ("standfast-exporter", "standfast-web", "standfast", "standfast-remote", "standfast-keeper", "standfast-engine")
 """The systemd units in the order in which to stop them.
 
-The cluster manager stops before the membership engine, because it can move resources away only while the host is still a
-member.
+The cluster manager can move resources away only while the host is a member, so it stops before the membership engine.
 """
 
 
@@ -98,7 +97,10 @@ def _is_standfast_file(path: Path) -> bool:
 
 
 def stop_services() -> None:
-    """Stop and disable the systemd units. Raise Refused if a node runs outside systemd, because it would outlive its files."""
+    """Stop and disable Standfast's systemd units.
+
+    Raise Refused if a cluster node runs outside systemd, because it would keep running after its files are deleted.
+    """
     if is_node_running(Path(RUN_DIR)):
         remedy = "crm cluster stop, or stop it where it was started"
         raise Refused(error("uninstall.running", "a node is running on this host", "", remedy))

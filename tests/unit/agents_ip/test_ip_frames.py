@@ -130,7 +130,7 @@ def test_arp_filter_passes_only_frames_about_watched_addresses(count: int) -> No
     assert not run_filter(program, bytes(asked))
 
 
-def test_arp_filter_passes_everything_above_its_address_limit() -> None:
+def test_arp_filter_passes_all_frames_if_too_many_addresses_are_watched() -> None:
     many = tuple(f"10.0.{n // 250}.{n % 250 + 1}" for n in range(400))
     assert len(arp_filter(many[:50])) == 105
     assert run_filter(arp_filter(many), arp_probe(MAC, "1.1.1.1"))
@@ -280,7 +280,7 @@ def test_packet_filter_passes_only_echo_replies_and_packets_to_failover_ips() ->
         assert run_filter(failover_ip_traffic_filter(served, 6), frame) == (ip in served)
 
 
-def test_sender_of_a_frame_is_identified() -> None:
+def test_sender_ip_is_parsed_from_arp_and_ndp_frames_except_probes() -> None:
     reply = bytearray(arp_request(MAC, "172.16.0.10", "172.16.0.1"))
     reply[21] = 2
     assert parse_sender_ip(bytes(reply)) == ("172.16.0.10", True)

@@ -49,7 +49,7 @@ def test_failover_uses_the_plan_precomputed_for_the_lost_node(count: int, name: 
     assert len(rig.holders()) == 1
 
 
-def test_lost_node_keeps_expected_member_in_the_cib_when_fencing_is_off() -> None:
+def test_lost_nodes_expected_state_stays_member_in_the_cib_when_fencing_is_off() -> None:
     """This matches Pacemaker. DRBD's fence-peer handler would take `down` as proof of fencing, and resume writing."""
     rig = served(2)
     fail(rig, "n1")
@@ -152,7 +152,7 @@ def test_scheduler_receives_the_whole_cib_once_and_then_only_changes() -> None:
     assert told.ask() == ["AskPlan"]
 
 
-def test_cib_is_resent_to_the_scheduler_when_replaced_but_not_when_renumbered() -> None:
+def test_cib_is_resent_to_the_scheduler_if_replaced_but_not_if_only_its_version_changes() -> None:
     told = LogReport()
     told.ask()
     higher = Version(0, 9, 0)
@@ -167,7 +167,7 @@ def test_cib_is_resent_to_the_scheduler_when_replaced_but_not_when_renumbered() 
     assert told.ask() == ["Document", "AskPlan"], "the same number, another document"
 
 
-def test_change_after_a_version_gap_makes_the_next_request_resend_the_whole_cib() -> None:
+def test_scheduler_is_sent_the_whole_cib_again_after_a_cib_version_was_skipped() -> None:
     told = LogReport()
     told.ask()
     told.cib.root.set("epoch", "9")
@@ -197,7 +197,7 @@ def test_plan_request_fails_after_one_retry_if_the_scheduler_cannot_load_the_cib
         (2, (1, 2), 2, 2),
     ],
 )
-def test_node_loss_scenarios_cover_only_cases_where_this_node_would_coordinate(
+def test_node_failure_is_simulated_in_advance_only_if_this_node_would_then_be_coordinator(
     local: int, members: tuple[int, ...], expected: int, count: int
 ) -> None:
     cib = settled(3, 9)

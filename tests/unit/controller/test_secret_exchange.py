@@ -136,7 +136,7 @@ def test_damaged_secret_is_fetched_from_a_peer(file, damage, tmp_path):
     assert path.stat().st_mode & 0o077 == 0
 
 
-def test_unversioned_secret_is_copied_to_nodes_without_one_but_overwrites_none(tmp_path):
+def test_secret_written_by_pacemaker_is_copied_only_to_nodes_that_have_no_value_for_it(tmp_path):
     one, two, three = members = [Member(node, tmp_path) for node in (1, 2, 3)]
     write_as_pacemaker(one, "first")
     write_as_pacemaker(two, "second")
@@ -150,7 +150,7 @@ def test_unversioned_secret_is_copied_to_nodes_without_one_but_overwrites_none(t
     assert three.exchange.conflicts() == ()
 
 
-def test_secret_that_another_tool_rewrites_replaces_the_old_value(tmp_path):
+def test_secret_overwritten_by_pacemakers_tool_replaces_the_old_value_on_all_nodes(tmp_path):
     one, two = members = [Member(1, tmp_path), Member(2, tmp_path)]
     write_secret(one.folder, *KEY, "old")
     network = Network()

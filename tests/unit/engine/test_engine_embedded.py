@@ -64,7 +64,7 @@ def settled(nodes: int = 2, **kind: object) -> tuple[CheckedEngines, Ears]:
 
 
 @pytest.mark.parametrize("sender", [A, B])
-def test_message_is_stable_at_its_sender_after_one_round_trip(sender: NodeId) -> None:
+def test_sender_knows_after_one_round_trip_that_all_members_have_its_message(sender: NodeId) -> None:
     world, ears = settled(conditions=NetworkConditions(delay_us=1_000, jitter_us=0))
     sent_us = world.now_us
     world.broadcast(sender, b"1/1/1")
@@ -271,7 +271,7 @@ def test_flow_control_signals_congestion_and_clears_it_when_the_queue_drains() -
     assert len(ears.events(Delivered)) == 6_000
 
 
-def test_confirmations_come_every_third_heartbeat_and_stop_without_acknowledgements() -> None:
+def test_membership_is_confirmed_every_third_heartbeat_but_not_extended_once_peers_stop_hearing_us() -> None:
     world, ears = settled()
     world.run(10 * US_PER_S)
     confirmations = [at for at, node, _ in ears.events(MembershipConfirmed) if node == A]
@@ -297,14 +297,14 @@ def test_view_number_is_persisted_before_any_datagram_is_sent() -> None:
 
 
 @pytest.mark.parametrize("data", [b"", b"65\n", b"65 00000000\n", b"-1 9e7647a9\n", b"\xff" * 40, b"9" * 5000])
-def test_a_damaged_view_number_is_refused_with_the_remedy(data: bytes) -> None:
+def test_engine_refuses_to_start_with_a_corrupt_view_number_file_and_suggests_a_fix(data: bytes) -> None:
     world = CheckedEngines(5, 1)
     with pytest.raises(Refused, match="view-seq") as refusal:
         Engine(world.config(A), bytes, {VIEW_NUMBER_FILE: data})
     assert refusal.value.reports[0].remedy
 
 
-def test_a_damaged_quorum_file_is_refused() -> None:
+def test_engine_refuses_to_start_with_a_corrupt_quorum_file() -> None:
     with pytest.raises(Refused, match="quorum"):
         Engine(CheckedEngines(5, 1).config(A), bytes, {"quorum": b"?"})
 
@@ -345,7 +345,7 @@ def test_every_member_shows_the_votes_that_an_operator_gave_a_node() -> None:
         assert ([peer.votes for peer in status.peers], status.quorum.votes) == ([2, 1], 3)
 
 
-def test_overdue_timer_is_logged_as_a_stall() -> None:
+def test_engine_logs_a_stall_if_its_timer_fires_five_seconds_late() -> None:
     world = CheckedEngines(5, 1)
     engine = Engine(world.config(A), bytes, {})
     effects = engine.start(0)
@@ -446,14 +446,14 @@ def confirmed_to_manager_us(ears):
     return [at_us for at_us, node, _ in ears.events(MembershipConfirmed) if node == A]
 
 
-def test_idle_manager_gets_every_fourth_confirmation_and_the_keeper_gets_all():
+def test_idle_manager_gets_every_fourth_membership_confirmation_and_the_address_keeper_gets_all():
     world, ears = pair_with_idle_manager(accepts_fewer_confirmations=True)
     world.run(6 * US_PER_S)
     assert (len(confirmed_to_manager_us(ears)), len(memberships_for_keeper(ears))) == (4, 16)
 
 
 @pytest.mark.parametrize("after_ms", [0, 400, 800, 1200])
-def test_idle_manager_gets_the_next_three_confirmations_after_a_message(after_ms):
+def test_idle_manager_gets_the_next_three_membership_confirmations_after_a_cluster_message(after_ms):
     world, _ = pair_with_idle_manager(accepts_fewer_confirmations=True)
     world.run(after_ms * US_PER_MS)
     world.broadcast(B, b"2/1/1")
@@ -465,7 +465,7 @@ def test_idle_manager_gets_the_next_three_confirmations_after_a_message(after_ms
 
 @pytest.mark.slow
 @pytest.mark.parametrize("after_ms", [0, 400, 800, 1200])
-def test_hung_manager_is_detected_no_later_if_it_gets_fewer_confirmations(after_ms):
+def test_sending_fewer_membership_confirmations_does_not_delay_detecting_a_hung_manager(after_ms):
     detected_after_us = {}
     for accepts_fewer in (False, True):
         world, ears = pair_with_idle_manager(accepts_fewer_confirmations=accepts_fewer)
@@ -479,7 +479,7 @@ def test_hung_manager_is_detected_no_later_if_it_gets_fewer_confirmations(after_
 
 
 @pytest.mark.parametrize(("round_trip_ms", "window_ms"), [(1, 18), (4, 18), (6, 0), (20, 0)])
-def test_keeper_is_told_to_probe_faster_only_if_a_holder_could_answer_in_time(round_trip_ms, window_ms):
+def test_address_probing_speeds_up_for_a_silent_peer_only_if_the_network_round_trip_allows_it(round_trip_ms, window_ms):
     """With `token: 36`, a peer is suspect for 18 ms. A reply over a slow network would arrive after the takeover."""
     world, ears = settled(
         conditions=NetworkConditions(delay_us=round_trip_ms * US_PER_MS // 2, jitter_us=0),

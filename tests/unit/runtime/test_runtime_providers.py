@@ -178,6 +178,6 @@ def test_missing_etcd_certificate_or_password_file_is_refused(tmp_path: Path) ->
         EtcdCredentials(password_file=str(tmp_path / "nothing")).password()
 
 
-def test_etcd_keys_round_trip_through_base64_and_a_prefix_gets_its_range_end() -> None:
+def test_etcd_key_survives_base64_and_a_prefix_range_ends_at_the_next_prefix() -> None:
     assert decode_base64(encode_base64("/standfast/x")) == b"/standfast/x"
     assert prefix_range_end("/standfast/") == "/standfast0"

@@ -15,9 +15,7 @@ from standfast.base.operations import (
 from standfast.base.report import LogReport
 
 NEIGHBOURS_MAX = 16
-"""The maximum number of neighbouring hosts that are probed and remembered on one interface, to detect that this node is cut
-off.
-"""
+"""The maximum number of hosts per interface that this node remembers and probes to find out whether it is cut off."""
 
 HANDOVER_SIGNAL_BYTES = 16
 
@@ -45,11 +43,10 @@ class Interface:
 
 @dataclass(frozen=True, slots=True)
 class InterfaceAddress:
-    """One address on one interface, as netlink reports it. `valid_s` is its remaining lifetime, or None for a permanent
-    address.
+    """One IP address on one interface, as netlink reports it.
 
-    `flags` has the kernel's flags (tentative, dadfailed, noprefixroute, secondary, deprecated, permanent). It also has
-    "leased" if Standfast's address keeper gave the address its lifetime.
+    `valid_s` is its remaining lifetime, or None for a permanent address. `flags` has the kernel's flags (tentative, dadfailed,
+    noprefixroute, secondary, deprecated, permanent). It also has "leased" if the address keeper set the lifetime.
     """
 
     interface: str
@@ -71,10 +68,12 @@ class Route:
 
 @dataclass(frozen=True, slots=True)
 class SourcedRoute:
-    """An IPv4 route with a preferred source address (`src`). The kernel silently deletes it along with that address.
+    """An IPv4 route with a preferred source address (`src`). Removing that address silently deletes the route.
 
-    `is_connected` is True if the route has no gateway. `is_hosts_own` is True if the host had the route before it was given this
-    source, as IPsrcaddr does with the connected and the default route. `details` has the rest of its netlink request.
+    - `is_connected` is True if the route has no gateway.
+    - `is_hosts_own` is True if the route belongs to the host's own network configuration. Its source may have been set later,
+      as IPsrcaddr does for the connected and the default route.
+    - `details` holds the rest of the netlink request that recreates the route.
     """
 
     network: str
@@ -107,18 +106,20 @@ class Neighbour:
 
 @dataclass(frozen=True, slots=True)
 class RunIpOperation:
-    """A request to run an operation: start, stop, monitor, validate-all, remove-copy or expect-handover.
+    """A request to the address keeper to run an operation on a failover IP.
 
-    The manager sends remove-copy in response to `ReasonCode.COPY_FOUND`, if the address runs on another node.
+    `action` is start, stop, monitor, validate-all, remove-copy or expect-handover. The manager sends remove-copy in response
+    to `ReasonCode.COPY_FOUND`, if the address runs on another node.
 
-    * `handover`: the previous holder's stop is confirmed, so a start need not probe.
+    * `handover`: the previous holder has confirmed its stop, so a start need not check that the address is free.
     * `probe`: the monitor only finds out whether the resource is running, and changes nothing.
     * `namesakes`: the other resources that are configured with the same address.
-    * `heir`: the resource was renamed, so the stop passes the address to this resource instead of removing it.
+    * `heir`: the new name of a renamed resource. The stop passes the address to that name instead of removing it.
     * `is_restart`: a start on this node follows the stop, so the clients' connections are left open.
-    * `handover_key`: the secret of a direct handover. It comes with the holder's stop and with the successor's expect-handover.
+    * `handover_key`: the secret that two nodes share for a planned move (direct_handover.py). It comes with the old holder's
+      stop and with the new holder's expect-handover.
 
-    This is the form of RunNativeOperation on keeper.sock. It stays flat, because manager and keeper can be of different releases.
+    This is the form of RunNativeOperation on keeper.sock. It stays flat, because the two sides can be of different releases.
     """
 
     run: int
@@ -136,10 +137,11 @@ class RunIpOperation:
 
 @dataclass(frozen=True, slots=True)
 class NetworkChanged:
-    """Netlink reported a change, or a ReadNetworkState effect was performed.
+    """Event: this host's interfaces, addresses or routes have changed, or were read again (ReadNetworkState).
 
-    `state` is never older than the last PutAddress or DropAddress, so an address that is missing from it has been deleted
-    since. `lost_routes` were deleted along with their source address since the previous event.
+    `state` already reflects every earlier PutAddress and DropAddress. So if an added address is missing, it has been deleted
+    since. `lost_routes` lists the routes that the kernel has deleted since the previous event, because their source address
+    was removed.
     """
 
     state: NetworkState
@@ -164,10 +166,10 @@ class NeighbourHeard:
 
 @dataclass(frozen=True, slots=True)
 class MayHoldAddressesUntil:
-    """Event: this node's membership is confirmed, so it may hold failover IPs until `until_us`.
+    """Event: this node's cluster membership is confirmed, so it may hold failover IPs until `until_us`.
 
-    `grace_us` is added to the lifetime of each address in the kernel. It covers the longer gaps between confirmations that a
-    long failure timeout (`token`) allows.
+    With a long failure timeout (`token`), these confirmations may be further apart. To bridge the gaps, `grace_us` is added to
+    the lifetime of each address in the kernel.
     """
 
     until_us: int
@@ -195,9 +197,7 @@ class PeerSuspected:
 
 @dataclass(frozen=True, slots=True)
 class PreparedAddress:
-    """A failover IP that the cluster will start on this node as soon as the peer is declared down, because its start waits for
-    no other action.
-    """
+    """A failover IP that this node can start the moment its peer is declared down, with no other action needed first."""
 
     resource: str
     parameters: tuple[tuple[str, str], ...]
@@ -205,8 +205,9 @@ class PreparedAddress:
 
 @dataclass(frozen=True, slots=True)
 class PeerDeclaredDown:
-    """The other node of a two-node cluster has been declared down, and this node is about to start the failover IPs in
-    `addresses`.
+    """Event: the other node of a two-node cluster has been declared down.
+
+    This node is about to start the failover IPs in `addresses`.
     """
 
     addresses: tuple[PreparedAddress, ...]
@@ -245,8 +246,8 @@ class ReachabilitySurveyDone:
 class AddressesRevoked:
     """Event: this node may no longer hold failover IPs, so they are all removed at once.
 
-    If `spares_unmanaged` is set, the addresses of unmanaged resources stay up. A node that leaves the cluster loses those only
-    if it was fenced.
+    If `spares_unmanaged` is set, the IPs of unmanaged resources stay up. When a node leaves the cluster, it keeps those IPs
+    unless it was fenced.
     """
 
     reason: str
@@ -255,9 +256,7 @@ class AddressesRevoked:
 
 @dataclass(frozen=True, slots=True)
 class UnmanagedChanged:
-    """Event: the set of unmanaged resources (maintenance-mode, is-managed=false) has changed. The event carries the complete
-    new set.
-    """
+    """Event: the set of unmanaged resources (maintenance-mode, is-managed=false) has changed to `resources`."""
 
     resources: tuple[str, ...]
 
@@ -303,11 +302,16 @@ class AnnounceAgain:
 
 @dataclass(frozen=True, slots=True)
 class ManagerConnected:
-    """The manager has connected.
+    """Event: the cluster manager has connected to the address keeper.
 
-    A manager that has just started (`is_new`) must ask about each held address within two minutes, or the address is removed.
-    `wants_reports` is True if it understands LateLeaseRenewals and Reported, which earlier releases do not.
-    `prepares_takeovers` is True if it understands TakeoverExpected, and `wants_link_state` if it understands ClusterLinkState.
+    `is_new` is True if the manager has just started. It must then ask about each held failover IP within two minutes, or the
+    keeper removes that IP.
+
+    The other fields say which messages the manager understands, because earlier releases lack them:
+
+    - `wants_reports`: LateLeaseRenewals and Reported.
+    - `prepares_takeovers`: TakeoverExpected.
+    - `wants_link_state`: ClusterLinkState.
     """
 
     is_new: bool
@@ -339,8 +343,9 @@ class KernelRefused:
 
 @dataclass(frozen=True, slots=True)
 class LeaveAddressesUp:
-    """Tells the address keeper to leave the failover IPs of these unmanaged resources up, with an unlimited lifetime, because
-    this node is leaving the cluster.
+    """Tells the address keeper that this node is leaving the cluster, but must keep the IPs of these unmanaged resources.
+
+    The keeper gives those IPs an unlimited lifetime.
     """
 
     resources: tuple[str, ...]
@@ -351,10 +356,10 @@ class LeaveAddressesUp:
 
 @dataclass(frozen=True, slots=True)
 class PutAddress:
-    """Add the address, or replace its lifetime. If `valid_s` is None, the address is permanent.
+    """Effect: add an IP address to an interface, or renew its lifetime. If `valid_s` is None, the address is permanent.
 
-    The effect is denied once the monotonic clock reaches `before_us`. A process that was frozen between the decision and the
-    system call must not add an address that it has lost meanwhile.
+    The process may be frozen just before the system call, and another node may take the address meanwhile. The effect is
+    therefore refused once the monotonic clock reaches `before_us`.
     """
 
     interface: str
@@ -371,7 +376,7 @@ class PutAddress:
 
 @dataclass(frozen=True, slots=True)
 class DropAddress:
-    """Delete the address. A NetworkChanged follows."""
+    """Effect: delete an IP address from an interface. A NetworkChanged event follows."""
 
     interface: str
     ip: str
@@ -380,7 +385,10 @@ class DropAddress:
 
 @dataclass(frozen=True, slots=True)
 class PutRoute:
-    """Restore a route, unless an equivalent one exists by now. A `source` of "" means no preferred source."""
+    """Effect: add back a route that the kernel deleted along with its source address, unless an equivalent route exists.
+
+    If the route's `source` is "", the route is added without a preferred source address.
+    """
 
     route: SourcedRoute
 
@@ -394,9 +402,10 @@ class ResetTcpConnections:
 
 @dataclass(frozen=True, slots=True)
 class SendAddressProbe:
-    """Send one ARP probe (RFC 5227) or neighbour solicitation for `ip`.
+    """Effect: ask whether another host has `ip`, with one ARP probe (RFC 5227) or neighbour solicitation.
 
-    If `to` is a MAC, only that host is probed. It is also pinged at `ip`, and probed for this host's own address.
+    If `to` is a MAC, only the host with that MAC is asked, and `ip` is also pinged there. That host is then also asked for
+    this host's own address, which only an ARP proxy would claim.
     """
 
     interface: str
@@ -406,15 +415,18 @@ class SendAddressProbe:
 
 @dataclass(frozen=True, slots=True)
 class SurveyReachability:
-    """Find out whether any host answers on the interface. ReachabilitySurveyDone follows the first answer, or the timeout.
+    """Effect: test this node's network by finding out whether any other host answers on the interface.
 
-    Requests go to `ips`, to the kernel's neighbours and to hosts that are heard meanwhile, up to NEIGHBOURS_MAX in all. A new
-    survey replaces the running one on the same interface.
+    ReachabilitySurveyDone follows the first answer, or the timeout. Requests go to `ips`, to the kernel's neighbours and to
+    hosts that are heard meanwhile, up to NEIGHBOURS_MAX in all. A new survey replaces the running one on the same interface.
 
-    With `is_strict`, the survey uses only IPv4, and it distrusts an ARP reply that a virtual switch made from our own request:
-    that host must also answer a ping. Gateways are not pinged, because a cloud's router runs on every hypervisor. A packet to
-    one of the failover IPs in `served` counts as an answer. A strict survey without `served` lists all hosts that answer, and
-    so always lasts until its timeout.
+    A virtual switch may answer ARP on behalf of a host that is unreachable. `is_strict` guards against that:
+
+    - A host whose ARP reply is our own request, reflected by the switch, must also answer a ping.
+    - Gateways are not pinged, because a cloud's router runs on every hypervisor.
+    - A packet to one of the failover IPs in `served` counts as an answer.
+    - Without `served`, the survey lists all hosts that answer, and so lasts until its timeout.
+    - Only IPv4 is used.
     """
 
     interface: str
@@ -423,12 +435,13 @@ class SurveyReachability:
     is_strict: bool = False
     served: tuple[str, ...] = ()
     ends_at_first_answer: bool = False
-    """True to stop at the first host that answers, because a takeover is waiting for the result."""
+    """True to report the first answer without waiting for further ones, because a takeover needs the result."""
 
     @property
     def request_round_count(self) -> int:
-        """Return how many times the ARP requests of this reachability check are sent: at least four times, and at least once
-        every SURVEY_REPLY_TIME_MS.
+        """Return how many times each neighbouring host is sent an ARP request.
+
+        Requests go out at least four times, and at least once every SURVEY_REPLY_TIME_MS.
         """
         return max(4, self.window_ms // SURVEY_REPLY_TIME_MS)
 
@@ -446,8 +459,8 @@ class Announce:
 class ReadNeighbours:
     """Effect: read the kernel's neighbour table for the interface. A NeighboursRead event follows.
 
-    The hosts in the table are then sent to the other nodes (ShareWitnesses), which use them to test their own network. If that
-    list is not full, another NeighboursRead follows as soon as the kernel learns of a new host.
+    The hosts in the table are then sent to the other nodes (ShareWitnesses), which use them to test their own network. While
+    there is room for more hosts, another NeighboursRead follows as soon as the kernel learns of a new one.
     """
 
     interface: str
@@ -467,9 +480,9 @@ class ShareWitnesses:
 
 @dataclass(frozen=True, slots=True)
 class SendHandoverSignal:
-    """Effect: broadcast a signal that coordinates the planned move of a failover IP between two nodes (direct_handover.py).
+    """Effect: broadcast a signal between a failover IP's old and new holder in a planned move (direct_handover.py).
 
-    Nothing is sent if the kernel has `ip` on any interface. A failure to send is not reported.
+    The signal is sent only if this host does not have `ip` on any interface. A failure to send is not reported.
     """
 
     interface: str
@@ -479,10 +492,10 @@ class SendHandoverSignal:
 
 @dataclass(frozen=True, slots=True)
 class SetAddressLabel:
-    """Add or delete (`on`) the IPv6 address label of `ip`, like `ip addrlabel`.
+    """Effect: add (`on` is True) or delete an IPv6 address label, like `ip addrlabel`.
 
-    The kernel prefers a source address with the same label as the destination (RFC 6724, rule 6). An address with a label of
-    its own is therefore not chosen for the host's outgoing connections.
+    The label keeps the host from using `ip` as the source of its outgoing connections. That works because the kernel prefers a
+    source address with the same label as the destination (RFC 6724, rule 6).
     """
 
     ip: str
@@ -492,9 +505,7 @@ class SetAddressLabel:
 
 @dataclass(frozen=True, slots=True)
 class WatchAddressFrames:
-    """Effect: start (`on` is True) or stop reporting other hosts' ARP and neighbour discovery frames about `ip` on
-    `interface`.
-    """
+    """Effect: start (`on` is True) or stop reporting other hosts' ARP and neighbour discovery frames about `ip`."""
 
     interface: str
     ip: str
@@ -579,9 +590,12 @@ IpInput = (
 class KeeperClusterSettings:
     """The cluster settings that are sent to the address keeper, the process that holds the failover IPs.
 
-    `is_allowed` is True if no-quorum-policy lets resources keep running without quorum. `unmanaged` lists the resources that
-    the cluster must leave alone. Each of `groups` lists failover IPs that must run on the same node. These two fields are None
-    if the manager has no configuration yet or is of an earlier release, and the previous values then stay in force.
+    - `is_allowed` is True if no-quorum-policy lets resources keep running without quorum.
+    - `unmanaged` lists the resources that the cluster must leave alone.
+    - Each of `groups` lists failover IPs that must run on the same node.
+
+    `unmanaged` and `groups` are None if the manager has no configuration yet or is of an earlier release. The keeper then
+    keeps their previous values.
     """
 
     is_allowed: bool
@@ -591,10 +605,10 @@ class KeeperClusterSettings:
 
 @dataclass(frozen=True, slots=True)
 class TakeoverExpected:
-    """Tells the manager that the other node of a two-node cluster has fallen silent, and that the keeper is already probing
-    whether that node's failover IPs are free.
+    """Tells the manager that the other node of a two-node cluster has stopped responding, so a takeover is likely.
 
-    `suspicion` is a sequence number that increases each time that node falls silent.
+    The address keeper is already checking whether that node's failover IPs are free. `suspicion` is a sequence number that
+    increases each time that node stops responding.
     """
 
     suspicion: int
@@ -627,10 +641,10 @@ KeeperRequest = (
 
 @dataclass(frozen=True, slots=True)
 class LateLeaseRenewals:
-    """Tells the manager how often a failover IP's lifetime in the kernel was renewed late, after more than half of it had
-    passed.
+    """Tells the manager how often a failover IP's lifetime in the kernel was renewed late.
 
-    The address keeper sends this when the manager connects and whenever the number grows.
+    A renewal is late if more than half of the lifetime had passed. The address keeper sends this message when the manager
+    connects and whenever the count grows.
     """
 
     count: int
@@ -638,8 +652,9 @@ class LateLeaseRenewals:
 
 @dataclass(frozen=True, slots=True)
 class ClusterLinkState:
-    """Tells the manager about a network link to the other nodes. `is_forwarding` is True if the link has come back and a host
-    has answered on it, and False if the link is down again.
+    """Tells the manager whether the network link to the other nodes carries traffic again after an outage.
+
+    `is_forwarding` is True if the link is back up and a host has answered on it. It is False if the link has gone down again.
     """
 
     is_forwarding: bool

@@ -24,7 +24,10 @@ from standfast.scheduler.flags_and_policies import (
 
 
 def _is_kept_by_stop_unexpected(rsc: Resource, node: Node | None) -> bool:
-    """Return True if multiple-active=stop_unexpected leaves the resource running on `node`, its assigned node."""
+    """Return True if `node` is the one node where a resource that is active on several may keep running.
+
+    This applies only with multiple-active=stop_unexpected, which spares the instance on the assigned node.
+    """
     return rsc.stop_unexpected and rsc.restarting and rsc.next_role > Role.STOPPED and rsc.assigned is node
 
 
@@ -100,9 +103,10 @@ def _schedule_role_change(cluster: Cluster, rsc: Resource, role: Role, wanted: R
 
 
 def _schedule_restart(cluster: Cluster, rsc: Resource, current: Node | None, need_stop: bool, need_promote: bool) -> None:
-    """Create the actions that stop a resource and bring it back to its current role.
+    """Create the actions that restart a resource: down to Stopped, and back up to its current role.
 
-    They are optional unless a stop is needed. Orderings may make them required later.
+    The actions are optional unless `need_stop` is set, or `need_promote` for the promotion. Ordering constraints may make them
+    required later.
     """
     rsc.restarting = True
     role = rsc.role

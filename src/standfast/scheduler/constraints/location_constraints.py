@@ -74,7 +74,10 @@ def _translate_posix_regex(pattern: str) -> str:
 
 
 def _parse_location_role(text: str | None) -> Role | None:
-    """Parse a location constraint's role. Only Promoted and Stopped restrict the constraint. Return None if invalid."""
+    """Parse the role to which a location constraint is limited. Return None if the role is invalid.
+
+    Only Promoted and Stopped limit a constraint. With any other role, it applies to all roles (`Role.UNKNOWN`).
+    """
     role = parse_constraint_role(text)
     return Role.UNKNOWN if role == Role.UNPROMOTED else role
 

@@ -107,7 +107,7 @@ class ResourceSecrets:
         self._delete_files(resource, name)
 
     def sync(self) -> bool:
-        """Copy all secrets of this host to the other nodes that are online."""
+        """Copy all secrets of this host to the other online nodes. Return False if some node will not get them."""
         with self._convert_file_errors():
             values = {key: read_secret(self._folder, *key) for key in self._local_secrets()}
         return not self._distribute(values)
@@ -212,10 +212,11 @@ class ResourceSecrets:
         *,
         is_shared: bool,
     ) -> tuple[str, ...]:
-        """Call `work` to repeat a change of secrets over ssh on the other online nodes.
+        """Apply a change of secrets to the other online nodes over ssh, by calling `work` with their names.
 
-        The nodes in `updated_nodes` are left out, because they already got the change through the cluster itself.
-        Warn about the nodes that will not get the change automatically, and return their names.
+        The nodes in `updated_nodes` are skipped, because their cluster managers have already received the change.
+
+        Warn about each node that could not be updated and will not catch up automatically. Return the names of those nodes.
         """
         status = self._session.cluster.status()
         members = [node for node in status["situation"]["nodes"] if node["kind"] == "member"]

@@ -59,12 +59,10 @@ def attribute_values_by_node(manager: Manager, name: str) -> list[tuple[str, str
 
 
 def _set_dampened(manager: Manager, location: AttributeSetLocation, name: str, value: str, delay_s: float) -> None:
-    """Set a node attribute after a dampening delay, so that the changes of several nodes take effect together.
+    """Set a node attribute after a delay, so that the changes of several nodes take effect together.
 
-    The value is first stored under a temporary name. After `delay_s` seconds, the values that all nodes have stored in this
-    way are applied.
-    If another node has stored a value during the delay, nothing is applied here. That node applies all values when its own
-    delay ends.
+    Each node first stores its new value under a temporary name, and waits for `delay_s` seconds. The node that stored its
+    value last then applies the values of all nodes. The other nodes apply nothing.
     """
     waiting = f"{DAMPENED_ATTRIBUTE_PREFIX}{name}"
     sets.update(manager, location, waiting, value, sets.find(manager, location, sets.AttributeFilter(waiting)))
