@@ -115,7 +115,7 @@ def agent_stdin(parameters: Pairs, action: str, extra_parameters: Pairs = ()) ->
     return "".join(f"{name}={value}\n" for name, value in out.items()).encode()
 
 
-def agent_stdin_for_target(job: Job, action: str, argument: str, listed_port: str = "") -> bytes:
+def agent_stdin_for_target(job: Job, action: str, port_parameter: str, listed_port: str = "") -> bytes:
     """Return the `name=value` lines that tell a fence agent to perform `action` on the node to be fenced.
 
     The lines include the node's name and, if the agent takes one, the node's port on the device. `listed_port` is that port as
@@ -123,7 +123,7 @@ def agent_stdin_for_target(job: Job, action: str, argument: str, listed_port: st
     """
     given = dict(job.parameters)
     extra = [("nodename", job.target)]
-    wanted = given.get("pcmk_host_argument") or argument
+    wanted = given.get("pcmk_host_argument") or port_parameter
     if wanted and wanted.lower() != "none" and given.get(wanted, "dynamic").lower() == "dynamic":
         extra.append((wanted, listed_port or target_port_name(job)))
         given.pop(wanted, None)
@@ -578,12 +578,12 @@ class FencingJobRunner:
         assert len(self._done) <= JOB_RESULTS_KEPT_MAX
 
 
-def _explain_target_not_in_host_list(job: Job, names: tuple[str, ...]) -> str:
-    """Return a message that says why the job's target is not among `names`, the hosts that the fence agent has listed.
+def _explain_target_not_in_host_list(job: Job, listed_hosts: tuple[str, ...]) -> str:
+    """Return a message that says why the job's target is not among `listed_hosts`, the hosts that the fence agent has listed.
 
     An empty list gets its own message, because agents such as `fence_sbd` return one if they cannot reach their device.
     """
-    if names:
+    if listed_hosts:
         return f"its list does not include {target_port_name(job)}"
     return "its list is empty: it may not reach its disk, switch or server"
 

@@ -80,20 +80,20 @@ def _error_from_stderr(stderr: str) -> str:
     return said[-1] if said else "it cannot be read" if "unreadable" in stderr else "it has no SBD header"
 
 
-def _run_sbd(words: Sequence[str], patience_s: float) -> str:
+def _run_sbd(arguments: Sequence[str], timeout_s: float) -> str:
     """Run `sbd` with these arguments and return its output. Raise Refused if it is missing, fails or times out."""
     program = shutil.which("sbd") or shutil.which("sbd", path=SBD_FALLBACK_SEARCH_PATH)
     if program is None:
         remedy = "apt-get install sbd, on every node"
         raise Refused(error("sbd.not-installed", "the command sbd is not installed", "", remedy), exit_code=EXIT_NOT_INSTALLED)
     streams = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
-    process = subprocess.Popen([program, *words], text=True, errors="replace", **streams)  # type: ignore[call-overload]
-    line = f"sbd {' '.join(words)}"
+    process = subprocess.Popen([program, *arguments], text=True, errors="replace", **streams)  # type: ignore[call-overload]
+    line = f"sbd {' '.join(arguments)}"
     try:
-        out, err = process.communicate(timeout=patience_s)
+        out, err = process.communicate(timeout=timeout_s)
     except subprocess.TimeoutExpired:
         process.kill()  # Do not wait for `sbd`, which cannot exit while the disk hangs.
-        raise Refused(error("sbd.no-answer", f"{line} failed", f"no answer within {patience_s:g} s")) from None
+        raise Refused(error("sbd.no-answer", f"{line} failed", f"no answer within {timeout_s:g} s")) from None
     if process.returncode:
         raise Refused(error("sbd.failed", f"{line} failed", _error_from_stderr(err)))
     return str(out)

@@ -265,9 +265,9 @@ Such errors are temporary, or have a cause that only the cloud knows.
 """
 
 
-def api_outage_report(outcome: RoundOutcome, lasts_s: int = 0) -> Report:
+def api_outage_report(outcome: RoundOutcome, duration_s: int = 0) -> Report:
     """Return the report that OpenStack gives no usable answer, with a remedy for the specific fault."""
-    what = "OpenStack gives no usable answer" + (f" since {lasts_s} s" if lasts_s else "")
+    what = "OpenStack gives no usable answer" + (f" since {duration_s} s" if duration_s else "")
     what += ": addresses stay as they are, and are reconciled when it answers again"
     remedy = _remedy_for_http_fault(Service.NETWORK, outcome.fault, outcome.detail)
     if outcome.fault in (HttpFault.SETTINGS, HttpFault.NO_ENDPOINT):

@@ -171,8 +171,8 @@ MULTIPLE_ACTIVE_POLICY_TEXT = {
 }
 
 
-def _handle_multiple_active(cluster: Cluster, rsc: Resource, count: int) -> bool:
-    what = f"{rsc.agent[0] or 'Untyped'} resource {rsc.id} might be active on {count} nodes"
+def _handle_multiple_active(cluster: Cluster, rsc: Resource, active_node_count: int) -> bool:
+    what = f"{rsc.agent[0] or 'Untyped'} resource {rsc.id} might be active on {active_node_count} nodes"
     cluster.add_report(error("scheduler.active-twice", f"{what} ({MULTIPLE_ACTIVE_POLICY_TEXT[rsc.multiple_active]})"))
     rsc.stop_unexpected = rsc.multiple_active == MultipleActive.STOP_UNEXPECTED
     return rsc.multiple_active in (MultipleActive.STOP_START, MultipleActive.STOP_UNEXPECTED)

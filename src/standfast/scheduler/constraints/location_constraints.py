@@ -83,12 +83,12 @@ def _parse_location_role(text: str | None) -> Role | None:
 
 
 def _add_location_for_resource(
-    cluster: Cluster, constraint: etree._Element, rsc: Resource, role: str | None, score: str | None, groups: tuple[str, ...]
+    cluster: Cluster, constraint: etree._Element, rsc: Resource, role: str | None, score: str | None, submatches: tuple[str, ...]
 ) -> None:
     node_name = constraint.get("node")
     text = score if score is not None else constraint.get("score")
     if node_name is None or text is None:
-        _apply_rule(cluster, constraint, rsc, groups)
+        _apply_rule(cluster, constraint, rsc, submatches)
         return
     node = cluster.find_node(node_name)
     if node is None:
@@ -102,7 +102,7 @@ def _add_location_for_resource(
     _add_constraint(cluster, constraint, constraint.get("id") or "", rsc, wanted, [(node, points)])
 
 
-def _apply_rule(cluster: Cluster, constraint: etree._Element, rsc: Resource, groups: tuple[str, ...]) -> None:
+def _apply_rule(cluster: Cluster, constraint: etree._Element, rsc: Resource, submatches: tuple[str, ...]) -> None:
     element = constraint.find("rule")
     rule = None if element is None else resolve_id_ref(cluster, element)
     name = constraint.get("id")
@@ -132,11 +132,11 @@ def _apply_rule(cluster: Cluster, constraint: etree._Element, rsc: Resource, gro
 
     scores: list[tuple[Node, int]] = []
     for node in cluster.nodes:
-        subject = RuleContext(node.attrs, rsc_params(cluster, rsc, node), rsc.meta, submatches=groups)
+        subject = RuleContext(node.attrs, rsc_params(cluster, rsc, node), rsc.meta, submatches=submatches)
         if not rule_passes(cluster, rule, subject):
             continue
         if attribute is not None:
-            meant = expand_submatches(attribute, groups)
+            meant = expand_submatches(attribute, submatches)
             cluster.notes.attributes_read.add(meant)
             value = node_attribute(node, meant, rsc, assigned=False)
             found = parse_score(value, 0, cluster.health_scores) if value else None

@@ -207,7 +207,7 @@ class ResourceSecrets:
     def _run_on_other_nodes(
         self,
         work: Callable[[tuple[str, ...]], list[NodeResult]],
-        otherwise: str,
+        failure_text: str,
         updated_nodes: Sequence[str],
         *,
         is_shared: bool,
@@ -228,7 +228,7 @@ class ResourceSecrets:
         online = tuple(str(node["name"]) for node in others if node["online"])
         failed |= {done.node: done.err or f"exit code {done.code}" for done in (work(online) if online else []) if done.code}
         for node, why in failed.items():
-            self._session.output.say(warning("secret.not-copied", f"{node} {otherwise}", why, "later, here: cibsecret sync"))
+            self._session.output.say(warning("secret.not-copied", f"{node} {failure_text}", why, "later, here: cibsecret sync"))
         return tuple(failed)
 
 

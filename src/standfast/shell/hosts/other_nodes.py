@@ -83,10 +83,10 @@ def _run_for_node(node: str, argv: Sequence[str], stdin: bytes = b"") -> NodeRes
     return NodeResult(node, done.returncode, done.stdout, done.stderr.decode(errors="replace").strip())
 
 
-def copy_file(session: CommandContext, path: str, names: Sequence[str]) -> bool:
+def copy_file(session: CommandContext, path: str, node_names: Sequence[str]) -> bool:
     if not os.path.isfile(path):
         raise Refused(error("shell.file", f"there is no file {path} here"))
-    nodes, _ = chosen_nodes(session.cluster, names, without_local=True)
+    nodes, _ = chosen_nodes(session.cluster, node_names, without_local=True)
     return print_node_results(session, copy_file_to_nodes(nodes, os.path.abspath(path)))
 
 
