@@ -44,7 +44,7 @@ def test_previously_found_difference_from_pacemaker_does_not_recur(path: Path) -
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("first", repeats(range(0, CLUSTERS, 25), quick=1))
-def test_random_clusters_are_decided_as_the_installed_pacemaker_does(first: int) -> None:
+def test_scheduler_agrees_with_the_installed_pacemaker_on_random_clusters(first: int) -> None:
     if shutil.which("crm_simulate") is None:
         pytest.skip("crm_simulate is not installed (apt-get install pacemaker-cli-utils): nothing to compare with")
     with closing(Oracle()) as oracle:
@@ -71,7 +71,7 @@ class Second(Oracle):
         return self.answer
 
 
-def test_known_difference_counts_as_a_failure_if_newer_pacemaker_also_disagrees_with_us() -> None:
+def test_difference_blamed_on_an_old_pacemaker_fails_if_a_newer_pacemaker_also_differs() -> None:
     root = draw_cluster(1)
     ours = ask_ours(root)
     other = Answer({**ours.parts, "scores": ours.parts["scores"][1:]})

@@ -54,7 +54,7 @@ def began(far: Host) -> str:
 
 @pytest.mark.timed
 @pytest.mark.thorough
-def test_remote_nodes_service_recovers_from_daemon_member_and_cable_failures(remote: tuple[Rig, Host]) -> None:
+def test_service_on_a_remote_node_survives_loss_of_remoted_of_a_cluster_node_and_of_the_network(remote: tuple[Rig, Host]) -> None:
     rig, far = remote
     names = list(rig.lab.hosts)
     since = began(far)

@@ -50,7 +50,7 @@ def test_liveness_check_notices_a_service_that_is_down(resources: str, service: 
     assert service in misplaced_service(world, PAIR)
 
 
-def test_manager_killed_after_a_write_keeps_the_change_but_does_not_confirm_it() -> None:
+def test_manager_killed_right_after_a_disk_write_has_saved_the_change_but_not_acknowledged_it() -> None:
     world = running_pair("vip")
     machine = world.machines[NodeId(1)]
     before = machine.disk.durable

@@ -5,8 +5,9 @@ from __future__ import annotations
 from standfast.base.ids import US_PER_S
 
 CLOCK_DRIFT_DIVISOR = 100
-"""The clock rates of two hosts are assumed to differ by at most one part in this many. Their absolute times are never
-compared.
+"""The assumed limit of clock drift: the clock rates of two hosts differ by at most one part in this many (1%).
+
+The absolute times of different hosts are never compared.
 """
 
 SWITCH_PORT_SETTLING_US = 35 * US_PER_S

@@ -49,13 +49,18 @@ The digest of a CIB depends on them. They were determined with `cibadmin --md5-s
 _DIGEST_EXCLUDED_ATTRIBUTES = re.compile(
     rb' (?:crm-debug-origin|cib-last-written|update-origin|update-client|update-user)="[^"]*"'
 )
-"""Matches the attributes that Pacemaker omits from its digest, on any element. Values never contain a raw double quote."""
+"""Matches the attributes that Pacemaker leaves out when it computes the digest of a CIB, on any element.
+
+A regular expression is enough, because serialized attribute values never contain a raw double quote.
+"""
 
 
 @dataclass(frozen=True, slots=True, order=True)
 class Version:
-    """A CIB version, `admin_epoch.epoch.num_updates`, compared in that order. Each counter is between 0 and
-    VERSION_COUNTER_MAX."""
+    """A CIB version, `admin_epoch.epoch.num_updates`, compared in that order.
+
+    Each counter is between 0 and VERSION_COUNTER_MAX.
+    """
 
     admin_epoch: int = 0
     epoch: int = 0
@@ -190,8 +195,9 @@ class Cib:
         return twin
 
     def invalidate_caches(self, *, configuration: bool) -> None:
-        """Invalidate the cached text and version after the tree has changed. `configuration` is True for a configuration
-        change.
+        """Discard the cached XML text and version after the tree has changed, and count the change.
+
+        `configuration` is True if the change affected the configuration section.
         """
         self._compact = self._version = None
         self.changes += 1
@@ -332,16 +338,16 @@ def _required_child_element(parent: Element, tag: str) -> Element:
 
 
 ROOT_ATTRIBUTES_SECTION_NAME = "cib"
-"""The section name under which a change to the attributes of the root `cib` element is reported.
+"""The name by which `CibTransaction.changed_sections` reports a changed attribute of the root `cib` element.
 
-See `CibTransaction.changed_sections`. A change to `validate-with` or `crm_feature_set` is reported as `configuration` instead,
-because these attributes determine how the configuration is read.
+A change to `validate-with` or `crm_feature_set` is reported as `configuration` instead, because these attributes determine how
+the configuration is read.
 """
 
 SCHEMA_ATTRIBUTES = ("validate-with", "crm_feature_set")
 
 CHILD_SEARCHES_BEFORE_INDEXING = 4
-"""After this many linear searches among one parent's children, `CibTransaction.children` builds an index by id."""
+"""How often `CibTransaction.children` scans one element's children for an id before it builds an index of them instead."""
 
 
 class CibTransaction:
@@ -360,14 +366,17 @@ class CibTransaction:
         self._sections: dict[str, None] = {}
         self._children: dict[tuple[Element, str], int | dict[str | None, list[Element]]] = {}
         self.written: list[tuple[Element, str]] = []
-        """Records each write as (element, attribute name). The name is "" if the children or the attribute order changed."""
+        """Every write of this transaction, as (element, attribute name).
+
+        The name is "" if the element's children or the order of its attributes changed.
+        """
 
     @property
     def changed_sections(self) -> tuple[str, ...]:
-        """Return the sorted names of the changed sections.
+        """Return the sorted names of the CIB sections that this transaction changed.
 
-        A name is `cib` for the root attributes, `status`, a configuration section, or `configuration` if that changed as a
-        whole.
+        The names are `status`, and configuration sections such as `resources`. `configuration` stands for the configuration as
+        a whole, and `cib` for the attributes of the root element.
         """
         return tuple(sorted(self._sections))
 
@@ -429,7 +438,8 @@ class CibTransaction:
         self._record_write(parent, child)
         self._undo.append(lambda: parent.remove(child))
         parent.insert(index, child)
-        # The child was appended at the end, so add it to the parent's lookup table by id instead of rebuilding that table.
+        # `_record_write` has discarded the index of the parent's children by id.
+        # Appending keeps that index valid, so restore it and add the new child instead of rebuilding it.
         if known is not None:
             self._children[place] = known
             if not isinstance(known, int):

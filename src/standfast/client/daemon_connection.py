@@ -31,7 +31,7 @@ UCRED_BYTES = 12  # The size of struct ucred: pid, uid and gid (unix(7)).
 
 
 class _JsonScannerDefaults:
-    """The default settings of json.loads, in the form that the C scanner reads them."""
+    """The default settings of json.loads, as the attributes that the C parser `_json.make_scanner` reads from its argument."""
 
     strict = True
     object_hook = object_pairs_hook = array_hook = parse_constant = None
@@ -100,7 +100,7 @@ class Connection:
         return self._read_line(verb)
 
     def stream(self, verb: str, **arguments: Any) -> Iterator[Json]:
-        """Send one request and yield its replies up to the one marked `end`. A non-streaming verb has a single reply."""
+        """Send one request and yield its replies, up to the one marked `end`. Only event streams have more than one reply."""
         self._send(verb, arguments)
         while True:
             reply = self._read_line(verb)

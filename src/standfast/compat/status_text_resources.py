@@ -23,9 +23,7 @@ from standfast.compat.status_text_parts import (
 from standfast.scheduler.cluster_options import node_name_sort_key
 
 SUSPENDED_ADDRESS_LABEL = "SUSPENDED: not served there now"
-"""The label that the status output shows for a failover IP that is recorded as started on an isolated node, but is not up
-there.
-"""
+"""The status label of a failover IP that counts as started on a node, but is down there because the node is isolated."""
 
 
 def all_primitives(resources: Iterable[ResourceStatus]) -> list[ResourceStatus]:
@@ -37,7 +35,7 @@ def all_primitives(resources: Iterable[ResourceStatus]) -> list[ResourceStatus]:
 
 
 def primitives_on_node(situation: ObservedClusterState, node: str) -> list[tuple[ResourceStatus, ResourceStatus]]:
-    """Return (primitive, its top-level resource) for each primitive on `node`, in the order of the node's history."""
+    """Return (primitive, its top-level resource) for each primitive on `node`, ordered as in the node's operation history."""
     order: dict[str, int] = {}
     for at, operation in enumerate(situation.operations):
         if operation.node == node:
@@ -74,7 +72,10 @@ def _has_target_role(resource: ResourceStatus, *roles: str) -> bool:
 
 
 def _instances_have_target_role(clone: ResourceStatus, *roles: str) -> bool:
-    """Return True if the clone's target role is one of `roles`. If it has none, use that of its first instance."""
+    """Return True if the clone's target role is one of `roles`.
+
+    For a clone without a target role, the target role of its first instance is checked.
+    """
     return _has_target_role(clone if clone.target_role or not clone.children else clone.children[0], *roles)
 
 
@@ -164,7 +165,7 @@ def _add_resource_lines(
 
 
 def _is_implicit_resource(resource: ResourceStatus) -> bool:
-    """Return True for an implicit resource, such as the connection to a guest node."""
+    """Return True if the cluster created the resource itself, as it does for the connection to a guest node."""
     return is_true(dict(resource.meta).get("internal_rsc", "false"))
 
 
@@ -193,8 +194,8 @@ def _add_bundle_lines(
             page.end()
             continue
         name = (connection or container).id + (f" ({replica.label})" if replica.label else "")
-        # Show the resource as running on its container's host.
-        # The resource's own node would only be the bundle node inside that container.
+        # Show the bundled resource as running on the host of its container.
+        # The cluster records the resource on the bundle node, which is the container itself.
         shown = replace(child or container, nodes=container.nodes, unclean=container.unclean)
         page.item(resource_text(shown, situation, name=name, with_node=view.places))
     page.end()
@@ -316,7 +317,7 @@ def _add_group_lines(
     parent: ResourceStatus | None,
 ) -> None:
     children = shown_members(group, view)
-    if view.brief:  # The brief view counts inactive group members too.
+    if view.brief:  # The brief output also counts stopped members, so do not filter them out.
         children = [
             child
             for child in group.children
@@ -420,16 +421,17 @@ def _most_relevant_role(resource: ResourceStatus) -> str:
 def _node_for_clone_summary(
     clone: ResourceStatus, child: ResourceStatus, situation: ObservedClusterState, view: StatusDisplayOptions
 ) -> str | None:
-    """Return the node name under which a clone's summary line lists the instance `child`.
+    """Return the node that stands for the clone instance `child` in a summary line such as `Started: [ node1 node2 ]`.
 
-    Return "" if the instance is not listed under any node, and None if it needs lines of its own.
+    Return "" if the instance is left out of the summary. Return None if it is shown in full instead, as a failed instance is.
     """
     inner = all_primitives([child])
     if view.detail:
         return None
     if is_globally_unique(clone):
         return None if is_partly_active(child) or not clone.orphaned else ""
-    # Only the instance's own pending action counts here, not those of a cloned group's members.
+    # Show an instance in full while an action on it is pending or its role is changing.
+    # In a cloned group, a pending action of a member does not count.
     if child.pending or child.role in _TRANSITIONAL_STATES:
         return None
     if not is_partly_active(child):
@@ -450,7 +452,10 @@ _TRANSITIONAL_STATES = frozenset({"Starting", "Stopping", "Migrating", "Promotin
 def _nodes_without_instance(
     clone: ResourceStatus, situation: ObservedClusterState, view: StatusDisplayOptions, running_count: int
 ) -> dict[str, list[str]]:
-    """Return the nodes that run no instance of the clone, grouped by label. The result is empty if clone-max is reached."""
+    """Return the nodes that run no instance of the clone, grouped by the label to show, such as "Stopped".
+
+    The result is empty if the clone is globally unique, or if clone-max instances are already running.
+    """
     most = len(situation.nodes) if clone.instances_max is None else clone.instances_max
     if is_globally_unique(clone) or most <= running_count:
         return {}
@@ -467,8 +472,8 @@ def _nodes_without_instance(
 def _clone_candidate_nodes(clone: ResourceStatus, situation: ObservedClusterState) -> set[str]:
     if clone.candidates is not None:
         return set(clone.candidates)
-    # Older managers do not report on which nodes a clone may run, so assume all nodes except the bundle nodes.
-    # A bundle node is recognized by its name, which is also the name of the bundle's connection resource.
+    # A status from an older Standfast release does not list the nodes on which a clone may run.
+    # Assume all nodes except bundle nodes, which have the same name as a bundle's connection resource.
     bundles = [top for top in situation.resources if top.kind == "bundle"]
     return {node.name for node in situation.nodes} - {leaf.id for leaf in all_primitives(bundles) if _is_implicit_resource(leaf)}
 
@@ -500,7 +505,7 @@ def nodes_section(situation: ObservedClusterState, view: StatusDisplayOptions, r
             _add_node_lines(page, node, situation, view)
         else:
             title = _node_type_prefix(node) + ("Online" if node.online else "OFFLINE")
-            if title in lists:  # `lists` has no entry for offline guest nodes, so the status does not show them.
+            if title in lists:  # Offline guest nodes are not shown: there is no "GuestOFFLINE" list.
                 lists[title].append(display_name(node, view))
 
     for title, names in lists.items():

@@ -46,12 +46,15 @@ from standfast.fencing.fencing_requests import MANUAL_CONFIRMATION_DELEGATE, Req
 from standfast.scheduler.plan_result import Action, Plan
 
 STARTUP_FENCING_DELAY_US = 20_000_000
-"""For this long after startup, do not fence nodes that were never seen, because they may be starting too (dc-deadtime)."""
-MEMBER_ANNOUNCE_TIMEOUT_US = 10_000_000
-"""How long a member's manager has to announce itself after the members have chosen a common CIB, before its node may be
-fenced.
+"""How long after startup the cluster waits before it fences a node that has never joined (Pacemaker's dc-deadtime).
 
-A manager announces itself only after it has saved that CIB to disk, and a disk may stall for seconds.
+Such a node may still be starting.
+"""
+MEMBER_ANNOUNCE_TIMEOUT_US = 10_000_000
+"""How long fencing is delayed for a cluster member whose manager process has not yet announced itself to the others.
+
+The time counts from when the members agreed on a common CIB. A manager must save that CIB before it announces itself, and a
+disk may stall for seconds.
 """
 
 GRAPH, CLIENT = "graph", "client"
@@ -63,17 +66,17 @@ FENCING_TARGETS_MAX = 1024
 
 @dataclass(frozen=True, slots=True)
 class _PlannedFencing:
-    """The action of the transition graph that waits for a fencing operation, and that action's transition key."""
+    """A fencing action of the current transition whose result is still awaited, together with its transition key."""
 
     action: Action
     key: TransitionKey
 
 
 class FencingActions:
-    """Runs the fencing operations that plans and administrators request, and keeps the fencing history.
+    """Runs the fencing operations that the scheduler and administrators request, and keeps the fencing history.
 
-    `boot` is the unique id of this run of the manager process. `is_under_way` tells whether the current plan still waits for
-    the action with a given transition key.
+    `boot` is the unique id of this run of the manager process. `is_under_way` takes an action's transition key, and returns
+    True if the current transition still waits for that action.
     """
 
     def __init__(
@@ -105,9 +108,9 @@ class FencingActions:
     # ---- Plans and changes of coordinator ----
 
     def on_plan_made(self, plan: Plan | None) -> None:
-        """Update the fencing configuration from a new plan.
+        """Take the fencing configuration from a new scheduler result (`plan`).
 
-        Then record the results of successful fencing jobs that a previous coordinator assigned but did not record.
+        Also add to the fencing history the successful jobs that a previous coordinator node assigned but did not record.
         """
         if self._deadtime_ends_us is None:
             self._deadtime_ends_us = self._out.now.us + STARTUP_FENCING_DELAY_US
@@ -124,9 +127,9 @@ class FencingActions:
         return tuple(ordered.job for ordered in self._requests.ordered.jobs_of_node(self._managers.name(self._managers.local)))
 
     def on_manager_present(self, present: ManagerPresent) -> None:
-        """Merge the fencing state that another node's manager reports when it joins.
+        """Merge what another node's manager announces about fencing: its fencing jobs, and which managers were fenced.
 
-        If the report lists the local manager as fenced, this is how the local manager learns of it.
+        If this node's own manager is listed as fenced, set `was_fenced`.
         """
         self._managers.mark_fenced(present.fenced)
         self._requests.ordered.on_node_reported_jobs(present.name, present.jobs)
@@ -147,10 +150,10 @@ class FencingActions:
         return self._take_planning_feedback()
 
     def resend_to_new_coordinator(self) -> None:
-        """Resend unrecorded job results and open client requests after the coordinator has changed.
+        """Send a new coordinator node the unrecorded fencing results and the clients' unanswered fencing requests.
 
-        The new coordinator may have just started and lack the fencing history, so the node with the lowest id among the others
-        also broadcasts that history.
+        The new coordinator may have just started, and then lacks the fencing history. Of the other nodes, the one with the
+        lowest id therefore broadcasts that history.
         """
         others = [node for node in self._managers.present_node_ids if node != self._managers.coordinator]
         if others[:1] == [self._managers.local]:
@@ -235,7 +238,7 @@ class FencingActions:
         return self._take_planning_feedback()
 
     def on_nodes_lost(self, event: LostNodes) -> tuple[Feedback, ...]:
-        """Handle a change in the set of missing nodes that the cluster layer allows to be fenced."""
+        """Handle the membership layer's report of which nodes have been missing for long enough to be fenced."""
         if self._grace.on_lost_nodes(event):
             self._feedback.append(PlanAgain("a lost node has not come back"))
         if self._managers.is_coordinator:
@@ -255,8 +258,9 @@ class FencingActions:
     # ---- Local fence agents ----
 
     def on_local_job_finished(self, job_result: fencing_effects.FencingJobResult) -> None:
-        """Broadcast the result of a local fencing job. If the message is lost in a membership change, it is resent to the next
-        coordinator.
+        """Broadcast the result of a fencing job that ran on this node.
+
+        If a membership change loses the broadcast, `resend_to_new_coordinator` repeats it.
         """
         self._requests.ordered.on_job_result(job_result)
         self._out.propose(event=FencingEnded(job_result))
@@ -291,10 +295,10 @@ class FencingActions:
             self._on_former_coordinators_job_result(node, job_result)
 
     def _on_former_coordinators_job_result(self, node: str, job_result: fencing_effects.FencingJobResult) -> None:
-        """Handle the result of a fencing job that a previous coordinator assigned.
+        """Handle the result of a fencing job that a previous coordinator node assigned.
 
-        If the job failed, or completed the whole fencing operation, record the outcome. Otherwise the next plan continues the
-        fencing.
+        A fencing operation may consist of several jobs. If this job failed or completed the operation, the outcome is added to
+        the fencing history. Otherwise the scheduler's next run continues the fencing.
         """
         fencing = operation_id_of_job(job_result.job)
         for record in list(self.history.records()):
@@ -424,8 +428,8 @@ class FencingActions:
         if ended.ok:
             self._failures.pop(want.target, None)
             is_on = want.action == "on"
-            # The target may have restarted during the fencing and be missing again.
-            # In that case it is unknown whether the fencing hit the target before or after its restart.
+            # The node to be fenced may have restarted during the fencing, and then left the cluster again.
+            # The fencing may then have come before the restart, so the node may still be running.
             is_lost_again = self._has_target_restarted(want.target, want.start) and want.target not in self._present_node_names()
             if mine is not None and not is_on and is_lost_again:
                 self._out.propose(event=FencingRecorded(record, replies), expected=True)
@@ -473,7 +477,7 @@ class FencingActions:
         self, target: str, incarnation_id: str, planned: Iterable[_PlannedFencing] = ()
     ) -> tuple[Operation, ...]:
         if self._has_target_restarted(target, incarnation_id):
-            return ()  # The target has restarted and rejoined since it was fenced, so do not mark it as down.
+            return ()  # The fenced node has already restarted and rejoined, so do not mark it as down in the CIB.
         ids = {cib_queries.node_id(self._replica.cib.root, target) or target: target}
         for each in planned:
             ids.update({name: name for name in each.action.downed if name not in ids})
@@ -484,8 +488,9 @@ class FencingActions:
         return tuple(operations)
 
     def _has_target_restarted(self, target: str, incarnation_id: str) -> bool:
-        """Return True if the target's manager has restarted since fencing was requested. `incarnation_id` is the id of the
-        manager process (its incarnation) that was last known at that time.
+        """Return True if the manager process on the node `target` has restarted since fencing of that node was requested.
+
+        `incarnation_id` identifies the manager process that was last known on `target` at the time of the request.
         """
         return self._managers.manager_process_id_of(target) not in ("", incarnation_id)
 
@@ -508,7 +513,10 @@ class FencingActions:
 
 
 def effective_fencing_config(planned: FencingConfiguration, root: Element) -> FencingConfiguration:
-    """Return the scheduler's fencing configuration, with the built-in watchdog device added and substitute agents filled in."""
+    """Return the scheduler's fencing configuration, adjusted to the devices and agents that Standfast really runs.
+
+    The built-in watchdog device is added if it applies. An agent such as `external/sbd` is replaced by its equivalent.
+    """
     devices = tuple(_with_substitute_agent(device) for device in planned.devices)
     own = watchdog_fencing.watchdog_device(*cib_queries.watchdog_timeouts(root), devices)
     devices = tuple(device for device in devices if device.agent != FENCE_WATCHDOG)

@@ -1,21 +1,23 @@
-"""Moves floating IPs along with their address, and blocks the addresses on the ports of a lost node.
+"""Moves OpenStack floating IPs when a failover IP moves, and blocks failover IPs on the Neutron ports of a lost node.
 
 Floating IPs. Neutron refuses to remove a fixed address to which a floating IP points (400,
 l3_db.prevent_internal_ip_change_for_fip), and deleting a port detaches its floating IP. So the floating IP is detached before
-the address leaves a port, and then attached to the new port. Meanwhile its description records the address, `[standfast for
-172.16.0.100 of demo-1]`, in case the coordinator dies. If no resource has the address any more, the mark stays, and the
-floating IP returns when the address does. `detach_floating_ips` and `attach_floating_ips` run as part of a round, which ends
-on an outage.
+the address leaves a port, and then attached to the new port. In case the coordinator dies in between, the floating IP's
+description records the address: `[standfast for 172.16.0.100 of demo-1]`. If no resource has the address any more, this mark
+stays, and the floating IP returns when the address does. `detach_floating_ips` and `attach_floating_ips` run within a
+reconciliation round, which a cloud outage ends early.
 
-Mode fenced. A lost node's ports must block its addresses before other nodes take them. First every port is written. This
-leaves a mark and raises the revision, so that an older write still in flight is rejected. The write removes the address pair.
-It disables the port if that is not enough (a wider network is allowed, port security may be off, or the address is a fixed
-one) or is forbidden (403). Then the ports are read again, and only that result counts (`is_port_blocked`).
+Blocking, in the mode `fenced`. A lost node's ports must block its addresses before other nodes take them. First every port is
+updated with a mark in its description. The update raises the port's revision, so that Neutron rejects an older write that is
+still in flight. The update also removes the allowed address pair. It disables the port if that is forbidden (403) or not
+enough (a wider network is allowed, port security may be off, or the address is a fixed one). Then the ports are read again,
+and only that result counts (`is_port_blocked`).
 
 The mark in the port's description names its writer: `[standfast fenced by node-b 17]`. A mark from a node outside this
-partition means that the other half of a split cluster has fenced the port. A revision is no compare-and-swap, so nobody can
-know which half was first. Unless this half has a majority (`DesiredState.is_sure`), it leaves that port alone and does not
-fence the other side. At worst both halves block each other until they rejoin or an operator decides (`crm node clearstate`).
+partition means that the other half of a split cluster has fenced the port. Neutron's revision check is not a true
+compare-and-swap, so nobody can know which half was first. Unless this half has a majority (`DesiredState.is_sure`), it leaves
+that port alone and does not fence the other side. At worst both halves block each other until they rejoin or an operator
+decides (`crm node clearstate`).
 """
 
 from __future__ import annotations
@@ -45,12 +47,14 @@ from standfast.openstack.port_changes import (
 from standfast.openstack.wanted_addresses import AddressAllowMode, DesiredNode, DesiredState
 
 READ_LANE, WRITE_LANE = "floating-ip-read", "floating-ip"
-"""The rate-limit buckets for reading and writing floating IPs. These calls have their own buckets because a failover waits for
-them, and they happen only once per move.
+"""The rate-limit buckets of the Neutron calls that read and write floating IPs.
+
+A failover waits for these calls, so they do not share a bucket with other calls. They happen only once per move of an address.
 """
 VERIFY_RATE_LIMIT_LANE = "verify"
-"""The rate-limit bucket of the API call that verifies that a lost node's port is blocked. The call has its own bucket because
-it happens only once per lost node.
+"""The rate-limit bucket of the Neutron call that checks whether a lost node's port is blocked.
+
+The call has its own bucket because it happens only once per lost node.
 """
 _DETACH_MARK_PATTERN = re.compile(r" ?\[standfast for (\S{1,45}) of ([^\]\s]{1,180})\]")
 
@@ -69,17 +73,21 @@ class FloatingIp:
     revision: int | None = None
 
     def detached_from_address(self, cluster: str) -> str:
-        """Return the address for which this cluster detached the floating IP, or "" if it is unmarked or attached."""
+        """Return the fixed address that this floating IP pointed to before the cluster `cluster` detached it.
+
+        The address is read from the floating IP's description. Return "" if the floating IP is attached, or that cluster did
+        not detach it.
+        """
         found = _DETACH_MARK_PATTERN.search(self.description)
         return found[1] if found and found[2] == _cluster_name_for_description(cluster) and not self.port else ""
 
 
 @dataclass(slots=True)
 class FloatingIpState:
-    """What the reconciler remembers about floating IPs between its passes.
+    """The floating IPs that were detached for an address move and must be attached again, kept between reconciliation rounds.
 
-    `waiting` maps the id of each detached floating IP to (address, floating IP). `is_due` means that the list must be read
-    again, because a write may have succeeded without a reply.
+    `waiting` maps the id of each such floating IP to (its fixed address, floating IP). `is_due` means that the floating IPs
+    must be read from Neutron again, for example because a write got no reply.
     """
 
     waiting: dict[str, tuple[str, FloatingIp]] = field(default_factory=dict)
@@ -108,8 +116,8 @@ def detach_floating_ips(
 
     Return the messages to log and the problems found.
 
-    If a port that reserves a failover IP is due for deletion but still has a floating IP, the port is kept and a problem is
-    reported. There is no such protection for a fixed IP that is to be removed from a node's port.
+    One case is left attached: the floating IP of a port that only reserves a failover IP which is no longer configured. That
+    port is kept instead of deleted, and a problem is reported. A floating IP on a node's own port is always detached.
     """
     leaving = _addresses_to_remove(actions)
     if not leaving:
@@ -118,8 +126,8 @@ def detach_floating_ips(
     request = neutron_api.list_neutron_collection("floatingips", *(("port_id", port.id) for port, _, _ in leaving))
     (reply,) = yield (replace(request, lane=READ_LANE),)
     if classify_response(request, reply) is not ResponseVerdict.DONE or reply.body is None:
-        # Go on without detaching floating IPs, because the cloud may forbid listing them.
-        # If a floating IP is attached, Neutron refuses the port change, and that refusal is reported.
+        # The floating IPs could not be listed, which some clouds forbid, so go on without detaching any.
+        # If one is attached after all, Neutron refuses the port change, and that refusal is reported.
         return [], []
 
     found = parse_floating_ips(reply.body)
@@ -173,7 +181,8 @@ def attach_floating_ips(
         (reply,) = yield (replace(request, lane=READ_LANE),)
         if classify_response(request, reply) is ResponseVerdict.DONE and reply.body is not None:
             found = [(item.detached_from_address(desired.cluster), item) for item in parse_floating_ips(reply.body)]
-            # Report the floating IPs that turn out to be detached: a detach may have succeeded although its reply was lost.
+            # An earlier request may have detached a floating IP although Neutron's reply was lost.
+            # Log the warning that was missed then, if no resource uses the floating IP's address any more.
             if floating_state.is_due:
                 fresh = [
                     (ip, item)
@@ -273,7 +282,10 @@ def _cannot_detach_error(floating: FloatingIp, port_label: str, detail: str) -> 
 
 
 def allows_source_address(port: Port, address: str) -> bool:
-    """Return True if a guest on this port can send from `address`, or from any part of that network."""
+    """Return True if Neutron lets the VM on this port send packets with the source address `address`.
+
+    If `address` is a network, it is enough that any part of it is allowed.
+    """
     if not port.is_up:
         return False
     if port.has_port_security is False or address in port.addresses:
@@ -284,10 +296,10 @@ def allows_source_address(port: Port, address: str) -> bool:
 
 
 def may_lack_port_security(port: Port, node: DesiredNode) -> bool:
-    """Return True if port security may be off on this port, in a cloud that does not report the setting.
+    """Return True if the cloud hides this port's port-security setting, and port security may be off.
 
-    Allowed address pairs require port security, so a port with pairs has it. A port without pairs may lack it, unless
-    Standfast removed the pairs (the port then has a fencing mark) or the port's node has never joined.
+    Allowed address pairs require port security, so a port with pairs has it. A port without pairs is suspect, with two
+    exceptions: Standfast removed the pairs to fence the port, or the port's node has never joined.
     """
     return port.has_port_security is None and not port.pairs and fencing_mark_of(port) is None and bool(node.server or node.nics)
 
@@ -297,7 +309,10 @@ def lost_nodes(desired: DesiredState) -> tuple[DesiredNode, ...]:
 
 
 def ports_fenced_by_others(desired: DesiredState, observed: ObservedPorts, local_node: str) -> tuple[tuple[str, str], ...]:
-    """Return (node, fencer) for each Neutron port of a node in this partition that a node in another partition has blocked."""
+    """Return the nodes of this partition whose Neutron ports were blocked by a node of another partition.
+
+    There is one pair (blocked node, blocking node) for each blocked port.
+    """
     ours = {local_node, *(node.name for node in desired.nodes if not node.is_fenced)}
     marks = [
         (node.name, fencing_mark_of(port))
@@ -309,9 +324,10 @@ def ports_fenced_by_others(desired: DesiredState, observed: ObservedPorts, local
 
 
 def _networks_with_address(desired: DesiredState, observed: ObservedPorts, address: str) -> frozenset[str]:
-    """Return the ids of the networks in which a port reserves `address`, or the port of a node that is not lost allows it.
+    """Return the ids of the Neutron networks in which the failover IP `address` is used.
 
-    If there is no such network, return all of the nodes' networks.
+    A network counts if one of its ports has the address, or if a surviving node's port there has an allowed address pair for
+    it. If no network counts, return all networks of the cluster's nodes.
     """
     near = [port for node in desired.nodes if not node.is_fenced for port in observed.ports_of(node.name)]
     found = {port.network for port in near if port.has_address_pair_for(address)}
@@ -337,8 +353,7 @@ def build_port_blocking_request(
     """Build the request that keeps a lost node from using `addresses` on its Neutron port.
 
     The request removes the allowed address pairs. If that is not permitted (`may_write_pairs` is False) or not enough, it
-    disables the whole port. A disabled port stays disabled until its node returns or an operator confirms that the node is
-    off.
+    disables the whole port. The port stays disabled until its node returns or an operator confirms that the node is off.
     """
     less = tuple(ip for ip in addresses if port.has_address_pair_for(ip))
     rest = replace(port, pairs=port.updated_address_pairs(less=less))
@@ -354,7 +369,10 @@ def build_port_blocking_request(
 def verify_lost_nodes_blocked(
     desired: DesiredState, observed: ObservedPorts, addresses: tuple[str, ...], local_node: str
 ) -> BlockedPorts:
-    """Return which lost nodes are verified to be blocked, and why the others are not. A deleted port counts as blocked."""
+    """Check whether the Neutron ports of each lost node block the failover IPs `addresses`.
+
+    Return the nodes that are blocked, and the reasons why the others are not. A deleted port counts as blocked.
+    """
     done: list[tuple[str, str]] = []
     why: list[str] = []
     if not any(observed.of_node.get(node.name) for node in desired.nodes if not node.is_fenced):

@@ -1,7 +1,9 @@
-"""The XML requests and replies of a remote host's daemon, and that daemon's events and effects.
+"""The XML protocol of Standfast's replacement for pacemaker-remoted, and that daemon's events and effects.
 
 Each request has a number and gets one reply with that number. An operation's result follows later as an `lrmd_notify` message.
+
 "Clients" are cluster nodes, and "callers" are commands run on this host. Both are identified by their connection's number.
+
 Pacemaker: include/crm/lrmd.h, daemons/execd/execd_commands.c.
 """
 
@@ -23,7 +25,7 @@ from standfast.remote.remote_session import Json, build_xml_element, parse_numbe
 NO_SUCH, INVALID, UNSUPPORTED, IN_PROGRESS = -19, -22, -95, -115
 
 DROP_RECURRING_OPTION = 1
-"""A resource registration option: cancel its recurring operations when the last client disconnects."""
+"""The option bit with which a client registers a resource whose recurring operations end when the last client disconnects."""
 
 _META_PREFIX = "CRM_meta_"
 _UNFIT_FOR_XML = re.compile(r"[^\t\n\r\x20-\uD7FF\uE000-\uFFFD\U00010000-\U0010FFFF]")
@@ -31,7 +33,7 @@ _UNFIT_FOR_XML = re.compile(r"[^\t\n\r\x20-\uD7FF\uE000-\uFFFD\U00010000-\U0010F
 
 @dataclass(frozen=True, slots=True)
 class DaemonRequest:
-    """A parsed client request. `about` holds the attributes of the resource that it concerns."""
+    """A parsed request from a cluster node to the remote daemon. `about` holds the XML attributes of the resource concerned."""
 
     operation: str
     number: int
@@ -46,7 +48,10 @@ class DaemonRequest:
 
 @dataclass(frozen=True, slots=True)
 class ClientOperation:
-    """An operation requested by a client. `text` is opaque client data that is returned with each result."""
+    """A resource operation that a cluster node asked the remote daemon to run.
+
+    `text` is opaque data from that node, which is sent back with each result.
+    """
 
     client: int
     call_id: int
@@ -115,7 +120,7 @@ def build_notification(operation: str, **more: str) -> Element:
 
 
 def build_result_notification(operation: ClientOperation, result: Result, output: str, *, is_deleted: bool) -> Element:
-    """Build the notification of an operation's result. `is_deleted` means that the resource was unregistered."""
+    """Build the message that tells a client an operation's result. `is_deleted` means that the resource was unregistered."""
     request = operation.request
     found = build_notification(
         "lrmd_rsc_exec",

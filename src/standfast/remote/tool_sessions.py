@@ -32,10 +32,10 @@ class AskManager:
 
 @dataclass(frozen=True, slots=True)
 class Reply:
-    """A message for a command on a remote host.
+    """Effect: send an IPC message to a command-line tool on a remote node.
 
-    It is the response to the request number `reply_to`, or an event if that is None. If `message` is None, the command is
-    disconnected instead.
+    `reply_to` is the number of the request that the message answers, or None for an asynchronous IPC event. If `message` is
+    None, the tool is disconnected instead.
     """
 
     session: str
@@ -45,7 +45,7 @@ class Reply:
 
 @dataclass(frozen=True, slots=True)
 class UnsupportedRequestReport:
-    """A log report about a remote command's request that is not supported."""
+    """Effect: log that a command-line tool on a remote node sent an unsupported request."""
 
     report: Report
 
@@ -57,7 +57,7 @@ class _PendingRequest:
 
 
 class ToolSessions:
-    """The IPC sessions of the commands on one remote node.
+    """The IPC sessions that command-line tools, such as crm_attribute, have opened from one remote node.
 
     Invariants: every pending API request belongs to an open session. There are at most SESSIONS_MAX sessions.
     """
@@ -66,11 +66,14 @@ class ToolSessions:
         self._node = node
         self._servers: dict[str, str] = {}
         self._clients: dict[str, str] = {}
-        """The client name of each session that has sent one."""
+        """The client name that each tool gave in its CIB requests (`cib_clientname`), by session id."""
         self._waiting: dict[int, _PendingRequest] = {}
 
     def on_message(self, number: int, message: ToolMessage) -> tuple[AskManager | Reply | UnsupportedRequestReport, ...]:
-        """Handle a message from a command on the remote host. If the manager must be asked, that request gets the id `number`."""
+        """Handle an IPC message from a command-line tool on the remote node.
+
+        If answering needs a request to the manager's API, `number` becomes the id of that request.
+        """
         match message.what:
             case "new" if message.server in IPC_SERVER_NAMES and len(self._servers) < SESSIONS_MAX:
                 self._servers[message.session] = message.server
@@ -113,7 +116,10 @@ class ToolSessions:
 
     @staticmethod
     def _replies(message: ToolMessage, answer: ToolAnswer) -> tuple[Reply, ...]:
-        """Wrap an answer as IPC messages. A request that expects a response gets exactly one."""
+        """Return the IPC messages that deliver `answer` to the tool that sent `message`.
+
+        A tool that waits for a response gets exactly one. If the answer is an IPC event, the response is an acknowledgement.
+        """
         if not message.wants_reply:
             return (Reply(message.session, answer.message),)
         if not answer.is_event:
@@ -137,7 +143,10 @@ _KIND_BY_CIB_OPERATION["cib_delete_alt"] = "delete"
 
 @dataclass(frozen=True, slots=True)
 class ToolAnswer:
-    """An answer for a remote command. With `is_event`, it is sent as an event after the request's acknowledgement."""
+    """The XML answer to a request from a command-line tool on a remote node.
+
+    With `is_event`, the request is first acknowledged, and the answer follows as an asynchronous IPC event.
+    """
 
     message: Element
     is_event: bool = False
@@ -145,7 +154,7 @@ class ToolAnswer:
 
 @dataclass(frozen=True, slots=True)
 class ManagerQuery:
-    """A manager API request, and the function that translates its reply for the command."""
+    """A request to the manager's API on behalf of a remote tool, and the function that turns the reply into the tool's answer."""
 
     request: Json
     answer: Callable[[Json], ToolAnswer]
@@ -206,7 +215,8 @@ def _translate_cib(session: str, message: Element) -> ManagerQuery | ToolAnswer 
     if operation == "register":
         return ToolAnswer(build_xml_element("cib_common_callback_worker", cib_op=operation, cib_clientid=session))
     if operation == "cib_notify":
-        # The subscription to CIB changes is acknowledged but never served, because the commands that subscribe also poll.
+        # Acknowledge the tool's subscription to CIB changes, but never send it a notification.
+        # That is enough, because the tools that subscribe also poll the CIB.
         return ToolAnswer(_acknowledgement())
     options = _int_attribute(message, "cib_callopt")
     section = message.get("cib_section", "")
@@ -230,7 +240,10 @@ def _translate_cib(session: str, message: Element) -> ManagerQuery | ToolAnswer 
 
 
 def _cib_reply(session: str, message: Element, reply: Json) -> ToolAnswer:
-    """Build the CIB daemon's reply. It is a response for a synchronous call, and an event otherwise."""
+    """Translate the manager's `reply` into the answer that Pacemaker's CIB daemon would give to the request `message`.
+
+    A synchronous request gets the answer as its response. Any other request gets it as an asynchronous IPC event.
+    """
     copied = {name: message.get(name, "") for name in ("cib_op", "cib_callid", "cib_callopt")}
     answer = build_xml_element("cib-reply", t="cib", **copied, cib_clientid=session, cib_rc=str(_errno_for_manager_reply(reply)))
     options = _int_attribute(message, "cib_callopt")

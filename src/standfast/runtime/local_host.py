@@ -25,7 +25,7 @@ ADMIN_GROUP = "haclient"
 """Members of this group have the same rights on the local API as root. The name is the one that Pacemaker uses."""
 RLIMIT_RTTIME_US = 2_000_000
 REAL_TIME_PRIORITY = 2
-"""The daemons' real-time priority. It is higher than that of interactive commands (host/process_priority.py)."""
+"""The SCHED_RR priority of the daemons. It is above the priority that interactive commands get (host/process_priority.py)."""
 CPU_CGROUP = Path("/sys/fs/cgroup/cpu")
 """The directory where systemd mounts the cpu controller of cgroups v1."""
 CGROUP_REAL_TIME_REMEDY = (
@@ -64,11 +64,10 @@ def group_id(name: str) -> int | None:
 
 
 def lock_memory_and_raise_priority(process: str, *, real_time: bool, may_leave_cgroup: bool = True) -> tuple[Report, ...]:
-    """Lock this process's memory and, with `real_time`, give it real-time priority. Return a report for each step that was
-    denied.
+    """Lock this process's memory and, with `real_time`, give the process real-time priority.
 
-    With `may_leave_cgroup`, move to the root cgroup if the current one forbids real-time priority (move_to_root_cgroup in
-    corosync.conf(5)).
+    Return a report for each step that was denied. With `may_leave_cgroup`, move to the root cgroup if the current one forbids
+    real-time priority (move_to_root_cgroup in corosync.conf(5)).
     """
     reports = []
     if ctypes.CDLL(None, use_errno=True).mlockall(_MCL_CURRENT | _MCL_FUTURE | _MCL_ONFAULT):
@@ -92,11 +91,12 @@ def lock_memory_and_raise_priority(process: str, *, real_time: bool, may_leave_c
 
 
 def _enable_real_time_scheduling(*, may_leave_cgroup: bool) -> None:
-    """Switch this process to SCHED_RR. If allowed and necessary, move it to the root cpu cgroup first.
+    """Switch this process to SCHED_RR. If its cgroup forbids that and `may_leave_cgroup` is set, move to the root cpu cgroup.
 
-    With CONFIG_RT_GROUP_SCHED, only cgroups with a real-time budget can have real-time processes, and by default only the root
-    has one. The move works only with cgroups v1, where the process stays in its unit in systemd's own hierarchy (cgroups(7)).
-    Cgroups v2 has a single hierarchy, and systemd would ignore READY from a process outside its unit.
+    With CONFIG_RT_GROUP_SCHED, a real-time process needs a cgroup with a real-time budget. By default only the root has one.
+
+    The move is made only on cgroups v1, where systemd tracks its units in a separate hierarchy (cgroups(7)). On cgroups v2 the
+    process would leave its unit, and systemd would ignore its READY notification.
     """
     wanted = os.SCHED_RR | os.SCHED_RESET_ON_FORK, os.sched_param(REAL_TIME_PRIORITY)
     try:
@@ -143,7 +143,10 @@ def _missing_protection_warning(process: str, what: str, why: str, remedy: str) 
 
 
 def own_node_name(path: Path = Path(CONFIG_FILE)) -> str:
-    """Return this host's node name from corosync.conf. Without one, return the host name in lower case, as sbd does."""
+    """Return this host's node name from corosync.conf.
+
+    If the file is missing or gives no name, return the host name in lower case, as sbd does.
+    """
     try:
         config = load_config(path, awaits_names=True)
         node = local_node(config, [address for address in listed_addresses(config) if has_address(address)], uname())
@@ -153,18 +156,18 @@ def own_node_name(path: Path = Path(CONFIG_FILE)) -> str:
 
 
 ENVIRONMENT_FILES = ("/etc/default/corosync", "/etc/sysconfig/corosync", "/etc/default/pacemaker", "/etc/sysconfig/pacemaker")
-"""The files with environment variables for the daemons.
+"""The files that set environment variables for the daemons.
 
-The systemd units also list these files (EnvironmentFile=), so that `systemctl cat` shows them. Standfast reads them itself
-too,
-so that they also apply to `standfast node`, and to learn which variables to pass on to agents, as Pacemaker does. A fence
-agent's proxy settings are an example.
+The systemd units list these files too (EnvironmentFile=), so that `systemctl cat` shows them. Standfast still reads them
+itself, for two reasons. They must also apply to `standfast node`, which runs without systemd. And their variables, such as a
+fence agent's proxy settings, are passed on to agents, as in Pacemaker.
 """
 ENVIRONMENT_FILE_BYTES_MAX = 1 << 20
 
 _RESERVED_VARIABLES = re.compile(r"(PCMK|HA|OCF|COROSYNC|STANDFAST)_.*|PATH|LC_ALL|OPTIONS")
-"""Matches the variables that agents do not inherit: those that Standfast sets for them itself, and those meant only for the
-daemons.
+"""Matches the variables of ENVIRONMENT_FILES that are not passed on to agents.
+
+Standfast sets some of them for each agent itself. The others are meant only for the daemons.
 """
 
 
@@ -181,7 +184,10 @@ def read_environment_files(files: tuple[str, ...] = ENVIRONMENT_FILES) -> dict[s
 
 
 def add_missing_environment_variables(environment: MutableMapping[str, str], variables: Mapping[str, str]) -> None:
-    """Add the variables that are not set yet, so that a user who starts a daemon by hand can override the files."""
+    """Copy `variables`, which come from the daemons' environment files, into `environment` unless they are set there already.
+
+    A user who starts a daemon by hand can therefore override the files.
+    """
     for name, value in variables.items():
         environment.setdefault(name, value)
 
@@ -201,11 +207,13 @@ _TOOL_TO_LOOK_FOR = "crm_attribute"
 
 
 def tools_folder(commands: Path, sbin: Path = SBIN) -> Path:
-    """Return the directory in which agents find the cluster's tools. It becomes HA_SBIN_DIR and the first entry of PATH.
+    """Return the directory in which agents find tools such as crm_attribute. It becomes HA_SBIN_DIR and comes first in PATH.
 
-    Use /usr/sbin if the package has linked the tools there. Otherwise prefer the C client (packaging/tool_client.c) to the
-    Python commands. The C client avoids Python's startup time, and a database agent calls crm_attribute a dozen times during a
-    promotion.
+    That is /usr/sbin if the package has linked the tools there. Otherwise it is the directory of the tools' C front end
+    (packaging/tool_client.c), if installed, or else `commands`, which holds the Python tools.
+
+    The C front end is preferred because it avoids Python's startup time. A database agent calls crm_attribute a dozen times
+    during a promotion.
     """
     clients = commands.parent / "client"
     if (sbin / _TOOL_TO_LOOK_FOR).resolve().parent in (commands, clients):
@@ -215,16 +223,21 @@ def tools_folder(commands: Path, sbin: Path = SBIN) -> Path:
 
 START_STATE_VARIABLE = "PCMK_node_start_state"
 NODE_STARTED_FILE = "node-started"
-"""The marker file that shows a starting manager that it is only restarting, while the node's services keep running.
+"""The name of the marker file by which the manager process tells its own restart from a start of the whole node.
 
-Without this file, a manager that restarts after a crash would apply PCMK_node_start_state again, which could put the node in
-standby and move all services. The file is in /run, so a reboot removes it. So does a clean stop of the manager.
+PCMK_node_start_state must apply only when the node starts. Applied after a crash of the manager, it could put the node in
+standby and move all services.
+
+The file is in /run, so a reboot removes it. A clean stop of the manager removes it too.
 """
 _STANDBY_BY_START_STATE = {"": "", "default": "", "standby": "on", "online": "off"}
 
 
 def standby_value_at_start(run_dir: Path, environment: Mapping[str, str], on_report: Callable[[Report], None]) -> str:
-    """Return the value to set the node attribute `standby` to when the node joins: "on", "off", or "" to leave it unchanged."""
+    """Return the value that PCMK_node_start_state gives the node attribute `standby`: "on", "off", or "" for no change.
+
+    The first call creates NODE_STARTED_FILE. While that file exists, only the manager has restarted, and the result is "".
+    """
     marker = run_dir / NODE_STARTED_FILE
     if marker.exists():
         return ""
@@ -240,15 +253,14 @@ def standby_value_at_start(run_dir: Path, environment: Mapping[str, str], on_rep
 
 
 def has_node_started_marker(run_dir: Path) -> bool:
-    """Return True if the marker file shows that this node was started and has not been stopped cleanly since.
+    """Return True if NODE_STARTED_FILE exists, which means that only the manager process is restarting, not the whole node.
 
-    A starting manager uses this to tell its own restart from a start of the node. Call this function before
-    `standby_value_at_start`, which creates the marker file.
+    Call this function before `standby_value_at_start`, which creates the file.
     """
     return (run_dir / NODE_STARTED_FILE).exists()
 
 
 def remove_start_marker(run_dir: Path) -> None:
-    """Remove the marker file after a clean stop, so that the manager's next start counts as a node start."""
+    """Remove NODE_STARTED_FILE after a clean stop, so that the manager's next start counts as a start of the whole node."""
     with contextlib.suppress(OSError):
         (run_dir / NODE_STARTED_FILE).unlink()

@@ -20,7 +20,7 @@ _XML_NAME_PATTERN = re.compile(r"[^\d\W][\w.\-]*$")
 
 
 def transition_graph_xml(graph: Graph, cluster: Cluster) -> etree._Element:
-    """Return the graph as a <transition_graph> element. Options are taken from `cluster` as configured, for example "60s"."""
+    """Return the graph as a <transition_graph> element. Cluster options keep their configured spelling, such as "60s"."""
     root = etree.Element("transition_graph")
     root.set("cluster-delay", cluster.option("cluster-delay"))
     root.set("fencing-timeout", cluster.option("fencing-timeout"))

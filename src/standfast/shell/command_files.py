@@ -50,7 +50,7 @@ def read_commands(name: str, output: Output) -> str:
 
 
 def run_commands_in_text(session: Session, text: str, source: str) -> bool:
-    """Run all commands in `text`, then leave all levels, which commits. Return False if any command failed."""
+    """Run all crm commands in `text`, then end the session, which commits pending changes. Return False if any command failed."""
     is_good = True
     for item in iter_statements_or_errors(text, source):
         if isinstance(item, Refused):
@@ -112,7 +112,10 @@ def _check_syntax(level: str, parsed_statements: tuple[Statement, ...]) -> None:
 
 
 def _definition_statements(level: str, parsed_statements: tuple[Statement, ...]) -> Iterator[Statement]:
-    """Yield the statements that define configuration objects. Level changes are tracked from the words, without running them."""
+    """Yield the statements that define configuration objects, such as `primitive` or `order`.
+
+    No statement is run. The current shell level, such as `configure`, is inferred from the statements' first words.
+    """
     from standfast.crm_language.statement_parser import canonical_keyword
 
     for statement in parsed_statements:

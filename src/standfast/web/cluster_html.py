@@ -51,7 +51,7 @@ from standfast.web.timeline_html import SHOWN_ADDRESSES_MAX, render_timeline
 
 SECTIONS_BY_COLUMN = ("services", "failovers"), ("nodes", "events")
 START_BUTTONS_MAX, TROUBLES_MAX = 3, 10
-"""The maximum number of stopped resources that get their own Start button, and of problems that are shown uncollapsed."""
+"""Limits of the overview page: how many stopped resources get a Start button, and how many problems are shown uncollapsed."""
 
 UNCOLLAPSED_SERVICES_MAX = 15
 """A service list longer than this gets a search field, and its healthy services are collapsed."""
@@ -90,7 +90,7 @@ def _render_cluster_state(view: ClusterView) -> Html:
     apart = element("p", view.apart, class_="notice") if view.apart else None
     told = aside(f"As seen by {view.here} at {view.as_of}")
     head = element("h1", render_state_badge(view.headline, view.tone))
-    # While the cluster has a problem, list the deliberately stopped resources only briefly and without buttons.
+    # During a cluster problem, only name the resources that an administrator stopped, without Start buttons.
     purpose = _render_stopped_resources_briefly(view.stopped) if view.tone == BAD else _render_stopped_resources(view.stopped)
     more = len(view.addresses) - SHOWN_ADDRESSES_MAX
     holders = [_render_address_holder(each, view.now_us) for each in view.addresses[:SHOWN_ADDRESSES_MAX]]
@@ -126,7 +126,7 @@ def _render_address_holder(ip: AddressView, now_us: int) -> Html:
 
 
 def _format_age(seconds: int) -> str:
-    """Format an age no finer than in minutes, because the page refreshes it once a minute (live_view.py)."""
+    """Format an age in days, hours or minutes. No seconds are shown, as ages are updated once a minute (live_view.py)."""
     days, hours, minutes = seconds // 86_400, seconds // 3600, seconds // 60
     if days >= 2:
         return f"{days} days"
@@ -259,11 +259,14 @@ class ServiceListEntry:
 
     @property
     def worst_status_severity(self) -> str:
-        """Return the most severe display category (good, off, note or bad) among the states of the resource and its members."""
+        """Return the worst status among this resource and its group members: "good", "off", "note" or "bad"."""
         return max((service.tone for service in (self.top, *self.members)), key=STATUS_SEVERITIES.index)
 
     def filtered_by_search_word(self, word: str) -> ServiceListEntry | None:
-        """Filter this entry by a search word: return the whole group if it matches, otherwise the matching members or None."""
+        """Return the part of this entry that matches the search word, or None if nothing matches.
+
+        If a group itself matches, all its members are kept. Otherwise only the matching members are kept.
+        """
         if word in _searchable_text(self.top).lower():
             return self
         members = tuple(member for member in self.members if word in _searchable_text(member).lower())
@@ -288,7 +291,10 @@ def actions_offered_for_service(service: ServiceView) -> Iterator[Action]:
 
 
 def _render_services_section(services: Sequence[ServiceView], search_text: str = "") -> Html:
-    """Render the services section. Live updates replace only its list, so that typing in the search field is not interrupted."""
+    """Render the Services section: the search field, the service list and a button to add a resource.
+
+    Live updates replace only the list, so that they do not interrupt typing in the search field.
+    """
     search = _render_search_field(search_text) if len(services) > UNCOLLAPSED_SERVICES_MAX or search_text else None
     add = element("p", button_link("Add a resource or constraint …", "/configure"))
     return element(

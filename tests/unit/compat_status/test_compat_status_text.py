@@ -111,7 +111,7 @@ def small(**changes: Any) -> dict[str, Any]:
     return {**status, **changes}
 
 
-def test_live_status_starts_with_the_daemon_state() -> None:
+def test_status_of_a_running_cluster_starts_with_the_state_of_pacemakerd() -> None:
     first = "Status of pacemakerd: 'Pacemaker is running' (last updated 2026-08-23 10:05:00Z)\nCluster Summary:\n"
     assert render_status_text(small()).startswith(first)
     assert "'Pacemaker daemons are starting'" in render_status_text(small(local_state="joining"))
@@ -146,7 +146,7 @@ def test_started_address_is_marked_suspended_in_the_status_until_it_resumes() ->
     assert "SUSPENDED" not in render_status_text(status)
 
 
-def test_reachable_non_member_is_shown_with_its_rejoin_time() -> None:
+def test_offline_node_that_is_reachable_again_is_shown_with_the_time_until_it_rejoins() -> None:
     status = small()
     status["situation"]["nodes"][1]["online"] = False
     engine = {"peers": [{"node": 2, "probation_ms": 3_300}, {"node": 1, "probation_ms": 0}]}
@@ -154,7 +154,7 @@ def test_reachable_non_member_is_shown_with_its_rejoin_time() -> None:
     assert "OFFLINE: [ node2 ]\n  * node2 is reachable again: it rejoins in 4 s if nothing breaks" in text
 
 
-def test_status_remarks_explain_a_returned_node_and_an_isolated_host() -> None:
+def test_status_notes_that_a_lost_node_is_back_and_that_this_host_is_isolated() -> None:
     status = small()
     status["situation"]["nodes"][1]["calm_from_s"] = NOW_S
     situation = cluster_state_from_json(status["situation"])
@@ -207,7 +207,7 @@ def test_status_note_after_a_two_node_partition_blames_neither_node() -> None:
     assert said.startswith(f"node1 and node2 had lost each other: services stay where they are until {clock}, unless")
 
 
-def test_slow_operation_is_timed_by_the_clock_of_its_host() -> None:
+def test_duration_of_a_slow_operation_is_corrected_for_the_clock_offset_of_its_node() -> None:
     status = small()
     pending = {"resource": "db", "node": "node1", "task": "stop", "interval_ms": 0, "call": -1, "key": "db_stop_0"}
     pending |= {"last_rc_change_s": 3_600 + NOW_S - 30, "exec_ms": 0, "queue_ms": 0, "rc": 193, "status": -1}
@@ -356,7 +356,7 @@ def test_stopped_service_is_reported_with_its_cause_and_a_remedy() -> None:
     assert remedy == "crm configure delete not-there"
 
 
-def test_an_unmanaged_service_that_died_is_down() -> None:
+def test_unmanaged_service_that_died_is_reported_as_not_running_with_a_remedy() -> None:
     def dies(root: etree._Element) -> None:
         (report,) = root.xpath("//primitive[@id='report']")
         pair = '<nvpair id="u1" name="is-managed" value="false"/>'

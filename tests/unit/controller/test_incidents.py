@@ -344,7 +344,7 @@ def test_doctor_diagnoses_each_incident_and_its_suggested_commands_fix_it(incide
 
 
 @pytest.mark.slow
-def test_doctor_reports_problems_with_remedy_and_outage_as_text_and_json() -> None:
+def test_doctor_reports_each_problem_with_its_remedy_and_the_services_that_the_remedy_interrupts() -> None:
     site = Site()
     assert site.crm("n2", "doctor") == (True, 0, "OK: all services are running, and 3 nodes are online\n")
     site.type("crm resource stop mail")
@@ -397,7 +397,7 @@ def test_doctor_predicts_exactly_which_services_move_back_when_a_node_starts() -
     assert {*site.ended} - {"drbd"} == {*problem["interrupts"]} - {"drbd"} == {"report"}
 
 
-def test_doctor_resolves_a_hung_manager_when_fencing_is_enabled_without_a_device() -> None:
+def test_doctor_commands_restore_service_after_a_manager_hangs_with_fencing_on_but_no_device() -> None:
     """No node takes over the address that the hung manager's host released, and that running host is not declared dead."""
     site = Site()
     site.define("property stonith-enabled=true")

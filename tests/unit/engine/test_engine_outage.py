@@ -107,7 +107,7 @@ def test_long_daemon_outage_yields_a_single_node_membership_without_quorum() -> 
     assert layer.told[-2:] == ["etcd is back", view(200, A, B)]
 
 
-def test_single_node_ring_is_reported_once_the_peers_have_dropped_this_node() -> None:
+def test_single_node_ring_after_an_outage_is_reported_only_once_the_old_membership_has_expired() -> None:
     layer = Layer()
     layer.lose(4 * SECOND)
     layer.is_connected = True
@@ -127,7 +127,7 @@ def test_node_dropped_by_its_peers_forms_a_single_node_membership_at_once_unless
     assert (layer.told, layer.asked) == (["it went"], [Leave()])
 
 
-def test_daemon_that_restarts_in_time_gets_extra_time_to_rejoin() -> None:
+def test_corosync_or_etcd_that_restarts_before_the_membership_expires_gets_extra_time_to_rejoin() -> None:
     layer = Layer()
     layer.lose(4 * SECOND, 7 * SECOND)
     layer.run(3 * SECOND)
@@ -140,7 +140,7 @@ def test_daemon_that_restarts_in_time_gets_extra_time_to_rejoin() -> None:
     assert layer.outage.has_single_node_view
 
 
-def test_node_forms_a_single_node_membership_at_once_if_the_daemon_was_stopped_on_purpose() -> None:
+def test_single_node_membership_forms_at_once_if_corosync_or_etcd_was_stopped_on_purpose() -> None:
     layer = Layer()
     layer.lose(30 * SECOND)
     layer.run(SECOND)

@@ -115,7 +115,7 @@ def test_membership_proposal_includes_the_reachability_table_if_a_members_copy_d
     assert coordinator.table.encoded in output.drain()[1][B]
 
 
-def test_membership_proposal_still_succeeds_after_a_refusal_that_names_no_newer_membership() -> None:
+def test_proposed_membership_is_installed_despite_a_refusal_that_cites_no_newer_membership() -> None:
     coordinator, output = started(FIRST, SECOND)
     view = coordinator.promised
 
@@ -145,7 +145,7 @@ def test_newly_started_node_forms_its_own_membership_without_waiting_for_a_peer_
     assert node.members == (FIRST,)
 
 
-def test_membership_sequence_file_is_not_rewritten_while_enough_numbers_are_reserved() -> None:
+def test_membership_counter_is_not_written_to_disk_while_enough_numbers_are_reserved_ahead() -> None:
     node, output = started(FIRST, SECOND, is_heard=False)
 
     node.reserve_view_numbers_ahead(output)
@@ -191,14 +191,14 @@ def test_paused_node_keeps_waiting_for_its_peers_while_one_of_them_may_still_ans
     assert stall.until_us == until_us
 
 
-def test_losing_a_peer_does_not_start_stall_recovery_on_a_node_that_was_never_paused() -> None:
+def test_node_that_was_never_paused_does_not_wait_for_its_peers_when_it_loses_one() -> None:
     stall = StallRecovery(EngineTimeouts())
 
     assert not stall.on_peers_lost(NOW_US, [B])
     assert not stall.is_waiting_for_peers
 
 
-def test_takeover_waits_for_a_lost_node_even_if_that_node_left_cleanly_on_an_earlier_occasion() -> None:
+def test_earlier_clean_leave_of_a_node_does_not_skip_the_takeover_delay_when_it_is_lost_later() -> None:
     peers = {B: Peer(B, EngineTimeouts())}
     peers[B].on_event(NOW_US, PeerEvent.HEARD)
     watch = LostNodeWatch()
@@ -212,7 +212,7 @@ def test_takeover_waits_for_a_lost_node_even_if_that_node_left_cleanly_on_an_ear
     assert watch.all_services_stopped_by_us(peers, [A]) > NOW_US
 
 
-def test_host_counts_as_isolated_only_while_a_peer_is_missing() -> None:
+def test_lost_carrier_marks_the_host_as_isolated_only_while_a_peer_is_missing() -> None:
     watch = LostNodeWatch()
     watch.update_missing(NOW_US, [B], [A])
     watch.on_link_check(NOW_US, {}, StepOutput(), "no carrier")
@@ -245,7 +245,7 @@ def test_minority_is_advised_to_lower_the_expected_votes_and_not_to_cancel_wait_
     assert "corosync-quorumtool -e 1" in quorum.no_quorum_report.remedy
 
 
-def test_operator_may_lower_expected_votes_below_the_minimum_that_allow_downscale_keeps() -> None:
+def test_operator_may_lower_expected_votes_on_a_quorate_cluster_that_uses_allow_downscale() -> None:
     quorum = VoteQuorum(QuorumSettings(allow_downscale=True, auto_tie_breaker=True), A, {A: 1, B: 1, C: 1, D: 1})
     quorum.on_view(NOW_US, (A, B, C, D), {})
     assert quorum.on_view(NOW_US, (A, B), {}).quorate
@@ -253,7 +253,7 @@ def test_operator_may_lower_expected_votes_below_the_minimum_that_allow_downscal
     assert quorum.validate_command("expected_votes", A, 2) is None
 
 
-def test_advice_for_a_lost_quorum_speaks_of_several_absent_nodes_in_the_plural() -> None:
+def test_lost_quorum_advice_uses_the_plural_when_several_nodes_are_absent() -> None:
     quorum = VoteQuorum(QuorumSettings(), A, {A: 1, B: 1, C: 1})
     quorum.on_view(NOW_US, (A,), {})
 
@@ -266,7 +266,7 @@ def test_wait_for_all_is_not_ended_by_a_peer_that_has_no_quorum_itself() -> None
     assert not quorum.on_view(NOW_US, (A, B), {B: PeerVotes(1, 3, is_quorate=False, is_waiting=False)}).quorate
 
 
-def test_last_man_standing_announces_no_lower_quorum_if_one_vote_is_enough_already() -> None:
+def test_last_man_standing_does_not_plan_to_lower_the_quorum_of_a_two_node_cluster() -> None:
     quorum = VoteQuorum(QuorumSettings(two_node=True, last_man_standing=True), A, VOTES)
     quorum.on_view(NOW_US, (A, B), {})
 
@@ -292,7 +292,7 @@ def test_unanswered_proposal_is_replaced_by_one_with_a_higher_id() -> None:
     assert coordinator.promised > first
 
 
-def test_node_that_cannot_send_keeps_confirming_its_own_membership_and_does_not_count_as_stalled(
+def test_node_whose_outgoing_packets_are_lost_keeps_confirming_its_membership_and_is_not_excluded(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     world = CheckedEngines(1, 2)
@@ -322,7 +322,7 @@ def test_host_restored_from_a_vm_snapshot_can_be_stopped_while_it_waits_to_rejoi
     assert [effect for effect in engine.step(NOW_US + 1, OperatorCommand("leave", A, 0)) if isinstance(effect, Halt)]
 
 
-def test_member_that_missed_no_messages_answers_a_repeated_recover_request_with_ready() -> None:
+def test_member_with_no_messages_to_recover_replies_ready_to_the_coordinators_recover_request() -> None:
     member, output = started(SECOND, FIRST)
     view = ViewId(5, A)
     member.on_propose(NOW_US, output, FIRST, Propose(view, (FIRST, SECOND)))
@@ -366,7 +366,7 @@ def test_node_whose_membership_id_collides_with_a_peers_takes_a_new_id_before_me
 
 
 @pytest.mark.parametrize(("value", "code"), [(0, "engine.left"), (KILL_REASON_NODE_REMOVED, "engine.removed")])
-def test_node_that_is_told_to_leave_reports_whether_it_was_removed(value: int, code: str) -> None:
+def test_node_killed_by_an_operator_halts_with_a_report_that_says_whether_it_was_removed(value: int, code: str) -> None:
     world = CheckedEngines(1, 2)
     world.start(A)
     world.start(B)

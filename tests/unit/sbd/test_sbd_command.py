@@ -171,7 +171,7 @@ def test_accessing_sbd_disks_leaves_no_child_processes_behind(disk: Path) -> Non
 
 
 @pytest.mark.slow
-def test_watch_refuses_without_a_disk_or_watchdog(disk: Path, tmp_path: Path) -> None:
+def test_sbd_watch_exits_with_an_error_if_the_disk_or_the_watchdog_is_missing(disk: Path, tmp_path: Path) -> None:
     code, _, err = sbd(f"-R -s 0 -d /nonexistent -p {tmp_path}/pid watch")
     assert code == 1
     assert "no disk could be read for 0 s" in err

@@ -1,6 +1,6 @@
 """Chooses the interface and prefix of a failover IP as IPaddr2's findif.sh does, and queries the kernel's network state.
 
-If this host has no place for the address, the operation fails with OCF_ERR_INSTALLED, so that the cluster tries another node.
+If no interface of this host fits the address, the operation fails with OCF_ERR_INSTALLED, so that another node is tried.
 """
 
 from __future__ import annotations
@@ -31,9 +31,11 @@ class AddressPlacement:
 
 
 def choose_address_placement(parameters: Parameters, network: NetworkState) -> AddressPlacement:
-    """Choose the interface and the prefix. The longest matching connected route wins, then the lowest metric, then the name.
+    """Choose the interface and prefix length for a failover IP.
 
-    Raise Refused with exit code 5 if this host has no place for the address, and with 6 if the label is too long.
+    The connected route with the longest matching prefix decides. Ties go to the lowest metric, and then to the interface name.
+
+    Raise Refused with exit code 5 if no interface fits the address, and with 6 if the label is too long.
     """
     interfaces = {i.name: i for i in network.interfaces}
     if parameters.nic and parameters.nic not in interfaces:
@@ -77,11 +79,13 @@ def interface_unusable_reason(placement: AddressPlacement, parameters: Parameter
 
 
 def has_route_to_network(placement: AddressPlacement, parameters: Parameters, network: NetworkState) -> bool:
-    """Return True if replies from the failover IP can still reach its network.
+    """Return True if the host still has a working route from the failover IP to its network.
 
-    A /32 has no route of its own. It needs the route of the host's own address, which a DHCP client may have removed. If the
-    host's address has moved to another interface, such as a new bridge, the failover IP's route on the old interface leads
-    nowhere and hides the right one. With `nic` set, the replies may take any route, so nothing is checked.
+    There are two ways to lose that route. A /32 address relies on the route of the host's own address, which a DHCP client may
+    remove. Or the host's own address moves to another interface, such as a new bridge. The failover IP's route on the old
+    interface then leads nowhere, and hides the working route.
+
+    If the parameter `nic` is set, replies may take any route, so nothing is checked.
     """
     if parameters.nic is not None:
         return True
@@ -98,7 +102,7 @@ def find_interface(name: str, network: NetworkState) -> Interface | None:
 
 
 def is_ethernet(interface: Interface | None) -> bool:
-    """Return True if the interface can send probes and announcements. Loopback and tunnels have no MAC."""
+    """Return True if the interface has a MAC address, and so can send ARP. Loopback and tunnel interfaces have none."""
     return interface is not None and len(interface.mac) == 6 and any(interface.mac)
 
 
@@ -108,7 +112,7 @@ def address_copies_on_host(ip: str, network: NetworkState) -> tuple[InterfaceAdd
 
 
 def address_on_chosen_interface(placement: AddressPlacement, network: NetworkState) -> InterfaceAddress | None:
-    """Return the copy of the address that has the interface and prefix of `placement`, if there is one."""
+    """Return the kernel's entry for the failover IP with the interface and prefix of `placement`, or None if there is none."""
     return next(
         (
             c
@@ -142,7 +146,7 @@ def is_hosts_own_address(address: InterfaceAddress) -> bool:
 
 
 def same_address_placed_elsewhere(placement: AddressPlacement, network: NetworkState) -> tuple[InterfaceAddress, ...]:
-    """Return the assignments of the address that differ from `placement` in their interface or prefix length."""
+    """Return the kernel's entries for the failover IP that have another interface or prefix length than `placement`."""
     return tuple(
         c
         for c in address_copies_on_host(placement.ip, network)
@@ -188,13 +192,12 @@ def add_address_effects(
 def routes_to_restore(
     lost_routes: Iterable[SourcedRoute], held_ips: Collection[str], network: NetworkState
 ) -> Iterator[SourcedRoute]:
-    """Yield the routes to add again after the kernel deleted them because their source address, a failover IP, was removed.
+    """Yield the routes to add again, out of those that the kernel deleted along with their source address, a failover IP.
 
-    If that failover IP is in `held_ips`, all its routes come back unchanged.
+    If the host holds that failover IP again (`held_ips`), all its routes are restored unchanged.
 
-    Otherwise only the routes that the host had before come back, with the host's own address as their source. Nothing else
-    would restore them, because IPsrcaddr's stop does nothing once the failover IP is gone. The host would then stay off its
-    network.
+    Otherwise only the host's original routes are restored, with the host's own address as their source. Without them the host
+    would stay off its network: IPsrcaddr's stop action does nothing once the failover IP is gone.
 
     Directly connected routes come first, because a route through a gateway needs one.
     """

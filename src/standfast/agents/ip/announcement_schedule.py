@@ -8,13 +8,15 @@ from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, US_PER_S
 
 FIRST_BURST_OFFSETS_US = tuple(ms * US_PER_MS for ms in (0, 50, 150, 400, 1_100, 2_500, 5_000, 11_000))
-"""The times, after an address is added, of its first burst of gratuitous ARP. The burst outlasts OVN's back-off for address
-claims, which is at most 10 s.
+"""When the first gratuitous ARPs are sent, counted from the moment that the address is added.
+
+The last one comes after 11 s, because OVN may ignore a new claim to an address for up to 10 s (its back-off).
 """
 
 ANNOUNCEMENT_PERIOD_US = 15 * US_PER_S
-"""The interval between gratuitous ARP announcements after the first burst. They repair ARP caches after a partition that no
-node detected.
+"""The interval at which gratuitous ARP is repeated after the first burst.
+
+The repeats correct the neighbours' ARP caches after a network partition that no node detected.
 """
 
 ANNOUNCEMENT_GAP_US_MIN = 20 * US_PER_MS
@@ -23,11 +25,12 @@ ANNOUNCEMENT_GAP_US_MIN = 20 * US_PER_MS
 
 @dataclass(frozen=True, slots=True)
 class AnnouncementSchedule:
-    """The times at which gratuitous ARP is sent for a failover IP: often at first, and then rarely for as long as the address
-    is held.
+    """The times at which gratuitous ARP is sent for a failover IP: often at first, then rarely while the address is held.
 
-    The first announcements are frequent because a lost frame costs a client its ARP timeout. `burst` announcements are due
-    after `begun_us`, and `refresh_left` more are due because of the last monitor operation.
+    The first announcements are frequent because a client that misses them must wait for its ARP timeout.
+
+    `burst` is the number of these first announcements, which start at `begun_us`. `refresh_left` counts the extra
+    announcements that the last monitor operation requested and that are still to be sent.
 
     Invariant: `due_us` is at least ANNOUNCEMENT_GAP_US_MIN after the last announcement.
     """

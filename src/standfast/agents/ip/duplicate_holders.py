@@ -35,13 +35,16 @@ RELEASE_DELAY_IF_CONNECTED_US = 200 * US_PER_MS
 RELEASE_DELAY_IN_SAME_PARTITION_US = 400 * US_PER_MS
 
 ADDRESS_CONFLICT_DURATION_US_MAX = 2 * US_PER_S
-"""A conflict over a held address that lasts longer than this is treated as a new conflict, so its delays start again."""
+"""How long two hosts' claims to one failover IP count as the same conflict.
+
+A later claim begins a new conflict, and the delay before this node gives up the address starts again.
+"""
 
 LONG_PROBE_SERIES_US_MIN = US_PER_S
-"""If another node keeps probing for this node's failover IP for this long, it must have received replies.
+"""How long a peer must keep sending ARP probes for this node's failover IP, to show that it doubts this node's health.
 
-Unanswered ARP probes end after a tenth of this time. A node goes on probing despite replies only if it doubts that the holder
-can serve clients.
+A peer that gets no reply stops probing after a tenth of this time. It goes on despite replies only if it doubts that the
+holder can serve clients.
 """
 
 PEER_PROBE_SERIES_GAP_US_MAX = 500 * US_PER_MS
@@ -54,9 +57,9 @@ class HolderPrecedence(IntEnum):
     If two nodes in the same partition both hold the address, the one with the lower value gives it up.
     """
 
-    NEWCOMER = 0  # The address was started on this node while the cluster may have been split.
+    NEWCOMER = 0  # This node started the failover IP at a time when the cluster may have been split.
     INCUMBENT = 1  # This node already held the failover IP before the latest suspected cluster split began.
-    MAJORITY = 2  # This node has been in a majority ever since the address was started.
+    MAJORITY = 2  # This node has been in the majority partition ever since it started the failover IP.
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,8 +78,9 @@ class DuplicateAddressConflict:
 
 @dataclass(frozen=True, slots=True)
 class PeerArpProbeSeries:
-    """An uninterrupted series of ARP probes that another node sent, from `since_us` to `last_us`, for an address that this
-    node holds.
+    """An uninterrupted series of ARP probes that another node sent for a failover IP that this node holds.
+
+    The first probe arrived at `since_us`, and the latest at `last_us`.
     """
 
     since_us: int = 0
@@ -88,11 +92,10 @@ class PeerArpProbeSeries:
         return PeerArpProbeSeries(now_us, now_us)
 
     def is_long_series_just_ended(self, now_us: int) -> bool:
-        """Return True if another node has just stopped probing for this node's failover IP after LONG_PROBE_SERIES_US_MIN or
-        more.
+        """Return True if a peer has been probing this node's failover IP for LONG_PROBE_SERIES_US_MIN or more, until just now.
 
-        A node probes that long only if the holder answers ARP but no pings. The probing node then concludes that the holder
-        cannot serve clients.
+        A peer probes that long only if this node answers ARP but not pings. The peer then concludes that this node cannot
+        serve clients.
         """
         return self.last_us - self.since_us >= LONG_PROBE_SERIES_US_MIN and now_us - self.last_us < PEER_PROBE_SERIES_GAP_US_MAX
 
@@ -100,11 +103,10 @@ class PeerArpProbeSeries:
 def duplicate_address_release_delay_us(
     precedence: HolderPrecedence, *, is_split_possible: bool, was_isolated: bool, has_witnesses: bool, has_higher_mac: bool
 ) -> int | None:
-    """Return how long this node keeps a failover IP after another node is first found to hold it too, or None to keep it for
-    good.
+    """Return how long this node keeps a failover IP after it finds that another node holds the address too.
 
-    A node that was isolated, or that has the higher MAC, gives the address up sooner. The module's docstring has a table of
-    the delays.
+    None means that this node never gives the address up. A node that was isolated, or that has the higher MAC, gives it up
+    sooner. The module's docstring has a table of the delays.
     """
     if was_isolated and has_higher_mac:
         return 0

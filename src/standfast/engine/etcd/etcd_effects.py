@@ -46,8 +46,8 @@ class SessionOpened:
 class KeysChanged:
     """Event: the etcd watch has delivered changes of keys, in revision order and without gaps.
 
-    In some etcd versions, a former leader can revoke leases that are still valid. `may_revoke` is True if that may be
-    happening. A node whose key was deleted may then still be alive.
+    In some etcd versions, a former etcd leader can wrongly revoke valid leases, which deletes the keys of nodes that are
+    alive. `may_revoke` is True if that may be happening now.
     """
 
     entries: tuple[KeyChange, ...]
@@ -58,7 +58,7 @@ class KeysChanged:
 class LeaseRenewed:
     """Event: etcd granted the lease renewal that was sent at `sent_us`.
 
-    `view_revision` is the revision of the view key, from a linearisable read after the renewal.
+    `view_revision` is the revision of the key that holds the cluster membership. It is read linearisably after the renewal.
     """
 
     sent_us: int
@@ -67,8 +67,9 @@ class LeaseRenewed:
 
 @dataclass(frozen=True, slots=True)
 class MessageBatchWriteAnswered:
-    """Event: etcd has answered the last PutMessageBatch. `taken` is False if the batch was not written because the view had
-    changed. A write that gets no answer is retried.
+    """Event: etcd has answered the last PutMessageBatch.
+
+    `taken` is False if the batch was not written because the cluster membership had changed. An unanswered write is retried.
     """
 
     taken: bool
@@ -84,7 +85,7 @@ class WriteRefused:
 
 @dataclass(frozen=True, slots=True)
 class SessionClosed:
-    """Event: the session ended because the lease was lost, the history was compacted, or etcd closed it."""
+    """Event: this node's etcd session has ended. Its lease was lost, etcd compacted unread history, or etcd closed it."""
 
 
 EtcdInput = SessionOpened | KeysChanged | LeaseRenewed | MessageBatchWriteAnswered | WriteRefused | SessionClosed
@@ -92,14 +93,18 @@ EtcdInput = SessionOpened | KeysChanged | LeaseRenewed | MessageBatchWriteAnswer
 
 @dataclass(frozen=True, slots=True)
 class KeepAlive:
-    """Effect: renew the lease and read the view's revision. Success produces LeaseRenewed, and failure produces no event."""
+    """Effect: renew this node's etcd lease, and read the revision of the key that holds the cluster membership.
+
+    Success produces LeaseRenewed. Failure produces no event.
+    """
 
 
 @dataclass(frozen=True, slots=True)
 class ProposeView:
-    """Effect: write the view if the view key and the listed node keys are still at the given revisions (0 means absent).
+    """Effect: write a new cluster membership (view) to etcd with a compare-and-swap.
 
-    All nodes learn of the successful proposal through their watch.
+    The write succeeds only if the membership key is still at `view_revision`, and each node's key at its revision in `nodes`.
+    Revision 0 means that the key is absent. All nodes learn of a successful write through their etcd watch.
     """
 
     value: bytes
@@ -109,7 +114,10 @@ class ProposeView:
 
 @dataclass(frozen=True, slots=True)
 class PutMessageBatch:
-    """Effect: write a message batch if the view key is still at `view_revision`. The answer is MessageBatchWriteAnswered."""
+    """Effect: write a batch of messages to etcd, unless the cluster membership has changed since `view_revision`.
+
+    The result arrives as MessageBatchWriteAnswered.
+    """
 
     value: bytes
     view_revision: int
@@ -153,9 +161,11 @@ T = TypeVar("T")
 class NodeRecord(msgspec.Struct, frozen=True, array_like=True):
     """The value of the etcd key by which a node announces that it is alive.
 
-    `boot` identifies the run of the node's manager process. `address` is the host's address, and `listed` holds the (id,
-    address) pairs of its nodelist. `seq` is the highest view number that the node has used, possibly while alone. Releases
-    before 0.3.0 write only `boot`.
+    `boot` identifies the current run of the node's manager process. `address` is the host's address. `listed` holds the (id,
+    address) pairs of the node's nodelist. `seq` is the highest membership number that the node has used, including memberships
+    of that node alone.
+
+    Releases before 0.3.0 write only `boot`.
     """
 
     boot: int
@@ -173,7 +183,10 @@ class ViewRecord(msgspec.Struct, frozen=True, array_like=True):
 
 
 class MessageBatch(msgspec.Struct, frozen=True, array_like=True):
-    """A batch of one sender's messages in view `seq`. `number` counts from 1 in each view, and is used to drop duplicates."""
+    """A batch of messages that one node sent during the cluster membership numbered `seq`.
+
+    `number` counts that node's batches from 1 in each membership, so that receivers can drop duplicates.
+    """
 
     seq: int
     number: int
@@ -223,7 +236,11 @@ def message_key(prefix: str, node: NodeId) -> str:
 
 
 def parse_key(prefix: str, key: str) -> tuple[str, NodeId]:
-    """Parse a key into ("nodes", node), ("said", node) or ("view", 0). Return ("", 0) for a foreign key."""
+    """Parse an etcd key of this cluster into its kind and node id.
+
+    The result is ("nodes", node) for a NodeRecord, ("said", node) for a MessageBatch, or ("view", 0) for the ViewRecord. Any
+    other key gives ("", 0).
+    """
     rest = key.removeprefix(f"{prefix}/") if key.startswith(f"{prefix}/") else ""
     if rest == "view":
         return "view", NodeId(0)
@@ -234,9 +251,9 @@ def parse_key(prefix: str, key: str) -> tuple[str, NodeId]:
 
 
 WATCH_STALLS_MAX = 3
-"""An etcd watch counts as dead if it has fallen behind and made no progress in more than this many checks.
+"""How many checks in a row may find the etcd watch behind and not advancing, before the watch counts as dead.
 
-The limit doubles each time the watch is replaced.
+`WatchProgress` doubles its limit each time it declares a watch dead, until a watch has caught up.
 """
 
 
@@ -287,11 +304,14 @@ class WatchProgress:
                 self._keys[entry.key] = entry.revision
 
     def snapshot_position(self) -> WatchPosition:
-        """Return a snapshot of the watch position. Call this before requesting the key list."""
+        """Return what the etcd watch has delivered so far. Call this before fetching the list for `compare_with_key_list`."""
         return WatchPosition(self.revision, dict(self._keys))
 
     def compare_with_key_list(self, position: WatchPosition, revision: int, keys: Mapping[str, int]) -> WatchCheckResult:
-        """Compare etcd's key list at `revision` with the snapshot `position`. `keys` maps each key to its last revision."""
+        """Detect a dead watch or a restored etcd, by comparing etcd's keys with what the watch had delivered (`position`).
+
+        `keys` is etcd's key list at `revision`. It maps each key to the revision of its last change.
+        """
         if revision < position.revision or any(
             at <= position.revision and position.keys.get(key) != at for key, at in keys.items()
         ):
@@ -307,9 +327,9 @@ class WatchProgress:
         return WatchCheckResult.SILENT
 
     def advance_if_nothing_missed(self, revision: int, keys: Mapping[str, int]) -> bool:
-        """Move the watch position forward to `revision` if that skips no change, and return True if so.
+        """Count etcd's history as read up to `revision`, if the watch has missed no change. Return True in that case.
 
-        `keys` is etcd's key listing at `revision`, which shows whether any change was missed.
+        `keys` is etcd's key list at `revision`. No change was missed if it equals the keys that the watch has delivered.
         """
         if keys != self._keys:
             return False

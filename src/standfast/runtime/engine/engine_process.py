@@ -96,7 +96,9 @@ QuorumDeviceFactory = Callable[
 DATAGRAM_BYTES_MAX = 65_535
 DATAGRAMS_PER_WAKE = 64
 MANAGER_STOP_TIMEOUT_S = 3.5
-"""How long a stopping engine waits for its manager. The supervisor kills an engine that takes 4 s to stop."""
+"""How long a stopping engine waits for the manager to stop first. The limit stays below the 4 s after which the engine's
+supervisor kills it.
+"""
 
 OLD_SOCKET_LINGER_S = 10.0
 SOCKET_ERRORS_PER_WAKEUP_MAX = 1024
@@ -185,7 +187,7 @@ class EngineHost:
             self._sockets.append(self._open_socket(link, address, may_lack=True))
             self._echoes.append(self._open_echo_socket(link, address))
 
-        self._perform(self._engine.start(now_us()))  # Start the engine before any client can connect.
+        self._perform(self._engine.start(now_us()))  # Start the engine before the manager or a tool can connect.
         watch = AddressWatch(loop, lambda address, mac: self._step_engine(AddressClaimed(address, mac)), self._report)
         watch.watch([address for address, _ in self._binds])
         ring = await _listen(self._ring_path, self._serve_manager)
@@ -209,16 +211,23 @@ class EngineHost:
         return sock
 
     def _bind_new_addresses(self, addresses: tuple[Address, ...]) -> None:
-        """Bind this node's new addresses ahead of a change, because peers may apply the change first. Raises Refused."""
+        """Bind UDP sockets to the addresses that a proposed corosync.conf gives this node. Raise Refused if that fails.
+
+        The sockets are bound in advance, because peers may apply the change first and send to the new addresses.
+        """
         for link, (old, new) in enumerate(zip(self._binds, addresses, strict=False)):
             if old != new and new not in self._prepared:
                 self._prepared[new] = self._reuse_retired_socket(new) or self._open_socket(link, new)
-        # A newly added link is used only after a restart. Check now that its address can be bound.
+        # If the new corosync.conf adds a link, the engine uses that link only after a restart.
+        # Bind the link's address briefly now, so that an unusable address is refused at once.
         for further in addresses[len(self._binds) :]:
             _bind(further).close()
 
     def _reuse_retired_socket(self, address: Address) -> socket.socket | None:
-        """Take back an old socket on `address` that was scheduled to be closed, and return it. Return None if there is none."""
+        """Return the socket on `address` that is no longer in use but still open, and cancel its delayed close.
+
+        Return None if there is no such socket.
+        """
         for each in self._former:
             if isinstance(each, socket.socket) and each.getsockname()[:2] == address:
                 self._former.remove(each)
@@ -226,7 +235,10 @@ class EngineHost:
         return None
 
     def _rebind(self, addresses: tuple[Address, ...]) -> None:
-        """Switch to sending from `addresses`. Keep reading the old sockets for a while, because peers may still send to them."""
+        """Move each link to its new local address in `addresses`, after corosync.conf has changed.
+
+        The old sockets are read for OLD_SOCKET_LINGER_S more, because peers may still send to the old addresses.
+        """
         self._bind_new_addresses(addresses)
         for link, (old, new) in enumerate(zip(self._binds, addresses, strict=False)):
             if old != new:
@@ -234,7 +246,7 @@ class EngineHost:
                 self._sockets[link], self._echoes[link] = self._prepared.pop(new), self._open_echo_socket(link, new)
                 self._binds = (*self._binds[:link], new, *self._binds[link + 1 :])
                 self._close_sockets_later(former)
-        # Close the sockets that were bound in advance for a change of corosync.conf that was then rejected.
+        # Close the unused sockets that `_bind_new_addresses` opened for a change of corosync.conf that was rejected.
         self._close_sockets_later(list(self._prepared.values()))
         self._prepared.clear()
 
@@ -276,7 +288,7 @@ class EngineHost:
                 _, writer = await asyncio.open_unix_connection(self._ring_path.with_name("manager.sock"))
                 with contextlib.closing(writer):
                     writer.write(b'{"id": 1, "verb": "node.shutdown", "by_engine": true}\n')
-                    # Wait until this task is cancelled, which happens when the engine has left the cluster.
+                    # Wait forever: the timeout ends this wait, or the task is cancelled once the engine has left.
                     await asyncio.Future()
         what = "the engine is stopping although the manager is still running"
         why = "the manager goes on stopping this node's resources, and the other nodes treat this node as lost"
@@ -328,7 +340,8 @@ class EngineHost:
     async def _open_or_close_quorum_device(self, config: ClusterConfig) -> None:
         """Connect to a quorum device that a reload has added, or disconnect from one that it has removed."""
         async with self._device_change:
-            # Use a thread, because importing the quorum device's modules would delay the heartbeats.
+            # Creating the factory imports the quorum device's modules, which is slow.
+            # Do that in a thread, so that the event loop goes on sending heartbeats.
             factory = await asyncio.to_thread(self._device_factory_for, config)
             if self._third_vote is None:
                 self._open_quorum_device(factory)
@@ -337,8 +350,8 @@ class EngineHost:
                 await removed.close()
 
     def _send_to_quorum_device(self, request: AskThirdVote | ReleaseThirdVote) -> None:
-        # Remember the last request for a vote, because a configuration reload may just be adding a quorum device.
-        # The new device gets this request as soon as its connection is open.
+        # A reload of corosync.conf may be adding a quorum device that is not connected yet.
+        # Keep the latest vote request, so that `_open_quorum_device` can send it to the new device.
         self._last_device_request = request
         if self._third_vote is not None:
             self._third_vote.perform(request)
@@ -399,8 +412,9 @@ class EngineHost:
                 return
 
     def _read_errors(self, link: int, sock: socket.socket) -> None:
-        """Drain the socket's error queue (IP_RECVERR in ip(7)). Report "port unreachable" to the engine, and ignore other
-        errors.
+        """Read the ICMP errors that are queued on the socket (IP_RECVERR in ip(7)).
+
+        "Port unreachable" is reported to the engine. Other errors are ignored.
         """
         for _ in range(SOCKET_ERRORS_PER_WAKEUP_MAX):
             try:
@@ -446,7 +460,7 @@ class EngineHost:
 
     async def _serve_manager(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         if self._client is not None:
-            self._client.transport.abort()  # A new manager process replaces the previous one.
+            self._client.transport.abort()  # A new manager has connected, so drop the connection to the old one.
         self._client, self._client_wants_reports = writer, False
         buffer = engine_protocols.FrameBuffer()
         try:
@@ -513,8 +527,8 @@ class EngineHost:
     # ---- tools ---------------------------------------------------------------------------------------------------
 
     def _on_tool_request(self, caller: Caller, request: Json) -> None:
-        # Both verbs reload corosync.conf, but engine.change also carries the file's new contents.
-        # The verbs are separate because engines of older releases know only engine.reload.
+        # The request engine.reload rereads corosync.conf, and engine.change also supplies the file's new contents.
+        # They are two requests because engines of older releases understand only engine.reload.
         if request["verb"] in ("engine.reload", "engine.change"):
             self._reloading.on_reload_request(caller, request, self._step_engine, self._tools.send)
             return
@@ -550,7 +564,8 @@ class EngineHost:
                 request,
                 error("engine.bad-adjustment", f"cannot adjust {verb!r}", "", f"one of {', '.join(OPERATOR_COMMAND_NAMES)}"),
             )
-        # Refuse to leave the cluster while the manager is connected, unless forced (`value`).
+        # Refuse to leave the cluster while the manager is connected, because its resources would keep running.
+        # A nonzero `value` stands for --force and overrides the refusal.
         # Pacemaker vetoes a shutdown of Corosync in the same way.
         if verb == "leave" and self._client is not None and not value:
             what = "refusing to leave: the manager is running, so services would stay up here while others start them"
@@ -615,7 +630,10 @@ async def _listen(
 
 
 def _has_datagram_or_error(sock: socket.socket) -> bool:
-    """Return True if more can be read. This is cheaper than two failing reads, one for each of the socket's queues."""
+    """Return True if a datagram or an ICMP error is waiting on the socket.
+
+    One poll is cheaper than two failing reads, one of the receive queue and one of the error queue.
+    """
     poll = select.poll()
     poll.register(sock, select.POLLIN)
     return bool(poll.poll(0))
@@ -657,8 +675,9 @@ def _bind(address: Address, *, may_lack: bool = False) -> socket.socket:
 
 _IP_MTU_DISCOVER, _IPV6_MTU_DISCOVER = 10, 23
 _PMTUDISC_WANT, _PMTUDISC_PROBE = 1, 3
-"""Path MTU modes (ip(7), ipv6(7)). WANT, the default, fragments to fit the path. PROBE never fragments and ignores the path
-MTU.
+"""Values of the socket option IP_MTU_DISCOVER (ip(7), ipv6(7)).
+
+WANT, the default, fragments a datagram to fit the path MTU. PROBE never fragments, and ignores the path MTU.
 """
 
 _IP_RECVERR = 11

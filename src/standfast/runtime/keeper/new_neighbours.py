@@ -1,9 +1,9 @@
 """Notices when a new host appears in the kernel's neighbour (ARP) table.
 
-Nodes test their own connectivity by probing hosts on the network. The node that holds a failover IP tells the other nodes
-which hosts it has seen, and this module lets it report a new host at once.
+Nodes test their own connectivity by probing hosts on the network. The node that holds a failover IP sends the other nodes a
+short list of hosts to probe. This module lets it add a new host to that list at once.
 
-The netlink socket is open only while the list of hosts for some interface is not full.
+The netlink socket is open only while the list for some interface has room for more hosts.
 """
 
 from __future__ import annotations
@@ -48,8 +48,8 @@ class NewNeighbourWatch:
             self._socket = None
 
     def _on_readable(self, sock: socket.socket) -> None:
-        # A lost netlink notification (ENOBUFS) only delays telling the other nodes about a new neighbour.
-        # The other nodes also receive the list of neighbours whenever the failover IP is announced.
+        # Ignore errors such as a lost netlink notification (ENOBUFS).
+        # The other nodes then learn of the new neighbour later, when the failover IP is next announced.
         with contextlib.suppress(OSError, Malformed):
             for _ in range(FRAMES_PER_WAKEUP_MAX):
                 for kind, _flags, message in rtnl.split_messages(sock.recv(_NOTIFICATION_BYTES_MAX)):

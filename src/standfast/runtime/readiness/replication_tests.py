@@ -1,4 +1,4 @@
-"""Asks the database servers on this host how they replicate. diagnosis/replication_state.py judges the answers."""
+"""Queries the replication status of the database servers on this host. diagnosis/replication_state.py evaluates it."""
 
 from __future__ import annotations
 
@@ -24,9 +24,7 @@ from standfast.diagnosis.replication_state import PatroniCluster, PatroniMember,
 REPLY_BYTES_MAX = 1024 * 1024
 HTTP_TIMEOUT_S = 5.0
 PATRONI_REPLICAS_QUERIED_MAX = 4
-"""At most this many lagging Patroni replicas are asked for their replication position, because each request may take
-HTTP_TIMEOUT_S.
-"""
+"""How many lagging Patroni replicas one check may ask for their WAL position. Each request may take HTTP_TIMEOUT_S."""
 _PATRONI_LEADER_PATHS = ("/primary", "/master", "/leader", "/read-write")
 _GALERA_LOGIN_FILES = ("/etc/sysconfig/clustercheck", "/etc/default/clustercheck")
 """The files from which the galera agent reads its database login, unless the resource's parameters specify one."""
@@ -82,7 +80,11 @@ def _read_setting_from_file(path: str, name_pattern: str) -> str:
 
 
 def _patroni_problems(check_url: str, node: str) -> Iterable[Problem]:
-    """Return Patroni's replication problems if `check_url` is a health check for the Patroni leader and this node leads."""
+    """Return the replication problems of a Patroni cluster, if this node is its leader.
+
+    `check_url` is the URL of a health-check resource. Nothing is checked unless it is one of Patroni's leader endpoints, such
+    as `/primary`.
+    """
     api = _http_target(check_url)
     if api is None or api.path.partition("?")[0] not in _PATRONI_LEADER_PATHS:
         return ()

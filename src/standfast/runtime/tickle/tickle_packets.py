@@ -19,9 +19,9 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from enum import IntEnum
 
 CHALLENGE_ACKS_PER_CLIENT_MAX = 200
-"""The most challenge ACKs (RFC 5961) that one sending thread may provoke from one client.
+"""The most SYN-ACK tickles that one thread sends to one client. Each makes the client send a challenge ACK (RFC 5961).
 
-Linux 4.7 to 5.19 limits them to 500 or more a second, and the two sending threads together must stay below that.
+A client on Linux 4.7 to 5.19 may send as few as 500 challenge ACKs a second. Both sending threads together must stay below that.
 """
 
 _TCP, _HOP_LIMIT, _DONT_FRAGMENT, _WINDOW = 6, 64, 0x4000, 1024
@@ -44,11 +44,11 @@ def tickle_packets_for_clients(
 ) -> Iterator[bytes]:
     """Yield one tickle packet for each connection. A tickle is a TCP segment that leads to the reset of a dead connection.
 
-    A client answers a SYN-ACK with a challenge ACK (RFC 5961), but limits how many of those it sends. It also answers only one
-    tickle per connection in half a second (tcp_invalid_ratelimit). A SYN-ACK beyond the limit would waste that chance.
+    Each client gets a SYN-ACK for its first CHALLENGE_ACKS_PER_CLIENT_MAX connections, and a plain ACK for the rest.
+    `is_fallback` swaps the two kinds, for a second attempt.
 
-    Each client therefore gets a SYN-ACK for its first CHALLENGE_ACKS_PER_CLIENT_MAX connections, and a plain ACK for the rest.
-    With `is_fallback`, the two kinds are swapped.
+    SYN-ACKs are capped because a client limits the challenge ACKs (RFC 5961) with which it answers them. An unanswered SYN-ACK
+    would also delay the next tickle: a client answers only one per connection in half a second (tcp_invalid_ratelimit).
     """
     first, rest = (TickleKind.ACK, TickleKind.SYN_ACK) if is_fallback else (TickleKind.SYN_ACK, TickleKind.ACK)
     for client, ports in ports_by_client.items():

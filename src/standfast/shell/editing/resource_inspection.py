@@ -145,7 +145,7 @@ def trace(configuration: Configuration, selection: TracedOperations) -> None:
             raise Refused(error("shell.no-operation", what, "", f"crm configure show {quoted(selection.resource)}"))
         found.append(_new_operation(configuration, element, name))
 
-    if not selection.operation:  # When all operations are traced, list the newly added ones first, as crmsh does.
+    if not selection.operation:  # As in crmsh, tracing a whole resource puts the added <op> elements first.
         element.find("operations")[:] = [*found[known:], *found[:known]]  # type: ignore[index]
     for op in found:
         set_attribute(configuration, op, INSTANCE_ATTRIBUTES_TAG, TRACE_PARAMETER, "1")

@@ -56,9 +56,9 @@ def switch_to_shadow_cib(session: CommandContext, name: str) -> None:
 
 
 class CibLevel(Level):
-    """The `cib` level, which manages shadow CIBs (drafts of the configuration).
+    """The shell level `crm cib`, which manages shadow CIBs (drafts of the configuration).
 
-    The name of the one in use is kept in an environment variable, so that the other tools use it too.
+    The name of the shadow CIB in use is kept in an environment variable, so that other tools work on it too.
     """
 
     name = "cib"
@@ -294,9 +294,10 @@ class CibStatusLevel(Level):
         return self._save_status_if_shell_exits()
 
     def _save_status_if_shell_exits(self) -> bool:
-        """Save the simulated cluster status, so that it is not lost when the shell exits after this command.
+        """Save the simulated cluster status if the shell runs a single command from its arguments, and so is about to exit.
 
-        It is written back to the file or shadow CIB that it came from. If it came from the live cluster, only print a warning.
+        The status is written back to the file or shadow CIB that it came from. If it came from the live cluster, only a
+        warning is printed.
         """
         found = self.session.simulated_status
         if found is None or not self.session.is_from_command_line:

@@ -70,8 +70,9 @@ class OptionsLevel(Level):
 
 
 def _preference_name(word: str) -> str:
-    """Return the canonical name of a preference written as `check-mode`, `check_mode` or `core.check_mode`. Raise Refused if
-    unknown.
+    """Return the canonical name of a preference written as `check-mode`, `check_mode` or `core.check_mode`.
+
+    Raise Refused if there is no such preference.
     """
     plain = word.replace("_", "-")
     for name, place in PREFERENCES.items():

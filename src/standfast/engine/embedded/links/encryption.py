@@ -11,8 +11,7 @@ can impersonate that node.
 The associated data is the header plus the receiver's id, which binds a datagram to its receiver, sender, link and kind. The
 nonce is the counter and is never random. Each key has a single sender, whose counter only increases.
 
-AES-GCM was chosen over ChaCha20-Poly1305 because it is 2.5 times as fast for 100 to 1400 bytes on processors with AES
-instructions.
+AES-GCM was chosen over ChaCha20-Poly1305 because it is 2.5 times as fast for 100 to 1400 bytes on CPUs with AES instructions.
 """
 
 from __future__ import annotations
@@ -38,15 +37,16 @@ AUTHKEY_BYTES_MAX = 4096
 """The longest authkey accepted. The minimum and maximum are the same as in corosync-keygen and Corosync."""
 
 BOOT_ID_BYTES = 16
-"""The length of a boot id: 128 random bits that an engine chooses at startup."""
+"""The length of a boot id: 128 random bits that the engine process chooses at startup to identify this run of it."""
 
 FINGERPRINT_BYTES = 4
 SESSION_TAG_BYTES = 8
 
 
 class AuthKey:
-    """The secret content of an authkey file, hidden from repr(). The constructor raises Refused unless it has 128 to 4096
-    bytes.
+    """The secret content of an authkey file, hidden from repr().
+
+    The constructor raises Refused unless the key has 128 to 4096 bytes.
     """
 
     __slots__ = ("_secret",)
@@ -127,9 +127,10 @@ class ClusterKey:
         return AESGCM(self._hkdf_expand(info, 32))
 
     def derive_traffic_key(self, sender: NodeId, sender_boot: bytes, receiver: NodeId, receiver_boot: bytes) -> TrafficKey:
-        """Derive the key for data from `sender` to `receiver`.
+        """Derive the key that encrypts data from `sender` to `receiver`.
 
-        The key depends on both boot ids, so recorded datagrams cannot be replayed after either side restarts.
+        The key depends on both nodes' boot ids, which change at every start. Recorded datagrams therefore cannot be replayed
+        after either node restarts.
         """
         info = Writer().raw(b"traffic\0").u32(sender).raw(sender_boot).u32(receiver).raw(receiver_boot).done()
         secret = self._hkdf_expand(info, 32 + SESSION_TAG_BYTES)
@@ -171,7 +172,7 @@ _U32 = struct.Struct("!I")
 _KINDS: dict[int, LinkDatagramKind] = {kind.value: kind for kind in LinkDatagramKind}
 
 _DATA_DATAGRAM_PREFIX = MAGIC + bytes((VERSION, LinkDatagramKind.DATA))
-"""The first bytes of every DATA datagram, used as a fast path when parsing headers."""
+"""The first bytes of every DATA datagram. `parse_datagram_header` recognises this most common kind with one comparison."""
 
 DATA_OVERHEAD_BYTES = _DATA_HEADER.size + AUTH_TAG_BYTES
 
@@ -179,7 +180,8 @@ DATA_OVERHEAD_BYTES = _DATA_HEADER.size + AUTH_TAG_BYTES
 class DatagramHeader(Struct, frozen=True):
     """The plaintext header of a datagram, which is untrusted until decryption succeeds.
 
-    `name` is the session tag in a DATA datagram, and the key fingerprint in a handshake.
+    `name` tells the receiver which key decrypts the datagram. It is a `TrafficKey.tag` in a DATA datagram, and the authkey's
+    fingerprint in a handshake.
     """
 
     kind: LinkDatagramKind
