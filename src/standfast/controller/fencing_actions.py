@@ -403,10 +403,10 @@ class FencingActions:
                 case LogReport(report):
                     self._out.log(report)
 
-    def _new_history_record(self, name: str, request: fencing_effects.FenceRequested) -> fencing_effects.Record:
+    def _new_history_record(self, operation_id: str, request: fencing_effects.FenceRequested) -> fencing_effects.Record:
         """Return a pending history record for a fencing operation that starts at the current time."""
         about = (request.target, request.action, request.client, request.origin)
-        return fencing_effects.Record(name, *about, Phase.PENDING, began_s=self._out.now.wall_s, start=request.start)
+        return fencing_effects.Record(operation_id, *about, Phase.PENDING, began_s=self._out.now.wall_s, start=request.start)
 
     def _broadcast_record(self, record: fencing_effects.Record) -> None:
         self._out.propose(event=FencingRecorded(record, ()), expected=True)

@@ -86,27 +86,29 @@ def agent_of(request: DaemonRequest) -> Agent | None:
     return Agent(standard, request.about.get("lrmd_provider", ""), request.about.get("lrmd_type", ""))
 
 
-def parse_operation(asked: DaemonRequest, client: int, call_id: int, agent: Agent) -> ClientOperation:
+def parse_operation(exec_request: DaemonRequest, client: int, call_id: int, agent: Agent) -> ClientOperation:
     """Parse an exec request into an operation, separating CRM_meta_* values from the agent's parameters."""
-    attributes = asked.message.find("lrmd_calldata/lrmd_rsc/attributes")
+    attributes = exec_request.message.find("lrmd_calldata/lrmd_rsc/attributes")
     values = {} if attributes is None else {str(name): str(value) for name, value in attributes.attrib.items()}
     # A parameter whose name is not a valid XML attribute name is sent as a <param> element.
     for pair in attributes.iterfind("param") if attributes is not None else ():
         values[pair.get("name", "")] = pair.get("value", "")
     request = Request(
-        resource=asked.about.get("lrmd_rsc_id", ""),
+        resource=exec_request.about.get("lrmd_rsc_id", ""),
         agent=agent,
-        action=asked.about.get("lrmd_rsc_action", ""),
-        interval_ms=asked.duration_ms("lrmd_rsc_interval"),
-        timeout_ms=asked.duration_ms("lrmd_timeout"),
+        action=exec_request.about.get("lrmd_rsc_action", ""),
+        interval_ms=exec_request.duration_ms("lrmd_rsc_interval"),
+        timeout_ms=exec_request.duration_ms("lrmd_timeout"),
         parameters=tuple(sorted((name, value) for name, value in values.items() if not name.startswith(_META_PREFIX))),
         meta=tuple(
             sorted((name.removeprefix(_META_PREFIX), value) for name, value in values.items() if name.startswith(_META_PREFIX))
         ),
         transition_key=str(call_id),
-        start_delay_ms=asked.duration_ms("lrmd_rsc_start_delay"),
+        start_delay_ms=exec_request.duration_ms("lrmd_rsc_start_delay"),
     )
-    return ClientOperation(client, call_id, asked.about.get("lrmd_rsc_userdata_str", ""), asked.options, attributes, request)
+    return ClientOperation(
+        client, call_id, exec_request.about.get("lrmd_rsc_userdata_str", ""), exec_request.options, attributes, request
+    )
 
 
 def build_reply(rc: int, call_id: int, **more: str) -> Element:

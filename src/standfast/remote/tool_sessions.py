@@ -93,26 +93,26 @@ class ToolSessions:
         return () if waiting is None else self._replies(waiting.said, waiting.question.answer(reply))
 
     def _on_request(
-        self, number: int, said: ToolMessage, message: Element
+        self, request_id: int, tool_message: ToolMessage, message: Element
     ) -> tuple[AskManager | Reply | UnsupportedRequestReport, ...]:
-        server = self._servers[said.session]
+        server = self._servers[tool_message.session]
         if server == NODES and message.get("crm_task") == "hello":
             return ()
         if message.get("cib_clientname"):
-            self._clients[said.session] = message.get("cib_clientname", "")
+            self._clients[tool_message.session] = message.get("cib_clientname", "")
         if server == ATTRIBUTES:
             meaning = _translate_attrd(self._node, message)
         else:
-            meaning = _translate_crmd(self._node, message) if server == NODES else _translate_cib(said.session, message)
+            meaning = _translate_crmd(self._node, message) if server == NODES else _translate_cib(tool_message.session, message)
         if isinstance(meaning, ManagerQuery):
-            meaning.request.setdefault("client", self._clients.get(said.session, "a command"))
-            self._waiting[number] = _PendingRequest(said, meaning)
-            return (AskManager(number, meaning.request, said.user),)
+            meaning.request.setdefault("client", self._clients.get(tool_message.session, "a command"))
+            self._waiting[request_id] = _PendingRequest(tool_message, meaning)
+            return (AskManager(request_id, meaning.request, tool_message.user),)
         if isinstance(meaning, ToolAnswer):
-            return self._replies(said, meaning)
+            return self._replies(tool_message, meaning)
         what = message.get("task") or message.get("cib_op") or message.get("crm_task") or str(message.tag)
         report = notice("remote.unknown-request", f"a command on {self._node} asks {server} for {what}, which is not known here")
-        return UnsupportedRequestReport(report), Reply(said.session, None)
+        return UnsupportedRequestReport(report), Reply(tool_message.session, None)
 
     @staticmethod
     def _replies(message: ToolMessage, answer: ToolAnswer) -> tuple[Reply, ...]:

@@ -332,10 +332,10 @@ def _render_service_list(services: Sequence[ServiceView], search_text: str = "")
     )
 
 
-def _render_collapsed_list(ident: str, title: str, lines: Sequence[ServiceListEntry]) -> Html | None:
+def _render_collapsed_list(element_id: str, title: str, entries: Sequence[ServiceListEntry]) -> Html | None:
     return (
-        element("details", element("summary", title), _render_service_list_entries(lines), id=ident, class_="rest")
-        if lines
+        element("details", element("summary", title), _render_service_list_entries(entries), id=element_id, class_="rest")
+        if entries
         else None
     )
 
@@ -350,17 +350,17 @@ def _service_list_entries(services: Sequence[ServiceView]) -> list[ServiceListEn
     return [ServiceListEntry(top, tuple(members)) for top, members in found]
 
 
-def _render_service_list_entries(lines: Sequence[ServiceListEntry], *, is_open: bool = False) -> Html | None:
-    return element("ul", *(_render_service_list_entry(line, is_open=is_open) for line in lines)) if lines else None
+def _render_service_list_entries(entries: Sequence[ServiceListEntry], *, is_open: bool = False) -> Html | None:
+    return element("ul", *(_render_service_list_entry(line, is_open=is_open) for line in entries)) if entries else None
 
 
-def _render_service_list_entry(line: ServiceListEntry, *, is_open: bool) -> Html:
-    top = line.top
-    if not line.members:
+def _render_service_list_entry(entry: ServiceListEntry, *, is_open: bool) -> Html:
+    top = entry.top
+    if not entry.members:
         return element("li", _render_service_row(top))
-    members = element("ul", *(element("li", _render_service_row(member)) for member in line.members))
-    is_all_stopped = top.is_held_back and line.worst_status_severity == OFF
-    is_open = is_open or not (line.worst_status_severity == GOOD or is_all_stopped)
+    members = element("ul", *(element("li", _render_service_row(member)) for member in entry.members))
+    is_all_stopped = top.is_held_back and entry.worst_status_severity == OFF
+    is_open = is_open or not (entry.worst_status_severity == GOOD or is_all_stopped)
     fold = element("details", element("summary", _render_service_row(top)), members, id=f"group-{top.id}", open=is_open)
     return element("li", fold)
 

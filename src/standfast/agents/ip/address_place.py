@@ -154,8 +154,8 @@ def same_address_placed_elsewhere(placement: AddressPlacement, network: NetworkS
     )
 
 
-def remove_address_effect(copy: AddressPlacement | InterfaceAddress) -> DropAddress:
-    return DropAddress(copy.interface, copy.ip, copy.prefix)
+def remove_address_effect(address: AddressPlacement | InterfaceAddress) -> DropAddress:
+    return DropAddress(address.interface, address.ip, address.prefix)
 
 
 def add_address_effects(

@@ -210,12 +210,12 @@ def encode(value: NodeRecord | ViewRecord | MessageBatch) -> bytes:
     return msgspec.msgpack.encode(value)
 
 
-def decode(kind: type[T], data: bytes) -> T:
-    """Decode a stored value of type `kind`. Raise Malformed if it is invalid."""
+def decode(record_type: type[T], data: bytes) -> T:
+    """Decode a stored value of type `record_type`. Raise Malformed if it is invalid."""
     if len(data) > VALUE_BYTES_MAX:
         raise Malformed("etcd.value", f"{len(data)} bytes, at most {VALUE_BYTES_MAX} are allowed")
     try:
-        value = msgspec.msgpack.decode(data, type=kind)
+        value = msgspec.msgpack.decode(data, type=record_type)
     except DECODE_ERRORS as bad:
         raise Malformed("etcd.value", str(bad)) from bad
     if isinstance(value, ViewRecord) and len(value.members) > NODES_MAX:

@@ -250,21 +250,21 @@ class EngineHost:
         self._close_sockets_later(list(self._prepared.values()))
         self._prepared.clear()
 
-    def _close_sockets_later(self, former: Sequence[socket.socket | PingSocket]) -> None:
-        self._former += former
-        asyncio.get_running_loop().call_later(OLD_SOCKET_LINGER_S, self._close_retired_sockets, tuple(former))
+    def _close_sockets_later(self, retired_sockets: Sequence[socket.socket | PingSocket]) -> None:
+        self._former += retired_sockets
+        asyncio.get_running_loop().call_later(OLD_SOCKET_LINGER_S, self._close_retired_sockets, tuple(retired_sockets))
 
-    def _close_retired_sockets(self, former: Sequence[socket.socket | PingSocket]) -> None:
-        for each in former:
+    def _close_retired_sockets(self, retired_sockets: Sequence[socket.socket | PingSocket]) -> None:
+        for each in retired_sockets:
             if each in self._former:
                 self._former.remove(each)
                 self._close(each)
 
     @staticmethod
-    def _close(each: socket.socket | PingSocket) -> None:
-        if each.fileno() >= 0:
-            running_heartbeat_loop().direct.remove_reader(each.fileno())
-        each.close()
+    def _close(sock: socket.socket | PingSocket) -> None:
+        if sock.fileno() >= 0:
+            running_heartbeat_loop().direct.remove_reader(sock.fileno())
+        sock.close()
 
     def leave(self) -> None:
         """Leave the cluster cleanly: notify the peers at once, then halt the engine.
@@ -452,9 +452,9 @@ class EngineHost:
             return False
         return True
 
-    def _halt(self, why: Halt) -> None:
+    def _halt(self, halt: Halt) -> None:
         if self._halted is not None and not self._halted.done():
-            self._halted.set_result(why)
+            self._halted.set_result(halt)
 
     # ---- the manager's connection --------------------------------------------------------------------------------
 
@@ -639,11 +639,11 @@ def _has_datagram_or_error(sock: socket.socket) -> bool:
     return bool(poll.poll(0))
 
 
-def _is_port_unreachable(level: int, kind: int, extra: bytes) -> bool:
+def _is_port_unreachable(level: int, kind: int, control_data: bytes) -> bool:
     """Return True if the control message (struct sock_extended_err) is "port unreachable" from ICMP (origin 2) or ICMPv6 (3)."""
-    if (level, kind) not in ((socket.IPPROTO_IP, _IP_RECVERR), (socket.IPPROTO_IPV6, _IPV6_RECVERR)) or len(extra) < 5:
+    if (level, kind) not in ((socket.IPPROTO_IP, _IP_RECVERR), (socket.IPPROTO_IPV6, _IPV6_RECVERR)) or len(control_data) < 5:
         return False
-    number, origin = _SOCK_EXTENDED_ERR_STRUCT.unpack_from(extra)
+    number, origin = _SOCK_EXTENDED_ERR_STRUCT.unpack_from(control_data)
     return number == errno.ECONNREFUSED and origin in (2, 3)
 
 

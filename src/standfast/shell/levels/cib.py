@@ -184,17 +184,17 @@ def _live_cib_xml() -> str:
         return shadow_cibs.cluster_cib_xml(cluster)
 
 
-def _find_cib_file(word: str) -> str:
+def _find_cib_file(name_or_number: str) -> str:
     """Return the path of a CIB file, looking among the saved scheduler inputs too. Raise Refused if it does not exist."""
-    if os.path.isfile(word):
-        return word
+    if os.path.isfile(name_or_number):
+        return name_or_number
     folder = os.path.join(STATE_DIR, "pengine")
-    names = [word, *(f"pe-{kind}-{word}" for kind in ("input", "warn", "error"))]
+    names = [name_or_number, *(f"pe-{kind}-{name_or_number}" for kind in ("input", "warn", "error"))]
     for name in names:
         for path in (os.path.join(folder, name), os.path.join(folder, f"{name}.bz2")):
             if os.path.isfile(path):
                 return path
-    raise Refused(error("shell.file", f"there is no file {word}", f"neither here nor in {folder}"))
+    raise Refused(error("shell.file", f"there is no file {name_or_number}", f"neither here nor in {folder}"))
 
 
 class CibStatusLevel(Level):
