@@ -94,7 +94,7 @@ def test_after_split_brain_the_service_stays_on_the_host_that_clients_reached(la
 
 
 @pytest.mark.thorough
-def test_address_held_by_keepalived_is_started_once_keepalived_exits(lab: Lab) -> None:
+def test_cluster_starts_a_failover_ip_that_keepalived_holds_only_after_keepalived_exits(lab: Lab) -> None:
     if missing := Keepalived.missing():
         pytest.skip(missing)
     pair = Keepalived(lab)

@@ -187,14 +187,14 @@ def test_sbd_watcher_keeps_feeding_the_watchdog_under_heavy_cpu_and_disk_load(wa
 
 
 @pytest.mark.slow
-def test_watcher_in_trial_mode_exits_instead_of_resetting_the_host(watched: Watched, disk: Path) -> None:
+def test_sbd_watcher_in_debug_mode_exits_instead_of_resetting_the_host(watched: Watched, disk: Path) -> None:
     watched.watch(disk, "-Z -Z")
     watched.host.type(f"sbd -d {disk} message n1 off")
     assert not watched.is_up()
     assert watched.watchdog.is_disarmed
 
 
-def test_watcher_start_after_fencing_depends_on_the_start_mode(watched: Watched, disk: Path) -> None:
+def test_sbd_watcher_refuses_to_start_after_fencing_in_start_mode_1_but_not_in_mode_0(watched: Watched, disk: Path) -> None:
     host = watched.host
     host.type(f"sbd -d {disk} allocate n1")
     subprocess.run(["dd", f"of={disk}", "bs=512", "seek=2", "conv=notrunc", "status=none"], input=b"\2someone", check=True)

@@ -54,7 +54,7 @@ LOSSES = {
 
 
 @pytest.mark.parametrize("loss", repeats(list(LOSSES), quick=2))
-def test_host_restores_its_own_routes_after_losing_the_address_and_can_take_it_over_again(loss: str) -> None:
+def test_host_that_lost_the_failover_ip_gets_its_original_routes_back_and_can_take_over_again(loss: str) -> None:
     world = served()
     play(world, "source-routes 1", *LOSSES[loss], 12)
     kernel = world.machines[FIRST].kernel
@@ -70,7 +70,9 @@ def test_host_restores_its_own_routes_after_losing_the_address_and_can_take_it_o
     [(2, ("1 2", "2 1")), (3, ("1 2", "1 3", "2 1")), (3, ("1 2", "1 3"))],
     ids=["pair", "minority-too", "minority-alone"],
 )
-def test_one_host_serves_after_both_partitions_put_each_other_into_standby(nodes: int, typed: tuple[str, ...]) -> None:
+def test_one_host_holds_the_address_after_a_split_in_which_each_side_put_the_other_into_standby(
+    nodes: int, typed: tuple[str, ...]
+) -> None:
     world = served(nodes, lan="apart")
     cuts = [f"cut 1 {other}" for other in range(2, nodes + 1)]
     play(world, *cuts, 5, *(f"standby {who} on" for who in typed), 5, "mend", 15)

@@ -38,8 +38,9 @@ def failing_checks_by_node(root: Element, resource: str) -> dict[str, str]:
 
 
 def _attributes_in_location_rules(root: Element, resource: str) -> frozenset[str]:
-    """Return the node attributes used in the location rules of the resource, its parents and its mandatory colocation
-    partners.
+    """Return the node attributes that the location rules for `resource` test.
+
+    The rules of the resource's parents, and of resources in a mandatory colocation with it, count too.
     """
     attributes: set[str] = set()
     names, seen = [resource], set[str]()
@@ -76,7 +77,7 @@ def _xpath(element: Element, path: str, **values: Any) -> Sequence[Element]:
 
 
 DISK_FULL_ATTRIBUTE = "#disk-full"
-"""This attribute holds the path of the node's state directory while that disk is full, so that other nodes can report it too."""
+"""The node attribute that tells other nodes that this node's disk is full. Its value is the path of the state directory."""
 
 FAILBACK_AFTER_ATTRIBUTE = "#calm-from"
 """The node attribute that delays failback to a rejoined node. Its value is SECOND/EPOCH.

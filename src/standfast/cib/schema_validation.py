@@ -84,11 +84,15 @@ class _ValidationPass:
         return self.found
 
     def _validate_element(self, element: Element, definition: str) -> list[tuple[Element, str]]:
-        """Validate an element's attributes and the tags of its children. Return the children to validate next."""
+        """Validate an element's attributes and the tags of its children.
+
+        Return the children that must be validated next, each with the name of its definition in the schema.
+        """
         items = element.items()
         layout = self._schema.attribute_layout(definition, tuple(name for name, _ in items))
         values = [value for _, value in items]
-        # The validation result depends only on which attribute values fit their types, so that is the cache key.
+        # Cache the result of the attribute validation, because many elements have the same attribute names.
+        # For such elements, the result depends only on which of the values have the right type.
         fits = tuple([datatype.accepts(values[at]) for at, datatype in layout.checks])
         state = layout.outcomes.get(fits)
         if state is None:
@@ -142,7 +146,10 @@ class _ValidationPass:
         return children
 
     def _record_id(self, element: Element, name: str, id_value: str, *, is_reference: bool) -> None:
-        """Record a reference to an id, or record an id and report it if it is a duplicate."""
+        """Remember the id that `element` defines, and report a violation if another element already has that id.
+
+        With `is_reference`, the element only refers to the id. Such references are checked at the end of the document.
+        """
         if is_reference:
             self._references.append((element, name, id_value))
             return
@@ -217,7 +224,7 @@ def describe_element(element: Element) -> str:
 
 
 def _missing_attribute_sets(pattern: Pattern, schema: Grammar) -> list[tuple[str, ...]]:
-    """Return a few alternative sets of attributes that would satisfy the pattern."""
+    """Return a few alternative sets of attributes, each of which would supply what the schema pattern still requires."""
     kind = pattern.kind
     if schema.patterns.start_tag_close_derivative(pattern).kind is not PatternKind.NONE:
         return [()]
@@ -233,7 +240,7 @@ def _missing_attribute_sets(pattern: Pattern, schema: Grammar) -> list[tuple[str
 
 
 def _required_children(pattern: Pattern) -> dict[str, str]:
-    """Return the child elements that the pattern requires next, for an error message."""
+    """Return the child elements that the schema pattern requires next, so that an error message can list them."""
     if pattern.is_complete:
         return {}
     if pattern.kind in {PatternKind.SEQUENCE, PatternKind.BOTH}:
@@ -264,7 +271,7 @@ def validate_schema(root: Element, where: str = "cib") -> None:
 
 
 def schema_reports(root: Element, where: str = "cib") -> list[Report]:
-    """Return a report for each violation of the document's schema. A document that names no schema may conform to any."""
+    """Return a report for each schema violation in the CIB. A CIB without `validate-with` may match any schema version."""
     named = root.get("validate-with")
     if named == NO_SCHEMA:
         return []

@@ -109,7 +109,10 @@ class Controller:
         return self.managers.is_coordinator
 
     def is_banned(self, resource: str) -> bool:
-        """Return True if a failed start bans `resource` from this node. While the CIB is not in sync, assume that it does."""
+        """Return True if `resource` may not run on this node because a start has failed here.
+
+        Also return True while the CIB is not synchronized.
+        """
         return not self.is_synced or cib_queries.has_fail_count(self.cib.root, self.identity.id, resource, "start", "0")
 
     def was_fenced(self, remote_node: str) -> bool:
@@ -251,9 +254,7 @@ class Controller:
         )
 
     def _on_manager_absent(self, node: NodeId) -> None:
-        """Handle the report that the manager process on `node` is not responding, although that node is still a cluster
-        member.
-        """
+        """Handle the report that `node` is still a cluster member, but its manager process does not respond."""
         name = self.managers.log_label(node)
         if node in self.managers.present_node_ids:
             what = f"the manager of {name} does not answer: nothing can be started or stopped there"
@@ -307,17 +308,17 @@ class Controller:
         self._step_cib_replica(cib_effects.ChangeDelivered(sender, message.number, message.change))
 
     def _drop_if_stale(self, view: int, sender: NodeId, message: ManagerMessage) -> bool:
-        """Return True if a delivered message is stale and must be ignored. Every node reaches the same result.
+        """Drop a delivered message if the membership or configuration that it relies on has changed. Return True if dropped.
 
-        If this node sent the stale message, it also retries the message or reports the failure.
+        Every node makes the same decision. If this node sent the dropped message, it sends a new one or reports the failure.
         """
         is_mine = sender == self.managers.local
         event = message.event
         if isinstance(event, manager_messages.NewCoordinator) and (
             not self.is_synced or self.managers.has_manager_missing_from_list(event.present)
         ):
-            # The sender's claim to be coordinator is outdated: it lists as absent a manager that has since joined.
-            # If this node made the outdated claim, send a new one.
+            # Drop this claim to the coordinator role, because it is outdated: for example, a manager has joined since.
+            # If the outdated claim came from this node, send a new claim.
             if is_mine:
                 self._role.claim_role()
             return True
@@ -334,8 +335,9 @@ class Controller:
         return False
 
     def _discard_stale_message(self, message: ManagerMessage) -> None:
-        """Drop a message that was sent before the last membership change. If this node sent it, tell the waiting client to try
-        again.
+        """Drop a message that was sent before the last membership change.
+
+        If this node sent the message, tell the waiting client to try again.
         """
         if message.sender == self.managers.local:
             self._out.forget_batch(message.number)
@@ -346,7 +348,7 @@ class Controller:
 
     def _step_cib_replica(self, event: cib_effects.ReplicaInput) -> None:
         effects = self._replica.step(event)
-        # Save the CIB change to disk first, because every message sent below reports the latest saved version.
+        # Save the CIB change to disk first, because each outgoing message says which CIB version this node has saved.
         for effect in effects:
             if isinstance(effect, cib_effects.Append | cib_effects.Rewrite):
                 self._out.add(node_effects.Store(effect.data, rewrite=isinstance(effect, cib_effects.Rewrite)))
@@ -394,7 +396,7 @@ class Controller:
         if applied.duplicate:
             if is_mine and view is not None:
                 answers.on_duplicate_change(applied.number, (view.id.seq, seq), self.cib.version)
-        # This exit code means that the members began to resynchronize the CIB and discarded the unapplied change.
+        # EXIT_TEMPORARY means that the change was discarded, because the members began to resynchronize the CIB.
         elif applied.exit_code == EXIT_TEMPORARY:
             if is_mine and view is not None and answers.is_change_awaited(applied.number):
                 answers.renumber_resent_change(applied.number, self._out.send_numbered(message))

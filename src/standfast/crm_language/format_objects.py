@@ -20,9 +20,9 @@ from standfast.crm_language.parse_objects import Providers, default_heartbeat_pr
 
 UNQUOTED_VALUE_PATTERN = re.compile(r"[\w.-]+")
 NAME_CACHE_SIZE = 1024
-"""The size of the caches for functions that take an attribute name.
+"""The maximum number of entries in the caches of `_quote_name` and `_matches_mask_pattern`.
 
-Even ten thousand resources use only a few distinct attribute names.
+The caches are keyed by attribute name, and even ten thousand resources use only a few distinct names.
 """
 # Only quotes, and backslashes before a quote, a backslash or the end, need escaping. Other backslashes are literal.
 _CHARS_TO_ESCAPE_PATTERN = re.compile(r'"|\\(?=["\\]|\Z)')
@@ -87,7 +87,7 @@ def value_masked_by_patterns(name: str, value: str, patterns: tuple[str, ...]) -
 
 
 def name_for_secret_masking(element: etree._Element) -> str:
-    """Return the name of an nvpair or alert recipient that is matched against the patterns for masking secrets."""
+    """Return the name that decides whether the value of an nvpair or alert recipient is masked as a secret."""
     return ALERT_RECIPIENT_NAME if element.tag == "recipient" else element.get("name") or ""
 
 
@@ -198,8 +198,8 @@ def _format_resource_sets(element: etree._Element) -> list[str]:
         out.extend([closing] if closing else [])
 
     simple_max = 1 if element.tag == "rsc_ticket" else 2
-    # A set of one or two resources could be parsed back as a constraint without sets.
-    # The marker `_rsc_set_` prevents that misreading.
+    # Without brackets, the parser would read a set of one or two resources as a constraint that has no sets.
+    # The marker `_rsc_set_` tells the parser that a set follows.
     # Like crmsh, omit the marker before a pair of resources in brackets.
     if element.tag != "rsc_location" and count <= simple_max and (is_plain or element.tag == "rsc_ticket"):
         out.insert(0, "_rsc_set_")
@@ -213,7 +213,7 @@ def referenced_ids(root: etree._Element) -> frozenset[tuple[str, str]]:
     )
 
 
-# FormatContext is immutable.
+# The default argument is safe to share between calls, because FormatContext is immutable.
 def format_statement(keyword: str, element: etree._Element, context: FormatContext = FormatContext()) -> str:  # noqa: B008
     """Format an object as one statement with backslash-continued lines, preceded by its comments."""
     lines = [_statement_first_line(keyword, element, context)]
@@ -221,7 +221,7 @@ def format_statement(keyword: str, element: etree._Element, context: FormatConte
         lines.append(format_name_value("description", element.get("description")))
     comments = []
     for child in element:
-        if not isinstance(child.tag, str):  # a comment
+        if not isinstance(child.tag, str):  # This child is an XML comment.
             comments.append(_comment(child.text or ""))
         else:
             lines.extend(_child_element_lines(keyword, child, context))
@@ -231,7 +231,11 @@ def format_statement(keyword: str, element: etree._Element, context: FormatConte
 
 
 def format_xml_statement(element: etree._Element, keyword: str = "") -> str:
-    """Format an element as an `xml <...>` statement. A defaults set is wrapped in its section, so that it parses back."""
+    """Format an element as an `xml <...>` statement.
+
+    An attribute set from `rsc_defaults` or `op_defaults` is wrapped in that section's tag, so that the parser knows where the
+    set belongs.
+    """
     shown = etree.fromstring(etree.tostring(element, with_tail=False), etree.XMLParser(remove_blank_text=True))
     if keyword in ("rsc_defaults", "op_defaults"):
         section = etree.Element(keyword)
@@ -316,7 +320,11 @@ def _constraint_words(keyword: str, element: etree._Element) -> list[str]:
 
 
 def _format_constraint_resources(element: etree._Element, qualifier: str, names: tuple[str, ...]) -> list[str]:
-    """Format a constraint's resource sets, or else `RSC[:ROLE]` for each of the attributes in `names`."""
+    """Format the resources that a constraint refers to, as a list of words.
+
+    Format the constraint's resource sets if it has any. Otherwise, `names` are the XML attributes that each name a resource,
+    such as "first" and "then". `qualifier` says whether the resource's "role" or "action" follows after a colon.
+    """
     if element.find("resource_set") is not None:
         return _format_resource_sets(element)
     words = {name: element.get(f"{name}-{qualifier}") or element.get(f"{name}-instance") for name in names}
@@ -379,7 +387,10 @@ def _format_acl_entry(child: etree._Element) -> str:
 
 
 def _format_acl_spec(name: str, value: str | None) -> str:
-    """Format one ACL specification, abbreviating an XPath to its shortcut if it has one."""
+    """Format the part of an ACL rule that selects CIB elements, such as `xpath:...`.
+
+    If the crm language has a shortcut for the XPath, return the shortcut instead.
+    """
     text = value or ""
     if name == "xpath":
         for shortcut, parts in grammar_tables.ACL_SHORTCUTS.items():

@@ -46,9 +46,10 @@ class Result:
 
 @dataclass(frozen=True, slots=True)
 class InheritedOperation:
-    """An operation that a previous manager process started and that is still running. `pid` is its process and session id.
+    """An operation that a previous manager process started and that is still running.
 
-    Its result is not needed, but the resource's other operations must wait for it to exit. It is terminated at `deadline_us`.
+    `pid` is the id of the agent's process and session. The result is not needed, but the resource's other operations must wait
+    until the process exits. The process is terminated at `deadline_us`.
     """
 
     resource: str
@@ -66,7 +67,10 @@ class CancelRecurring:
     transition_key: str
 
     def as_request(self) -> Request:
-        """Return a placeholder request for the Result, in case the operation to cancel does not exist."""
+        """Return a placeholder Request that names the operation to cancel.
+
+        Every Result must contain a Request, even if the operation to cancel does not exist.
+        """
         nobody = Agent(AgentClass.OCF, "", "")
         return Request(self.resource, nobody, self.action, self.interval_ms, 0, (), (), self.transition_key)
 
@@ -93,7 +97,7 @@ ExecutorInput = (
 
 @dataclass(frozen=True, slots=True)
 class WatchProcess:
-    """Send AgentExited when the process `pid`, which a previous manager started, exits."""
+    """Asks the runtime to report AgentExited when the agent process `pid` exits. A previous manager started that process."""
 
     run: int
     pid: int
@@ -101,8 +105,9 @@ class WatchProcess:
 
 @dataclass(frozen=True, slots=True)
 class RunUnit:
-    """Run a systemd job over D-Bus. `verb` is start, stop, restart or status. AgentExited reports the result with an OCF-like
-    code.
+    """Asks the runtime to run a systemd job over D-Bus. `verb` is start, stop, restart or status.
+
+    The runtime reports the result as AgentExited, with an OCF-like exit code.
     """
 
     run: int

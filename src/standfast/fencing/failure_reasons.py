@@ -15,20 +15,20 @@ _TIMEOUT_REASON_PATTERN = re.compile(
 
 
 def agent_timeout_reason(timeout_ms: int) -> str:
-    """Return the reason for a fence agent that did not finish its action in time."""
+    """Return the failure message for a fence agent that did not finish its action in time."""
     return f"Fence agent did not complete within {timeout_ms} ms"
 
 
 def step_timeout_reason(step: str) -> str:
-    """Return the reason for a timeout in a step before or after the fence agent's action."""
+    """Return the failure message for a fence agent that did not return its meta-data, host list or status in time."""
     return f"no answer in time to {step}"
 
 
 def is_timeout(reason: str) -> bool:
-    """Return True if tools should report this fencing failure with the exit code for a timeout.
+    """Return True if the fencing failure `reason` is a timeout, for which the tools use a separate exit code.
 
-    `reason` can list several failures, and only the last one decides. It may be a timeout of the whole request, of a fence
-    agent, or of a step before or after the agent's action. An error message that the fence agent printed is never treated as a
-    timeout, even if it mentions one.
+    `reason` can list several failures, and only the last one decides. The whole request, the fence agent's action, or a query
+    before or after that action may have timed out. An error message that the fence agent printed never counts as a timeout,
+    even if it mentions one.
     """
     return _TIMEOUT_REASON_PATTERN.search(reason) is not None

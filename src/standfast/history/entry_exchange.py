@@ -23,8 +23,9 @@ DELIVERY_TIMEOUT_US = 15 * US_PER_S
 
 
 class Holdings(msgspec.Struct, frozen=True, tag="holdings"):
-    """Announces the highest entry number that the sender has for each node. A new member sets `asks` to request the others'
-    numbers.
+    """A message that says which history entries the sender has: the highest entry number for each node.
+
+    After a view change, a member sets `asks` to make the other members announce their numbers too.
     """
 
     sender: NodeId
@@ -75,7 +76,7 @@ class EntryExchange:
     """
 
     def __init__(self, local: NodeId, highest: Mapping[str, int]) -> None:
-        """`highest` has the highest entry number in the local store for each node."""
+        """Create the exchange. `highest` maps each node's name to the number of its newest history entry stored on this host."""
         self.local = local
         self.highest = dict(highest)
         self._others: dict[NodeId, dict[str, int]] = {}
@@ -85,16 +86,15 @@ class EntryExchange:
         self._due_us = self._since_us = 0
         self._under_way_us: int | None = None
         self._gap: tuple[str, int] | None = None
-        """This node's name and its real highest entry number while it fetches its own lost history entries, and None
-        otherwise.
+        """(this node's name, its real highest entry number) while this node recovers lost history entries, and otherwise None.
 
-        A power cut can lose entries. The node then announces a lower number, so that the other members send them back.
+        A power cut can lose entries. The node then announces a lower number, so that the other members send the entries back.
         """
 
     def fetch_own_missing_entries(self, node: str, number: int) -> None:
-        """Start fetching the history entries that this node has lost: all after entry `number`. `node` is its own name.
+        """Start recovering this node's own history entries after entry `number`, which were lost. `node` is this node's name.
 
-        Until the other members have returned them, this node announces `number` as its highest entry number.
+        Until the other members have sent the entries back, this node announces `number` as its highest entry number.
         """
         self._gap = (node, self.highest.get(node, 0))
         self.highest.pop(node, None)
@@ -114,8 +114,8 @@ class EntryExchange:
             return
         if all(known.get(node, 0) <= self.highest.get(node, 0) for known in self._others.values()):
             self._gap = None
-            # The lost entries have been fetched, so announce this node's real highest entry number again.
-            # The other members might not learn that number from any later batch.
+            # The lost entries are recovered, so announce this node's real highest entry number.
+            # Without that announcement, the other members might keep the lower number that was announced before.
             self._is_asked = True
             if last:
                 self.on_entry_written(node, last)
@@ -138,9 +138,9 @@ class EntryExchange:
         return all(known == self.highest for known in self._others.values())
 
     def members_with_newer_entries(self, now_us: int) -> tuple[NodeId, ...]:
-        """Return the members that have entries which this node lacks.
+        """Return the members that have history entries which this node lacks.
 
-        Shortly after a view change, this includes members that have not announced their holdings yet.
+        Shortly after a view change, also return the members that have not yet announced which entries they have.
         """
         is_early = now_us - self._since_us < DELIVERY_TIMEOUT_US
         return tuple(
@@ -184,8 +184,9 @@ class EntryExchange:
         return None
 
     def on_message(self, message: Message) -> tuple[Row, ...]:
-        """Process a delivered message, including this node's own. Return the entries to store, some of which may be stored
-        already.
+        """Process a delivered message, even one that this node sent, and return the history entries to store.
+
+        Some of the returned entries may be stored already.
         """
         if message.sender == self.local:
             self._under_way_us = None
@@ -210,8 +211,9 @@ class EntryExchange:
         return tuple(row for row in message.rows if row[0] == message.node and row[1] > mine)
 
     def _is_sender_for(self, node: str, number: int) -> bool:
-        """Return True if this member must send the entries of `node`. The sender is the member that has the newest entry of
-        that node, and the lowest node id breaks a tie.
+        """Return True if this member is the one that must send the history entries of `node` to the others.
+
+        The sender is the member that has the newest entry of `node`. If several members have it, the lowest node id sends.
         """
         if any(known.get(node, 0) > number for known in self._others.values()):
             return False
@@ -219,10 +221,10 @@ class EntryExchange:
 
 
 def batch_of_rows(sender: NodeId, node: str, after: int, rows: tuple[Row, ...]) -> Part:
-    """Return a batch with as many of the rows as fit into one message."""
+    """Return a message with as many of the history entries `rows` as fit into one batch."""
     size, count = 0, 0
     for row in rows[:BATCH_ROWS_MAX]:
-        # Estimate the row's encoded size, assuming up to three bytes per character of its facts.
+        # Estimate the entry's size in the message, allowing three bytes for each character of its JSON text.
         size += len(row[4]) * 3 + len(row[0]) + 64
         if count and size > BATCH_BYTES_MAX:
             break

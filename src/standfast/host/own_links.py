@@ -18,8 +18,9 @@ NOT_RUNNING_REPORT_CODE = "client.not-running"
 
 
 def add_missing_address_cause(report: Report) -> Report:
-    """Add the cause to a "cluster is not running" report if this host lacks its cluster address. Return other reports
-    unchanged.
+    """Extend a "cluster is not running" report with its cause, if this host lacks its address from corosync.conf.
+
+    Return other reports unchanged.
     """
     if report.code != NOT_RUNNING_REPORT_CODE:
         return report
@@ -31,9 +32,9 @@ def add_missing_address_cause(report: Report) -> Report:
 
 
 def _waiting_daemon_report() -> Report | None:
-    """Return the report that a daemon has saved while it waits for this node's cluster address, or None.
+    """Return the report in which a daemon explains why it is waiting for this node's cluster address, or None.
 
-    The daemon's report is needed because only the daemon can detect that another host uses the address.
+    The daemon saves that report in the run directory. Only the daemon can detect that another host uses the address.
     """
     import json
 
@@ -48,8 +49,9 @@ def _waiting_daemon_report() -> Report | None:
 
 
 def link_faults_if_degraded(status: Mapping[str, Any], engine: Mapping[str, Any] | None = None) -> tuple[Report, ...]:
-    """Return the problems of this host's links if the cluster `status` or the `engine` status shows an unreachable node or
-    link.
+    """Check this host's network links and return their problems, but only if the cluster is degraded.
+
+    The cluster is degraded if `status` or the `engine` status shows, for example, an offline node or a link that is down.
     """
     nodes, known = status["situation"]["nodes"], engine or {}
     links = [

@@ -137,8 +137,9 @@ class _StoredInvitations(Struct, frozen=True):
 
 
 class Invitations:
-    """The tokens that a member has issued. Invariants (`check`): at most INVITATIONS_MAX, and none is used more than its
-    count.
+    """The join tokens that a member has issued.
+
+    Invariants (`check`): there are at most INVITATIONS_MAX tokens, and no token has admitted more hosts than it allows.
     """
 
     __slots__ = ("_by_id",)
@@ -168,8 +169,9 @@ class Invitations:
         return self._by_id.get(token_id)
 
     def add(self, now_s: int, token: JoinToken, ttl_s: int, count: int) -> None:
-        """Record a newly issued token. Raise Refused if `count` or `ttl_s` is out of range, or too many tokens are
-        outstanding.
+        """Record a newly issued token that admits `count` hosts for `ttl_s` seconds.
+
+        Raise Refused if either number is out of range, or if too many tokens are still valid.
         """
         if not 1 <= count <= TOKEN_USES_MAX or not 1 <= ttl_s <= TOKEN_TTL_S_MAX:
             what = f"a token is for 1 to {TOKEN_USES_MAX} hosts, and lasts at most {TOKEN_TTL_S_MAX // 86_400} days"

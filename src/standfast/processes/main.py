@@ -102,11 +102,15 @@ CONFIG_MAX_AGE_S = 5.0
 
 EXIT_KEEPER_IDLE = 3
 ORPHANED_DAEMON_LIFETIME_S = 30
-"""How long a daemon keeps running after its supervisor is gone. This is long enough for even a slow host to load the new
-process that replaces the daemon.
+"""How long a daemon keeps running after its supervisor is gone.
+
+This is long enough for even a slow host to load the new process that replaces the daemon.
 """
 HUNG_DAEMON_KILL_DELAY_S = 4.0
-"""How long the supervisor waits before it kills a hung daemon. It must be below the systemd units' TimeoutStopSec."""
+"""How long a stopping supervisor waits for the engine or the address keeper to exit before it kills that daemon.
+
+The delay must be shorter than TimeoutStopSec in the systemd units of these daemons.
+"""
 
 
 def main(subcommand: str, argv: list[str]) -> int:
@@ -256,7 +260,10 @@ def _run_engine_once(startup: StartupConfig) -> int | None:
 
 
 def _build_engine_host(startup: StartupConfig, source: ConfigSource, keys: KeyFiles | None, folder: Path, log: Log) -> EngineHost:
-    """Build the engine and the runtime host that performs its I/O. `keys` is None if corosync.conf contains the key."""
+    """Build the cluster engine, and return the EngineHost that performs the engine's network and file I/O.
+
+    `keys` is None if the authentication key is written in corosync.conf instead of a key file.
+    """
     from standfast.engine.embedded.embedded_engine import Engine
     from standfast.engine.embedded.links.encryption import AuthKey, KeyRing
     from standfast.runtime.engine.corosync_conf_reload import ConfigReloader, MemberConfigFetcher
@@ -397,9 +404,10 @@ def _run_manager(startup: StartupConfig) -> int:
 
 
 def _cluster_identity_digest_file(startup: StartupConfig) -> ClusterIdentityFile | None:
-    """Return the file that identifies the cluster by a digest of its name and key, which reveals a destroyed cluster.
+    """Return the file that the daemons use to detect that the cluster was destroyed and recreated.
 
-    Return None if the node runs with a custom state directory, because it must then leave the host's default files alone.
+    The file holds a digest of the cluster's name and key. Return None if the node runs with a custom state directory, because
+    such a node must leave the host's default files alone.
     """
     if startup.paths.state_dir != HOST_STATE_DIR:
         return None
@@ -462,7 +470,10 @@ def _node_settings(
 def connect_to_cluster_layer(
     startup: StartupConfig, on_report: Callable[[Report], None], reopen_logs: Callable[[], None], admin_gid: int | None
 ) -> ClusterLayerConnection:
-    """Create the manager's connection to the configured cluster layer. Raise Refused if a required setting is missing."""
+    """Create the manager's connection to the cluster layer, which is the embedded engine, Corosync or etcd.
+
+    Raise Refused if a required setting is missing.
+    """
     if startup.config.own.engine == "embedded":
         from standfast.runtime.manager.engine_connection import EngineConnection
 
@@ -504,7 +515,8 @@ def node_names(startup: StartupConfig) -> NodeNames:
 def _peer_addresses(startup: StartupConfig) -> tuple[str, ...]:
     """Return the IP addresses of the other cluster nodes.
 
-    The address keeper leaves these out when it tests the local network, because a silent node may simply have failed.
+    The address keeper probes neighbours to test whether this node is cut off from the network. It leaves out cluster nodes,
+    because a node that does not answer may simply have failed.
     """
     others = (node for node in startup.config.nodelist if node.id != startup.node.id)
     return tuple(address for node in others for _, address in node.addresses if not is_host_name(address))
@@ -661,7 +673,7 @@ def _run_child(run: Callable[[StartupConfig], int], startup: StartupConfig) -> i
 
 
 def _node_addresses_by_link(config: ClusterConfig, node: NodeConfig) -> tuple[Address | None, ...]:
-    # Skip host names that are not resolved yet. They are looked up again later.
+    # Skip node addresses that are still unresolved host names. The engine retries their lookup later.
     by_link = {link: address for link, address in node.addresses if not is_host_name(address)}
     links = max((link for member in config.nodelist for link, _ in member.addresses), default=0) + 1
     return tuple((by_link[link], config.port(link)) if link in by_link else None for link in range(links))

@@ -53,10 +53,10 @@ RECONNECT_AFTER_TAKEOVER_DELAY_US = 3 * US_PER_S
 The delay keeps two clusters from fighting over the host.
 """
 STALL_THRESHOLD_US = US_PER_S
-"""A timer that fires this late shows that this node was frozen.
+"""A timer that fires more than this late means that this node was frozen.
 
-Meanwhile, the cluster may have moved a remote connection to another node. This node therefore waits for
-RECONNECT_AFTER_TAKEOVER_DELAY_US before it reconnects, so that the cluster has time to cancel the attempt.
+During the freeze, the cluster may have moved a remote connection to another node. This node therefore waits for
+RECONNECT_AFTER_TAKEOVER_DELAY_US before it tries to connect again. That gives the cluster time to cancel the outdated start.
 """
 POLL_INTERVAL_US = 5 * US_PER_S
 CONNECT_TIMEOUT_US = 10 * US_PER_S
@@ -69,9 +69,9 @@ NO_TRANSITION_KEY = "0:0:0:00000000-0000-0000-0000-000000000000"
 
 @dataclass(slots=True, eq=False)
 class _Connection:
-    """The state of a resource that connects to a remote node, from its start until its stop.
+    """The state of one `ocf:pacemaker:remote` resource, which connects to a remote node, from its start until its stop.
 
-    `line` is the number that identifies its socket, or 0 while it is disconnected. `start` is the id of the pending start
+    `line` is the id of the connection's socket, or 0 while there is no socket. `start` is the id of the pending start
     operation, or None.
     """
 
@@ -113,11 +113,11 @@ class _Connection:
 class _PolledUnreachableHost:
     """A remote host that this node failed to connect to, and now polls every few seconds.
 
-    After a failed start, the cluster does not try the connection on this node again, even if the host was only rebooting. So
-    the failure is cleared automatically when the host's daemon answers a poll.
+    A failed start bans the connection resource from this node, even if the remote host was only rebooting. When the host's
+    daemon answers a poll, the failure is therefore cleared automatically.
 
-    `line` identifies the socket of the current poll, and is 0 between polls. `next_us` is the deadline of the current poll, or
-    the time of the next one.
+    `line` is the id of the current poll's socket, or 0 between polls. `next_us` is the deadline of the current poll, or the
+    time of the next one.
     """
 
     server: str
@@ -144,10 +144,10 @@ class RemoteNodes:
         self._connections: dict[str, _Connection] = {}
         self._awaited: dict[str, _PolledUnreachableHost] = {}
         self._questions: dict[int, str] = {}
-        """For each API request from a command on a remote host that is not answered yet, the name of that remote node."""
+        """Maps the number of each unanswered API request to the remote node whose command-line tool sent the request."""
         self._last_question = 0
         self._taken_until_us: dict[str, int] = {}
-        """For each remote host that another node or cluster has connected to, the earliest time at which this node reconnects."""
+        """The earliest time at which this node may reconnect, for each remote host taken over by another node or cluster."""
         self._last_line = 0
         self._armed_us: int | None = None
         self._now_us = 0
@@ -221,7 +221,8 @@ class RemoteNodes:
             case "migrate_to":
                 self._report_result(run_id, Rc.NOT_RUNNING, "there is no connection to hand over")
             case "reload" | "reload-agent":
-                self._report_result(run_id, Rc.OK)  # No reloadable parameter affects the connection.
+                # A reload has nothing to do, because no reloadable parameter affects the connection.
+                self._report_result(run_id, Rc.OK)
             case _:
                 self._report_result(run_id, Rc.UNIMPLEMENT_FEATURE)
 
@@ -260,7 +261,8 @@ class RemoteNodes:
     def _stop(self, connection: _Connection | None) -> None:
         """Stop a connection resource by closing its socket.
 
-        Unless the connection is migrating to another node, the next start will treat the remote host's state as unknown.
+        After a stop, the remote host's resources must be probed again at the next start. A migration of the connection to
+        another node does not require those probes.
         """
         if connection is None:
             return
@@ -357,7 +359,10 @@ class RemoteNodes:
     def _route_tool_session_output(
         self, connection: _Connection, outputs: Iterable[AskManager | Reply | UnsupportedRequestReport]
     ) -> None:
-        """Dispatch the results of a command's message from a remote host: to the manager, to the log, or back to that command."""
+        """Forward the requests, log reports and replies that result from running a command-line tool on a remote host.
+
+        Requests go to this node's manager, reports go to the log, and replies go back to the tool.
+        """
         for one in outputs:
             if isinstance(one, AskManager):
                 self._questions[one.number] = connection.name
@@ -368,12 +373,13 @@ class RemoteNodes:
                 connection.session.send_to_tool(one.session, one.message, one.reply_to)
 
     def _on_socket_lost(self, connection: _Connection, reason: str, *, is_final: bool = False) -> None:
-        """Handle the closing of the socket to a remote host.
+        """Handle the loss of the socket to a remote host.
 
-        An established connection is reported as lost. During a start, the attempt is repeated while time remains.
+        If the connection was up, report it as lost. If the connection resource is still starting, try to connect again while
+        the start's timeout allows.
 
-        `is_final` marks an error that looks permanent, such as a wrong key. A daemon that is just exiting causes the same
-        error, so the retries end only if the error occurs twice in a row.
+        `is_final` marks an error that looks permanent, such as a wrong key. A remote daemon that is shutting down causes the
+        same error, so the retries end only if the error occurs twice in a row.
         """
         was_up, former = connection.is_up, connection.trouble
         self._close_socket_and_cancel_pending(connection, f"the connection to {connection.name} was lost")
@@ -410,8 +416,8 @@ class RemoteNodes:
     def _on_poll_event(self, event: fx.FromLine) -> None:
         for name, host in self._awaited.items():
             if host.line == event.line:
-                # Schedule the next poll of the unreachable host even if it has answered this time.
-                # The answer should clear the failed start, but this node cannot do that while it is outside the cluster.
+                # Keep polling the remote host even if it has answered this time.
+                # An answer normally clears the failed start, but this node cannot clear failures while it is not a member.
                 host.line, host.next_us = 0, self._now_us + POLL_INTERVAL_US
                 if isinstance(event, fx.ConnectionOpened):
                     self._out.append(StartMayBeRetried(name, f"{host.server} answers again"))
@@ -488,8 +494,8 @@ PARALLEL_OPERATIONS_MAX = 16
 OPERATION_TIMEOUT_MARGIN_MS = 50_000
 """Extra time added to the timeout of an operation on a remote node.
 
-Before the remote daemon can begin the operation, it may have to end an abandoned monitor. The margin stays below
-`cluster-delay`, because the coordinator gives up on the operation after that extra time.
+The remote daemon may first have to end a leftover monitor, which delays the operation. The margin is less than
+`cluster-delay`, because the coordinator gives up on an operation after its timeout plus `cluster-delay`.
 """
 
 
@@ -500,8 +506,9 @@ class RemoteQueue:
     """
 
     def __init__(self, node: str, session: RemoteSession, first_call_id: int) -> None:
-        """Create the queue. Operations are numbered from `first_call_id`, which must exceed every call id in the node's
-        history.
+        """Create the queue, which numbers its operations from `first_call_id`.
+
+        That number must exceed every call id in the remote node's operation history.
         """
         self.timer_us: int | None = None
         self._node = node
@@ -512,7 +519,8 @@ class RemoteQueue:
 
     def step(self, now_us: int, wall_s: int, event: ex.ExecutorInput) -> tuple[RemoteOperationFinished | LogReport, ...]:
         if isinstance(event, Request):
-            # With `native` set, the executor hands the operation back instead of running a local agent.
+            # Mark the request as `native`, so that the executor does not run an agent on this host.
+            # The executor returns RunNativeOperation instead, and the loop below sends that to the remote daemon.
             event = replace(event, native=True)
             self._open[event.transition_key] = event
             if event.interval_ms:
@@ -538,7 +546,7 @@ class RemoteQueue:
         return tuple(out)
 
     def forget_resource(self, now_us: int, wall_s: int, resource: str) -> tuple[RemoteOperationFinished | LogReport, ...]:
-        """Unregister a resource whose history was deleted, and cancel its recurring operations."""
+        """Unregister a resource from the remote daemon and cancel its recurring operations, after its history was deleted."""
         self._session.unregister_resource(resource)
         out: list[RemoteOperationFinished | LogReport] = []
         for key in [key for key in self._repeated if key[0] == resource]:

@@ -1,16 +1,16 @@
-"""Starts daemons and restarts them when they die: all daemons of a node (`standfast node`), or one (`standfast engine
---supervised`).
+"""Starts daemons and restarts them when they die.
 
-The supervisor imports everything before it forks, so a restart takes only milliseconds. A killed manager is back well within
-the lease of its addresses. The supervisor has no event loop and no threads, and decides only when to restart. Invariant: each
-child has at most one live process.
+`standfast node` supervises all daemons of a node, and `standfast engine --supervised` supervises only one. The supervisor
+imports everything before it forks, so a restart takes only milliseconds. A killed manager is back well before the node's
+failover IPs expire. The supervisor has no event loop and no threads, and decides only when to restart. Invariant: each child
+has at most one live process.
 
-systemd restarts a unit by killing its main process, which is the supervisor. The daemon can outlive it (`outlives_s`): it
-keeps working while the next supervisor loads, until the next daemon replaces it (`stop_previous_daemon`).
+systemd restarts a unit by killing its main process, which is the supervisor. The daemon can outlive the supervisor
+(`outlives_s`), and keeps working until the next daemon has loaded and stops it (`stop_previous_daemon`).
 
-The manager's unit has no supervisor, so there is no manager while the next one loads. The old manager leaves a marker file,
-and the engine then waits longer than it would after a crash (engine/embedded/manager_liveness.py). The file also works if the
-engine is restarted meanwhile.
+The manager's systemd unit has no supervisor, so no manager runs while the next one loads. The old manager therefore leaves a
+marker file, which makes the engine wait longer than after a crash (engine/embedded/manager_liveness.py). The marker file works
+even if the engine is restarted meanwhile.
 """
 
 from __future__ import annotations
@@ -31,14 +31,15 @@ from standfast.base.dataclass import dataclass
 from standfast.base.report import Report, error, notice
 
 EXIT_NO_RESTART = 78
-"""The exit code of a child that a restart would not help, such as one with a bad configuration. The supervisor exits with it
-too.
+"""The exit code with which a child asks not to be restarted, for example because its configuration is invalid.
+
+The supervisor then exits with the same code.
 """
 STABLE_UPTIME_S = 30.0
 KEEPER_STABLE_UPTIME_S = 1.0
-"""An address keeper process that ran for at least this long is restarted without any backoff.
+"""An address keeper process that dies after running at least this long is restarted without any delay.
 
-Such a process has renewed the short lifetimes of the failover IPs, and a delayed restart would let them expire.
+The failover IPs have short lifetimes in the kernel, which the keeper renews. A delayed restart would let them expire.
 """
 RESTART_DELAYS_S = (0.0, 0.0, 0.5, 1.0, 2.0, 5.0, 10.0)
 FORK_RETRY_DELAY_S = 0.5
@@ -51,8 +52,9 @@ A manager that is killed earlier leaves services running, which other nodes then
 OLD_DAEMON_EXIT_TIMEOUT_S = 5.0
 _PR_SET_PDEATHSIG, _PR_SET_NAME = 1, 15
 RESTART_MARKER_FILE = "manager-restarts"
-"""A marker file in the run directory. It exists from the signal that restarts the manager's unit until the next manager is
-ready.
+"""The file in the run directory that tells the engine that the manager is being restarted and has not crashed.
+
+The old manager creates the file on systemd's restart signal. The next manager deletes it when it is ready.
 """
 _WATCHED_SIGNALS = {signal.SIGCHLD, signal.SIGTERM, signal.SIGINT, signal.SIGHUP}
 
@@ -92,7 +94,7 @@ def set_process_name(name: str) -> None:
 
 def prepare_memory_for_fork() -> None:
     """Prepare for a fork, so that as many memory pages as possible stay shared with the child."""
-    # A garbage collection would write to the memory page of every object, which would end the sharing of those pages.
+    # Keep the garbage collector away from existing objects, because it writes to them and so un-shares their memory pages.
     gc.freeze()
     # Clear Python's type cache before the fork, so that more memory stays shared with the child.
     # If Python evicted an entry after the fork, the changed reference count would make the kernel copy a memory page.
@@ -102,10 +104,10 @@ def prepare_memory_for_fork() -> None:
 
 
 def stop_previous_daemon(name: str, pid_file: Path, signal_number: signal.Signals) -> bool:
-    """Stop a daemon that has outlived its supervisor, so that a new daemon can start. Return True if there was one.
+    """Stop a daemon that has outlived its supervisor, so that this process can replace it. Return True if there was one.
 
-    Send `signal_number` to the process in `pid_file`, and wait for that process to exit. A daemon that still has a supervisor
-    is left alone, so the new daemon will find its port in use.
+    Send `signal_number` to the process in `pid_file`, wait for it to exit, and write this process's pid to the file. A daemon
+    that still has a supervisor is left alone. This process will then find its port in use.
     """
     was_there = False
     with contextlib.suppress(OSError, ValueError):  # Do nothing if there is no pid file, or if the process has already exited.

@@ -41,8 +41,8 @@ class Score:
 class UtilizationRecord:
     """One line of `crm_simulate -U` output: a node's capacity, or the amount that a resource uses on that node.
 
-    For a capacity, `step` is Original or Remaining and `resource` is empty. `after` is the number of scores recorded before
-    this line, because Pacemaker interleaves score lines and utilization lines.
+    In a capacity line, `step` is "Original" or "Remaining" and `resource` is empty. Pacemaker prints utilization lines and
+    score lines interleaved, so `after` says how many score lines come before this line.
     """
 
     step: str
@@ -54,11 +54,13 @@ class UtilizationRecord:
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """One line of the transition summary, in Pacemaker's wording.
+    """One line of the transition summary that `crm_simulate` prints, in Pacemaker's wording.
 
-    `verb` is Start, Stop, Move, Fence and so on, and `subject` is the resource or node. `places` holds the parts of `detail`
-    by name (role, next-role, source, dest or node). `cause` is the bare reason. `blocked` is true if the change cannot be
-    executed.
+    - `verb` is Start, Stop, Move, Fence and so on.
+    - `subject` is the resource or node.
+    - `places` repeats the roles and nodes in `detail` as (name, value): role, next-role, source, dest or node.
+    - `cause` is `reason` without the words "due to" and "blocked".
+    - `blocked` is true if the change cannot be executed.
     """
 
     verb: str
@@ -75,8 +77,9 @@ class Change:
 
     @property
     def fencing_action(self) -> str:
-        """The fencing action (such as "reboot") if this change fences a node, and otherwise "". It is parsed from `verb`,
-        because Pacemaker's summary has no separate field for it.
+        """Return the fencing action (such as "reboot") if this change fences a node, and otherwise "".
+
+        The action is parsed from `verb`, because Pacemaker's summary has no separate field for it.
         """
         return self.verb.removeprefix("Fence (").removesuffix(")") if self.verb.startswith("Fence (") else ""
 
@@ -85,9 +88,13 @@ class Change:
 class Plan:
     """The complete result of one scheduler run.
 
-    `recheck_s` is the wall-clock time by which the scheduler must run again. The scores, reasons, utilization (`loads`) and
-    cluster status (`situation`) only explain the plan, and are by far its largest part. If `is_first_part` is true, the plan
-    only stops duplicate resources after a split brain, and another plan must follow immediately.
+    `recheck_s` is the wall-clock time by which the scheduler must run again.
+
+    The scores, reasons, utilization (`loads`) and cluster status (`situation`) are not needed to execute the plan. They
+    explain it to users, and are by far its largest part.
+
+    If `is_first_part` is true, the plan only stops resources that run twice after a split brain. Another plan must follow
+    immediately.
     """
 
     graph: Graph
@@ -118,10 +125,11 @@ class ActionKind(StrEnum):
 class Action:
     """One action in the transition graph.
 
-    `inputs` holds the ids of the actions that must complete first. `attributes` holds the instance parameters and CRM_meta_*
-    values, sorted by name. `shutdown_lock_s`, if nonzero, is the time at which the resource was locked to the node, and must
-    be recorded in its history. For cluster events, `operation` is clear_failcount, do_shutdown, stonith or lrm_delete. `why`
-    explains the action to the user.
+    - `operation` is, for a cluster event, clear_failcount, do_shutdown, stonith or lrm_delete.
+    - `attributes` holds the instance parameters and CRM_meta_* values, sorted by name.
+    - `inputs` holds the ids of the actions that must complete first.
+    - `why` explains the action to the user.
+    - `shutdown_lock_s` is when `shutdown-lock` locked the resource to the node, or 0. It must be recorded in the history.
     """
 
     id: int
@@ -131,7 +139,7 @@ class Action:
     node: str
     node_id: str
     resource: str
-    agent: tuple[str, str, str]  # class, provider, type; ("", "", "") for actions without a resource
+    agent: tuple[str, str, str]  # The agent's (class, provider, type). All three are empty for an action without a resource.
     interval_ms: int
     attributes: tuple[tuple[str, str], ...]
     inputs: tuple[int, ...]
@@ -188,9 +196,10 @@ def dependent_action_ids(actions: Sequence[Action]) -> dict[int, list[int]]:
 
 
 def reachable_action_ids(actions: Sequence[Action], known: set[int] | None = None) -> set[int]:
-    """Return the ids of the actions that can run, because all actions that they wait for can run too.
+    """Return the ids of the actions that can eventually run, because everything that they wait for can run too.
 
-    If `known` is given, waiting for an action whose id is not in that set is ignored.
+    An action that waits for an action missing from `actions` can never run. If `known` is given, prerequisites whose ids are
+    not in that set are ignored.
     """
     waiting = {action.id: sum(known is None or needed in known for needed in action.inputs) for action in actions}
     followers = dependent_action_ids(actions)

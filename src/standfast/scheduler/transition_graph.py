@@ -34,8 +34,9 @@ from standfast.scheduler.plan_result import Action, ActionKind, Graph, dependent
 MAINTENANCE_NODES_ACTION = "maintenance_nodes"
 CYCLE_REPORT: Final = ("scheduler.circle", "orderings form a circle")
 BLOCKED_REPORT: Final = ("scheduler.blocked", "what must come first can't run")
-"""The report code and reason for an action that is omitted from the graph because a prerequisite cannot run. Such an action is
-usually part of the next plan.
+"""The report code and reason for an action that is omitted from the graph because a prerequisite cannot run.
+
+Such an action is usually part of the next plan.
 """
 
 
@@ -64,8 +65,8 @@ def build_graph(cluster: Cluster) -> Graph:
 def _drop_unreachable_actions(cluster: Cluster, actions: list[Action]) -> list[Action]:
     """Return `actions` without those that wait for an unrunnable action or are part of a cycle.
 
-    Pacemaker keeps such actions in its graph, but ends the transition without running them. Both therefore execute the same
-    actions (docs/adr/0012).
+    Pacemaker keeps such actions in its graph, but ends the transition without running them. Standfast and Pacemaker therefore
+    execute the same actions (docs/adr/0012).
     """
     possible = reachable_action_ids(actions)
     if len(possible) < len(actions) and cluster.unfencing:
@@ -92,13 +93,14 @@ def _remote_maintenance_updates(cluster: Cluster) -> tuple[tuple[str, str], ...]
 def _add_resource_actions(cluster: Cluster, rsc: Resource, actions: list[Action]) -> None:
     if rsc.variant == Variant.CLONE:
         for op in list(reversed(rsc.actions)):
-            # Called for its side effect: it updates the flags of the clone's pseudo-action from its instances' actions.
+            # Update the flags of the clone's pseudo-action from its instances' actions. The result is not needed.
             rsc.variant_methods().action_flags(op, None)
         create_notifications(cluster, rsc)
         for child in rsc.children:
             _add_resource_actions(cluster, child, actions)
     if rsc.replicas is not None:
-        # The bundle's own pseudo-actions are added later, together with the actions that have no resource.
+        # For a bundle, add only the actions of the resources inside it.
+        # `build_graph` adds the bundle's own pseudo-actions at the end.
         inside = [] if rsc.replicas.clone is None else [rsc.replicas.clone]
         for part in (*inside, *(one for replica in rsc.replicas.all for one in replica.implicit_resources)):
             _add_resource_actions(cluster, part, actions)
@@ -110,8 +112,9 @@ def _add_resource_actions(cluster: Cluster, rsc: Resource, actions: list[Action]
 
 
 def _merge_duplicate_inputs(op: Op) -> None:
-    """Merge the orderings in `op.before` into one per preceding action. They are sorted by descending action id, because later
-    code iterates over the list in reverse.
+    """Merge duplicate orderings in `op.before`, so that one ordering remains for each action that precedes `op`.
+
+    The list ends up sorted by descending action id, because `_add_action` reads it in reverse.
     """
     merged: dict[int, OrderingEdge] = {}
     newest_first = op.before[::-1]
@@ -197,7 +200,10 @@ def _router_node(op: Op) -> Node | None:
 
 
 def _guest_host_meta_attributes(op: Op) -> dict[str, str]:
-    """Return the meta-attributes that name a guest node's host: the current host for stops and demotions, otherwise the next."""
+    """Return the meta-attributes that tell an agent on a guest node which physical host runs the guest.
+
+    A stop or demote gets the guest's current host. A start, promote or monitor gets the host that the guest is assigned to.
+    """
     launcher = None if op.node is None else op.node.launcher
     if launcher is None or op.rsc is None:
         return {}
@@ -217,9 +223,9 @@ def _guest_host_meta_attributes(op: Op) -> dict[str, str]:
 
 
 def _shutdown_lock_time(op: Op) -> int:
-    """Return the time at which the resource was shutdown-locked to the action's node, or 0.
+    """Return the time at which `shutdown-lock` locked the action's resource to the action's node, or 0 if there is no lock.
 
-    While the node is shutting down, only stop actions carry the lock.
+    While that node is shutting down, return the time only for a stop action.
     """
     rsc, node = op.rsc, op.node
     if rsc is None or node is None or op.flags & PSEUDO or rsc.lock_node is not node or (node.shutdown and op.task != "stop"):
@@ -228,7 +234,10 @@ def _shutdown_lock_time(op: Op) -> int:
 
 
 def _downed_nodes(op: Op, node: Node) -> tuple[str, ...]:
-    """Return the ids of the nodes that an action takes down, including a fenced node's guests and a disconnected remote node."""
+    """Return the ids of the nodes that are expected to go offline because of this action.
+
+    Those are a node that shuts down, a fenced node with its guest nodes, or a remote node whose connection is stopped.
+    """
     if op.task == "do_shutdown":
         return (node.id,)
     if op.task == "stonith" and op.meta.get("stonith_action", "on") != "on":

@@ -158,7 +158,7 @@ def _primitive_ids(configuration: Configuration, words: Sequence[str]) -> list[s
 
 
 def _refuse_if_cluster_may_run(session: CommandContext, names: Sequence[str]) -> None:
-    """Raise Refused if a named resource is running, or if the cluster might start it during the test."""
+    """Raise Refused if one of the resources is running, or if the cluster might start it while `rsctest` tests it."""
     for item in session.cluster.resources():
         name = str(item["id"]).partition(":")[0]
         if name not in names:

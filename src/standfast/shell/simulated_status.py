@@ -59,7 +59,7 @@ STATUSES: Mapping[str, tuple[int, int]] = {
     "notsupported": (3, 3),
     "error": (4, 1),
 }
-"""For each way an operation can end, its op-status and the exit code to use if the user gave none."""
+"""Maps each operation status that the user can type to (`op-status` in the CIB, default exit code of the agent)."""
 EXIT_CODE_MAX = 255
 
 
@@ -142,7 +142,10 @@ def save(status: SimulatedStatus, target: str, configuration: etree._Element | N
 
 
 def inject_events(session: CommandContext, change: str, **events: Any) -> SimulatedStatus:
-    """Inject events into the simulated status. `events` are fields of Injections, and `change` describes them for the user."""
+    """Apply simulated events, such as a node failure, to the session's simulated status.
+
+    The keyword arguments `events` are fields of the class Injections. `change` describes the events for the user.
+    """
     from standfast.compat.simulation_text import Injections, SimulateOptions, run
 
     found = current_simulated_status(session)
@@ -178,7 +181,10 @@ def inject_operation(session: CommandContext, words: Sequence[str]) -> None:
 
 
 def _parse_operation_result(words: Sequence[str], nodes: Sequence[str]) -> tuple[int, str, str]:
-    """Parse the words into exit code, status and node. The first number is the exit code, and a second one is the status."""
+    """Parse the result arguments of a simulated operation, and return (exit code, status, node).
+
+    If the user gives numbers instead of names, the first number is the exit code and the second is the status.
+    """
     rc: int | None = None
     status = node = ""
     for word in words:
@@ -199,7 +205,10 @@ def _parse_operation_result(words: Sequence[str], nodes: Sequence[str]) -> tuple
 
 
 def _interval_ms(root: etree._Element, resource: str, task: str, interval_text: str) -> int:
-    """Return an operation's interval. A monitor without one defaults to the resource's first recurring monitor."""
+    """Return the interval of a simulated operation.
+
+    For a monitor without `interval_text`, return the interval of the resource's first recurring monitor.
+    """
     if interval_text:
         interval_ms = parse_ms(interval_text)
         if interval_ms is None:

@@ -38,7 +38,7 @@ def pair() -> Rig:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("changed_on", ["n1", "n2"])
-def test_node_attributes_survive_a_partition_whichever_cib_wins(pair: Rig, changed_on: str) -> None:
+def test_node_attributes_survive_a_network_split_whichever_side_wins_the_cib_merge(pair: Rig, changed_on: str) -> None:
     """The partition that lost this node has deleted its attributes, and that partition's CIB may win."""
     for _ in range(3):  # Repeat the partition, as a loose cable would.
         pair.install(1)
@@ -52,7 +52,7 @@ def test_node_attributes_survive_a_partition_whichever_cib_wins(pair: Rig, chang
             assert attributes(pair, host, 2).items() >= {"pingd": "100", SCORE: "1000"}.items()
 
 
-def test_node_attributes_survive_a_second_partition_before_they_are_restored(pair: Rig) -> None:
+def test_node_attributes_survive_if_the_network_splits_again_right_after_it_healed(pair: Rig) -> None:
     pair.install(1)
     pair.install(2)
     pair.configure("n1", "crm_config", options(stonith_enabled="false", no_quorum_policy="ignore", x="1"))
@@ -64,7 +64,7 @@ def test_node_attributes_survive_a_second_partition_before_they_are_restored(pai
     assert attributes(pair, "n1", 2).items() >= {"pingd": "100", SCORE: "1000"}.items()
 
 
-def test_score_set_by_the_other_partition_is_kept_after_the_merge(pair: Rig) -> None:
+def test_promotion_score_that_the_primary_set_for_a_lost_replica_is_kept_when_it_rejoins(pair: Rig) -> None:
     """The primary has marked the lost replica as lacking data."""
     pair.install(1)
     pair.install(2)

@@ -105,7 +105,7 @@ def test_arbitrary_reload_messages_never_apply_settings_or_break_invariants(word
         line.rooms[TWO].check()
 
 
-def test_reload_request_with_too_many_digests_is_malformed() -> None:
+def test_reload_request_with_too_many_setting_digests_is_rejected_as_malformed() -> None:
     line = Line()
     with pytest.raises(Malformed):
         line.deliver(TWO, ONE, bytes([FIRST_RELOAD_MESSAGE_TYPE]) + bytes(8) + (SETTING_DIGESTS_MAX + 1).to_bytes(2, "big"))

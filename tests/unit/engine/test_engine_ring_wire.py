@@ -79,6 +79,6 @@ def test_random_frame_bodies_raise_nothing_other_than_malformed(data: bytes) -> 
             continue
 
 
-def test_a_frame_over_the_limit_is_refused_before_it_is_read() -> None:
+def test_oversized_frame_is_rejected_from_its_length_header_alone() -> None:
     with pytest.raises(Malformed):
         engine_protocols.FrameBuffer().feed((engine_protocols.FRAME_BYTES_MAX + 1).to_bytes(4, "big"))

@@ -110,7 +110,7 @@ def test_reboot_remapped_to_off_is_also_verified_with_a_status_check() -> None:
     assert bench.asked == ["metadata", "off", "status"]
 
 
-def test_on_action_fails_if_the_agent_lacks_it_or_must_run_on_the_target() -> None:
+def test_unfencing_fails_if_the_agent_has_no_on_action_or_must_run_on_another_node() -> None:
     here = (
         b'<resource-agent><actions><action name="on" on_target="1" automatic="1"/><action name="off"/></actions></resource-agent>'
     )
@@ -182,7 +182,9 @@ REPLIES = st.sampled_from([(0, b""), (1, b""), (2, b""), (0, b"n1\n"), None])
 
 
 @given(st.lists(st.sampled_from(["on", "off", "reboot", "status", "list"]), max_size=5), st.data())
-def test_every_job_gets_one_result_and_succeeds_only_if_the_agent_did(actions: list[str], data: st.DataObject) -> None:
+def test_each_fencing_job_gets_one_result_and_succeeds_only_if_the_fence_agent_succeeded(
+    actions: list[str], data: st.DataObject
+) -> None:
     says = {name: data.draw(REPLIES) for name in ("metadata", "off", "reboot", "status", "list", "on")}
     bench = Bench(*actions, **says)
     check = data.draw(st.sampled_from(["", "status", "dynamic-list", "none"]))
@@ -218,7 +220,7 @@ BACK = FencingJobResult("j1", ok=False, reason="back", recalled=True)
 
 
 @pytest.mark.parametrize("hangs", ["metadata", "list"])
-def test_job_cancelled_before_acting_never_fences(hangs: str) -> None:
+def test_job_cancelled_before_the_fence_action_starts_never_fences(hangs: str) -> None:
     bench = Bench("on", "off", "list", **{hangs: None})
     bench.feed(RunFencingJob(job(pcmk_host_check="dynamic-list")))
     bench.feed(CancelUnstartedFencingJob("j1", "back"))
@@ -241,7 +243,7 @@ def test_delayed_and_queued_jobs_do_not_fence_after_cancellation() -> None:
 
 
 @pytest.mark.parametrize("hangs", ["off", "status"])
-def test_job_that_has_begun_acting_ignores_cancellation(hangs: str) -> None:
+def test_job_cannot_be_cancelled_once_the_fence_action_has_started(hangs: str) -> None:
     bench = Bench("on", "off", "status", **{hangs: None})
     bench.feed(RunFencingJob(job()))
     bench.feed(CancelUnstartedFencingJob("j1", "back"))
@@ -250,7 +252,7 @@ def test_job_that_has_begun_acting_ignores_cancellation(hangs: str) -> None:
     assert [ran.recalled for ran in bench.ran] == [False]
 
 
-def test_cancel_all_cancels_every_job_that_has_not_acted() -> None:
+def test_cancelling_all_jobs_cancels_those_that_have_not_begun_to_fence() -> None:
     bench = Bench("on", "off", off=None)
     bench.feed(RunFencingJob(job()))
     bench.feed(RunFencingJob(job(number=2)))
@@ -272,7 +274,7 @@ def test_updated_fencing_record_keeps_its_earliest_start_time() -> None:
     assert [(r.began_s, r.completed_s) for r in history.records()] == [(100, 160)]
 
 
-def test_agent_gets_the_port_as_spelled_in_its_host_list() -> None:
+def test_fence_agent_gets_the_node_name_in_the_letter_case_of_its_own_host_list() -> None:
     """sbd writes names in small letters, and fence_sbd finds no others."""
     bench = Bench("on", "off", "reboot", "list", list=(0, b"other\nn1\n"))
     bench.feed(RunFencingJob(replace(job(pcmk_host_check="dynamic-list"), target="N1")))
@@ -280,7 +282,7 @@ def test_agent_gets_the_port_as_spelled_in_its_host_list() -> None:
     assert bench.read == b"action=off\nnodename=N1\nplug=n1\n"
 
 
-def test_job_whose_retry_is_denied_reports_the_devices_original_error() -> None:
+def test_failed_job_reports_the_fence_agents_error_if_permission_to_retry_is_denied() -> None:
     bench = Bench("off", off=(1, b""))
     bench.runner = FencingJobRunner("n2", (), "boot", asks=True)
     bench.feed(RunFencingJob(job()))
@@ -291,7 +293,7 @@ def test_job_whose_retry_is_denied_reports_the_devices_original_error() -> None:
     assert bench.ran == [FencingJobResult("j1", ok=False, reason="no")]
 
 
-def test_job_denied_before_its_first_attempt_is_cancelled_with_the_reason() -> None:
+def test_job_is_cancelled_with_the_reason_if_permission_to_fence_is_denied_at_first() -> None:
     bench = Bench("off")
     bench.runner = FencingJobRunner("n2", (), "boot", asks=True)
     bench.feed(RunFencingJob(job()))

@@ -128,7 +128,7 @@ def test_init_sbd_keeps_an_existing_sbd_disk_and_fence_device(guarded: World) ->
 
 
 @pytest.mark.parametrize("is_set_up", [False, True])
-def test_init_sbd_warns_of_an_unreachable_host_only_if_it_lacks_sbd(world: World, *, is_set_up: bool) -> None:
+def test_init_sbd_warns_about_an_unreachable_host_only_if_sbd_is_not_yet_set_up_there(world: World, *, is_set_up: bool) -> None:
     world.unreachable, world.mailboxes = "test-node-2", {"test-node-2"} if is_set_up else set()
     good, _, err = world.shell.run("cluster", "init", "sbd", "-s", A, "-y")
     assert good, err
@@ -136,7 +136,7 @@ def test_init_sbd_warns_of_an_unreachable_host_only_if_it_lacks_sbd(world: World
     assert ("sbd is already set up there" in err) is is_set_up
 
 
-def test_joining_host_gets_the_command_to_set_up_sbd(world: World) -> None:
+def test_host_joining_a_cluster_with_sbd_is_told_which_command_sets_up_sbd(world: World) -> None:
     assert sbd_setup.missing_sbd_warning(world.root, "three") is None
     assert world.shell.run("cluster", "init", "sbd", "-s", A, "-y")[0]
     told = sbd_setup.missing_sbd_warning(world.root, "three")
@@ -169,7 +169,7 @@ def test_init_sbd_does_not_format_a_mounted_or_unresponsive_disk(world: World, m
     assert world.done == []
 
 
-def test_changing_sbd_disks_removes_the_fence_devices_own_disk_list(guarded: World) -> None:
+def test_changing_sbd_disks_removes_the_devices_parameter_of_the_fence_resource(guarded: World) -> None:
     """A fencing message on a disk that no host reads would still count as successful fencing."""
     assert guarded.shell.run("resource", "param", "stonith-sbd", "set", "devices", A)[0]
     good, _, err = guarded.shell.run("cluster", "init", "sbd", "-s", B, "-y")
@@ -217,7 +217,7 @@ def test_sbd_change_is_rolled_back_if_a_watcher_fails_to_start(guarded: World, *
         assert [pair.get("value") for pair in guarded.root.iterfind(".//primitive//nvpair[@name='devices']")] == [A]
 
 
-def test_sbd_start_script_does_not_start_a_stopped_cluster() -> None:
+def test_script_that_starts_the_sbd_watcher_exits_early_if_the_node_is_not_started() -> None:
     assert f"[ -e /run/standfast/{NODE_STARTED_FILE} ] || exit 0" in sbd_setup.watcher_start_script()
 
 

@@ -40,7 +40,7 @@ def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Run:
 
 
 @pytest.mark.parametrize("force", ["force", "--force"])
-def test_cib_new_overwrites_a_shadow_cib_with_either_spelling_of_force(run: Run, force: str) -> None:
+def test_cib_new_overwrites_a_shadow_cib_if_force_is_given_with_or_without_dashes(run: Run, force: str) -> None:
     assert run("cib", "new", "role")[0]
     assert not run("cib", "new", "role")[0]
     assert run("configure", "cib", "new", "role", force)[0]
@@ -60,7 +60,7 @@ def test_loading_a_masked_export_keeps_the_existing_password(run: Run, tmp_path:
     assert 'value="b"' in kept
 
 
-def test_masked_password_without_an_existing_value_is_refused(run: Run, tmp_path: Path) -> None:
+def test_password_given_as_asterisks_is_refused_if_the_cib_has_no_password_to_keep(run: Run, tmp_path: Path) -> None:
     (tmp_path / "copy").write_text("primitive fence ocf:pacemaker:Dummy params passwd=******\n")
     good, _, err = run("configure", "load", "update", str(tmp_path / "copy"))
     assert not good

@@ -201,7 +201,7 @@ def test_change_that_a_peer_did_not_confirm_succeeds_with_a_warning(cluster: Any
     assert capsys.readouterr().err == "crm_attribute: it is made, and not confirmed\n  look at n2\n"
 
 
-def test_crm_attribute_pattern_can_query_but_not_change_cluster_options(
+def test_crm_attribute_with_a_name_pattern_queries_cluster_options_but_refuses_to_change_them(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setenv("CIB_file", str(Path(__file__).with_name("three_nodes.xml")))

@@ -88,14 +88,14 @@ def record_failovers(page: PageRig, *days_ago: float) -> None:
         ("?range=30d", "Last 30 days: 12 failovers"),
     ],
 )
-def test_timeline_counts_the_failovers_of_the_chosen_range(page: PageRig, query: str, heading: str) -> None:
+def test_timeline_counts_the_failovers_within_the_selected_time_range(page: PageRig, query: str, heading: str) -> None:
     record_failovers(page, 40, *range(20, 10, -1), 3, 0.5)
     text = section_text(page, f"/{query}", "timeline")
     assert text.startswith(f"{heading} 10 minutes 2 hours 24 hours 7 days 30 days")
     assert "only the newest events" not in text
 
 
-def test_each_browser_gets_live_updates_for_its_own_range(page: PageRig) -> None:
+def test_each_browser_gets_live_timeline_updates_for_the_time_range_it_selected(page: PageRig) -> None:
     record_failovers(page, 3)
     for query, heading in (("?range=7d", "Last 7 days"), ("", "Last 24 hours")):
         connection = http.client.HTTPConnection("localhost", page.port, timeout=20)

@@ -39,7 +39,7 @@ def add_groups(page: PageRig, count: int) -> None:
     page.call(page.cluster.settle)
 
 
-def test_headline_says_that_an_administrator_stopped_the_address(page: PageRig) -> None:
+def test_page_headline_says_that_an_administrator_stopped_the_failover_ip(page: PageRig) -> None:
     stop(page, "ha-vip")
     facts: dict[str, Any] = {"user": "alice", "client": "crm", "changes": ["ha-vip: target-role=Stopped"]}
     page.cluster.entries.append(entry("configuration", int(time.time() * 1e6), **facts))
@@ -88,7 +88,7 @@ def test_service_list_offers_to_clear_a_manual_move(page: PageRig) -> None:
         ("Unpromoted", "◯ pgs is held back by an administrator"),
     ],
 )
-def test_clone_without_a_promoted_instance_appears_in_the_headline(page: PageRig, role: str, headline: str) -> None:
+def test_page_headline_reports_a_promotable_clone_that_has_no_promoted_instance(page: PageRig, role: str, headline: str) -> None:
     """The agent of this cluster without one gives no node a score for promotion."""
     pairs = {"promotable": "true", "target-role": role}
     meta = "".join(f'<nvpair id="pgs-{name}" name="{name}" value="{value}"/>' for name, value in pairs.items())

@@ -1,4 +1,7 @@
-"""The inputs that `FailoverIps` prepares for the state machine of one address: validated requests and the shared context."""
+"""The inputs to the state machine of one failover IP.
+
+The class `FailoverIps` creates them. They are validated requests, such as start and stop, and facts about the whole node.
+"""
 
 from __future__ import annotations
 
@@ -55,8 +58,9 @@ class Start:
 class PreparedStart:
     """Tells a failover IP to add its address early, because the cluster's start operation is about to follow.
 
-    After a peer has failed (controller/prepared_takeover.py), the ARP probes in `early_probes` must show that the address is
-    free. In a planned move (direct_handover.py) `early_probes` is None, because the previous holder has released the address.
+    There are two cases. After the previous holder has failed (controller/prepared_takeover.py), the ARP probes in
+    `early_probes` must show that the address is free. In a planned move (direct_handover.py), the previous holder has already
+    released the address, so `early_probes` is None.
     """
 
     raw_parameters: RawParameters
@@ -67,10 +71,10 @@ class PreparedStart:
 
 @dataclass(frozen=True, slots=True)
 class Stop:
-    """A request to stop a failover IP. `ip` is the configured address, or "" if it is invalid or now belongs to another
-    resource.
+    """A request to stop a failover IP.
 
-    In a planned move, `released_signal` is sent to the next holder once the address is gone.
+    `ip` is the configured address, or "" if that address is invalid or now belongs to another resource. In a planned move,
+    `released_signal` is sent to the next holder once the address is removed.
     """
 
     operation: RunIpOperation
@@ -107,5 +111,6 @@ class Recover:
 class CheckLeaseExpiry:
     """Tells a failover IP to check whether its lifetime in the kernel (its lease) has run out.
 
-    This input is handled before every other one, so that a process that was frozen notices the expiry before it acts.
+    The state machine gets this check before each of its other inputs. A process that was frozen therefore notices the expiry
+    before it acts.
     """

@@ -1,4 +1,7 @@
-"""Joins, shortens and inflects finished English phrases for display. No decision may depend on the results."""
+"""Grammar helpers for messages to users: they join phrases, shorten texts and put verbs into the plural.
+
+The results are only for display. No program logic may depend on them.
+"""
 
 from __future__ import annotations
 

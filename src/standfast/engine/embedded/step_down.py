@@ -20,8 +20,9 @@ from standfast.engine.embedded.membership_lease import latest_time_acked_by_quor
 class StepDownTimer:
     """Decides when this node must leave the membership because too few peers acknowledge its heartbeats.
 
-    A peer's acknowledgement keeps this node a member, unless that peer has agreed to a view without this node. That holds
-    during a view change too, so that a slow view change stops no service. (The membership lease is stricter.)
+    A peer's acknowledgement counts unless that peer has agreed to a view without this node. Acknowledgements also count during
+    a view change, so that a slow view change stops no service. The membership lease, which lets the node hold failover IPs, is
+    stricter.
 
     Invariants: the recorded times never decrease, and `next_us` is never later than the true deadline. To keep heartbeats
     cheap, `next_us` is recomputed only when that time is reached.
@@ -33,18 +34,20 @@ class StepDownTimer:
         self._acknowledged_us: dict[NodeId, int] = {}
         self._promised_us = 0
         self.next_us: int | None = None
-        """When `is_due` must be called next, or None if no member's acknowledgement is needed."""
+        """The time at which `is_due` must be called next, or None if this node needs no acknowledgements to stay a member."""
 
     def on_acknowledgement(self, node: NodeId, echo_us: int) -> None:
-        """Record that `node` has acknowledged the heartbeat that this node sent at `echo_us`, and has not agreed to join a
-        view that excludes this node.
+        """Record that `node` has acknowledged the heartbeat that this node sent at `echo_us`.
+
+        Call this only if `node` has not agreed to a view that excludes this node.
         """
         self._acknowledged_us[node] = max(self._acknowledged_us.get(node, 0), echo_us)
 
     def on_view_promised(self, now_us: int) -> None:
         """Record the time at which this node agreed to join a proposed view.
 
-        If that view is installed later, the agreement must have arrived. So this node was still being heard at that time.
+        If that view is installed later, this node's reply must have arrived. The reply then counts as an acknowledged
+        heartbeat.
         """
         self._promised_us = now_us
 
@@ -55,8 +58,7 @@ class StepDownTimer:
         self.next_us = now_us if self._members else None
 
     def on_timeouts_changed(self, first_check_us: int) -> None:
-        """Postpone the next check for unacknowledged heartbeats to the time `first_check_us`, because the timeouts have
-        changed.
+        """Postpone the next check for unacknowledged heartbeats until `first_check_us`, because the timeouts have changed.
 
         Until that time, the other members may still send their heartbeats at the old interval.
         """

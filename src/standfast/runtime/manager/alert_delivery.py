@@ -36,22 +36,23 @@ CONCURRENT_ALERTS_MAX = 10
 QUEUED_ALERTS_MAX = 200
 OUTPUT_CHARS_MAX = 300
 ALERT_DRAIN_TIMEOUT_S = 5.0
-"""How long a stopping manager waits for queued alerts. The last ones report that this node's resources have stopped."""
+"""How long a stopping manager waits for its queued alerts to be sent.
+
+The wait matters because the last alerts report that this node's resources have stopped.
+"""
 
 
 class AlertAgents:
-    """Calls alert agents (compat/alert_calls.py) in a thread pool. All methods except `_run_agent_in_thread` run on the
-    manager's loop.
+    """Runs alert agents (compat/alert_calls.py) in a thread pool.
 
-    A slow agent delays only other alerts, and only if all threads are busy. The queue is bounded, and dropped alerts are
-    logged.
+    All methods except `_run_agent_in_thread` run on the manager's event loop. A slow agent delays only other alerts, and only
+    if all threads are busy. The queue is bounded, and dropped alerts are logged.
     """
 
     def __init__(self, local: str, environment: Mapping[str, str], on_report: Callable[[Report], None]) -> None:
         """Prepare to run alert agents on the node named `local`.
 
-        Every agent gets `environment` (PATH and the daemons' socket folder) in addition to the variables that describe the
-        event.
+        Every agent gets the variables in `environment`, such as PATH, and the variables that describe the event.
         """
         self._local = local
         self._environment = dict(environment)
@@ -64,7 +65,8 @@ class AlertAgents:
     def on_event(self, event: Mapping[str, Any], root: etree._Element, *, is_first: bool) -> None:
         """Call the alert agents that subscribe to this event. `root` is the current CIB.
 
-        `is_first` is True on exactly one node, which sends the alerts about cluster-wide events.
+        `is_first` is True only on the first node in the member list. Only that node sends alerts about changed node
+        attributes, so that each change causes one alert.
         """
         if root.find("configuration/alerts/alert") is None:
             self._attributes = None

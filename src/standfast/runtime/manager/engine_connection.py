@@ -30,10 +30,10 @@ ENGINE_RETRY_S = 0.05
 
 
 def attach_while_manager_loads(run_dir: Path) -> socket.socket | None:
-    """Connect to the engine early, while a restarted manager is still loading. Return the socket, or None if no engine runs.
+    """Connect to the engine while a restarted manager still imports its modules. Return the socket, or None without an engine.
 
-    The early connection makes the engine treat the manager as busy rather than absent. Engines of older releases would take an
-    absent manager for a crashed one. Keep the socket open until the regular EngineConnection has connected.
+    An engine of an older release assumes that a manager without a connection has crashed. With this early connection, the
+    engine treats the manager as merely busy. Keep the socket open until the regular EngineConnection has connected.
     """
     line = socket.socket(socket.AF_UNIX)
     try:
@@ -91,16 +91,16 @@ class EngineConnection:
             self._writer.write(engine_protocols.encode_request(request))
 
     async def close(self) -> None:
-        """Do nothing. The engine is a separate process, and receives what was written even after the manager exits."""
+        """Do nothing, because the engine process still receives the requests already sent after the manager has exited."""
 
 
 async def follow_membership_confirmations(
     run_dir: Path, connected: Callable[[asyncio.StreamWriter], None], heard: Callable[[ConfirmedMembership], None]
 ) -> None:
-    """Follow the cluster engine's periodic confirmations that this node is a member, and pass each one to `heard`.
+    """Receive the engine's periodic confirmations that this node is a member, and call `heard` with each one.
 
-    This function reconnects forever, and calls `connected` for each new connection. A confirmation is valid only for a limited
-    time, so the earlier ones expire while the engine is down.
+    This function reconnects forever, and calls `connected` for each new connection. Each confirmation is valid only for a
+    limited time, so the membership is no longer confirmed if the engine stays down.
     """
     while True:
         with contextlib.suppress(OSError, Malformed):
@@ -125,16 +125,16 @@ def peer_pid(writer: asyncio.StreamWriter) -> int:
 KEEPER_HANG_TIMEOUT_S = 0.7
 """The engine kills the address keeper process if the keeper has not read from its socket for this long.
 
-The time is long enough for two membership confirmations, which are sent at most 0.4 s apart.
-It is short enough for a new keeper to renew the failover IPs before their 2 s lifetime ends.
-The new keeper has 0.8 s left for that, and needs 0.2 s to start on a busy host.
+The keeper must miss at least two membership confirmations, which are sent at most 0.4 s apart.
+
+A replacement keeper must renew the failover IPs before their 2 s lifetime in the kernel ends. This timeout leaves it 0.8 s,
+and it needs 0.2 s to start on a busy host.
 """
 
 HANG_TIME_PER_FRAME_S_MAX = 0.4
-"""The most time that counts towards a hang of the address keeper process between two messages that are sent to it.
+"""The most that one interval between two messages to the address keeper counts towards KEEPER_HANG_TIMEOUT_S.
 
-A longer gap between two messages may mean that the whole host was paused, so it is no sign that the address keeper has stopped
-reading.
+A longer interval may mean that the whole host was paused. The keeper must not be killed as hung because of such a pause.
 """
 
 

@@ -1,7 +1,7 @@
-"""Finds the files, devices and ports that a resource names in its parameters, its unit and its configuration files.
+"""Finds the files, devices and ports that a resource names in its parameters, its systemd unit and its configuration files.
 
-Only paths that exist and keyed checksums are reported, so neither the contents of a file nor a password that looks like a path
-leaves the host.
+The results are sent to other nodes, so they must not reveal secrets. A file's contents are reported only as a keyed checksum.
+A path found in a file is reported only if it exists, because the text could be a password that looks like a path.
 """
 
 from __future__ import annotations
@@ -24,17 +24,22 @@ from standfast.diagnosis.readiness_plan import READINESS_FILES_SETTING, READINES
 from standfast.diagnosis.readiness_report import FILE_MISSING, FILE_PRESENT, FileAccess, FileResult
 
 FILES_PER_RESOURCE_MAX = 48
-"""The maximum number of files that are tested for one resource. It is limited because every node stores the results of all
-nodes.
+"""The maximum number of files that are tested for one resource.
+
+The limit keeps the results small, because every node stores the results of all nodes.
 """
 PORTS_PER_RESOURCE_MAX = 16
 FILE_BYTES_MAX = 1024 * 1024
 """The largest file whose contents are tested. A larger one is data, not configuration, and only has to exist."""
 FILE_REFERENCE_DEPTH_MAX = 3
-"""How deeply to follow files that name other files, for example unit, main configuration, included file, certificate."""
+"""The maximum depth to which paths found in files are followed.
+
+Three steps lead from a systemd unit to the main configuration file, to an included file, and to a certificate.
+"""
 CERTIFICATE_EXPIRY_WARNING_S = 14 * 86_400
-"""Warn about a certificate that expires within this time. Automatic renewal of a 90-day certificate happens 30 days before it
-expires, so by now the renewal has been missed.
+"""A certificate that expires within this time causes a warning.
+
+A 90-day certificate is normally renewed 30 days before it expires. If only 14 days are left, the automatic renewal has failed.
 """
 FREE_BYTES_MIN = 1024 * 1024
 """A file system with less free space counts as full."""
@@ -47,15 +52,18 @@ _HOST_SPECIFIC_FILES = (
     *("/etc/hostname", "/etc/hosts", "/etc/mailname", "/etc/machine-id", "/etc/resolv.conf"),
     *("/etc/ssh/ssh_host_*", "/etc/ssl/*/ssl-cert-snakeoil.*"),
 )
-"""These files differ between any two hosts, so only their presence is tested."""
+"""Files whose contents differ between any two hosts. The readiness tests check only that these files exist."""
 _OUTPUT_FILE_PARAMETER_PATTERN = re.compile(
     r"pid|log(?!in)|state|status|socket|lock|tmp|temp|envfile|link|lease|cache|url|regex", re.IGNORECASE
 )
-"""Matches the names of parameters and directives whose value is not a file that must exist before the start."""
+"""Matches the names of settings such as `pidfile` or `log`, whose paths need not exist before the service starts."""
 _OUTPUT_FILE_DIRECTIVE_PATTERN = re.compile(
     r"\s*(?:pid[_-]?file|pid|(?:error|access|custom)[_-]?log|log[_-]?(?:file|error)|(?:stats +|unix)?socket)[\s=]", re.IGNORECASE
 )
-"""Matches the directives that name a file which the server creates, in a directory which it does not create."""
+"""Matches the configuration lines that name a pid file, log file or socket.
+
+The server creates such a file itself, but the file's directory must already exist.
+"""
 _CONTENT_DIRECTIVES = ("root", "alias", "documentroot", "chroot", "workingdirectory", "rootdirectory")
 _DATA_DIRECTIVES = ("dir", "datadir", "data_directory")
 _CREATES_DIRECTORY_PATTERN = re.compile(r"mkdir|install .*-d|(?:Runtime|Logs|State)Directory=")
@@ -75,12 +83,12 @@ _DEFAULT_CONFIG_FILE_BY_AGENT = {
     "postfix": ("config_dir", "/etc/postfix/main.cf"),
     "redis": ("config", "/etc/redis/redis.conf"),
 }
-"""For common servers, the agent's parameter for the configuration file, and the file that is read without that parameter."""
+"""Says where common servers have their configuration file: agent type -> (parameter that sets the path, default path)."""
 _DEFAULT_PORTS = {"mysql": "3306", "mariadb": "3306", "galera": "3306", "pgsql": "5432", "rabbitmq-cluster": "5672"}
 """The default TCP ports of servers whose configuration usually names no port.
 
-A default port is only a guess. Like any other port, it is tested only if the service really listens on it on the node that
-runs the service now.
+A default port is only a guess. A wrong guess is harmless, because a port is tested only if the running service really listens
+on that port.
 """
 
 
@@ -120,11 +128,11 @@ class ResourceFilesAndPorts:
             self._add_port(_DEFAULT_PORTS.get(resource.agent[2].removesuffix(".service"), ""), "")
 
     def is_ignored(self, path: str) -> bool:
-        """Return True if the user exempts the path from the tests."""
+        """Return True if the user has excluded `path` from the readiness tests, with a meta-attribute of the resource."""
         return any(fnmatch.fnmatch(path, pattern) or _is_inside(path, pattern) for pattern in self._ignored)
 
     def _configured_paths(self) -> Iterator[tuple[str, bool]]:
-        """Yield each path in the cluster configuration, and whether it is a configuration file."""
+        """Yield (path, is a configuration file) for each path that the resource's definition in the CIB names or implies."""
         subject = self._subject
         for pattern in subject.meta.get(READINESS_FILES_SETTING, "").replace(",", " ").split():
             for path in _expand_glob(pattern):
@@ -196,9 +204,10 @@ class ResourceFilesAndPorts:
             self._collect_ports_and_paths(path, data.decode(errors="replace"), depth)
 
     def _test_directory(self, path: str, referring_file: str, directory_use: _DirectoryUse) -> None:
-        """Record the directory `path`, which the configuration file `referring_file` needs.
+        """Record the owner and mode of the directory `path`, which the configuration file `referring_file` mentions.
 
-        A missing directory is not recorded, because the text that was found in the file may not be a path at all.
+        If the service writes to the directory, also record whether its file system is full or read-only. A missing directory
+        is not recorded, because the text found in the configuration file may not be a path at all.
         """
         path = os.path.normpath(path)
         if path in self.files or path == "/" or _is_inside(path, "/dev") or self._is_skipped(path) or not os.path.isdir(path):
@@ -235,8 +244,9 @@ class ResourceFilesAndPorts:
             self.is_truncated = True
 
     def _collect_ports_and_paths(self, path: str, text: str, depth: int) -> None:
-        """Collect the ports and paths that a configuration file mentions. Scripts are skipped, because they also mention paths
-        that the service does not need.
+        """Collect the ports and paths that a configuration file mentions.
+
+        Scripts are skipped, because they also mention paths that the service does not need.
         """
         if text.startswith("#!"):
             return

@@ -39,7 +39,10 @@ class OrderKind(Enum):
 
 
 class Symmetry(Enum):
-    """Whether an ordering also applies in reverse when stopping. INVERSE marks the generated reverse ordering."""
+    """Says whether an ordering also applies in reverse, as when resources stop in the opposite order of their start.
+
+    INVERSE marks the reverse ordering that is generated from a SYMMETRIC one.
+    """
 
     ASYMMETRIC = auto()
     SYMMETRIC = auto()
@@ -185,9 +188,9 @@ def _order_after_n_runnable_actions(
     after: list[tuple[Resource, str]],
     flags: int,
 ) -> None:
-    """Order the tasks in `after` behind those in `before`, requiring only `min_runnable` of the latter to be runnable.
+    """Order the actions in `after` behind those in `before`, of which only `min_runnable` need to be runnable.
 
-    A pseudo-action between the two lists implements this.
+    The two lists are linked through one pseudo-action called `name`.
     """
     point = pseudo_op(cluster, name)
     point.required_runnable_before = min_runnable

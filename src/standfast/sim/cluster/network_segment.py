@@ -67,8 +67,8 @@ class RunningSurvey:
 class NetworkSegment:
     """A simulated Ethernet switch that connects the cluster nodes and their clients.
 
-    A node's port number is its node id. Port 99 is for a host outside the cluster, and the clients' ports start at 100. The
-    callback `tell` delivers each event that a node receives.
+    A node's switch port is its node id. Port 99 is for a host outside the cluster, and the clients' ports start at 100. The
+    switch passes network events, such as ARP replies, to a node by calling `tell`.
     """
 
     def __init__(
@@ -104,8 +104,9 @@ class NetworkSegment:
             self.changed()
 
     def heal(self) -> None:
-        """End all network faults: broken paths, packet loss, a conflicting host outside the cluster, and ARP replies by the
-        switch.
+        """End all simulated network faults.
+
+        The faults are broken paths, packet loss, an outside host that uses the failover IP, and a switch that answers ARP.
         """
         self.cuts.clear()
         self.loss, self.stranger, self.switch = 0, "", SWITCH_KINDS[0]
@@ -143,8 +144,9 @@ class NetworkSegment:
         return self.can_deliver(a, b) and self.can_deliver(b, a)
 
     def is_cut_between(self, a: NodeId, b: NodeId) -> bool:
-        """Return True if the path between two nodes is cut or one of their kernels is down. Unplugged cables are not
-        considered.
+        """Return True if `cut` has blocked the path between two nodes, or if the kernel of either node is down.
+
+        An unplugged cable does not count.
         """
         wires = (a, b) in self.cuts or (b, a) in self.cuts
         return wires or not all(self._kernels[node].is_running for node in (a, b))
@@ -227,8 +229,9 @@ class NetworkSegment:
                 self._deliver_later(other, ip.HandoverSignalHeard(signal))
 
     def start_neighbour_survey(self, node: NodeId, effect: ip.SurveyReachability) -> None:
-        """Start a connectivity check, in which `node` repeatedly probes its neighbours. Deliver the result when the check
-        ends.
+        """Start a connectivity check, in which `node` repeatedly probes its neighbours.
+
+        When the check ends, `node` receives the result as an event.
         """
         one = self._surveys[node] = RunningSurvey(effect)
         window_us = effect.window_ms * US_PER_MS
@@ -261,8 +264,8 @@ class NetworkSegment:
     def _is_answer_lost(self, survey: RunningSurvey) -> bool:
         """Decide at random whether a neighbour's reply is lost during the connectivity check `survey`.
 
-        A check with `is_strict` set draws no random number on a segment without packet loss. An extra draw would change the
-        simulations that existing seeds produce.
+        If the check has `is_strict` set and the segment has no packet loss, return False without using the random generator.
+        Using the generator here would change the simulation that each existing seed produces.
         """
         return bool(self.loss or not survey.effect.is_strict) and self._is_frame_lost()
 
@@ -295,7 +298,8 @@ class NetworkSegment:
 
     def _port(self, address: str) -> int | None:
         number = int(address.rpartition(".")[2])
-        # Addresses in 10.0.0.0/8 belong to cluster links. Linux answers ARP for them on any interface.
+        # An address in 10.0.0.0/8 is a node's cluster link address, whose last byte is the node id.
+        # The node answers for that address on this segment too, because Linux answers ARP on any interface.
         if address.startswith("10."):
             return number if number in self._kernels else None
         if number >= FIRST_CLIENT_PORT * 2 and number - FIRST_CLIENT_PORT in self.clients:
@@ -317,7 +321,9 @@ class NetworkSegment:
             self._at(self._chance.below(CLIENT_PING_INTERVAL_US), lambda client=client: self._ping(client, address))  # type: ignore[misc]
 
     def _record_contact(self, node: NodeId, client_ip: str) -> None:
-        """Refresh the client's entry in the node's ARP table. If the entry is new, report the table to the node's IP daemon."""
+        """Refresh the client's entry in the node's ARP table. If the entry is new, send the table to the node's address
+        keeper.
+        """
         contacts = self._kernels[node].contacts
         if client_ip not in contacts:
             self._at(20 * US_PER_MS, lambda: self._deliver(node, ip.NeighboursRead(NIC, self.neighbours_of(node))))

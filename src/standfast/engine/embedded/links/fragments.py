@@ -1,8 +1,11 @@
-"""Fragmentation and reassembly of messages that exceed one datagram.
+"""Splits messages that exceed one datagram into fragments, and reassembles them.
 
-A message is identified by a hash of its bytes. When total_order.py retransmits the same bytes, the new fragments fill the gaps
-left by the first attempt. Otherwise a message of 800 fragments would almost never arrive complete at 1 % loss. Inside the
-encrypted content, a fragment has this layout after the kind: id u64, count u16, index u16, total u32, bytes.
+At 1 % packet loss, a message of 800 fragments would almost never arrive complete in one attempt. A message is therefore
+identified by a hash of its bytes. When total_order.py retransmits the message, the new fragments fill the gaps left by the
+first attempt.
+
+A fragment is sent encrypted, after the field that marks the content as a fragment. Its layout is: message hash u64, fragment
+count u16, fragment index u16, message length u32, data.
 """
 
 from __future__ import annotations
