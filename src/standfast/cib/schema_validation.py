@@ -304,7 +304,7 @@ def find_matching_schema_version(root: Element) -> str | None:
     return None
 
 
-def as_report(fault: Violation, where: str) -> Report:
+def as_report(violation: Violation, where: str) -> Report:
     """Convert a violation into a report such as `WHERE:LINE: <rsc_location id=loc1>: node=...: no such attribute`."""
-    place = f"{where}:{fault.line}" if fault.line else where
-    return error(f"cib.{fault.code}", f"{describe_element(fault.element)}: {fault.what}", "", fault.remedy, place)
+    place = f"{where}:{violation.line}" if violation.line else where
+    return error(f"cib.{violation.code}", f"{describe_element(violation.element)}: {violation.what}", "", violation.remedy, place)

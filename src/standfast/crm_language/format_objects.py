@@ -319,15 +319,15 @@ def _constraint_words(keyword: str, element: etree._Element) -> list[str]:
     return [subject, *settings("role", "resource-discovery"), *([] if node is None else [f"{format_score(element)}: {node}"])]
 
 
-def _format_constraint_resources(element: etree._Element, qualifier: str, names: tuple[str, ...]) -> list[str]:
+def _format_constraint_resources(element: etree._Element, qualifier: str, attribute_names: tuple[str, ...]) -> list[str]:
     """Format the resources that a constraint refers to, as a list of words.
 
-    Format the constraint's resource sets if it has any. Otherwise, `names` are the XML attributes that each name a resource,
-    such as "first" and "then". `qualifier` says whether the resource's "role" or "action" follows after a colon.
+    Format the constraint's resource sets if it has any. Otherwise, `attribute_names` are the XML attributes that each name
+    a resource, such as "first" and "then". `qualifier` says whether the resource's "role" or "action" follows after a colon.
     """
     if element.find("resource_set") is not None:
         return _format_resource_sets(element)
-    words = {name: element.get(f"{name}-{qualifier}") or element.get(f"{name}-instance") for name in names}
+    words = {name: element.get(f"{name}-{qualifier}") or element.get(f"{name}-instance") for name in attribute_names}
     return [element.get(name, "") + (f":{word}" if word else "") for name, word in words.items()]
 
 

@@ -302,12 +302,12 @@ class RemoteNodes:
         if records:
             self._out.append(fx.WriteToConnection(connection.line, records))
 
-    def _close_socket_and_cancel_pending(self, connection: _Connection, why: str) -> None:
+    def _close_socket_and_cancel_pending(self, connection: _Connection, reason: str) -> None:
         """Close the connection's socket, and report its pending operations as cancelled with an unknown outcome."""
         self._write(connection)
         self._close_socket(connection.line)
         if connection.queue is not None:
-            self._out += connection.queue.cancel_pending(self._wall_s, why)
+            self._out += connection.queue.cancel_pending(self._wall_s, reason)
         connection.line, connection.session, connection.queue = 0, None, None
         connection.tools = ToolSessions(connection.name)
 
@@ -554,13 +554,13 @@ class RemoteQueue:
             out += self.step(now_us, wall_s, ex.CancelRecurring(*key, ""))
         return tuple(out)
 
-    def cancel_pending(self, wall_s: int, why: str) -> tuple[RemoteOperationFinished, ...]:
+    def cancel_pending(self, wall_s: int, reason: str) -> tuple[RemoteOperationFinished, ...]:
         """Return a "cancelled" result for each pending operation, after the connection was lost."""
         return tuple(
-            RemoteOperationFinished(self._node, _cancelled_result(request, wall_s, why)) for request in self._open.values()
+            RemoteOperationFinished(self._node, _cancelled_result(request, wall_s, reason)) for request in self._open.values()
         )
 
 
-def _cancelled_result(request: Request, wall_s: int, why: str) -> Result:
+def _cancelled_result(request: Request, wall_s: int, reason: str) -> Result:
     """Return a "cancelled" result for an operation with an unknown outcome. It does not count as a failure."""
-    return Result(request, 0, OpStatus.CANCELLED, Rc.UNKNOWN_ERROR, why, wall_s, wall_s, 0, 0)
+    return Result(request, 0, OpStatus.CANCELLED, Rc.UNKNOWN_ERROR, reason, wall_s, wall_s, 0, 0)

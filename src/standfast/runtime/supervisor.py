@@ -228,23 +228,23 @@ class Supervisor:
                 code = self._on_child_exit(child, os.waitstatus_to_exitcode(status)) or code
         return code
 
-    def _on_child_exit(self, child: Child, code: int) -> int:
+    def _on_child_exit(self, child: Child, exit_code: int) -> int:
         now_s = time.monotonic()
         child.pid = 0
         if self._stopping_until_s:
             if child.name == "manager":
                 self._stopping_until_s = now_s + self._grace_s
             return 0
-        if code in child.final_exit_codes:
+        if exit_code in child.final_exit_codes:
             child.ended = True
             self._stop()  # This child will not be restarted, so stop the others cleanly too.
-            return code
+            return exit_code
 
         steady = now_s - child.started_s > child.steady_s
         child.quick_deaths = 0 if steady else min(child.quick_deaths + 1, len(RESTART_DELAYS_S) - 1)
         pause_s = RESTART_DELAYS_S[child.quick_deaths]
         child.start_at_s = now_s + pause_s
-        how = f"of signal {signal.Signals(-code).name}" if code < 0 else f"with exit code {code}"
+        how = f"of signal {signal.Signals(-exit_code).name}" if exit_code < 0 else f"with exit code {exit_code}"
         when = f"in {pause_s:g} s" if pause_s else "at once"
         self._tell(error("supervisor.restart", f"the {child.name} died {how}", "", f"it is started again {when}"))
         return 0
@@ -279,7 +279,7 @@ class Supervisor:
         return max(0.0, *due) if due else 60.0
 
 
-def _run_child(child: Child, supervisor: int) -> int:
+def _run_child(child: Child, supervisor_pid: int) -> int:
     """Set up the forked process, run the child's main function, and return its exit code."""
     try:
         # Give the child its own process group, so that Ctrl-C reaches only the supervisor, which stops the daemons in order.
@@ -291,7 +291,7 @@ def _run_child(child: Child, supervisor: int) -> int:
             # When the supervisor dies, schedule a SIGALRM, which terminates the child even if it hangs.
             signal.signal(sign, lambda *_: signal.alarm(child.outlives_s))
         die_with_parent(sign)
-        if os.getppid() != supervisor:  # The supervisor died before die_with_parent took effect.
+        if os.getppid() != supervisor_pid:  # The supervisor died before die_with_parent took effect.
             os.kill(os.getpid(), sign)
         set_process_name(child.name)
         return child.run()

@@ -338,11 +338,11 @@ def _belongs_in_graph(op: Op) -> bool:
     return bool(op.flags & ON_DC) or (op.node.online and not op.node.unclean)
 
 
-def must_wait_for_input(op: Op, relation: OrderingEdge) -> bool:
-    """Return True if `op` must wait for the action at the other end of the ordering edge `relation`."""
-    if relation.graphed:
+def must_wait_for_input(op: Op, edge: OrderingEdge) -> bool:
+    """Return True if `op` must wait for the action at the other end of the ordering `edge`."""
+    if edge.graphed:
         return True
-    first, flags = relation.op, relation.flags
+    first, flags = edge.op, edge.flags
     if flags == Order.NONE:
         return False
     if not first.flags & RUNNABLE and (
@@ -356,12 +356,12 @@ def must_wait_for_input(op: Op, relation: OrderingEdge) -> bool:
     if flags == Order.IF_ON_SAME_NODE_OR_TARGET:
         target = op.rsc.assigned if op.rsc is not None and op.task == "migrate_to" else op.node
         if first.node is not target or (op.task != "migrate_to" and first.flags & OPTIONAL):
-            relation.flags = Order.NONE
+            edge.flags = Order.NONE
             return False
         return True
     if flags == Order.IF_REQUIRED_ON_SAME_NODE:
         if (first.node is not None and op.node is not None and first.node is not op.node) or first.flags & OPTIONAL:
-            relation.flags = Order.NONE
+            edge.flags = Order.NONE
             return False
         return True
     is_stuck = first.rsc is not None and first.rsc is not op.rsc and first.rsc.failed and not first.rsc.managed

@@ -146,10 +146,10 @@ def test_start_and_stop_resources(
     return True
 
 
-def _primitive_ids(configuration: Configuration, words: Sequence[str]) -> list[str]:
+def _primitive_ids(configuration: Configuration, resource_names: Sequence[str]) -> list[str]:
     """Return the ids of the primitives in the named resources, expanding groups and clones. Raise Refused for unknown names."""
     names: list[str] = []
-    for word in words:
+    for word in resource_names:
         element = configuration.find_resource(word)
         if element is None or element.tag == "template":
             raise no_such_resource("crm.no-object", word, configuration.resource_names())

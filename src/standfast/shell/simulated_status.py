@@ -243,10 +243,10 @@ def _single_active_node(root: etree._Element, resource: str) -> str:
     return next(iter(nodes))
 
 
-def _set_op_status(root: etree._Element, key: str, node: str, op_status: int, rc: int) -> None:
+def _set_op_status(root: etree._Element, operation_key: str, node: str, op_status: int, rc: int) -> None:
     """Set the op-status of an injected operation, to record an outcome such as a timeout."""
     state = next(element for element in root.iterfind("status/node_state") if element.get("uname") == node)
     for entry in state.iter("lrm_rsc_op"):
-        if entry.get("operation_key") == key and entry.get("crm-debug-origin") == "crm_simulate":
+        if entry.get("operation_key") == operation_key and entry.get("crm-debug-origin") == "crm_simulate":
             entry.set("op-status", str(op_status))
             entry.set("transition-magic", f"{op_status}:{rc};{entry.get('transition-key')}")

@@ -36,12 +36,12 @@ class StepDownTimer:
         self.next_us: int | None = None
         """The time at which `is_due` must be called next, or None if this node needs no acknowledgements to stay a member."""
 
-    def on_acknowledgement(self, node: NodeId, echo_us: int) -> None:
-        """Record that `node` has acknowledged the heartbeat that this node sent at `echo_us`.
+    def on_acknowledgement(self, node: NodeId, heartbeat_sent_us: int) -> None:
+        """Record that `node` has acknowledged the heartbeat that this node sent at `heartbeat_sent_us`.
 
         Call this only if `node` has not agreed to a view that excludes this node.
         """
-        self._acknowledged_us[node] = max(self._acknowledged_us.get(node, 0), echo_us)
+        self._acknowledged_us[node] = max(self._acknowledged_us.get(node, 0), heartbeat_sent_us)
 
     def on_view_promised(self, now_us: int) -> None:
         """Record the time at which this node agreed to join a proposed view.

@@ -51,9 +51,9 @@ class EngineConnection:
     While this connection is down, the engine keeps the current cluster membership.
     """
 
-    def __init__(self, run_dir: Path, tell: Callable[[Report], None]) -> None:
+    def __init__(self, run_dir: Path, on_report: Callable[[Report], None]) -> None:
         self._path = run_dir / ENGINE_SOCKET_NAME
-        self._tell = tell
+        self._tell = on_report
         self._writer: asyncio.StreamWriter | None = None
 
     async def serve(self, said: EventCallback, lost: DisconnectCallback) -> None:
@@ -95,11 +95,11 @@ class EngineConnection:
 
 
 async def follow_membership_confirmations(
-    run_dir: Path, connected: Callable[[asyncio.StreamWriter], None], heard: Callable[[ConfirmedMembership], None]
+    run_dir: Path, on_connected: Callable[[asyncio.StreamWriter], None], on_confirmation: Callable[[ConfirmedMembership], None]
 ) -> None:
-    """Receive the engine's periodic confirmations that this node is a member, and call `heard` with each one.
+    """Receive the engine's periodic confirmations that this node is a member, and call `on_confirmation` with each one.
 
-    This function reconnects forever, and calls `connected` for each new connection. Each confirmation is valid only for a
+    This function reconnects forever, and calls `on_connected` for each new connection. Each confirmation is valid only for a
     limited time, so the membership is no longer confirmed if the engine stays down.
     """
     while True:
@@ -107,10 +107,10 @@ async def follow_membership_confirmations(
             reader, writer = await asyncio.open_unix_connection(run_dir / "membership.sock")
             buffer = FrameBuffer(MEMBERSHIP_FRAMES.frame_bytes_max)
             try:
-                connected(writer)
+                on_connected(writer)
                 while data := await reader.read(1 << 16):
                     for body in buffer.feed(data):
-                        heard(MEMBERSHIP_FRAMES.decode(body))
+                        on_confirmation(MEMBERSHIP_FRAMES.decode(body))
             finally:
                 writer.close()
         await asyncio.sleep(ENGINE_RETRY_S)
@@ -147,8 +147,8 @@ class HangDetectingWriter:
     The embedded engine uses this class. With Corosync or etcd, the manager uses it instead.
     """
 
-    def __init__(self, writer: asyncio.StreamWriter, tell: Callable[[Report], None]) -> None:
-        self._writer, self._tell = writer, tell
+    def __init__(self, writer: asyncio.StreamWriter, on_report: Callable[[Report], None]) -> None:
+        self._writer, self._tell = writer, on_report
         self._left, self._written_s, self._hung_s = 0, 0.0, 0.0
 
     def write(self, now_s: float, frame: bytes) -> None:
