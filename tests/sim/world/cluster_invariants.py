@@ -19,8 +19,10 @@ from standfast.base.dataclass import dataclass
 from standfast.base.effects import SetTimer
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.releases import LOWEST_PROTOCOL_LEVEL, NEWEST_PROTOCOL_LEVEL
+from standfast.base.report import Refused
 from standfast.base.side_messages import MANAGER_MESSAGE
 from standfast.cib.cib_document import Cib, Version, compact_xml
+from standfast.cib.journal import recover_newest_record
 from standfast.controller import cib_queries, manager_messages
 from standfast.engine.embedded.engine_settings import STRICT_TOKEN_PROTOCOL_LEVEL
 from standfast.engine.engine_contract import ClientAbsent, ClientEvent, Delivered, ViewId, ViewInstalled
@@ -150,6 +152,7 @@ class ClusterInvariants:
         self._read_to: dict[NodeId, Place] = {}
         self._member_since_us: dict[NodeId, dict[NodeId, int]] = {}  # by manager: when it read that each member had joined
         self._acknowledged: dict[str, Place] = {}
+        self._remaining_copies: dict[str, set[NodeId]] = {}  # by change: the nodes that still had it when a disk was replaced
         self.by_hand: dict[NodeId, None] = {}
         self.is_forgiving_disks = False
         self._emptied: dict[NodeId, None] = {}
@@ -398,12 +401,12 @@ class ClusterInvariants:
         first = self._digests.setdefault((life.view.id, version), digest)
         self._must(first == digest or self.is_forgiving_disks, machine, f"S5: version {version} is another document here")
         if self._acknowledged and not self.is_forgiving_disks:
-            there = {
-                element.get("name") for element in controller.cib.root.iterfind(".//cluster_property_set[@id='marks']/nvpair")
-            }
+            there = _mark_names(controller.cib)
             self.counts.looked_for += 1
             here = self._read_to[machine.id]
             lost = [name for name, place in self._acknowledged.items() if name not in there and not _is_yet_to_come(place, here)]
+            managers = {node for node in controller.managers.members if self._world.machines[node].node is not None}
+            lost = [name for name in lost if managers & self._remaining_copies.get(name, managers)]
             self._must(not lost, machine, f"S5: acknowledged, and not in {version}: {', '.join(lost)}")
 
     def can_be_read(self, machine: CheckedHost, cib: Cib) -> None:
@@ -443,8 +446,15 @@ class ClusterInvariants:
             self._must(not other.node.controller.is_coordinator, machine, f"S7: it coordinates, and so does n{node}")
 
     def disk_replaced(self, node: NodeId) -> None:
-        """Its journal is gone, or an old one: what was answered there alone is lost."""
+        """Record that the node's journal is gone, or was replaced by an old one.
+
+        The guarantees assume that a synced write survives (docs/protocol.md). A change that was confirmed earlier may now be on
+        too few disks, or on none. S5 still demands it of every agreement in which a node with a remaining copy takes part.
+        """
         self._emptied[node] = None
+        saved = {each: _mark_names_on_disk(machine) for each, machine in self._world.machines.items()}
+        for name in self._acknowledged:
+            self._remaining_copies[name] = {each for each, names in saved.items() if name in names}
         self._read = {known: text for known, text in self._read.items() if known[0] != node}
 
     def all_is_there(self, core: tuple[NodeId, ...], people: SimulatedPeople) -> None:
@@ -558,6 +568,20 @@ class ClusterInvariants:
     def _must(self, holds: bool, machine: CheckedHost, text: str) -> None:
         if not holds:
             raise InvariantViolated(f"n{machine.id} at {self._world.now_us} us: {text}")
+
+
+def _mark_names(cib: Cib) -> set[str]:
+    """Return the names of the changes that `SimulatedPeople.mark` has made in `cib`."""
+    return {str(pair.get("name")) for pair in cib.root.iterfind(".//cluster_property_set[@id='marks']/nvpair")}
+
+
+def _mark_names_on_disk(machine: CheckedHost) -> set[str]:
+    """Return the names of the changes that the host's manager would find in its journal after a power failure."""
+    try:
+        record = recover_newest_record(machine.disk.durable)
+    except Refused:
+        return set()
+    return set() if record is None else _mark_names(record.cib)
 
 
 def _is_yet_to_come(acknowledged: Place, here: Place) -> bool:
