@@ -409,12 +409,14 @@ class LocalNode:
         # A node that was out of contact counts as returning only if some peer kept running in the meantime.
         # If all peers have only just started, none of them can have taken over this node's resources.
         is_back = self._was_out_of_contact and self._replica.has_peer_with_live_cib
+        if is_back:
+            self._out.add(*self._operations.forget_failed_resources())
+        elif self._was_out_of_contact:
+            self._out.add(*self._operations.forget_suspended_addresses())
         is_first = not self._has_announced
         self._has_announced = True
         self._was_out_of_contact = False
         is_new_start = is_first and not own.is_node_started
-        if is_back:
-            self._out.add(*self._operations.forget_failed_resources())
 
         records = self._own_state_operations(is_new_start=is_new_start, forgets_failures=is_back or is_first)
         if not is_first:

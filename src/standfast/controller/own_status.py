@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 from lxml.etree import _Element as Element
 
 from standfast.base.dataclass import dataclass
+from standfast.base.exit_reasons import ReasonCode, has_reason_code
 from standfast.base.ids import NodeId
 from standfast.base.node_attributes import FAILBACK_AFTER_ATTRIBUTE
 from standfast.base.operations import Rc, Request
@@ -118,6 +119,18 @@ class LocalOperations:
             cancels += self.forget_resource_history(name)
         return tuple(cancels)
 
+    def forget_suspended_addresses(self) -> tuple[CancelRecurring, ...]:
+        """Delete the history of the failover IPs that are suspended on this node, so that the cluster probes them again.
+
+        Return the requests that cancel their recurring operations.
+
+        Call this when a node that was alone gets a peer. A suspended address is recorded as started, so the peer would not
+        take it over.
+        """
+        latest = {name: tuple(entries.values())[-1] for name, entries in self._entries.items() if entries}
+        suspended = [name for name, entry in latest.items() if _is_monitor_of_suspended_address(entry)]
+        return tuple(cancel for name in suspended for cancel in self.forget_resource_history(name))
+
     def promotion_score_attribute_names(self) -> frozenset[str]:
         """Return the names of the promotion score attributes of the resources that are promoted on this node."""
         found = (name for name, entries in self._entries.items() if is_promoted(entries.get(f"{name}_last_0")))
@@ -139,6 +152,11 @@ class LocalOperations:
             for name, entries in self._entries.items()
             if entries
         )
+
+
+def _is_monitor_of_suspended_address(entry: lrm_rsc_op.LrmRscOp) -> bool:
+    """Only a recurring monitor counts, because no later result would replace that of a start when the address comes back."""
+    return entry.get("interval") != "0" and has_reason_code(entry.get("exit-reason"), ReasonCode.SUSPENDED)
 
 
 def _has_last_operation_failed(resource: str, entries: tuple[lrm_rsc_op.LrmRscOp, ...]) -> bool:

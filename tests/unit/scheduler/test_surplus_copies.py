@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from lxml import etree
 
+from standfast.base.exit_reasons import address_suspended_reason
 from standfast.scheduler.duplicates_after_split_brain import plan_stopping_duplicates
 from standfast.scheduler.plan_result import Plan
 
@@ -34,6 +35,7 @@ def plan(
     options: str = "",
     promoted: str = "",
     demoted_on: str = "",
+    suspended: tuple[str, str] | None = None,
 ) -> Plan | None:
     """`runs`: since when what runs on which node."""
     names = [element.get("id") or "" for element in etree.fromstring(f"<r>{resources}</r>").iter("primitive")]
@@ -50,6 +52,10 @@ def plan(
         f'<cib have-quorum="1" dc-uuid="1"><configuration><crm_config>{options}</crm_config><nodes>{nodes}</nodes>'
         f"<resources>{resources}</resources><constraints>{constraints}</constraints></configuration><status>{states}</status></cib>"
     )
+    if suspended is not None:
+        resource, node = suspended
+        entry = cib.find(f"status/node_state[@uname='{node}']//lrm_rsc_op[@id='{resource}_last_0']")
+        entry.attrib.update({"rc-code": "190", "exit-reason": f"{address_suspended_reason('10.0.0.9')}: no carrier"})
     before = etree.tostring(cib)
     made = plan_stopping_duplicates(cib, NOW_S, 0, came_with or {})
     assert etree.tostring(cib) == before
@@ -90,6 +96,11 @@ def test_duplicate_group_stops_in_reverse_order_on_the_node_that_started_it_last
 def test_node_from_the_larger_partition_keeps_the_duplicated_resource(came_with: dict[str, int], lost: str) -> None:
     runs = {"n1": {"a": 5}, "n2": {"a": 9}} | ({"n3": {}} if "n3" in came_with else {})
     assert stops(plan(dummy("a"), runs, came_with=came_with)) == [f"a_stop_0 {lost}"]
+
+
+def test_node_with_a_suspended_address_loses_even_against_a_node_that_has_just_started() -> None:
+    made = plan(dummy("a"), {"n1": {"a": 5}, "n2": {"a": 9}}, came_with={"n2": 0}, suspended=("a", "n1"))
+    assert stops(made) == ["a_stop_0 n1"]
 
 
 def test_node_running_more_of_the_colocated_resources_keeps_the_duplicate() -> None:
