@@ -279,7 +279,7 @@ class Engine:
         late_us = 0
         if self._timer_us is not None:
             late_us = now_us - self._timer_us
-        if late_us < self._stall.threshold_us:
+        if late_us < self._times.compensated_stall_us_min:
             return
         self._detector.compensate_for_local_stall(now_us, late_us)
         self._lost.compensate_for_local_stall(late_us)

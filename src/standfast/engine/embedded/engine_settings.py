@@ -50,6 +50,15 @@ REJOIN_FENCING_DELAY_US_MAX = 11_500 * US_PER_MS
 A node that is able to rejoin does so within 10 s.
 """
 
+SUSPECT_PING_INTERVAL_US_MAX = 45 * US_PER_MS
+"""The upper limit of `EngineTimeouts.ping_interval_us`. With the defaults, a ping accompanies every second probe."""
+
+STALL_THRESHOLD_US = 20 * US_PER_MS
+"""A timer that is this late always shows that this process was stalled. A short `token` lowers the threshold."""
+
+TIMER_JITTER_US_MAX = 2 * US_PER_MS
+"""How late a timer can fire in a process that is not stalled. The event loop rounds each wait up to a whole millisecond."""
+
 ACK_AGE_HEARTBEATS_MAX = 2
 """How old the newest acknowledged heartbeat of this node can be on a healthy network, in heartbeat intervals."""
 
@@ -151,6 +160,19 @@ class EngineTimeouts:
     answer would time out again.
     """
 
+    ping_interval_us: int = field(init=False)
+    """The shortest interval between ICMP pings to a suspect peer, which show whether its host is still up.
+
+    It is less than two probe intervals, so that each suspicion has several pings, however short the timeout is.
+    """
+
+    compensated_stall_us_min: int = field(init=False)
+    """The shortest stall of this process that is subtracted from the silence of its peers.
+
+    It shrinks with the timeout. Otherwise a few short stalls of both hosts could use up the whole timeout, and the first host
+    to resume would declare the other one down.
+    """
+
     lease_us: int = field(init=False)
     """The duration of the membership lease, during which a node may keep its failover IPs without hearing its peers.
 
@@ -216,6 +238,7 @@ class EngineTimeouts:
             bound_us_min = self.promised_ms * US_PER_MS
         suspect_us = min(self.suspect_ms * US_PER_MS, bound_us_min // 2)
         heartbeat_us = min(self.heartbeat_ms * US_PER_MS, suspect_us * 2 // 3)
+        probe_us = min(max(self.probe_ms * US_PER_MS, bound_us_min // 15), bound_us_min // 12, heartbeat_us)
         self._store_derived_timeouts(
             listen_us=listen_us,
             bound_us_min=bound_us_min,
@@ -223,7 +246,9 @@ class EngineTimeouts:
             suspect_us=suspect_us,
             noticeable_stall_us=max(suspect_us, bound_us_min // 2 // US_PER_MS * US_PER_MS),
             heartbeat_us=heartbeat_us,
-            probe_us=min(max(self.probe_ms * US_PER_MS, bound_us_min // 15), bound_us_min // 12, heartbeat_us),
+            probe_us=probe_us,
+            ping_interval_us=min(SUSPECT_PING_INTERVAL_US_MAX, probe_us * 9 // 5),
+            compensated_stall_us_min=min(STALL_THRESHOLD_US, max(probe_us, TIMER_JITTER_US_MAX)),
         )
 
     def _derive_lease(self) -> None:

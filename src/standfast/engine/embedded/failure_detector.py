@@ -89,12 +89,6 @@ FLAPPING_WINDOW_US = 60 * US_PER_S
 """A peer that is lost again within this time of rejoining is flapping. Staying up this long resets its count of losses."""
 
 
-SUSPECT_PING_INTERVAL_US = 45_000
-"""The interval between ICMP pings to a silent peer, which show whether its host is still up.
-
-With the default timeouts, this is one ping for every two probes (heartbeats that ask for an answer).
-"""
-
 EARLY_PROBE_ROUND_TRIPS_MIN = 4
 """How many network round trips must fit between suspecting a silent peer and declaring it down, to allow early ARP probes.
 
@@ -292,6 +286,9 @@ class Detector:
         """
         self._adapt_to_stall(now_us, stall_us)
         for p in self.peers.values():
+            if p.has_answered_ping:
+                # Move both times, so that the answer still counts as later than the last packet from the peer.
+                p.ping_answered_us = min(now_us, p.ping_answered_us + stall_us)
             p.heard_us = min(now_us, p.heard_us + stall_us)
             p.hold_down.since_us = min(now_us, p.hold_down.since_us + stall_us)
 
@@ -613,7 +610,7 @@ class Peer:
 
     def should_ping(self, now_us: int) -> bool:
         """Return True if the peer is suspect and a ping to its host is due. In that case, record the ping as sent."""
-        if self.state is not PeerState.SUSPECT or now_us - self.pinged_us < SUSPECT_PING_INTERVAL_US:
+        if self.state is not PeerState.SUSPECT or now_us - self.pinged_us < self.times.ping_interval_us:
             return False
         self.pinged_us = now_us
         return True

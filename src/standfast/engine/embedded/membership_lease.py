@@ -31,7 +31,7 @@ from collections.abc import Mapping, Sequence
 
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.report import Report, error, warning
-from standfast.engine.embedded.engine_settings import CONFIRMATIONS_PER_LEASE, EngineTimeouts
+from standfast.engine.embedded.engine_settings import CONFIRMATIONS_PER_LEASE, STALL_THRESHOLD_US, EngineTimeouts
 from standfast.engine.packet_format import Heartbeat
 
 
@@ -103,7 +103,6 @@ def latest_time_acked_by_quorum(
     return reached_us
 
 
-STALL_THRESHOLD_US = 20 * US_PER_MS
 CLOCK_DRIFT_DIVISOR = 1_000
 """An interval divided by this is the most that two hosts' clocks can drift apart in that interval.
 
@@ -168,7 +167,7 @@ class StallRecovery:
         self.apply_new_timeouts(times)
 
     def apply_new_timeouts(self, times: EngineTimeouts) -> None:
-        self.threshold_us = min(STALL_THRESHOLD_US, times.suspect_us)
+        self._vm_pause_us_min = min(STALL_THRESHOLD_US, times.suspect_us)
         self._suspect_us = times.suspect_us
         self._lease_us = times.lease_us
         self.noticeable_us = times.noticeable_stall_us
@@ -190,10 +189,10 @@ class StallRecovery:
         if not 0 < heartbeat.echo_us <= now_us or heartbeat.echo_us < self._first_sent_us:
             return 0  # The peer acknowledges no heartbeat, or one that this host sent before it rebooted.
         paused_us = heartbeat.held_us - (now_us - heartbeat.echo_us)
-        if paused_us < self.threshold_us:
+        if paused_us < self._vm_pause_us_min:
             return 0
         known_us = sum(length_us for learned_us, length_us in self._pauses if learned_us >= heartbeat.echo_us)
-        if paused_us - known_us < self.threshold_us + heartbeat.held_us // CLOCK_DRIFT_DIVISOR:
+        if paused_us - known_us < self._vm_pause_us_min + heartbeat.held_us // CLOCK_DRIFT_DIVISOR:
             return 0
         if self._pauses and self._pauses[-1][0] >= heartbeat.echo_us:
             self._pauses[-1] = (now_us, self._pauses[-1][1] + paused_us - known_us)
