@@ -471,7 +471,7 @@ def test_stopping_the_address_keeps_the_other_addresses_of_its_subnet(lab: dict[
 
 
 @pytest.mark.thorough
-def test_address_stays_tracked_during_a_storm_of_netlink_messages(lab: dict[str, Node]) -> None:
+def test_deleted_failover_ip_is_still_restored_after_a_flood_of_netlink_messages(lab: dict[str, Node]) -> None:
     a = lab["a"].drive()
     assert a.start()["rc"] == 0
     storm = "".join(f"addr add 10.{n // 250}.{n % 250}.1/32 dev lo\n" for n in range(5000))

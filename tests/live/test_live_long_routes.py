@@ -62,7 +62,7 @@ def has_own_routes(host: Host) -> bool:
     return f"default via {CLIENT_IP}" in routes and "172.16.0.0/24" in routes and VIP not in routes
 
 
-def test_with_ipsrcaddr_each_host_is_back_on_its_network_after_a_pulled_cable(stack: Standfast) -> None:
+def test_host_with_ipsrcaddr_keeps_its_routes_and_rejoins_after_its_cable_was_pulled(stack: Standfast) -> None:
     holder, standby = grouped(stack, SOURCE, "default")
     for first, second in ((holder, standby), (standby, holder)):
         stack.lab.cut(first.name)
@@ -89,7 +89,7 @@ def test_routes_deleted_with_an_expired_address_are_restored_after_the_node_rest
     assert has_own_routes(holder)
 
 
-def test_restored_address_gets_its_routes_back_and_a_released_one_leaves_none(stack: Standfast) -> None:
+def test_routes_return_when_a_deleted_failover_ip_is_restored_and_go_when_it_is_released(stack: Standfast) -> None:
     holder, _ = grouped(stack, ROUTE, "10.9.0.0/16")
     for _ in range(2):
         holder.type(f"ip addr del {VIP}/32 dev eth0")
@@ -109,7 +109,7 @@ def test_standby_removes_a_manually_added_failover_ip_and_logs_it(stack: Standfa
     assert standby.holds(standby.address)
 
 
-def test_host_keeps_its_own_source_address_after_that_address_is_deleted_and_added_again(stack: Standfast) -> None:
+def test_host_ip_stays_the_source_address_after_it_is_deleted_and_added_again(stack: Standfast) -> None:
     """As `netplan apply` and `networkctl reconfigure` do. The kernel makes the failover IP the primary address meanwhile."""
     pair(stack)[0].type("crm -w resource param ha-vip set cidr_netmask 24")
     holder, _ = pair(stack)
@@ -184,7 +184,7 @@ def test_standby_booted_with_a_read_only_disk_reports_it_and_joins_after_the_rep
     wait_until("both are online", stack.is_settled, 30, 0.5)
 
 
-def test_one_host_serves_after_both_sides_of_a_partition_put_each_other_in_standby(stack: Standfast) -> None:
+def test_one_host_holds_the_ip_after_rejoining_if_partitioned_hosts_put_each_other_in_standby(stack: Standfast) -> None:
     holder, standby = pair(stack)
     stack.lab.part()
     for here, there in ((holder, standby), (standby, holder)):

@@ -161,19 +161,19 @@ def test_failure_prediction_says_why_the_standby_would_not_take_over(hosts: Verd
     assert unserved(hosts, [case.service], TWO) == {case.service.name}
 
 
-def test_healthy_cluster_of_many_kinds_of_services_raises_no_alarm_and_survives(hosts: VerdictCluster) -> None:
+def test_healthy_services_of_many_kinds_cause_no_warning_and_all_fail_over_after_a_power_cut(hosts: VerdictCluster) -> None:
     start_healthy(hosts, [CONTROL, *cases.HEALTHY])
     assert unserved_after_power_cut(hosts, cases.HEALTHY) == set()
 
 
-def test_failure_forecast_is_correct_when_a_holder_in_maintenance_loses_power(hosts: VerdictCluster) -> None:
+def test_predicted_failover_happens_when_the_active_node_loses_power_in_maintenance_mode(hosts: VerdictCluster) -> None:
     start_healthy(hosts, [CONTROL, cases.FENCING])
     hosts.two.type(f"crm configure location away power inf: {TWO}; crm_resource --wait; crm node maintenance {ONE}")
     assert hosts.forecast()["text"].startswith("Any one node can fail")
     assert unserved_after_power_cut(hosts, [CONTROL]) == set()
 
 
-def test_service_behind_an_address_does_not_run_twice_when_the_clusters_own_link_fails(hosts: VerdictCluster) -> None:
+def test_service_grouped_with_a_failover_ip_runs_only_once_when_the_cluster_link_fails(hosts: VerdictCluster) -> None:
     hosts.create(f"--vip {VIP}/24 -i eth1")
     hosts.configure(hosts.nginx("web", 80) + "group shop ha-vip web\n" + AT_HOME)
     wait_for_first_proof(hosts.two)

@@ -55,12 +55,18 @@ class AttributeFilter:
 
 
 def local_node(manager: Manager) -> str:
-    """Return the node that a command applies to by default: the node of the resource agent that runs it, or else this host."""
+    """Return the name of the node that a command applies to by default.
+
+    If a resource agent runs the command, that is the node named in the agent's environment. Otherwise it is this host.
+    """
     return os.environ.get(AGENT_NODE_VARIABLE) or manager.local_node()[0]
 
 
 def attribute_location(manager: Manager, section: str, node: str, is_utilization: bool = False) -> AttributeSetLocation:
-    """Return where a section's attributes are in the CIB. Node sections default to the local node. Raise Refused if unknown."""
+    """Return where in the CIB the attributes of `section` are stored. Raise Refused if the section is unknown.
+
+    The sections `nodes` and `status` hold attributes for each node. For those, an empty `node` means the local node.
+    """
     if section in SET_TAG_AND_ID_BY_SECTION:
         return option_set_location(section)
     if section not in {"nodes", "status"}:
@@ -104,7 +110,11 @@ def _compile_pattern(pattern: str) -> Pattern[str]:
 
 
 def expand_increment(current_value: str, value: str) -> str:
-    """Return an attribute's new value. If `value` is the text `value++` or `value+=N`, add 1 or N to `current_value`."""
+    """Return an attribute's new value, expanding Pacemaker's increment syntax.
+
+    The literal text `value++` means `current_value` plus 1, and `value+=N` means `current_value` plus N. Any other `value` is
+    returned unchanged.
+    """
     step = "1" if value == "value++" else value.removeprefix("value+=") if value.startswith("value+=") else ""
     if not _is_number(step):
         return value
@@ -154,7 +164,11 @@ def _refuse_if_node_unreachable(manager: Manager, location: AttributeSetLocation
 def cib_operation_to_set_attribute(
     location: AttributeSetLocation, name: str, value: str, matches: list[FoundAttribute]
 ) -> dict[str, object]:
-    """Return the CIB operation that sets an attribute. It updates the first of `matches`, or creates the attribute if none."""
+    """Return the CIB operation that sets an attribute to `value`.
+
+    `matches` holds the existing attributes of that name. The operation updates the first one, or creates the attribute if
+    there is none.
+    """
     found = matches[0] if matches else FoundAttribute("", name, "", location.set_id)
     return modify_operation(location.scope, set_attribute_xml(location, found.name, value, set_id=found.set_id, own_id=found.id))
 

@@ -17,7 +17,7 @@ from standfast.executor import lrm_rsc_op
 from standfast.scheduler.cluster_options import option_value
 
 _COUNTED_OPERATIONS = frozenset({"start", "stop", "promote", "demote"})
-"""The one-time operations whose failures increase the fail count. Failures of recurring operations always do.
+"""The non-recurring operations whose failure increases the fail count. A failed recurring operation always increases it.
 
 A failed notification, reload or live migration is no reason to ban a service from a node (as in Pacemaker's update_failcount).
 """
@@ -26,8 +26,8 @@ A failed notification, reload or live migration is no reason to ban a service fr
 def counts_as_failure(ended: OperationEnded) -> bool:
     """Return True if the operation result should increase the fail count.
 
-    Cancelled operations do not count. Degraded results do not count either, because the resource is considered active (for
-    example, a suspended failover IP).
+    Cancelled operations do not count. Nor does the result OCF_DEGRADED, because the resource is still considered active. A
+    failover IP returns that result while it is suspended, for example.
     """
     if ended.status == OpStatus.CANCELLED:
         return False

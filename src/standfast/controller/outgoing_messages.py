@@ -1,4 +1,4 @@
-"""Collects the controller's output as one list of effects: manager messages, replies and events for tools, and log lines."""
+"""Buffers the controller's output: broadcasts to the other nodes, replies and events for local clients, and log lines."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ from standfast.openstack.openstack_node import CloudInput
 from standfast.remote.remote_effects import RemoteInput
 
 CIB_MESSAGE_PREFIX = b"C"
-"""The first payload byte of a CIB replication message. All other payloads start with MANAGER_MESSAGE."""
+"""The first byte of a broadcast that replicates the CIB. Every other broadcast starts with the byte MANAGER_MESSAGE."""
 
 FLUSH_TIMER = "send"
 """The name of the timer that broadcasts the queued CIB changes, commands and events."""
@@ -74,14 +74,15 @@ class _Proposal:
 
 
 class OutgoingMessages:
-    """Buffers the controller's effects, and batches the CIB changes, commands and events that it proposes into broadcast
-    messages.
+    """Buffers everything that the controller sends or logs, until `take_effects` collects it.
 
-    `now` is set at the start of each step. `answers` tracks the replies owed to clients, and `journals` tracks which nodes
-    have saved each change to disk.
+    A proposal is a CIB change, command or event that is queued for broadcast. Several proposals are sent in one message.
 
-    Invariants: message numbers increase. Nothing is broadcast before a membership has formed. A message that is sent directly
-    follows all earlier proposals, unless it is an empty confirmation message.
+    `now` is set before the controller handles each input. `answers` tracks the replies owed to clients. `journals` tracks
+    which nodes have saved each change to disk.
+
+    Invariants: message numbers increase. Nothing is broadcast before a membership has formed. A message that bypasses the
+    queue is sent after all queued proposals, except for the empty message of `send_membership_check`.
     """
 
     def __init__(self, name: str, managers: PresentManagers, replica: ReplicatedCib) -> None:
@@ -122,20 +123,20 @@ class OutgoingMessages:
         action: int = 0,
         may_wait: bool = False,
     ) -> None:
-        """Queue a proposal for broadcast to all managers. A proposal consists of CIB changes, a command or an event.
+        """Queue CIB changes, a command or an event for broadcast to the managers on all nodes.
 
-        The proposal is sent by `flush` once all pending inputs are handled. If `may_wait` is true, it waits up to
-        BATCH_DELAY_US, so that a burst of results becomes one CIB change.
+        `flush` sends the queue once all pending inputs are handled. If `may_wait` is true, sending may be delayed by up to
+        BATCH_DELAY_US, so that a burst of operation results becomes one CIB change.
 
-        The proposal is dropped if there is no view, because the next view starts from the current state anyway. It is also
-        dropped if some manager's protocol level is too low for its command or event.
+        Nothing is queued while there is no membership, because the next membership starts from the current state anyway.
+        Nothing is queued either if some node's protocol version is too old for the command or event.
         """
         understood = self._managers.decodable_protocol_level
         if self._managers.view is None or any(
             MINIMUM_LEVEL.get(type(each), LOWEST_PROTOCOL_LEVEL) > understood for each in (order, event)
         ):
             return
-        # Send without a batching delay while managers are still joining after a membership change.
+        # After a membership change, do not batch messages until the managers on all members have announced themselves.
         if self._managers.unannounced_members:
             self.flush()
             self._send_batch((_Proposal(changes, Attachment(order, event, action), expected),))
@@ -152,8 +153,8 @@ class OutgoingMessages:
     def flush(self) -> None:
         """Broadcast the queued CIB changes, events and commands in batches, with the commands last.
 
-        Entries that become invalid when the membership changes get batches of their own, so that other entries are not dropped
-        with them.
+        Some entries are valid only in the current membership, and a membership change discards their whole batch. Those
+        entries are therefore batched separately from the others.
         """
         proposals = self._proposals
         self._proposals = []
@@ -166,20 +167,20 @@ class OutgoingMessages:
                     self._send_batch(whole[at : at + BATCH_SIZE_MAX])
 
     def drop_commands(self) -> None:
-        """Drop the queued commands, because this node has lost the coordinator role or abandoned its plan."""
+        """Drop the queued commands, because this node is no longer the coordinator (DC) or has aborted its transition."""
         self._proposals = [proposal for proposal in self._proposals if proposal.entry.order is None]
 
     def drop_remote_results(self) -> bool:
-        """Drop the queued results from remote nodes, and return True if there were any.
+        """Drop the queued operation results from Pacemaker Remote nodes. Return True if there were any.
 
-        Another cluster node may have taken over the connections while this node was out of contact.
+        The results may be stale: while this node was out of contact, another node may have taken over those remote nodes.
         """
         before = len(self._proposals)
         self._proposals = [each for each in self._proposals if not isinstance(each.entry.event, RemoteOperationEnded)]
         return len(self._proposals) < before
 
     def on_cib_agreed(self) -> None:
-        """Advance the message counter past the last number that the cluster has seen from this node.
+        """After a CIB sync, make this node's message numbers continue above the last one that the cluster has seen.
 
         A host that was restored from a snapshot would otherwise reuse numbers, and its messages would be dropped as
         duplicates.
@@ -191,8 +192,9 @@ class OutgoingMessages:
         self._sent_batches.pop(message_number, None)
 
     def resend_proposals_separately(self, message_number: int) -> None:
-        """Resend each CIB change, command or event of the refused batch `message_number` separately, so that one bad change
-        does not block the rest.
+        """Resend the entries of a rejected batch one by one, so that one bad CIB change does not block the rest.
+
+        `message_number` identifies the broadcast that carried the batch.
         """
         for proposal in self._sent_batches.pop(message_number, ()):
             self._send_batch((proposal,))
@@ -222,17 +224,17 @@ class OutgoingMessages:
     def send(
         self, change: Change | None, *, order: manager_messages.Order | None = None, base: str = "", asks: bool = False
     ) -> int:
-        """Broadcast everything that is queued and then one more message, and return that message's number.
+        """Broadcast a CIB change or a command without a batching delay, and return the message's number.
 
-        Raise Refused if its CIB change is too large.
+        The queued messages are sent first. Raise Refused if the CIB change is too large.
         """
         self.flush()
         return self._send(change, Attachment(order), base=base, asks=asks)
 
     def send_membership_check(self) -> int:
-        """Broadcast an empty message, whose delivery will show that this node is still a member. Return its message number.
+        """Broadcast an empty message to test whether this node is still a cluster member. Return the message's number.
 
-        Queued CIB changes, commands and events stay queued.
+        The node is a member if the message is delivered back to it. Queued CIB changes, commands and events stay queued.
         """
         return self._send(None, Attachment())
 
@@ -251,11 +253,11 @@ class OutgoingMessages:
         return self.send_numbered(ManagerMessage(self._managers.local, 0, 0, *content))
 
     def send_numbered(self, message: ManagerMessage) -> int:
-        """Broadcast `message` with the next message number and the id of the current membership, and return that number.
+        """Give `message` the next message number and the current membership's id, and broadcast it. Return the number.
 
-        A CIB change is dropped as a duplicate if its number is lower than one already seen from this node. Messages from this
-        node's previous manager process may still be in transit. To stay above their numbers, numbering starts at the host's
-        uptime in microseconds.
+        Receivers drop a CIB change as a duplicate if they have already seen a higher number from this node. After a manager
+        restart, messages of the old process may still be in transit. Numbering therefore starts at the host's uptime in
+        microseconds, which is above the old numbers.
         """
         assert self._managers.view is not None, "nothing is sent without a view"
         self._number = (self._number or self.now.us) + 1
@@ -264,8 +266,9 @@ class OutgoingMessages:
         return self._number
 
     def broadcast_journal_progress(self) -> None:
-        """Tell the other nodes that this node has saved a new CIB version to disk, unless another message is about to report
-        that.
+        """Tell the other nodes that this node has saved a new CIB version to disk.
+
+        Every manager message carries that information, so no extra message is sent if a batch is about to go out.
         """
         is_leaving = self._flush_at_us is not None and self._flush_at_us <= self.now.us
         if self.journals.is_report_due and not is_leaving:
@@ -281,17 +284,17 @@ class OutgoingMessages:
     def answer(self, answers: list[Line], *, at_once: bool = False, confirms: bool = False) -> None:
         """Queue replies to local clients.
 
-        `at_once` marks read-only replies, which need not wait for pending disk writes. `confirms` marks replies that report a
-        change as saved, and that therefore depend on this node's pending disk write.
+        Set `at_once` for replies to read-only requests, which need not wait for pending disk writes. Set `confirms` for
+        replies that tell a client that its change is saved. Those depend on this node's pending disk write.
         """
         self._effects += [Answer(connection, message, at_once, confirms) for connection, message in answers]
 
     def send_refusal_to_client(self, message_number: int, refusal: Refused) -> None:
-        """Send `refusal` to the client that is waiting for the change in this node's message `message_number`."""
+        """Tell a client that its CIB change was refused. `message_number` identifies the broadcast that carried the change."""
         self.answer(self.answers.on_change_refused(message_number, refusal))
 
     def confirm_saved_changes(self) -> None:
-        """Reply to the clients whose changes have been saved in enough journals."""
+        """Reply to the clients whose CIB changes enough nodes have now saved to disk."""
         if self.answers.waits_for_journals:
             self.answer(self.answers.take_confirmed_replies(self.now.us, self.journals.decide_reply_for_change), confirms=True)
 
@@ -317,10 +320,10 @@ class OutgoingMessages:
         self.answer(self.answers.publish(kind, **fields))
 
     def publish_operation(self, node: NodeId, operation: tuple[str, str, int], remote: str = "", **state: Any) -> None:
-        """Tell event subscribers that an operation has started or ended on `node`.
+        """Tell the clients that subscribe to events that a resource operation has started or ended.
 
-        `operation` is (resource, action, interval in ms). If `remote` is set, the operation ran on that remote node, reached
-        through `node`.
+        `operation` is (resource, action, interval in ms). It ran on `node`, unless `remote` names a Pacemaker Remote node. In
+        that case `node` is the cluster node that connects to the remote node.
         """
         resource, action, interval_ms = operation
         where = {"node": self._managers.name(node)}

@@ -1,8 +1,10 @@
 """Plans and controls a failover drill, which moves each service to another host and back. Also schedules the weekly drill.
 
-A drill only adds preferences for a node, never bans, so the cluster keeps all its options if something fails meanwhile. Every
-constraint has a lifetime. If an operation fails on the target, the drill cleans that up and brings the service home.
-shell/drill_command.py does the I/O.
+A drill moves a service with a location constraint that prefers the target node. It never bans a node, so the cluster can still
+use every node if something fails meanwhile. Each of these constraints expires by itself.
+
+If an operation fails on the target node, the drill cleans up the failure and moves the service back. shell/drill_command.py
+does the I/O.
 """
 
 from __future__ import annotations
@@ -31,16 +33,17 @@ if TYPE_CHECKING:
     from standfast.diagnosis.explain.explain_resource import SchedulerInput
 
 DRILL_CONSTRAINT_ID_PREFIX = "cli-drill-"
-"""The ids of a drill's constraints start with this prefix."""
 PASSED, ENDED, REFUSED = "passed", "ended", "refused"
-"""The results of a drill. PASSED means that all services moved and returned, ENDED that the drill was aborted, and REFUSED
-that it moved nothing.
+"""The possible results of a drill.
+
+PASSED: all services moved and returned. ENDED: the drill was aborted after it had begun to move a service. REFUSED: the drill
+was aborted before it moved anything.
 """
 
 STABLE_TIME_BEFORE_NEXT_MOVE_S = 2.0
 """The cluster must be healthy and idle for this long before the next move."""
 SERVICE_RECOVERY_TIMEOUT_S = 10.0
-"""Once the cluster is idle, the drill waits this long for a probe to be answered or for a service to return."""
+"""How long the drill waits, once the cluster is idle, for a service to run again and to answer pings or TCP connections."""
 MOVE_TIMEOUT_MARGIN_S = 60
 """A drill's move times out after the sum of its operations' timeouts plus this margin.
 
@@ -49,11 +52,12 @@ The location constraint that causes the move expires later still, by the same ma
 NO_STATUS_TIMEOUT_S = 30.0
 PINGED_ADDRESSES_MAX = 8
 FAILURE_CLEANUPS_MAX = 3
-"""The most times that a drill cleans up the failures on its target node. A failure that keeps returning needs an
-administrator.
+"""How many times a drill runs a resource cleanup on the node that it moved a service to.
+
+A failure that keeps returning needs an administrator.
 """
 PING = "ping "
-"""The prefix of the name of a ping probe. Other probes are named ADDRESS:PORT."""
+"""The prefix in the name of a check that pings a service, as in "ping 192.0.2.10". A TCP check is named ADDRESS:PORT."""
 
 Json = dict[str, Any]
 
@@ -62,10 +66,10 @@ Json = dict[str, Any]
 
 
 class ServiceRoundTrip(NamedTuple):
-    """The plan to move one service to the node `target` and back, called a trip. Each direction may take `within_s` seconds.
+    """The plan to move one service to the node `target` and back. Each direction may take `within_s` seconds.
 
-    `homes` has the original node of every service that moves, including this one. `interrupted` lists the same services, and
-    also those that restart without moving.
+    Other services may have to move along with it. `homes` maps every service that moves to its original node. `interrupted`
+    lists those services, and also the services that restart without moving.
     """
 
     service: str
@@ -77,7 +81,7 @@ class ServiceRoundTrip(NamedTuple):
 
 
 class _Forecast(NamedTuple):
-    """The state in which the cluster would settle, and the primitives that would be stopped or demoted on the way."""
+    """The simulated result of a move: the cluster's final state, and the primitives that are stopped or demoted on the way."""
 
     root: Element
     situation: ObservedClusterState
@@ -88,11 +92,12 @@ class _Forecast(NamedTuple):
 def plan_round_trips(
     scheduler_input: SchedulerInput, situation: ObservedClusterState, chosen: Collection[str] = ()
 ) -> tuple[list[ServiceRoundTrip], dict[str, str]]:
-    """Plan a move to another host and back (a trip) for each service. Return the trips, and the reason for each service that
-    is skipped.
+    """Plan a round trip for each service: a move to another host and back.
 
-    A service that moves with another gets no trip of its own, so it is not interrupted twice. The least disruptive trips come
-    first, so that a problem aborts the drill before the costly ones.
+    Return the trips, and a dict that says why each remaining service is skipped.
+
+    A service that moves along with another service gets no trip of its own, so that it is not interrupted twice. The least
+    disruptive trips come first, so that a problem aborts the drill before the costly ones.
     """
     trips: list[ServiceRoundTrip] = []
     left_out: dict[str, str] = {}
@@ -162,7 +167,10 @@ def _plan_round_trip(
 
 
 def host_by_service(situation: ObservedClusterState) -> dict[str, str]:
-    """Return the single host on which each service runs completely or is promoted, or "" if there is no such host."""
+    """Map each service to the one host that runs all its primitives, or its promoted instance if it is a clone.
+
+    A service for which there is no such single host maps to "".
+    """
     hosts = {node.name for node in situation.nodes if not node.launcher}
     found = {}
     for top in situation.resources:
@@ -180,7 +188,7 @@ def _primitive_base_ids(resources: Iterable[ResourceStatus]) -> set[str]:
 
 def _forecast(scheduler_input: SchedulerInput, root: Element, constraints: Iterable[Element]) -> _Forecast:
     """Predict the cluster's state after replacing any drill constraints with `constraints`."""
-    # Imported here because the manager only uses this module to check whether a drill is due.
+    # These imports are deferred, because the manager daemon loads this module only to check whether a drill is due.
     from standfast.diagnosis.explain.what_if import simulate_until_settled
     from standfast.scheduler.status_and_transition_summary import observed_cluster_state
 
@@ -199,7 +207,8 @@ def _forecast(scheduler_input: SchedulerInput, root: Element, constraints: Itera
 def _drill_move_constraints(mark: str, nodes: Mapping[str, str], until: str = "") -> list[Element]:
     """Return location constraints that move each service in `nodes` to its node, as `crm resource move` would.
 
-    Their ids contain the drill's `mark`, so that they do not replace the constraints of an administrator's own move.
+    `mark` identifies this drill and becomes part of the constraint ids. The constraints therefore do not replace those of an
+    administrator's own move.
     """
     made = [each for service, node in nodes.items() for each in MoveOrBanRequest(service, node, until=until).constraints()]
     for part in (part for each in made for part in each.iter()):
@@ -221,7 +230,10 @@ def drill_constraint_expiries(root: Element) -> dict[str, int]:
 
 
 class ProbeTimes(NamedTuple):
-    """One request of a probe: when it was sent, and when it was answered. `answered_s` is None if the next request came first."""
+    """When one ping or TCP check of a service was sent, and when it was answered.
+
+    `answered_s` is None if there was no answer before the next check was sent.
+    """
 
     probe: str
     asked_s: float
@@ -229,7 +241,7 @@ class ProbeTimes(NamedTuple):
 
 
 class ClusterSnapshot(NamedTuple):
-    """The current state of the cluster, and the probe requests made since the previous observation."""
+    """The cluster's current state, and the pings and TCP checks of services that were sent since the previous snapshot."""
 
     question: SchedulerInput
     situation: ObservedClusterState
@@ -251,8 +263,9 @@ class DrillInterrupted(NamedTuple):
 
 
 class ReplaceDrillConstraints(NamedTuple):
-    """Effect: replace the drill's constraints atomically, unless the configuration has changed meanwhile. The drill repeats
-    this request until it takes effect.
+    """Asks the caller to replace the drill's location constraints in one CIB change.
+
+    The change is not applied if the configuration has changed meanwhile. The drill repeats this request until it takes effect.
     """
 
     removed: tuple[str, ...]
@@ -260,8 +273,9 @@ class ReplaceDrillConstraints(NamedTuple):
 
 
 class CleanUpFailures(NamedTuple):
-    """Effect: clear the failures that the drill has caused on a node. If they were kept, they would ban the resources from
-    that node, or even from all nodes.
+    """Asks the caller to clean up the resource failures that the drill has caused on a node.
+
+    Without the cleanup, the failures would ban the resources from that node, or even from all nodes.
     """
 
     resources: tuple[str, ...]
@@ -269,13 +283,19 @@ class CleanUpFailures(NamedTuple):
 
 
 class MoveFinished(NamedTuple):
-    """A move has finished. `facts` holds the fields of the move's `drill-move` history entry (history/history_entries.py)."""
+    """Reports that one move of a service has finished.
+
+    `facts` holds the fields of the `drill-move` entry for the cluster's history (history/history_entries.py).
+    """
 
     facts: Json
 
 
 class DrillFinished(NamedTuple):
-    """The drill has ended. `away` maps each service that is not back home to its current node, or to "" if it is down."""
+    """Reports that the drill has ended.
+
+    `away` maps each service that is not back on its original node to its current node, or to "" if the service is down.
+    """
 
     result: str
     reason: str
@@ -287,14 +307,14 @@ class _Phase(Enum):
     THERE = auto()
     TURN = auto()  # The service is on the target node, and the drill waits until it is safe to move it back.
     BACK = auto()
-    END = auto()  # Wait until the drill's constraints have been removed.
+    END = auto()  # The drill is over, and waits until its location constraints have been removed from the CIB.
 
 
 class Drill:
     """The state machine of a failover drill, which moves each service to another node and back, one after the other.
 
-    `mark` distinguishes this drill's constraints from those of other drills. `verdicts` says for each primitive and target
-    node why it failed there, or has "" if it worked.
+    `mark` is part of this drill's constraint ids, and tells them from those of other drills. `verdicts` maps (primitive,
+    target node) to the reason why the primitive failed on that node, or to "" if it worked.
 
     Invariants (`check`): after the first sign of trouble, no service is moved away from its original node. From the first move
     to the last, the configuration contains a constraint of this drill, which prevents a second drill from starting.
@@ -425,8 +445,8 @@ class Drill:
     def _record_target_result(self, snapshot: ClusterSnapshot, *, has_worked: bool) -> None:
         """Record in `verdicts` whether the moved service worked on the target node.
 
-        A failure is recorded only if the service started there and the drill was then aborted by an unanswered ping or TCP
-        probe. Other reasons for an abort do not show that the target is at fault.
+        An aborted drill does not always mean that the target node is at fault. So a failure is recorded only if the service
+        started there but did not answer a ping or TCP check.
         """
         trip = self._trips[0]
         names = self._interrupted_primitives(snapshot)
@@ -456,7 +476,10 @@ class Drill:
         )
 
     def _find_abort_reason(self, now_s: float, snapshot: ClusterSnapshot) -> str:
-        """Return a reason to abort the drill, or "". During a move, it is normal for services to be down and replicas to lag."""
+        """Return the reason why the drill must be aborted, or "" if it can go on.
+
+        A stopped service or a lagging replica is normal during a move, and is then no reason to abort.
+        """
         is_moving = self._phase is not _Phase.BEFORE and not snapshot.situation.failures
         grave = [each for each in snapshot.findings if not (is_moving and each.resource and not each.node)]
         if grave:
@@ -534,9 +557,10 @@ class Drill:
         ]
 
     def _record_probe_downtime(self, probe_times: Iterable[ProbeTimes]) -> None:
-        """Add up each probe's downtime, from its first unanswered request to the next answer.
+        """Add up how long each service address did not answer its pings or TCP checks.
 
-        An outage that is shorter than the longest pause between requests can be missed. Pauses grow when this host is busy.
+        An outage lasts from the first unanswered request to the next answer. An outage that is shorter than the longest pause
+        between requests can be missed. The pauses grow when this host is busy.
         """
         for probe, asked_s, answered_s in probe_times:
             self._pause_s[probe] = max(self._pause_s.get(probe, 0.0), asked_s - self._asked_s.get(probe, asked_s))
@@ -616,8 +640,10 @@ def next_weekly_occurrence(weekly_time: str, now_s: int, zone: tzinfo | None = N
 
 
 def next_weekly_drill_s(schedule: Mapping[str, str]) -> int | None:
-    """Return when the next weekly drill is due, or None if `drill-next` does not match `drill-at` because one was edited by
-    hand.
+    """Return the time of the next weekly drill, in seconds since the epoch.
+
+    The property `drill-next` holds that date, and `drill-at` holds the weekday and time. Return None if the two disagree, as
+    after a manual edit.
     """
     try:
         then = datetime.fromisoformat(schedule.get(NEXT, ""))

@@ -40,14 +40,14 @@ _DISABLED_PORT_MARK = re.compile(r" ?\[standfast off\]")
 
 @dataclass(frozen=True, slots=True)
 class SendRequests:
-    """Send these requests concurrently."""
+    """Asks the caller of `fence` to send these HTTP requests to OpenStack concurrently."""
 
     requests: tuple[HttpRequest, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Pause:
-    """Wait for `ms` milliseconds before the next poll."""
+    """Asks the caller of `fence` to wait for `ms` milliseconds before it polls OpenStack again."""
 
     ms: int
 
@@ -67,10 +67,11 @@ Steps = Generator[SendRequests | Pause, tuple[int, tuple[Reply, ...]], T]
 
 @dataclass(frozen=True, slots=True)
 class ServerAction:
-    """A fence action and its target server (a UUID or a name).
+    """A fence action and the Nova server (a UUID or a name) that it targets.
 
-    `network` says whether the server's Neutron ports are disabled too. With "first", they are disabled before the power
-    action. With "enough", disabling them also counts as successful fencing by itself. With "off", they are left alone.
+    `network` says whether fencing also disables the server's Neutron ports. "first" disables them before the reboot or stop.
+    "enough" does the same, and also reports success if Nova accepts the reboot or stop but never completes it. "off" leaves
+    the ports alone.
     """
 
     action: str
@@ -116,7 +117,7 @@ class _FenceActionState:
     """True if Nova confirmed that it accepted the last power action. False if Nova's reply was lost."""
     is_cut_off: bool = False
     was_cut_off: bool = False
-    """True if an earlier attempt, whose outcome is unknown, left the ports disabled."""
+    """True if an earlier fencing attempt, whose outcome is unknown, left the server's Neutron ports disabled."""
 
 
 def fence(order: ServerAction) -> Steps[FenceResult]:
@@ -203,7 +204,8 @@ def _reboot_server(fencing: _FenceActionState) -> Steps[bool]:
         server = yield from _read_server(own)
         if server is not None:
             fencing.server = server
-            # ERROR means failure only once Nova's task has ended. Until then it may be the status from before the reboot.
+            # While the reboot is in progress, the status ERROR may be left over from before the reboot.
+            # ERROR therefore means a failed reboot only once Nova's task has ended.
             if server.status == "ERROR" and not server.task:
                 fencing.remarks.append("the hard reboot has ended in ERROR")
                 return False
@@ -272,7 +274,10 @@ def _enable_ports(fencing: _FenceActionState) -> Steps[None]:
 
 
 def _add_timeout_remark(fencing: _FenceActionState, action_name: str, waited_ms: int, *, is_earlier: bool = False) -> None:
-    """Add a remark that a power action did not finish in time. `is_earlier` means that an earlier request blocked it."""
+    """Add a message for the operator that Nova did not finish a reboot or stop in time.
+
+    `is_earlier` means that Nova was still busy with an earlier request, and never accepted this one.
+    """
     server, after = fencing.server, f"after {waited_ms / 1000:g} s"
     heard = "accepted" if fencing.is_certain else "did not answer"
     text = f"Nova {heard} the {action_name}, and {after} it is not done"
@@ -367,7 +372,8 @@ def _request_power_action(fencing: _FenceActionState, action_name: str, body: Js
     if answer is ResponseVerdict.CONFLICT and not fencing.was_accepted:
         was_busy = yield from _wait_for_earlier_task(fencing, action_name, limit_ms)
         if fencing.was_accepted or (was_busy and "os-stop" in body and fencing.server.status == OFF):
-            return False  # Do not retry: Nova's earlier task on the server never ended, or has already stopped the server.
+            # Do not repeat the request: Nova is still busy with an earlier task, or that task has stopped the server.
+            return False
         if was_busy:
             _, (reply,) = yield SendRequests((request,))
             answer = classify_response(request, reply)
@@ -380,10 +386,10 @@ def _request_power_action(fencing: _FenceActionState, action_name: str, body: Js
 
 
 def _wait_for_earlier_task(fencing: _FenceActionState, action_name: str, limit_ms: int) -> Steps[bool]:
-    """Wait until Nova has finished its current task on the server, such as an earlier reboot. Return True if there was one.
+    """Wait until Nova has finished its current task on the server, such as an earlier reboot.
 
-    If the task is still running after `limit_ms`, record that a power action is pending (`was_accepted`), because the task may
-    still affect the server.
+    Return True if such a task was running. A task that outlasts `limit_ms` may still reboot or stop the server. It is
+    therefore treated like an accepted power action (`was_accepted`).
     """
     tasks: list[str] = []
 
@@ -399,7 +405,10 @@ def _wait_for_earlier_task(fencing: _FenceActionState, action_name: str, limit_m
 
 
 def _recorded_reboot_ids(server_id: str) -> Steps[tuple[str, ...] | None]:
-    """Return the request ids of the server's recorded reboots, or None if they cannot be read. Retry once on an outage."""
+    """Return the request ids of the reboots in Nova's action log for the server, or None if the log cannot be read.
+
+    If Nova is unavailable, try once more.
+    """
     request = HttpRequest(Service.COMPUTE, "GET", f"/servers/{server_id}/os-instance-actions")
     _, (reply,) = yield SendRequests((request,))
     if classify_response(request, reply) in neutron_api.OUTAGE_VERDICTS:
@@ -411,9 +420,10 @@ def _recorded_reboot_ids(server_id: str) -> Steps[tuple[str, ...] | None]:
 
 
 def _is_new_reboot_recorded(server_id: str, before: tuple[str, ...] | None) -> Steps[bool]:
-    """Return True if Nova has recorded a successful reboot of the server `server_id` whose request id is not in `before`.
+    """Return True if Nova's action log shows a new, successful reboot of the server.
 
-    Also return True if `before` is None, because Nova's records could not be read earlier.
+    `before` holds the request ids of the reboots that were in the log already. It is None if the log was unreadable, and then
+    the result is always True.
     """
     if before is None:
         return True
@@ -424,7 +434,8 @@ def _is_new_reboot_recorded(server_id: str, before: tuple[str, ...] | None) -> S
     request = HttpRequest(Service.COMPUTE, "GET", f"/servers/{server_id}/os-instance-actions/{fresh[0]}")
     _, (reply,) = yield SendRequests((request,))
     if classify_response(request, reply) is not ResponseVerdict.DONE or reply.body is None:
-        # The reboot's details cannot be read. It counts as successful, because Nova has recorded it and its task has ended.
+        # Nova does not return the reboot's details.
+        # Count the reboot as successful, because it is in Nova's action log and its task has ended.
         return True
     action = reply.body.get("instanceAction")
     events = (
@@ -502,7 +513,11 @@ PARAMETERS = (
 
 @dataclass(frozen=True, slots=True)
 class FenceSettings:
-    """The fence action and the cloud credentials. `auth` holds keystoneauth's parameters, unless `cloud` or `openrc` is used."""
+    """The parsed parameters of the fence agent: the action to perform, and the OpenStack credentials.
+
+    The credentials come from the clouds.yaml entry `cloud`, from the file `openrc`, or from the keystoneauth parameters in
+    `auth`.
+    """
 
     order: ServerAction
     cloud: str = ""
@@ -517,7 +532,10 @@ class FenceSettings:
 
 
 def with_current_parameter_names(parameters: dict[str, str]) -> dict[str, str]:
-    """Return the parameters under their current names. The current name wins if an old one is also given."""
+    """Return the fence agent's parameters with legacy names replaced, such as `passwd` by `password`.
+
+    If a parameter is given under both names, the value under the current name wins.
+    """
     out: dict[str, str] = {}
     for name, value in parameters.items():
         plain = name.strip().lower().replace("-", "_")

@@ -1,7 +1,7 @@
-"""Resets this host, either through Linux's watchdog device (Documentation/watchdog/watchdog-api.rst) or immediately.
+"""Resets this host for SBD: through Linux's watchdog device when its countdown expires, or at once through SysRq.
 
-Opening the device arms it. Only a clean shutdown disarms it, so it keeps counting if the process dies. sbd/watcher.py decides
-when to reset.
+Opening the device starts the countdown (see the kernel's Documentation/watchdog/watchdog-api.rst). Only a clean shutdown stops
+it, so it keeps counting if the process dies. sbd/watcher.py decides when to reset.
 """
 
 from __future__ import annotations
@@ -28,7 +28,10 @@ Ioctl = Callable[[int, int, bytes], bytes]
 
 
 class WatchdogDevice:
-    """This host's watchdog device. If the path is empty, there is none, and only the SBD daemon itself can reset the host."""
+    """This host's watchdog device, such as /dev/watchdog.
+
+    An empty `path` means that the host has no watchdog. The host is then reset only if the SBD daemon can still do so itself.
+    """
 
     def __init__(self, path: str, timeout_s: int | None, ioctl: Ioctl = fcntl.ioctl) -> None:
         """Store the settings. If `timeout_s` is None, the device keeps its current timeout."""
@@ -87,8 +90,8 @@ class WatchdogDevice:
     def _rearm_after_device_loss(self) -> tuple[Report, ...] | None:
         """Reopen and arm the watchdog after its device has vanished.
 
-        Return any warnings, or None if no new device can be opened yet. The error "busy" also means that there is no new
-        device: the path still leads to the old one, which this process has open.
+        Return any warnings, or None if no new device can be opened yet. That includes the error EBUSY: the path then still
+        leads to the old device, which this process has open.
         """
         vanished = self._handle
         try:
@@ -169,8 +172,9 @@ def _process_using(path: str, root: Path) -> tuple[int, str] | None:
 
 
 SYNC_BEFORE_RESET_TIMEOUT_S = 2.0
-"""How long to wait for sync before a reset. A hung disk must not keep the host up, because other nodes take over within
-seconds.
+"""How long to wait for sync(2) to flush the disks before this host is reset.
+
+A hung disk must not delay the reset, because other nodes take over within seconds.
 """
 _SYSRQ_KEYS = {"reboot": "b", "off": "o", "crashdump": "c"}
 _RB_AUTOBOOT, _RB_POWER_OFF = 0x01234567, 0x4321FEDC

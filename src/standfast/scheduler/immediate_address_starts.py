@@ -1,4 +1,7 @@
-"""Finds the failover IPs whose start in a plan waits for no other action, so that they can be added before the plan runs."""
+"""Finds the failover IP starts in a transition graph that wait for no other action.
+
+Those addresses can be added early, before the transition is executed.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +13,8 @@ def immediate_address_starts(graph: Graph) -> tuple[Action, ...]:
     starts = [action for action in graph.actions if action.operation == "start" and action.uses_builtin_ipaddr2]
     if not starts:
         return ()
-    # A pseudo action completes at once, except for one that stands for the fencing of a guest node.
+    # Pseudo actions cause no wait, because they complete at once.
+    # The exception is a pseudo action that stands for the fencing of a guest node.
     pseudo_actions = [action for action in graph.actions if action.kind is ActionKind.PSEUDO and not action.downed]
     instant_ids = reachable_action_ids(pseudo_actions)
     return tuple(start for start in starts if start.kind is ActionKind.RSC_OP and instant_ids.issuperset(start.inputs))

@@ -1,4 +1,8 @@
-"""The texts of the `help` command: topics with crmsh's names (`help RuleExpressions`), and pages built from command tables."""
+"""The texts of the crm shell's `help` command.
+
+General topics have the same names as in crmsh, such as `help RuleExpressions`. The pages for levels and commands are generated
+from the command definitions.
+"""
 
 from __future__ import annotations
 
@@ -116,7 +120,10 @@ accepts `reboot` and `forever`.""",
         commands=("resource move vip node-b PT1H", "node standby node-b reboot"),
     ),
 }
-"""The help topics, under the names that crmsh uses. `Overview`, `Reference` and `Topics` are generated instead."""
+"""The general help topics, under the names that crmsh uses.
+
+The topics `Overview`, `Reference` and `Topics` are not listed here, because their texts are generated.
+"""
 
 _TOPIC_ALIASES = {
     "description": "Introduction",
@@ -171,7 +178,10 @@ def level_help(level: Level) -> str:
 
 
 def topic_help(level: Level, get_level: Callable[[str], Level], words: Sequence[str]) -> str:
-    """Return the help for `COMMAND`, `LEVEL COMMAND` or `KEYWORD OPTION`, looked up starting from `level`."""
+    """Return the help page for the words after `help`, looked up from the shell level `level`.
+
+    The words name a command, a level and its command, or a configuration keyword and its option.
+    """
     for index, word in enumerate(words):
         page = level.keyword_help_page(word, words[index + 1 :])
         if page:
@@ -200,7 +210,10 @@ def all_command_summaries(names: Iterable[str], get_level: Callable[[str], Level
 
 
 def help_pages_from_other_levels(word: str, names: Iterable[str], get_level: Callable[[str], Level]) -> str:
-    """Return the help pages that the named levels have for `word`, each under a heading, or "" if there are none."""
+    """Return the help for the command or keyword `word` from each of the given shell levels that has it.
+
+    Each page gets a heading with its level's name. Return "" if no level has `word`.
+    """
     found = []
     for name in names:
         level = get_level(name)

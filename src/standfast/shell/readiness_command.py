@@ -27,9 +27,10 @@ The test of an unresponsive fence device alone takes 40 s.
 """
 AUTO_RETEST_TIMEOUT_S = 10.0
 AUTO_RETEST_RESOURCES_MAX = 50
-"""The most resources for which `crm what-if all` first makes each node test whether it could take them over.
+"""The largest number of resources for which `crm what-if all` first reruns the nodes' readiness tests.
 
-With more resources, those tests would take several seconds, so the command uses the results of the nodes' most recent tests.
+A readiness test checks whether a node could take over the resources. With more resources the tests would take several seconds,
+so the command uses their most recent results.
 """
 POLL_S = 0.25
 

@@ -1,6 +1,6 @@
-"""One run of the shell: keeps the stack of levels, and dispatches each command line to its command.
+"""One session of the crm shell: tracks the current level (a submenu such as `configure`), and dispatches each command line.
 
-Does not own: the commands (levels/), their shared state (command_context.py), or reading input (command_files.py, prompt.py).
+The commands are in levels/, and their shared state is in command_context.py. command_files.py and prompt.py read the input.
 """
 
 from __future__ import annotations
@@ -50,15 +50,16 @@ LEVELS = {
 """The module and class of each level. Levels are imported on first use, so that one-shot commands start quickly."""
 
 SUGGESTED_LEVELS_MAX = 2
-"""The most levels (submenus) that an error message suggests when a command belongs to another level.
+"""How many alternatives the "did you mean" hint lists when a command exists only on other levels (submenus) of the shell.
 
-The suggestions follow the order of LEVELS, which lists the most used levels first.
+The alternatives follow the order of LEVELS, which lists the most used levels first.
 """
 
 PARENT_LEVELS = {"template": "configure", "assist": "configure"}
-"""Maps each sublevel of the shell, such as `assist`, to its parent level.
+"""Maps each shell level (submenu) that only works inside another level to that other level.
 
-The sublevel's commands change the parent's pending edit, which is committed when the user leaves the parent.
+For example, the commands of `assist` add to the uncommitted changes of `configure`. Those changes are committed when the user
+leaves `configure`.
 """
 
 
@@ -97,8 +98,9 @@ class Session(CommandContext):
         return f"crm({cib_name}/{os.uname().nodename.partition('.')[0]}){self.current_level.name}# "
 
     def up(self) -> bool:
-        """Leave the current level, unless it is the root. Return False if the level refuses, for example after a failed
-        commit.
+        """Go up one level (submenu), unless the shell is at the root.
+
+        Return False if the current level cannot be left, for example because its commit failed.
         """
         if len(self.stack) == 1:
             return True
@@ -108,7 +110,10 @@ class Session(CommandContext):
         return True
 
     def end(self) -> bool:
-        """Leave all levels, which may ask about pending changes, and end the session. Return False if a level refuses."""
+        """Leave all levels (submenus) and end the session. The user may be asked about uncommitted changes.
+
+        Return False if a level cannot be left.
+        """
         self.has_ended = self._leave_to_root()
         return self.has_ended
 
@@ -116,7 +121,10 @@ class Session(CommandContext):
         return all(self.up() for _ in self.stack[1:])
 
     def run_statement(self, statement: Statement) -> bool:
-        """Run one statement from the prompt or a file. A statement that only names a level stays on that level."""
+        """Run one statement from the prompt or a file, and return True on success.
+
+        A statement such as `configure`, which only names a level, enters that level and stays there.
+        """
         return self._try_command([token.text for token in statement.tokens], statement)
 
     def run_words(self, words: Sequence[str]) -> bool:
@@ -134,9 +142,9 @@ class Session(CommandContext):
         self.stack.append(self.level(name))
 
     def find(self, word: str) -> tuple[Command, Report | None]:
-        """Return the current level's command for `word`, and a notice if it was abbreviated.
+        """Look up the command `word` on the current level. Return the command, and a notice if `word` is an abbreviation.
 
-        Raise Refused if there is none. If other levels have the command, as for `crm start vip`, the error suggests them.
+        Raise Refused if there is no such command. If other levels have it, as for `crm start vip`, the error suggests them.
         """
         try:
             return self.current_level.find(word)
@@ -152,9 +160,10 @@ class Session(CommandContext):
             raise Refused(refused.reports[0]._replace(remedy=remedy), exit_code=refused.exit_code) from None
 
     def enter_named_levels(self, words: Sequence[str], *, is_told: bool = True) -> list[str]:
-        """Enter the shell levels (submenus) that the leading words name, and return the remaining words.
+        """Enter the shell levels (submenus) that the first words name, and return the remaining words.
 
-        If `is_told` is set, tell the user how each abbreviated level name was understood.
+        For `configure delete x`, this enters `configure` and returns `delete x`. If `is_told` is true, print a notice for each
+        abbreviated level name.
         """
         left = list(words)
         while left:
@@ -220,8 +229,9 @@ class Session(CommandContext):
         return self.up() if entry.name == "up" else self.end()
 
     def _print_error(self, refused: Refused, words: Sequence[str], where: str) -> None:
-        """Print an error prefixed with the command's name, as in `ERROR: resource.move: ...`. `where` is its position in a
-        file.
+        """Print an error prefixed with the command's name, as in `ERROR: resource.move: ...`.
+
+        `where` is the command's position in the input file, or "" if the command was typed.
         """
         self.exit_code = refused.exit_code
         names = {name for entry in self.current_level.table.values() for name in entry.names}
@@ -234,8 +244,9 @@ class Session(CommandContext):
             self.output.say(report, "" if is_placed else place)
 
     def _help(self, call: CommandCall) -> bool:
-        """Print the help for the current level, a command or a topic. Words that this level lacks are looked up on other
-        levels.
+        """Print the help for the current level, a command or a topic.
+
+        If the current level has no such command, print the help for commands of that name on other levels.
         """
         from standfast.shell.help_topics import (
             all_command_summaries,

@@ -98,7 +98,10 @@ def _state_after_boot(environment: Mapping[str, str]) -> str:
 
 
 def initial_keepalived_state(situation: ObservedClusterState, environment: Mapping[str, str]) -> str:
-    """Return the first keepalived state to report for the alert's node: BACKUP, or "" if the resource already runs there."""
+    """Return the keepalived state to report for a node that has just joined the cluster.
+
+    The state is BACKUP, or "" (nothing to report) if the resource already runs on that node.
+    """
     found = list(situation.resources)
     for resource in found:  # The loop appends each resource's children to `found`, so it visits nested resources too.
         found += resource.children
@@ -123,10 +126,8 @@ def _state_after_stop(environment: Mapping[str, str]) -> str:
 def keepalived_state_after_stop(root: etree._Element, environment: Mapping[str, str]) -> str:
     """Return the keepalived state to report after the resource has stopped.
 
-    The state is STOP if the node is shutting down.
-    If one of the resource's health checks is failing on the node, the user can choose the state with the alert's
-    `failed_check` attribute.
-    In all other cases the state is BACKUP.
+    The state is STOP if the node is shutting down. If a health check of the resource is failing on the node, the state is the
+    value of the alert's `failed_check` attribute, if set. In all other cases the state is BACKUP.
     """
     node = environment.get("CRM_alert_node", "")
     leaving = root.xpath("status/node_state[@uname=$node]/transient_attributes//nvpair[@name='shutdown']/@value", node=node)

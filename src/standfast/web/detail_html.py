@@ -45,9 +45,9 @@ if TYPE_CHECKING:
 
 
 NODE_WHAT_IF_EVENTS = {"down": "it crashes", "leaves": "it shuts down cleanly"}
-"""The "what if" scenarios that a node's page offers, with their labels.
+"""The "What if ...?" buttons on a node's page: each simulated event with its label.
 
-Other scenarios, such as standby, are covered by the previews of the node's actions.
+Standby and the like need no such button, because each action on the page has its own preview.
 """
 
 NO_FAILOVER_WARNINGS = {
@@ -58,9 +58,9 @@ NO_FAILOVER_WARNINGS = {
     "maintain": "There is no failover of {resource} during maintenance. It keeps running where it is, but nothing monitors it. "
     "If it or its node fails, it stays down until you type: crm maintenance off {resource}",
 }
-"""The warning that the preview page shows for each maintenance action.
+"""Maps each action that turns on maintenance mode to the warning on its preview page.
 
-The predicted transition alone would not show that the action disables failover.
+The preview's list of predicted starts and stops would not show that maintenance mode disables failover.
 """
 
 EXAMPLE_DEFINITIONS = (
@@ -74,7 +74,10 @@ EXAMPLE_DEFINITIONS = (
 
 @dataclass(frozen=True, slots=True)
 class ResourceDetails:
-    """What a resource's page shows beyond the overview. `events` holds (time, sentence), newest first."""
+    """The extra data for a resource's detail page: placement reasons, parameters, recent events and log lines.
+
+    `events` holds (time, description) pairs, newest first.
+    """
 
     reasons: Sequence[Explanation]
     parameters: Mapping[str, Sequence[ParameterView]]
@@ -252,7 +255,10 @@ def action_result_page(action: Action, command_output: str, *, is_good: bool) ->
 
 
 def log_in_page(note: str = "") -> Html:
-    """Render the log-in form. page.js fills in the ticket from the URL."""
+    """Render the log-in form, which asks for the one-time ticket that `crm web open` prints.
+
+    If the URL contains the ticket, page.js fills it in.
+    """
     field = element(
         "input", id="ticket", name="ticket", autocomplete="off", autocapitalize="none", spellcheck="false", autofocus=True
     )

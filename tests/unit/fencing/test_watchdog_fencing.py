@@ -23,7 +23,7 @@ def waits(option: str, resets: dict[str, str] = BOTH, *devices: FenceDevice) -> 
     return dict(found.parameters)["pcmk_host_list"], watchdog_fencing.watchdog_wait_ms(found.parameters)
 
 
-def test_watchdog_wait_is_the_longer_of_the_option_and_the_nodes_reset_time() -> None:
+def test_watchdog_fencing_waits_for_the_configured_timeout_or_the_slowest_nodes_reset_time() -> None:
     assert waits("15s") == ("n1 n2", 15_000)
     assert waits("5") == ("n1 n2", 10_000)
     assert waits("-1") == ("n1 n2", 10_000)
@@ -31,7 +31,9 @@ def test_watchdog_wait_is_the_longer_of_the_option_and_the_nodes_reset_time() ->
 
 
 @pytest.mark.parametrize(("option", "resets"), [("0", BOTH), ("", BOTH), ("soon", BOTH), ("10", {"n1": "", "n2": "x"})])
-def test_watchdog_fencing_is_disabled_without_the_option_or_a_watchdog(option: str, resets: dict[str, str]) -> None:
+def test_watchdog_fencing_is_disabled_without_a_watchdog_timeout_or_a_watchdog_device(
+    option: str, resets: dict[str, str]
+) -> None:
     assert waits(option, resets) is None
 
 
@@ -40,7 +42,7 @@ def test_fence_watchdog_resource_limits_watchdog_fencing_to_its_host_list() -> N
     assert waits("10", BOTH, limit) == ("n2", 10_000)
 
 
-def test_watchdog_fencing_is_tried_last_unless_a_level_names_it() -> None:
+def test_watchdog_fencing_is_tried_last_unless_a_fencing_topology_level_names_it() -> None:
     own = watchdog_fencing.watchdog_device("10", BOTH, ())
     assert own is not None
     configuration = FencingConfiguration((own, IPMI))
@@ -58,7 +60,7 @@ def test_watchdog_fencing_is_tried_last_unless_a_level_names_it() -> None:
     assert tried(FencingConfiguration((own, IPMI), both), "n1") == [["watchdog"], ["ipmi"]]
 
 
-def test_watchdog_fencing_succeeds_only_after_the_full_wait() -> None:
+def test_watchdog_fencing_reports_success_only_after_the_whole_watchdog_timeout() -> None:
     own = watchdog_fencing.watchdog_device("10", BOTH, ())
     assert own is not None
     runner = FencingJobRunner("n2", (), "boot")

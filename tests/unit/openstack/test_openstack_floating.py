@@ -65,7 +65,7 @@ def owner(rig: Rig) -> list[str]:
     return [name for name, own in rig.nodes.items() if VIP in [fixed["ip_address"] for fixed in ports[own]["fixed_ips"]]]
 
 
-def test_floating_ip_follows_the_address_between_ports() -> None:
+def test_floating_ip_is_moved_to_the_port_of_the_node_that_holds_the_failover_ip() -> None:
     rig, floating = placed()
     for name in ("a", "b", "a"):
         hold(rig, name)
@@ -96,7 +96,7 @@ def test_log_reports_each_change_of_an_address_on_a_port() -> None:
     ]
 
 
-def test_exclusive_failover_makes_the_expected_calls_within_three_seconds() -> None:
+def test_moving_a_fixed_ip_between_ports_makes_the_expected_neutron_calls_within_three_seconds() -> None:
     rig, _ = placed()
     hold(rig, "a")
     rig.run(25)
@@ -117,7 +117,7 @@ def test_exclusive_failover_makes_the_expected_calls_within_three_seconds() -> N
     assert owned_us - start_us < 3_000_000
 
 
-def test_address_may_start_before_its_floating_ip_is_reattached() -> None:
+def test_failover_ip_may_start_before_its_floating_ip_is_reattached() -> None:
     rig, floating = placed()
     hold(rig, "a")
     rig.run(25)
@@ -199,7 +199,7 @@ def attached() -> tuple[Rig, Any]:
 WAITS = f"web [standfast for {VIP} of demo]"
 
 
-def test_floating_ip_of_a_deleted_resource_is_detached_and_returns_with_the_address() -> None:
+def test_floating_ip_is_detached_when_its_resource_is_deleted_and_reattached_when_it_is_recreated() -> None:
     rig, floating = attached()
     before = len(rig.made)
     rig.want(mode=AddressAllowMode.EXCLUSIVE)
@@ -227,7 +227,7 @@ def test_detached_floating_ip_reassigned_by_an_operator_is_left_alone() -> None:
     assert (floating["fixed_ip_address"], floating["description"]) == ("172.16.0.12", "mail")
 
 
-def test_deleted_address_stays_on_the_port_while_detaching_is_forbidden() -> None:
+def test_deleted_failover_ip_stays_on_its_port_while_neutron_forbids_detaching_the_floating_ip() -> None:
     rig, floating = attached()
     before = dict(floating)
     rig.cloud.forbidden = ("floatingips",)
@@ -241,7 +241,7 @@ def test_deleted_address_stays_on_the_port_while_detaching_is_forbidden() -> Non
     assert (owner(rig), floating["port_id"]) == ([], None)
 
 
-def test_floating_ip_stays_detached_while_removing_the_address_is_forbidden() -> None:
+def test_floating_ip_stays_detached_while_neutron_forbids_removing_its_fixed_ip() -> None:
     rig, floating = attached()
     rig.cloud.forbidden = ("fixed_ips",)
     rig.want(mode=AddressAllowMode.EXCLUSIVE)
@@ -254,7 +254,7 @@ def test_floating_ip_stays_detached_while_removing_the_address_is_forbidden() ->
 
 
 @pytest.mark.parametrize("calls", range(1, 6))
-def test_floating_ip_of_a_deleted_resource_survives_a_coordinator_crash(calls: int) -> None:
+def test_new_coordinator_finishes_detaching_a_floating_ip_and_can_reattach_it_later(calls: int) -> None:
     rig, floating = attached()
     before = len(rig.made)
     rig.want(mode=AddressAllowMode.EXCLUSIVE)

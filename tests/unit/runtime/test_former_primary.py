@@ -138,7 +138,7 @@ def test_former_primary_starts_only_if_the_timeline_histories_match(host: Host, 
     assert host.start() == said
 
 
-def test_other_actions_and_agents_skip_the_lock_file_check(host: Host) -> None:
+def test_pgsql_lock_file_check_is_skipped_for_monitors_and_for_other_agents(host: Host) -> None:
     assert host.start("monitor") == "refused"
     other = RunAgent(1, ("/usr/lib/ocf/resource.d/heartbeat/mysql", "start"), ())
     assert with_pgsql_lock_check(other) is other

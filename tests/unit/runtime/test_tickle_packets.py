@@ -37,7 +37,7 @@ def test_tickle_packet_has_the_right_addresses_ports_flags_and_checksums(size, n
     assert word_sum(source + client + struct.pack("!HH", 6, 20) + segment) == 0xFFFF
 
 
-def test_each_connection_gets_ack_and_syn_ack_tickles_and_syn_ack_first_is_limited():
+def test_tickles_are_syn_acks_up_to_a_per_client_limit_then_acks_and_the_fallback_swaps_them():
     ports = [number.to_bytes(4) for number in range(CHALLENGE_ACKS_PER_CLIENT_MAX + 5)]
     first, fallback = (
         [packet[33] for packet in tickle_packets_for_clients(bytes(4), {bytes(4): ports}, is_fallback=b)] for b in (False, True)
@@ -50,5 +50,5 @@ def test_each_connection_gets_ack_and_syn_ack_tickles_and_syn_ack_first_is_limit
     ("cpus", "connection_count", "cpu_sets"),
     [({0, 1}, 10_000, [[0], [1]]), ({2, 3, 6, 7, 9}, 1000, [[2, 6, 9], [3, 7]]), ({5}, 10_000, [[5]]), ({0, 1}, 1, [[0, 1]])],
 )
-def test_sending_threads_never_share_a_cpu(cpus, connection_count, cpu_sets):
+def test_threads_that_send_tickle_packets_never_share_a_cpu(cpus, connection_count, cpu_sets):
     assert split_cpus_among_threads(cpus, connection_count) == cpu_sets

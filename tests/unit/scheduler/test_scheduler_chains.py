@@ -62,7 +62,7 @@ def test_long_constraint_chain_is_scheduled_with_its_orderings_and_colocations(l
 
 
 @pytest.mark.thorough
-def test_changing_the_first_resource_of_a_long_order_chain_restarts_all() -> None:
+def test_changing_the_first_resource_of_a_long_order_chain_restarts_every_resource() -> None:
     root = chain(600, ORDER, active=True)
     head = root.find("status/node_state/lrm/lrm_resources/lrm_resource/lrm_rsc_op")
     assert head is not None

@@ -317,7 +317,7 @@ def test_explanation_of_a_blocked_group_member_names_only_its_own_failure() -> N
     assert world.why("web").sentence() == f"{said}, so web is blocked until somebody looks after it. web runs on node1."
 
 
-def test_remedy_requires_confirming_a_lost_node_is_off_before_disabling_fencing() -> None:
+def test_suggested_fix_says_to_confirm_that_a_lost_node_is_off_before_disabling_fencing() -> None:
     world = World().primitive("db").run().option("stonith-enabled", "true")
     for state in world.root.iterfind("status/node_state[@uname='node1']"):
         state.set("in_ccm", "false")

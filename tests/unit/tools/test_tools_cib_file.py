@@ -90,7 +90,9 @@ def test_cibadmin_delete_all_needs_force(cib: Path) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("command", ["-M", "-C"])
-def test_cibadmin_merge_tolerates_newer_status_but_not_newer_configuration(cib: Path, tmp_path: Path, command: str) -> None:
+def test_cibadmin_accepts_an_edited_cib_copy_unless_the_configuration_has_changed_since(
+    cib: Path, tmp_path: Path, command: str
+) -> None:
     edited = tmp_path / "edited.xml"
     edited.write_text(run(cib, "cibadmin", "-Q")[1].replace('type="apache"', 'type="nginx"'))
     assert run(cib, "crm_attribute", "-t", "status", "-N", "node2", "-n", "pingd", "-v", "100")[0] == 0
@@ -118,7 +120,7 @@ def test_crm_resource_list_options_shows_advanced_ones_only_with_all(cib: Path) 
     assert "remote-port" in run(cib, "crm_resource", "--list-options=primitive", "--all")[1]
 
 
-def test_option_lists_in_xml_have_every_name_that_pcs_may_set(cib: Path) -> None:
+def test_list_options_as_xml_includes_the_option_names_that_pcs_needs(cib: Path) -> None:
     options = run(cib, "crm_attribute", "--list-options=cluster", "--output-as=xml")[1]
     for word in ("startup-fencing", "node-pending-timeout", "fencing-enabled", "stonith-enabled", "fence"):
         assert options.count(f'="{word}"') == 1, word

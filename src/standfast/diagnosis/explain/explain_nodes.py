@@ -54,11 +54,17 @@ _CLUSTER_WIDE_SCORE_SOURCES = (
     "not_managed_default",
     "symmetric_default",
 )
-"""Score sources that apply equally to all nodes. They are reported once for the resource, not for each node."""
+"""The sources of a score, such as target-role, that affect all nodes equally.
+
+An explanation mentions them once for the resource, instead of once for each node.
+"""
 _TICKET_SCORE_SOURCES = ("__no_ticket__", "__loss_of_ticket__", "__ticket_standby__", "__stateful_without_ticket__")
 _EXPLANATION_CLAUSES_MAX = 3
 _PERSISTENT_BAN_CODES = ("why.banned", "why.failed", "why.not-opted-in", "why.ticket")
-"""The codes of the reasons that would keep a resource off an unavailable node even if that node became available."""
+"""The causes, such as a ban, that an explanation lists even for a node that is offline or otherwise unavailable.
+
+They would still keep the resource off that node once the node is available again.
+"""
 
 
 def evaluate_node(context: ExplainContext, rsc: Resource, node: Node) -> NodeEvaluation:
@@ -78,8 +84,9 @@ def evaluate_node(context: ExplainContext, rsc: Resource, node: Node) -> NodeEva
 
 
 def why_not_promoted(context: ExplainContext, rsc: Resource) -> list[Cause]:
-    """Return why no instance of a promotable clone is promoted. Only the first instance gets these causes, to avoid repeating
-    them.
+    """Return the reasons why no instance of the promotable clone that contains `rsc` is promoted.
+
+    The list is empty unless `rsc` is the clone's first instance, so that the reasons are shown only once.
     """
     clone = rsc.outermost_parent()
     places = [(child, node) for child in clone.children if (node := assigned_node(child)) is not None]
@@ -191,7 +198,10 @@ def _failback_delay_cause(context: ExplainContext, rsc: Resource, node: Node) ->
 def _score_causes(
     context: ExplainContext, rsc: Resource, node: Node, score: int, score_reasons: list[ScoreReason]
 ) -> list[Cause]:
-    """Return the causes of a negative score: the bans, or all negative contributions if there is no ban."""
+    """Return why `rsc` has a negative score on `node`, or an empty list if the score is not negative.
+
+    If there are bans (-INFINITY), only the bans are listed. Otherwise every negative part of the score is.
+    """
     if score >= 0:
         return []
     if not score_reasons:
@@ -247,7 +257,8 @@ def _cause_of_score_reason(context: ExplainContext, rsc: Resource, node: Node, r
 
 def _failure_cause(context: ExplainContext, rsc: Resource, node: Node, source: str) -> Cause:
     name = rsc.history_id or rsc.id
-    # A fatal error bans every group member from every node, so the failed operation may belong to another member or node.
+    # A fatal error of one group member bans the whole group from every node.
+    # The operation to blame may therefore have failed for another member, or on another node.
     if source == "fatal-error":
         fatal = [
             f
@@ -377,8 +388,9 @@ def _location_constraint_cause(context: ExplainContext, rsc: Resource, node: Nod
 
 
 def _unknown_node_names_note(context: ExplainContext, rule: etree._Element) -> str:
-    """Return a note if the rule allows only node names that do not exist, as after a host was renamed or removed. Otherwise
-    return "".
+    """Return a note for the user if a location rule allows only nodes that do not exist, and otherwise "".
+
+    That happens after a host was renamed or removed.
     """
     only = [each.get("value") or "" for each in rule.iterfind("expression[@attribute='#uname'][@operation='ne']")]
     if not only or any(context.cluster.find_node(name) is not None for name in only):
@@ -401,8 +413,9 @@ def _rule_text(rule: etree._Element, node: Node) -> str:
 
 
 def _node_score_phrase(score: int, causes: list[Cause], score_reasons: list[ScoreReason]) -> str:
-    """Return a short phrase, to follow the node's name, that says what bans the resource from it or what its score consists
-    of.
+    """Return a short phrase that explains a resource's score on a node, such as "has 100 from stickiness".
+
+    The phrase follows the node's name in a sentence. If the resource cannot run on the node, the phrase says why.
     """
     local = [cause.what for cause in causes if cause.node]
     if local:

@@ -1,8 +1,8 @@
-"""Detects that the local manager process, which is the engine's only client, has crashed or hangs.
+"""Lets the engine (the membership daemon) detect that the resource manager process on its host has crashed or hangs.
 
-A crashed manager must return quickly, or other nodes take over its resources. A manager that is connected but busy gets a
-longer timeout. So does one that restarts on purpose (an upgrade or `systemctl restart`), because that can take long on a slow
-host.
+A crashed manager must reconnect quickly, or other nodes take over its resources. A manager that is connected but busy gets a
+longer timeout. So does a manager that restarts on purpose (an upgrade or `systemctl restart`), because that can take long on a
+slow host.
 """
 
 from __future__ import annotations
@@ -15,11 +15,16 @@ from standfast.base.report import Report, notice
 from standfast.engine.embedded.engine_settings import EngineTimeouts
 
 IDLE_CONFIRMATION_INTERVAL_US = 1_400 * US_PER_MS
-"""The least time between two membership confirmations to an idle manager. By default, it gets every fourth one."""
+"""The minimum time between two MembershipConfirmed events to an idle manager, so that it is woken less often.
+
+With the default timeouts, an idle manager gets every fourth of these events.
+"""
 
 CONFIRMATIONS_BEFORE_IDLE = 3
-"""How many confirmations in a row the manager gets after any other event. On the first, it passes a changed configuration to the
-address keeper. Its answer to the second tells the engine the new no-quorum-policy.
+"""How many MembershipConfirmed events the manager gets after any other event, before it counts as idle.
+
+A configuration change needs several to take effect. On the first event, the manager passes the change to the process that
+holds the failover IPs. Its reply to the second tells the engine the new no-quorum-policy.
 """
 
 
@@ -72,8 +77,9 @@ class ManagerLiveness:
         return self.presence in (Presence.HUNG, Presence.ABSENT)
 
     def on_event(self, now_us: int, sign: ManagerEvent) -> bool:
-        """Apply one event to the state machine. Return True if the manager has just become absent, so the peers must be
-        notified.
+        """Update the manager's state and deadline for one event.
+
+        Return True if this event makes the manager count as hung or gone. The caller must then notify the other nodes.
         """
         was_absent = self.is_absent
         times = self.times
@@ -96,7 +102,10 @@ class ManagerLiveness:
         return self.is_absent and not was_absent
 
     def on_disconnect(self, now_us: int, log: Callable[[Report], None], *, is_restart: bool) -> None:
-        """Start the manager's grace period after its connection has closed, and log an announced restart."""
+        """Start the timeout within which the manager must reconnect, now that its connection has closed.
+
+        `is_restart` means that the manager said it would restart. It then gets a longer timeout, and the restart is logged.
+        """
         if is_restart:
             self.on_event(now_us, ManagerEvent.RESTARTED)
         else:
@@ -126,12 +135,14 @@ class ManagerLiveness:
 
 
 class IdleConfirmationFilter:
-    """Decides which membership confirmations the manager gets. The address keeper and the SBD watcher get all of them.
+    """Skips most MembershipConfirmed events for an idle manager, to save CPU time.
 
-    The manager holds no lease. It only answers a confirmation to show that it is alive, and each answer wakes two processes.
+    The engine sends these confirmations periodically, to say that this node is still a member. The process that holds the
+    failover IPs and the SBD watcher get all of them. The manager only replies to show that it is alive, and each reply wakes
+    two processes.
 
-    Invariant: a hung manager is detected no later than without the filter, because the time for its answer counts from the
-    first confirmation that was omitted.
+    Invariant: skipping does not delay the detection of a hung manager. The timeout for its reply counts from the first skipped
+    confirmation.
     """
 
     def __init__(self, *, is_enabled: bool) -> None:
@@ -142,7 +153,9 @@ class IdleConfirmationFilter:
         self._first_omitted_us: int | None = None
 
     def on_confirmation(self, now_us: int, client_event_count: int) -> int | None:
-        """Return None if this confirmation is omitted. Otherwise return the time from which the manager owes an answer.
+        """Decide whether to send the current MembershipConfirmed event to the manager.
+
+        Return None to skip the event. Otherwise return the time at which the timeout for the manager's reply starts.
 
         `client_event_count` is the number of other events that the manager has been sent so far.
         """
@@ -157,5 +170,6 @@ class IdleConfirmationFilter:
         self._sent_since_event += 1
         self._sent_us = now_us
         self._first_omitted_us = None
-        # A long gap between two confirmations, such as a pause of the whole host, does not count against the manager.
+        # The last skipped event may be long ago, for example because the whole host was paused.
+        # Limit how far back the reply timeout starts, so that the manager is not wrongly considered hung.
         return max(owed_since_us, now_us - IDLE_CONFIRMATION_INTERVAL_US)

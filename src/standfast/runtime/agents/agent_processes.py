@@ -33,7 +33,10 @@ from standfast.host.secret_files import FOLDER, MARK, SecretMissing, read_secret
 from standfast.runtime.agents.former_primary import with_pgsql_lock_check
 
 PROCESSES_MAX = 256
-"""The maximum number of concurrent agents. Further agents fail at once. The executor's own limit is much lower."""
+"""The maximum number of agents that run at once. Starting one more fails immediately.
+
+This is only a safeguard: the executor, which queues the operations, runs far fewer at a time.
+"""
 
 UMASK = 0o026
 """The same umask as Pacemaker's executor uses, so that agents create files with the same permissions under both."""
@@ -44,7 +47,10 @@ _PIPE_DRAIN_READS_MAX = 16
 
 _NON_FAILURE_EXIT_CODES = (Rc.OK, Rc.NOT_RUNNING, Rc.RUNNING_PROMOTED)
 _TIMESTAMP_AND_PID = re.compile(rb"^\d{4}[/-]\d\d[/-]\d\d[ T][\d:.]+|(?<=\]) \d+#\d+:")
-"""Matches the timestamp and pid in a service's log line. They are removed so that the same error reads the same on all nodes."""
+"""Matches the timestamp and pid in a service's log line.
+
+Both are removed from error messages, so that the same error reads the same on all nodes.
+"""
 
 _POLL_S_MIN, _POLL_S_MAX = 0.005, 0.5
 _TRUNCATION_MARKER = b"\n[... output left out ...]\n"
@@ -99,9 +105,10 @@ class _AgentProcess:
 
 
 class AgentProcesses:
-    """Starts and terminates agent processes for the executor, on one event loop.
+    """Starts and terminates resource and fence agent processes, on one asyncio event loop.
 
-    Invariant: every RunAgent causes exactly one call of `exited`, never from inside `run` or `end`.
+    Invariant: every RunAgent request leads to exactly one call of the `on_exit` callback. That call never comes from inside
+    `run` or `end`.
     """
 
     def __init__(self, loop: asyncio.AbstractEventLoop, on_exit: Callable[[AgentExited], None]) -> None:
@@ -115,7 +122,7 @@ class AgentProcesses:
         return tuple((child.effect, child.process.pid) for child in self._children.values())
 
     def run(self, effect: RunAgent) -> None:
-        """Start the agent. The result is reported through `exited`, even if the agent cannot be started."""
+        """Start the agent. Its result goes to the `on_exit` callback, even if the agent cannot be started."""
         if len(self._children) >= PROCESSES_MAX:
             self._report_start_failure(effect.run, f"{PROCESSES_MAX} agents are already running", ProcessFault.OTHER)
             return
@@ -231,7 +238,10 @@ class AgentProcesses:
         self._report_exit_when_done(child)
 
     def _report_exit_when_done(self, child: _AgentProcess) -> None:
-        """Report the agent's exit. After KillAgent, poll until its whole session has exited, and report only then."""
+        """Report that the agent has exited, with its exit code and output.
+
+        If the agent is being killed, first poll until all processes in its session have exited too.
+        """
         if self._children.get(child.effect.run) is not child:
             return  # close() has already removed this child.
         if child.is_ending and is_session_alive(child.process.pid):
@@ -366,7 +376,10 @@ _FAULT_BY_ERRNO = {
     errno.EACCES: ProcessFault.DENIED,
     errno.EPERM: ProcessFault.DENIED,
 }
-"""Maps an errno of exec to a fault, like Pacemaker's services__handle_exec_error. Any other errno is a fault of this host."""
+"""Classifies the errors of exec as "agent missing" or "permission denied", like Pacemaker's services__handle_exec_error.
+
+Any other errno counts as a problem of this host, not of the agent.
+"""
 
 
 def _explain_exec_error(path: str, exception: OSError) -> tuple[str, ProcessFault]:
@@ -418,8 +431,9 @@ def _agent_parameters(effect: RunAgent) -> list[tuple[str, str]]:
 
 
 def _resolved_secrets(effect: RunAgent, resolved: RunAgent) -> tuple[str, ...]:
-    """Return the values that replaced the `lrm://` placeholders of `effect`. These values are secret even if their parameter
-    names do not look secret.
+    """Return the secrets that `resolved` has in place of the `lrm://` placeholders in the agent's parameters.
+
+    These values must be masked in the agent's output, even if their parameter names do not look secret.
     """
     if resolved is effect:
         return ()
@@ -446,7 +460,7 @@ def _read_secret(effect: RunAgent, folder: Path, name: str) -> str:
 
 
 def with_default_sbd_disks(effect: RunAgent) -> RunAgent:
-    """Add the disks from /etc/default/sbd to the input of fence_sbd if the fence device lists no disks.
+    """Pass the disks from /etc/default/sbd to fence_sbd, if the fence device's own parameters list no disks.
 
     Pacemaker behaves the same way with fence agents 4.17 and later. The file is read for every run, so a new disk is used at
     once. `crm verify` reports errors in the file.

@@ -68,7 +68,10 @@ SPACE_CHECK_INTERVAL_S = 2.0
 """The minimum time between two checks of etcd's free space."""
 
 WRITE_PROBE_INTERVAL_S = 30.0
-"""How often to test whether etcd accepts writes. The test is needed because a quiet cluster writes nothing for hours."""
+"""How often to test whether etcd accepts writes.
+
+An idle cluster writes nothing for hours, so it would not otherwise notice that etcd rejects writes.
+"""
 
 
 class KeyPrefixInUse(Unreachable):
@@ -100,12 +103,13 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
         self._restoring: asyncio.Task[None] | None = None
         self._watching: asyncio.Task[None] | None = None
         self._lease = ""
-        # The first Raft term that etcd reported. As long as the term stays the same, etcd's leader has not changed.
+        # The Raft term of etcd when this node first connected.
+        # A different term later means that etcd has held a leader election since.
         self._first_term = ""
-        self._own_key: Json = {}  # The put request that wrote this node's key.
+        self._own_key: Json = {}  # The etcd put request that created this node's key, kept to recreate the key.
         self._reading = WatchProgress(0, ())
         self._reported_problems: dict[str, None] = {}  # Problems already logged. Cleared when etcd works again.
-        self._outages: dict[str, Report] = {}  # The last error of each endpoint, while there is no session.
+        self._outages: dict[str, Report] = {}  # Maps each etcd endpoint to its last error while this node is disconnected.
         self._probe_at_s = self._look_at_s = 0.0
         self._maintenance = EtcdMaintenance(endpoints, prefix, on_report)
 
@@ -226,7 +230,10 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
             task.cancel()
 
     def _mark_session_lost(self, reason: str, *, keeps_place: bool = False) -> None:
-        """End the session. `keeps_place` means that this node's key remains in etcd until its lease expires."""
+        """Mark the etcd session as ended for `reason`, which makes `serve` close it.
+
+        `keeps_place` means that the other nodes still count this node as a member until its etcd lease expires.
+        """
         if self._ended is not None and not self._ended.done():
             kept_until_us = self._engine.lease_expiry_us if keeps_place and self._engine is not None else 0
             self.keeps_place_until_s = (kept_until_us / 1e6, 0)
@@ -250,17 +257,20 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
             await asyncio.sleep(RETRY_INTERVAL_S)
 
     async def _process_watch_stream(self) -> str:
-        """Process one watch stream. Return the reason to switch endpoints, or "" to watch again on the same endpoint. Raise
-        Unreachable or CallTimedOut if etcd does not answer, and KeyError or ValueError if a reply is malformed.
+        """Open one etcd watch on the cluster's keys, and pass the changes to EtcdEngine until the watch ends.
+
+        Return the reason to switch to another etcd endpoint, or "" to watch again on the same endpoint.
+
+        Raise Unreachable or CallTimedOut if etcd does not answer, and KeyError or ValueError if a reply is malformed.
         """
         request = {"create_request": {**self._cluster_key_range(), "start_revision": str(self._reading.revision + 1)}}
         async for answer in self._endpoint.stream("/v3/watch", request):
             compacted = int(answer.get("compact_revision") or 0)
             if compacted > self._reading.revision:
-                # etcd has compacted revisions that this watch has not seen, but they may hold only other applications' writes.
-                # List the cluster's keys at the compacted revision to find out whether the watch missed any change of them.
-                # etcd's progress notifications cannot tell that: they come every ten minutes, but etcd may compact at any
-                # time.
+                # etcd has compacted (discarded) revisions that this watch has not delivered yet.
+                # That is harmless if those revisions held only other applications' writes.
+                # To find out, compare the cluster's keys at the compacted revision with what this node has seen.
+                # etcd's progress notifications do not help: they come every ten minutes, but etcd may compact at any time.
                 _, keys = await self._list_keys(OPEN_TIMEOUT_S, revision=compacted)
                 if not self._reading.advance_if_nothing_missed(compacted, keys):
                     self._mark_session_lost("etcd compacted its history before this node had read it", keeps_place=True)
@@ -276,8 +286,9 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
         return "it closed the watch"
 
     async def _list_keys(self, deadline_s: float, channel: str = "", revision: int = 0) -> tuple[int, dict[str, int]]:
-        """List the cluster's keys at `revision` (0 means latest). Return etcd's current revision and each key's modification
-        revision.
+        """List the cluster's keys in etcd as of `revision` (0 means the latest).
+
+        Return etcd's current revision, and a dict that maps each key to the revision of its last change.
         """
         request = {**self._cluster_key_range(), "keys_only": True, "revision": str(revision)}
         found = await self._endpoint.call("/v3/kv/range", request, deadline_s, channel)
@@ -295,7 +306,11 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
             self._tell(Report("etcd.turned", Severity.NOTICE, f"{left} is left for {self._endpoint.url}", reason))
 
     async def _renew_lease(self) -> None:
-        """Renew this node's etcd lease. Then check which membership is current, and that the watch has delivered all changes."""
+        """Renew this node's etcd lease, and report the renewal to EtcdEngine.
+
+        Also list the cluster's keys. The list shows whether the membership has changed, and whether the etcd watch has missed
+        changes.
+        """
         sent_us = now_us()
         try:
             kept = await self._endpoint.call("/v3/lease/keepalive", {"ID": self._lease}, KEEPALIVE_TIMEOUT_S, "keep")
@@ -328,7 +343,10 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
         await self._probe_writability()
 
     async def _restore_own_key(self, effect: RestoreNodeKey) -> None:
-        """Recreate this node's lease and key. The lease keeps its id, so a late or repeated request is harmless."""
+        """Recreate this node's etcd lease and key after etcd has dropped them.
+
+        The lease gets its previous id, so a late or repeated request is harmless.
+        """
         compare = [
             _revision_equals(node_key(self._prefix, self._nodes.local), 0),
             self._view_unchanged_condition(effect.view_revision),
@@ -406,7 +424,7 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
         except EtcdError as refused:
             self._report_problem(refused)
         except (Unreachable, CallTimedOut):
-            return  # Give up on this write: EtcdEngine proposes the new membership again if that is still necessary.
+            return  # Drop this membership proposal: EtcdEngine repeats it if it is still needed.
 
     async def _put_message_batch(self, effect: PutMessageBatch) -> None:
         key = message_key(self._prefix, self._nodes.local)
@@ -472,11 +490,11 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
         return self._nodes.status(view, quorum, reachable, sorted(cmap), {}, signs, faults)
 
     async def adjust(self, verb: str, _node: NodeId, _value: int) -> None:
-        """Raise Unreachable, because with etcd there are no votes to adjust and nodes cannot be killed."""
+        """Refuse a request to change votes or to kill a node, by raising Unreachable. A cluster on etcd supports neither."""
         raise Unreachable(f"{verb}: with engine: etcd there are no votes to adjust; stop a node with: systemctl stop standfast")
 
     async def reload(self) -> list[Report]:
-        """Return a notice that there is nothing to reload, because etcd has its own configuration."""
+        """Answer a request to reload corosync.conf with a notice that nothing is reloaded when the cluster runs on etcd."""
         return [notice("etcd.no-reload", "etcd is configured separately; standfast { } is read at the next start")]
 
 

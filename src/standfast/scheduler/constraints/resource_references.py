@@ -14,7 +14,10 @@ from standfast.scheduler.rules import resolve_id_ref
 
 
 def resource_by_id(cluster: Cluster, rsc_id: str) -> Resource | None:
-    """Return the resource with this id, or the clone instance whose history is recorded under this id."""
+    """Return the resource with the id `rsc_id`, or None.
+
+    A clone instance is also found by the id that its operation history has in the CIB's status section, which can differ.
+    """
     rsc = cluster.by_id.get(rsc_id)
     if rsc is None:
         rsc = cluster.by_history.get(rsc_id)
@@ -24,9 +27,9 @@ def resource_by_id(cluster: Cluster, rsc_id: str) -> Resource | None:
 
 
 def find_resource(cluster: Cluster, rsc_id: str | None) -> Resource | None:
-    """Return the resource with the id `rsc_id` that a constraint names.
+    """Return the resource that a constraint means by `rsc_id`, or None.
 
-    If the id is only the name under which a clone instance's history is recorded, return that instance's clone.
+    If `rsc_id` only matches the id of a clone instance's operation history in the CIB, return the whole clone.
     """
     rsc = None if rsc_id is None else resource_by_id(cluster, rsc_id)
     return rsc.outermost_parent() if rsc is not None and rsc.id != rsc_id else rsc
@@ -48,7 +51,7 @@ def report_constraint_warning(cluster: Cluster, constraint: etree._Element, mess
 
 
 def report_ignored_constraint(cluster: Cluster, constraint: etree._Element, reason: str) -> None:
-    """Report that a constraint is ignored. `reason` completes the sentence after "because"."""
+    """Report an error that says "Ignoring constraint 'ID' because `reason`"."""
     report_constraint_error(cluster, constraint, f"Ignoring constraint '{constraint.get('id', '')}' because {reason}")
 
 
@@ -58,7 +61,10 @@ def report_missing_resource(cluster: Cluster, constraint: etree._Element, name: 
 
 
 def parse_constraint_role(text: str | None) -> Role | None:
-    """Parse a constraint's role. Return UNKNOWN if any role matches (no role, or Started), and None if the name is invalid."""
+    """Parse the role attribute of a constraint. Return None if `text` is not a valid role.
+
+    A constraint with no role, or with the role Started, applies to every role. That is returned as UNKNOWN.
+    """
     role = parse_role(text)
     if text is not None and role == Role.UNKNOWN:
         return None
@@ -124,10 +130,12 @@ def _replace_tags_with_members(cluster: Cluster, resource_set: etree._Element) -
 def expand_tags(
     cluster: Cluster, constraint: etree._Element, ends: Mapping[str, str], *, all_become_sets: bool = False
 ) -> etree._Element | None:
-    """Return the constraint with each tag or template replaced by a resource set, or None if a name is invalid.
+    """Return the constraint with each tag or template that it names replaced by a resource set of the members.
 
-    The constraint is copied only if it names tags or templates. `ends` maps each attribute that holds a name to the role or
-    action attribute that moves to the new set.
+    Return None if an attribute names an unknown resource. The constraint is copied only if it names tags or templates.
+
+    The keys of `ends` are the XML attributes that name a resource, such as `first`. Each value is the matching role or action
+    attribute, such as `first-action`, which moves to the new set.
 
         <rsc_order first="web" first-action="start" then="db"/>        web is a tag of a and b
 
@@ -157,9 +165,12 @@ def expand_tags(
 def _convert_tag_to_resource_set(
     cluster: Cluster, constraint: etree._Element, attribute: str, convert: bool
 ) -> etree._Element | None:
-    """Replace the constraint's `attribute` with a resource set if it names a tag or template, and return that set or None.
+    """Replace a constraint's reference to a tag or template with a resource set of its members.
 
-    If `convert` is true, a plain resource is turned into a set too. `constraint` is modified, so it must be a copy.
+    `attribute` is the XML attribute that holds the reference, such as `first`. If `convert` is true, a reference to a plain
+    resource becomes a set too. Return the new set, or None if nothing was replaced.
+
+    `constraint` is modified, so it must be a copy.
     """
     name = constraint.get(attribute)
     if name is None:

@@ -32,7 +32,7 @@ def _hash(text: str) -> int:
 
 
 def keys_in_glib_hash_order(keys: Iterable[str]) -> list[str]:
-    """Return the keys in the iteration order of a GLib hash table into which they were inserted in the given order.
+    """Return the keys in the order in which a GLib hash table would iterate over them, after inserting them as given.
 
     If nodes have equal free capacity, Pacemaker chooses by the order of such a table of node ids. That order is the same on
     every host and in every run. Users would therefore notice if Standfast chose another node.

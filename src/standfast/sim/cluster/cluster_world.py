@@ -23,7 +23,7 @@ from standfast.sim.simulated_engine import EngineHost
 WALL_CLOCK_START_S = 1_800_000_000
 NO_RESTART_EXIT_CODES = (0, EXIT_CONFIG)
 RESTART_DELAY_US = US_PER_S
-"""If a host is asked to start while it is stopping, it starts this long after the stop completes."""
+"""The delay before Standfast starts again on a simulated host, if the start was requested while it was still stopping."""
 
 Machine = TypeVar("Machine", bound=SimulatedHost)
 
@@ -72,7 +72,7 @@ class ClusterWorld(EngineWorld, Generic[Machine]):
             super().attach(node)
 
     def on_engine_halted(self, host: EngineHost, report: Report) -> None:
-        """Handle the exit of a host's engine process as the real supervisor process would.
+        """Handle the exit of a host's engine (the membership daemon) as Standfast's process supervisor would.
 
         An engine that failed with an error is restarted. After any other exit, the host's manager process is stopped as well.
         """
@@ -158,7 +158,10 @@ class ClusterWorld(EngineWorld, Generic[Machine]):
         self._restart_engine(self.hosts[node])
 
     def kill_all(self, node: NodeId) -> None:
-        """Kill the supervisor and all its children with SIGKILL. The kernel keeps its addresses until their lifetimes expire."""
+        """Kill all Standfast processes of a node with SIGKILL, including the supervisor that would restart them.
+
+        The failover IPs stay in the node's kernel until their address lifetimes expire.
+        """
         machine = self.machines[node]
         machine.is_wanted = machine.starts_again = False
         machine.end()
@@ -211,7 +214,7 @@ class ClusterWorld(EngineWorld, Generic[Machine]):
         if clock_stood:
             # Set the host's clock back by the length of the freeze, so that the clock appears to have been paused.
             host.clock_us -= host.local_us(self.now_us) - host.local_us(machine.frozen_us)
-            # A host whose clock was paused cannot detect the freeze itself, so the simulator records when the freeze ended.
+            # Record when the freeze ended, for the tests' invariant checks: the host's own clock does not show the freeze.
             machine.thawed_us = host.paused_us = self.now_us
             host.queue = [event for event in host.queue if not isinstance(event, TimerFired)]
         machine.kernel.thaw()

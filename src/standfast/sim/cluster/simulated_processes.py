@@ -34,7 +34,10 @@ DEFAULT_EVENT_COST_US = 100
 """The simulated CPU time for handling an event whose type has no specific cost."""
 
 NEGLIGIBLE_BACKLOG_US = 1_000
-"""A simulated process with less pending CPU work than this handles its next event at once, as the delay would not show."""
+"""The amount of pending CPU work up to which a simulated process still handles its next event at once.
+
+A shorter delay would have no visible effect.
+"""
 
 
 def manager_cpu_cost_us(event: fx.NodeInput, effects: tuple[fx.NodeEffect, ...]) -> int:
@@ -93,9 +96,10 @@ class AgentProcess:
 class SimulatedAgents:
     """Simulates one host's services and resource agents. A start, stop, promotion or demotion takes `agent_ms`.
 
-    The callback `exited` receives each result with the incarnation of the manager that started the agent. `failing` holds the
-    (service, action) pairs that fail. If `power_off_node` is set, fence agents call it with the target's name after
-    `fencing_ms`, and it returns True on success.
+    The callback `exited` receives each agent's result, with a number that identifies the manager process that started the
+    agent. `failing` holds the (service, action) pairs that fail.
+
+    If `power_off_node` is set, a fence agent calls it after `fencing_ms` with the target's name. It returns True on success.
     """
 
     def __init__(self, at: Callable[[int, Callable[[], None]], None], exited: Callable[[int, AgentExited], None]) -> None:
@@ -185,9 +189,11 @@ class SimulatedAgents:
 class SimulatedScheduler:
     """Simulates a node's scheduler process, which computes the resource actions (the plan) for a CIB.
 
-    Unlike the real process, it postpones all work until a plan is requested: both applying CIB changes, and precomputing plans
-    for changes that are expected. The results are the same, but this is much faster, because most nodes never need a plan and
-    few expected changes occur. Invariant: at most PREPARED_MAX expected changes are queued.
+    The real process applies each CIB change at once, and computes plans in advance for changes that it is told to expect. This
+    class postpones that work until a plan is requested. The results are the same, but the simulation is much faster: most
+    nodes never need a plan, and few expected changes occur.
+
+    Invariant: at most PREPARED_MAX expected changes are queued.
     """
 
     def __init__(self) -> None:
@@ -197,7 +203,7 @@ class SimulatedScheduler:
 
     @property
     def cib_replica(self) -> IncrementalPlanner:
-        """The CIB replica, after applying all queued changes."""
+        """Apply all queued CIB changes, and return the planner that holds the scheduler's copy of the CIB."""
         changes, self._changes = self._changes, []
         for news in changes:
             self._follower.apply_committed_change(news.before, news.after, news.change)

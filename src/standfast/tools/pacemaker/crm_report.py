@@ -42,7 +42,6 @@ COLLECT_COMMAND_TIMEOUT_S = 60
 SCHEDULER_INPUTS_MAX = 200
 EXTRA_FILE_BYTES_MAX = 64 << 20
 MATCH_NOTHING_PATTERN = "(?!)"
-"""A pattern that matches nothing."""
 ERROR_LINE_PATTERN = r" (?:error|crit)\w* "
 DESCRIPTION_FILE = "description.txt"
 
@@ -136,7 +135,10 @@ def _split_values(options: Options, key: str) -> list[str]:
 
 
 def _extra_files(options: Options) -> list[str]:
-    """Return the extra files to include. A value is split at spaces unless it is the name of an existing file."""
+    """Return the paths of the extra files that the user wants in the report (options -l and -E).
+
+    An option's value may list several paths separated by spaces. A value that names an existing file is not split.
+    """
     return [name for value in options.values("extra") for name in ([value] if os.path.exists(value) else value.split())]
 
 
@@ -150,15 +152,18 @@ def _compile_patterns(patterns: Sequence[str], name: str) -> re.Pattern[str]:
 
 
 def collect_local_node_files(folder: Path, period: tuple[int, int], now_s: int, secrets: ReportSecretMasker) -> None:
-    """Write this node's status, configuration and logs to `folder`. A failed command leaves its error in its file."""
+    """Write this node's status, configuration and logs to `folder`.
+
+    If a command such as crm_mon fails, its error message is saved in place of its output.
+    """
     commands = {**COMMANDS_BY_FILE, "history.txt": ("crm", "history", "events", "--since", str(period[0]))}
     texts = {name: _command_output(command) for name, command in commands.items()}
     with contextlib.suppress(OSError):
         texts["corosync.conf"] = Path(CONFIG_FILE).read_text(errors="replace")
     texts["ha-log.txt"] = log_text(period, now_s)
     secrets.remember_secrets(texts.get("cib.xml", ""))
-    # Collect the scheduler inputs first, because they may contain former passwords.
-    # Once the masker has seen those passwords, it can also hide them in the logs.
+    # The saved scheduler inputs are older CIBs, and may contain passwords that have since been changed.
+    # Collect them first, so that `secrets` learns those passwords and also masks them in the logs.
     _collect_scheduler_inputs(folder / "pengine", period, secrets)
     for name, text in texts.items():
         (folder / name).write_text(secrets.mask(text))
@@ -299,7 +304,10 @@ def _save_report(report_dir: Path, target: Path, missing: Sequence[str], options
 
 
 def _delete_older_report(path: Path, options: Options) -> None:
-    """Delete an older report at `path`. Raise Refused without --replace, or if `path` is a directory that is not a report."""
+    """Delete the existing report at `path`, to make room for the new one.
+
+    Raise Refused if the user did not pass --replace, or if `path` is a directory that is not a report.
+    """
     if "replace" not in options:
         remedy = "give another name, or --replace"
         raise refusal("report.exists", f"{path} already exists", "", remedy, exit_code=EXIT_USAGE)
