@@ -49,7 +49,7 @@ def test_address_stays_served_when_networking_restarts_on_each_node(lab: Lab) ->
 
 
 @pytest.mark.thorough
-def test_no_carrier_at_a_start_bans_a_node_only_until_its_cable_is_back(lab: Lab) -> None:
+def test_node_whose_start_failed_without_carrier_takes_the_address_once_carrier_returns(lab: Lab) -> None:
     first = next(iter(lab.hosts.values()))
     lab.switch.run(["sh", "-c", "; ".join(f"ip link set p1-{name} down" for name in lab.hosts)])
     first.type(f"crm configure primitive web-ip IPaddr2 params ip={ADDRESS} op monitor interval=10s")

@@ -57,7 +57,7 @@ def reserved(cloud: OpenStackLab, admin: Session) -> Iterator[Port]:
     admin.call(neutron_api.delete_port(made))
 
 
-def test_address_owned_by_another_projects_port_is_reported_and_not_allowed(cloud: OpenStackLab, reserved: Port) -> None:
+def test_address_of_another_projects_port_is_reported_and_gets_no_address_pair(cloud: OpenStackLab, reserved: Port) -> None:
     outcome = go(cloud.owner, cloud.desired(HA))
     (trouble,) = outcome.troubles
     assert trouble.report.code == "openstack.used"
@@ -66,7 +66,7 @@ def test_address_owned_by_another_projects_port_is_reported_and_not_allowed(clou
     assert not any(port.has_address_pair_for(VIP) for port in cloud.ports().values())
 
 
-def test_address_allowed_on_another_servers_port_is_reported_and_not_allowed(cloud: OpenStackLab) -> None:
+def test_address_in_another_servers_address_pairs_is_reported_and_not_added_to_the_nodes(cloud: OpenStackLab) -> None:
     network = next(iter(cloud.ports().values())).network
     other = make_port(cloud.owner, network_id=network, device_id="somebodys", allowed_address_pairs=[{"ip_address": VIP}])
     try:
@@ -78,7 +78,7 @@ def test_address_allowed_on_another_servers_port_is_reported_and_not_allowed(clo
         cloud.owner.call(neutron_api.delete_port(other))
 
 
-def test_address_is_allowed_despite_a_full_port_quota_and_the_quota_is_reported(cloud: OpenStackLab, admin: Session) -> None:
+def test_full_port_quota_is_reported_but_address_pairs_are_still_added(cloud: OpenStackLab, admin: Session) -> None:
     project = next(iter(cloud.ports().values())).project
     used = len(neutron_api.parse_ports(cloud.owner.call(neutron_api.list_neutron_collection("ports"))))
     admin.call(HttpRequest(Service.NETWORK, "PUT", f"/v2.0/quotas/{project}", body={"quota": {"port": used}}))

@@ -21,10 +21,11 @@ NESTING_MAX = 16
 FIELD_CHARS_MAX = 1024
 """The longest name or XPath in a request."""
 HISTORY_ENTRY_BYTES_MAX = 64 * 1024
-"""The largest JSON object that a client may add to the history, which sends each entry to the other nodes."""
+"""The size limit of an entry that a client adds to the event history, as JSON. Each entry is also sent to the other nodes."""
 CONSECUTIVE_DIGITS_MAX = 4000
-"""The most consecutive digits that a document in a request may contain. Python refuses to convert a number of more than 4,300
-digits.
+"""The longest run of digits allowed in a request's text, such as its XML.
+
+Python raises an error if it has to convert a number of more than 4,300 digits.
 """
 _LONG_NUMBER = re.compile(rf"(?<!\d)\d{{{CONSECUTIVE_DIGITS_MAX + 1}}}")
 
@@ -74,7 +75,7 @@ NAME = FieldKind(_is_name, f"a string of {_NAME_RULE}")
 DOCUMENT_FIELD = FieldKind(_is_valid_document_text, f"a string with {_DIGITS_RULE}")
 """A field that holds a whole document, such as XML. The document's parser enforces the other limits."""
 FLAG_FIELD = FieldKind(lambda _value: True, "true or false")
-"""A boolean field. It accepts any value, and every value other than true counts as false."""
+"""The type of a boolean request field. No value is rejected, because anything other than true is read as false."""
 COUNT_FIELD = FieldKind(lambda value: _is_whole_number(value, 2**32 - 1), f"a whole number from 0 to {2**32 - 1}")
 LARGE_COUNT_FIELD = FieldKind(lambda value: _is_whole_number(value, 2**62), f"a whole number from 0 to {2**62}")
 SECONDS = FieldKind(lambda value: isinstance(value, int | float), "a number")

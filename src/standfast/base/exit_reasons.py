@@ -1,8 +1,10 @@
-"""The wording and the parsing of the exit reasons that Standfast's own agents report and other components act on.
+"""Builds and parses the exit reasons of Standfast's own agents that other components act on.
 
-The address keeper's messages, the CIB (`exit-reason`) and history entries carry an exit reason only as a sentence, and released
-versions read and write those formats. Agents build such a sentence with the functions here, and readers turn it into codes and
-fields with `parse`. No other module may look inside it. Do not change the marker phrases: older nodes search for them.
+An exit reason travels only as a sentence: in messages, in the CIB (`exit-reason`) and in the event history. These formats
+cannot get extra fields, because released versions read and write them too. So agents build the sentence with the functions
+here, and readers turn it into codes and fields with `parse`.
+
+No other module may search the sentence itself. Do not change the phrases below, because older releases search for them.
 """
 
 from __future__ import annotations
@@ -32,7 +34,7 @@ class ReasonCode(Enum):
     SUSPENDED = auto()  # A failover IP counts as started but is temporarily down.
     IN_USE = auto()  # Another host has the address, so this node cannot bring it up.
     ALSO_CLAIMED = auto()  # A failover IP is up here, but another host answers for it too.
-    COPY_FOUND = auto()  # The address is configured on a node that does not run its resource.
+    COPY_FOUND = auto()  # Another program has added a failover IP to a node that does not run its resource.
     NO_CONNECTION = auto()  # A remote node cannot be reached.
     CHECK_FAILED = auto()  # A health check (ocf:standfast:check) failed.
 
@@ -44,9 +46,9 @@ class ExitReason(NamedTuple):
     """
 
     codes: tuple[ReasonCode, ...] = ()
-    address: str = ""  # The stray IP address, if `codes` contains COPY_FOUND.
+    address: str = ""  # The failover IP that another program has added, if `codes` contains COPY_FOUND.
     rival_mac: str = ""  # The MAC of the other host that claims the address, if `codes` contains ALSO_CLAIMED.
-    check: str = ""  # The name of the failed health check, if `codes` contains CHECK_FAILED.
+    check: str = ""  # The command or URL of the failed health check, if `codes` contains CHECK_FAILED.
     check_error: str = ""  # Why the health check failed, if `codes` contains CHECK_FAILED.
 
 
@@ -80,13 +82,17 @@ def has_reason_code(text: str | None, code: ReasonCode) -> bool:
 
 
 def is_retried_connection_failure(text: str, rc: int) -> bool:
-    """Return True if this result is a failed connection to a remote node that the cluster retries by itself."""
+    """Return True if the exit reason `text` reports an unreachable remote node, and the cluster will try to connect again.
+
+    A connection that failed because of a wrong authentication key, as the exit code `rc` shows, is not retried.
+    """
     return has_reason_code(text, ReasonCode.NO_CONNECTION) and rc != _WRONG_KEY_RC
 
 
 def address_suspended_reason(address: object) -> str:
-    """Return the exit reason for a failover IP that counts as started but is temporarily down. The caller may append the
-    cause.
+    """Return the exit reason for a failover IP that counts as started but is temporarily down.
+
+    The caller may append the cause.
     """
     return f"{address} {_ADDRESS_SUSPENDED_TEXT}"
 
@@ -102,7 +108,7 @@ def address_also_claimed_reason(rival_mac: str) -> str:
 
 
 def stray_address_reason(address: object) -> str:
-    """Return the reason with which the address keeper reports a stray copy of an address on this node."""
+    """Return the exit reason for a failover IP that another program has added to a node which does not run its resource."""
     return f"{address}{_STRAY_ADDRESS_TEXT}"
 
 

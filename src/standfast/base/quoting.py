@@ -1,6 +1,6 @@
-"""Keeps text from users and agents inert when it is written into a shell command or to a terminal.
+"""Quotes and escapes untrusted text, so that it is safe in a shell command or on a terminal.
 
-Every value in a command that a message suggests goes through `quoted`, so that the command can be pasted as printed.
+When a message suggests a command, every value in it goes through `quoted`, so that the command can be pasted as printed.
 """
 
 from __future__ import annotations
@@ -38,7 +38,8 @@ def quoted_words(values: Iterable[object]) -> str:
 def _bash_escape(char: str) -> str:
     if char.isprintable() and char not in "'\\":
         return char
-    is_raw_byte = "\udc80" <= char <= "\udcff"  # Python stores an argument's invalid UTF-8 bytes in this range.
+    # Python represents each invalid UTF-8 byte of a command-line argument as a surrogate in this range.
+    is_raw_byte = "\udc80" <= char <= "\udcff"
     data = char.encode(errors="surrogateescape" if is_raw_byte else "replace")
     return "".join(f"\\x{byte:02x}" for byte in data)
 
@@ -58,5 +59,5 @@ def _is_forbidden_in_xml(char: str) -> bool:
 
 
 def has_control_chars(text: str) -> bool:
-    """Return True if `escape_control_chars` would change the text."""
+    """Return True if the text contains a control character other than tab or newline."""
     return escape_control_chars(text) != text

@@ -3,7 +3,7 @@
 A release supports every level from LOWEST_PROTOCOL_LEVEL to NEWEST_PROTOCOL_LEVEL. A cluster uses the highest level that all
 its members support, and never returns to a lower one. docs/adr/0024 names the release that introduced each level.
 
-A protocol addition belongs to the first level that has not been released yet. Register it here:
+A new message type belongs to the first level that has not been released yet. Register it in the matching table:
 
     a record between engines     SINCE_LEVEL in engine/packet_format.py
     an event between managers    SINCE_LEVEL in controller/manager_messages.py
@@ -18,8 +18,9 @@ LOWEST_PROTOCOL_LEVEL = 3
 """The lowest protocol level that this release supports, that of release 0.3.0. Peers with 0.1.0 or 0.2.0 are refused."""
 
 UNSUPPORTED_RELEASES = {1: "0.1.0", 2: "0.2.0"}
-"""Maps each protocol level below LOWEST_PROTOCOL_LEVEL to its release, so that the message that refuses such a peer can name
-the release.
+"""The release that belongs to each protocol level that is no longer supported.
+
+The message that refuses a peer with such a level uses this to name the peer's release.
 """
 
 NEWEST_PROTOCOL_LEVEL = 4

@@ -25,7 +25,10 @@ NAME_CHARS_MAX = 200
 
 
 class CibAccess(Protocol):
-    """Access to the CIB that a draft is committed to: a connection to the manager, or a CIB file."""
+    """The interface to the real CIB, from which a shadow CIB is copied and to which it is committed.
+
+    It is either a connection to the manager or a CIB file.
+    """
 
     def call(self, verb: str, **arguments: Any) -> dict[str, Any]:
         """Send one request of the local API, and return the reply."""
@@ -95,7 +98,7 @@ def _delete_file(path: str) -> None:
 
 
 def cluster_cib_xml(cluster: CibAccess) -> str:
-    """Return the XML of the cluster's CIB. It includes the status section, so that the draft can be simulated."""
+    """Return the XML of the cluster's CIB. It includes the status section, so that a shadow CIB made from it can be simulated."""
     xml: str = cluster.call("cib.query")["xml"]
     return xml
 
@@ -123,14 +126,11 @@ def delete(name: str) -> None:
 def commit(name: str, cluster: CibAccess, client: str, *, whole: bool = False) -> None:
     """Apply the configuration of the shadow CIB `name` to the cluster. Raise Refused if the cluster rejects it.
 
-    Changes that other users made since the shadow CIB was created are kept. If those users changed the same objects as the
-    shadow CIB does, raise Refused (`crm.conflict`). A shadow CIB that did not start as a copy of the cluster's CIB replaces
-    the whole configuration.
+    Changes that other users made since the shadow CIB was created are kept. If they changed the same objects, raise Refused
+    (`crm.conflict`). A shadow CIB that did not start as a copy of the cluster's CIB replaces the whole configuration.
 
-    With `whole`, nothing is merged: the shadow CIB is sent as it is, and is refused if anyone else has made a change.
-
-    An old status section would make a running cluster start services twice. Even with `whole`, the status section is therefore
-    applied only if the target is a CIB file.
+    With `whole`, the shadow CIB replaces the cluster's CIB without merging, and is refused if anyone else has made a change.
+    Its status section is applied only to a CIB file, because an old status would make a live cluster start services twice.
     """
     draft = read(name)
     try:

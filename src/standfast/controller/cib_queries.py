@@ -68,7 +68,10 @@ def node_id(root: Element, node_name: str) -> str | None:
 
 
 def is_offline(root: Element, node: NodeId, *, member: bool) -> bool:
-    """Return True if the status section records the node's manager as offline, and its `in_ccm` flag equals `member`."""
+    """Return True if the status section records the node's manager as offline (`crmd="offline"`).
+
+    The node's recorded cluster membership (`in_ccm`) must also equal `member`.
+    """
     state = element_lookup.node_state(root, str(node))
     if state is None:
         return False
@@ -168,10 +171,10 @@ def _defines_remote_node(resource: Element, node_name: str) -> bool:
 
 
 def unmanaged_resources(root: Element, node: NodeId) -> tuple[str, ...]:
-    """Return the ids of the resources that are unmanaged on `node`, and that therefore stay where they are if `node` leaves.
+    """Return the ids of the resources that are unmanaged or in maintenance on `node`, and so do not move if it leaves.
 
-    Settings that depend on a rule are ignored. Transient maintenance (`crm_attribute -l reboot`) is ignored too, because it
-    ends when the node leaves, and other nodes then start its resources.
+    Settings that depend on a rule are ignored. Maintenance set with `crm_attribute -l reboot` is ignored too: it ends when the
+    node leaves, and other nodes then start the resources.
     """
     own = root.find(f"configuration/nodes/node[@id='{node}']")
     is_off = own is not None and cib_values.is_true(element_lookup.nvpair_value(own, "maintenance") or "")
@@ -186,7 +189,10 @@ def _is_managed(primitive: Element) -> bool:
 
 
 def resource_histories(root: Element) -> Iterator[tuple[NodeId | str, str, bool]]:
-    """Yield (node, resource, has_fail_count) for each resource history in the status section."""
+    """Yield (node, resource, has_failed) for each resource's operation history on each node.
+
+    `has_failed` is True if the history contains a failure or the resource has a fail count on that node.
+    """
     for state in root.iterfind("status/node_state"):
         key = state.get("id", "")
         node = NodeId(int(key)) if key.isdecimal() else key
@@ -228,7 +234,7 @@ def highest_call_id(root: Element, node: NodeId | str) -> int:
 
 
 def resources_not_ordered_with(root: Element, busy_resources: Iterable[str]) -> frozenset[str]:
-    """Return the resources that are not linked to any of `busy_resources` by a chain of order constraints.
+    """Return the resources that are independent of all `busy_resources`: no chain of order constraints links them.
 
     A group, clone or bundle is treated as one unit. If `busy_resources` is empty, the result is empty too.
     """

@@ -25,14 +25,14 @@ PROMOTION_SCORE_PREFIX = "master-"
 
 
 class LocalOperations:
-    """The authoritative operation history of this node, from which its part of the CIB's status section is written.
+    """This node's own record of its resource operations, from which it writes its part of the CIB's status section.
 
-    The history is kept in memory only, so resources are probed after a manager restart. executor/lrm_rsc_op.py defines the
+    The record is kept in memory only, so resources are probed after a manager restart. executor/lrm_rsc_op.py defines the
     entries.
 
-    Invariant: an entry exists from the command to run the operation until its resource is forgotten or, for a recurring
-    operation, until it is cancelled. An entry without a result is marked as pending. Otherwise a new coordinator would
-    consider the resource stopped here, and start it elsewhere.
+    An entry is created as soon as an operation is ordered, and is marked as pending until the result arrives. Otherwise a new
+    coordinator would consider the resource stopped here, and start it elsewhere. The entry stays until the resource's history
+    is deleted or, for a recurring operation, until the operation is cancelled.
     """
 
     def __init__(self) -> None:
@@ -74,7 +74,7 @@ class LocalOperations:
                 del entries[entry.id]
 
     def withdraw(self, request: Request) -> tuple[CancelRecurring, ...]:
-        """Drop the pending operation `request` and its resource's history, so that the cluster probes the resource again.
+        """Abandon the pending operation `request`, and delete its resource's history to force a new probe.
 
         Return the requests that cancel the resource's recurring operations.
         """
@@ -102,12 +102,11 @@ class LocalOperations:
 
         Return the requests that cancel their recurring operations.
 
-        Call this after the node was out of contact. A failure from that period, such as a lost carrier or a failover IP that
-        expired during a freeze, says nothing about the current state. A failover IP that was removed temporarily is treated
-        like a failed one.
+        Call this after the node was out of contact with the cluster. A failure from that period, such as a lost carrier, says
+        nothing about the current state. A failover IP that expired or was removed temporarily also counts as failed.
 
-        Healthy resources keep their history, because probing them would do harm in two ways. While a resource's state is
-        unknown, the resources that depend on it are stopped. And a probe that finds Redis promoted records it as the primary,
+        Healthy resources keep their history, because probing them would do harm. While a resource's state is unknown, the
+        resources that depend on it are stopped. Also, the Redis agent records a promoted instance as the primary when probed,
         so no replica would follow the node that took over.
         """
         doubtful = [name for name, entries in self._entries.items() if _has_last_operation_failed(name, tuple(entries.values()))]
@@ -178,24 +177,19 @@ def agent_of(request: Request) -> tuple[str, str, str]:
 
 FAILURE_ATTRIBUTE_PREFIXES = ("fail-count-", "last-failure-")
 _ATTRIBUTES_REWRITTEN_ON_JOIN = (FAILBACK_AFTER_ATTRIBUTE, OUT_OF_CLUSTER_ATTRIBUTE, "shutdown")
-"""The node attributes that are not restored after a membership change, because this node writes them afresh if they still
-apply.
-"""
+"""The node attributes that this node sets afresh whenever it joins, if they still apply. Their old values are not restored."""
 
 
 class OwnAttributes:
-    """Preserves this node's transient attributes, such as promotion scores and `ping` counts, while the members agree on a
-    CIB.
+    """Saves this node's transient attributes, such as promotion scores, and restores them if the CIB loses them.
 
-    A partition that loses a node deletes that node's attributes, and that partition's CIB may win the merge. So the node
-    writes its attributes again, as Pacemaker's attribute daemon does. Otherwise a healthy primary would lose its score and be
-    demoted just because another host rejoined.
+    When the cluster splits, each partition deletes the attributes of the nodes that it has lost. If another partition's CIB
+    wins the merge, a healthy primary here would lose its score and be demoted. So this node writes its attributes again, as
+    Pacemaker's attribute daemon does. It also does so if they were deleted because a slow disk delayed its join message.
 
-    Values that other nodes set in the meantime are kept, for example when a primary marks a replica as lacking data. The
-    exception is the score of a resource that is promoted here, because an isolated former primary marks its successor in that
-    way until it is demoted (`restore_promotion_scores`).
-
-    The attributes are also deleted, and restored, if a slow disk delays this node's announcement.
+    A value that another node has set in the meantime is kept, as when a primary lowers the score of a replica that lacks data.
+    The score of a resource that is promoted here is restored anyway (`restore_promotion_scores`). An isolated former primary
+    keeps lowering that score until it is demoted.
 
     Invariant: the saved attributes come from the last CIB that contained this node's own state.
     """
@@ -207,18 +201,17 @@ class OwnAttributes:
         self._saved: Mapping[str, str] = {}
         self._is_written = False
         self._reported: dict[str, str] | None = None
-        """This node's attributes as of its join announcement (ManagerPresent), kept up to date until that message is
-        delivered.
+        """A backup of this node's attributes while its join message (ManagerPresent) is in transit, and otherwise None.
 
-        None while no such message is in transit.
+        The backup is kept up to date until the message is delivered.
         """
         self._scores: Mapping[str, str] = {}
         """The promotion scores that agents on this node set most recently."""
         self._check_results: dict[str, str] = {}
-        """The latest result of each local health check, by attribute name.
+        """The latest result of each health check on this node, by the name of the node attribute that publishes it.
 
-        An empty value means that the check was stopped, and is kept until the attribute is gone from the CIB. The stop is
-        reported only once, and that report can be lost while the members resynchronize the CIB.
+        A stopped check has the value "" until its attribute is gone from the CIB. The deletion can thus be repeated if it was
+        lost while the members resynchronized the CIB.
         """
 
     def on_check_result(self, name: str, verdict: str) -> None:
@@ -227,9 +220,7 @@ class OwnAttributes:
             self._reported[name] = verdict
 
     def on_local_cib_change_applied(self, root: Element) -> None:
-        """Update the remembered values of this node's attributes from `root`, after a CIB change that this node made was
-        applied.
-        """
+        """Update the backups of this node's attributes from the CIB `root`. Call this after each CIB change by this node."""
         if self._reported is not None:
             self._reported |= cib_queries.transient_attributes(root, self._node)
         if "" in self._check_results.values():
@@ -237,14 +228,18 @@ class OwnAttributes:
             self._check_results = {name: verdict for name, verdict in self._check_results.items() if verdict or name in there}
 
     def on_join_announcement_sent(self, root: Element) -> None:
-        """Remember this node's attributes at the moment when it broadcasts its ManagerPresent message."""
+        """Back up this node's attributes as it broadcasts its join message (ManagerPresent).
+
+        The coordinator may delete them from the CIB before that message arrives.
+        """
         self._reported = cib_queries.transient_attributes(root, self._node)
 
     def on_join_announcement_applied(self, root: Element, *, is_late: bool) -> tuple[Operation, ...]:
-        """Record that this node's join is now in the CIB, and return the operations that restore its lost node attributes.
+        """Record that this node's join message is now in the CIB. Return the operations that restore lost
+        attributes.
 
-        `is_late` means that the coordinator marked this node as absent before the join arrived, which deleted the node's
-        transient attributes. Without `is_late`, there is nothing to restore.
+        Attributes are lost only if `is_late` is True. In that case the coordinator marked this node as absent before the
+        message arrived, and deleted its transient attributes.
         """
         there = cib_queries.transient_attributes(root, self._node)
         lost: dict[str, str] = {}
@@ -260,9 +255,9 @@ class OwnAttributes:
         return self._set_attributes_operations(lost)
 
     def is_online_state_removed(self, root: Element, change: bytes) -> bool:
-        """Return True if the CIB `change` removed this node's online state, as `cibadmin --replace -o status` does.
+        """Return True if the CIB no longer shows this node as online after `change`, as after `cibadmin --replace -o status`.
 
-        If it did not, update this node's backup of its own attributes from the CIB.
+        If the node is still online, refresh the backup of its transient attributes from the CIB `root`.
         """
         if not self._is_written:
             return False
@@ -273,7 +268,7 @@ class OwnAttributes:
         return False
 
     def save(self, root: Element) -> None:
-        """Save this node's attributes before the members agree on a CIB, because the local CIB may be replaced."""
+        """Back up this node's attributes before a CIB synchronization, which may replace the local CIB with another member's."""
         if self._is_written and self._node in cib_queries.online_nodes(root):
             self._saved = cib_queries.transient_attributes(root, self._node)
         elif self._reported is not None:
@@ -309,10 +304,12 @@ class OwnAttributes:
         return tuple(operations)
 
     def restore_promotion_scores(self, root: Element, change: bytes, *, is_mine: bool) -> tuple[Operation, ...]:
-        """Return the operations that undo another node's change to this node's promotion score for a resource promoted here.
+        """Return the operations that restore a local primary's promotion score after another node has overwritten it.
 
-        The score is restored only while the resource is also promoted, or being demoted, on another node. `is_mine` is True if
-        this node made the CIB `change` itself. Its scores are then remembered instead.
+        An old primary on another node keeps lowering that score until it is demoted. The score is therefore restored only
+        while the resource is also promoted, or being demoted, elsewhere.
+
+        If this node made the CIB `change` itself (`is_mine`), only remember the new scores.
         """
         if PROMOTION_SCORE_PREFIX.encode() not in change:
             return ()
@@ -345,14 +342,14 @@ EMPTY_SNAPSHOT = _RemoteSnapshot({}, frozenset())
 
 
 class RemoteAttributes:
-    """Preserves the transient attributes of remote nodes when partitions merge and one partition's CIB replaces the others.
+    """Saves the transient attributes of Pacemaker Remote nodes, and restores them after a split cluster has merged.
 
-    The winning CIB may hold outdated values from before the split, because a remote node's attributes are not deleted when a
-    cluster member is lost. So the member that is connected to the remote node writes again what its own partition changed
-    during the split.
+    In a merge, one partition's CIB replaces the others. That CIB may hold a remote node's values from before the split,
+    because they are not deleted when a cluster member is lost. So the member that is connected to the remote node repeats the
+    changes that its own partition made during the split.
 
-    If both partitions changed an attribute, the winning CIB's value stays. The scores of promoted resources are the exception:
-    they are always written again.
+    If both partitions changed an attribute, the value in the winning CIB stays. Only the scores of promoted resources are
+    always written again.
 
     Invariant: changes are measured against the last CIB that both partitions had in common.
     """
@@ -364,7 +361,10 @@ class RemoteAttributes:
         self._has_merged = False
 
     def save(self, root: Element, *, is_parted: bool) -> None:
-        """Save the remote nodes' attributes before the members agree on a CIB. `is_parted` is True if a member was lost."""
+        """Back up the remote nodes' attributes before a CIB synchronization, which may replace the local CIB.
+
+        `is_parted` is True if the cluster has just lost a member. The backup is then kept as the state before the split.
+        """
         if self._has_merged:
             self._common = None
             self._has_merged = False
@@ -374,18 +374,17 @@ class RemoteAttributes:
             self._common = self._saved
 
     def on_cib_agreed(self, *, has_met: bool) -> None:
-        """Record that the members have chosen a common CIB.
+        """Record that a CIB synchronization has finished.
 
-        `has_met` is True if partitions have merged. The attribute values saved before their split are then out of date, and
-        are dropped at the next `save`.
+        `has_met` is True if it merged partitions. The next `save` then drops the backup from before their split, which is no
+        longer needed.
         """
         self._has_merged |= has_met
 
     def operations_to_restore_attributes(self, root: Element, node: str) -> Iterator[Operation]:
-        """Yield the CIB operations that restore the transient attributes of the remote node `node` after partitions have
-        merged.
+        """Yield the CIB operations that restore the transient attributes of the remote node `node` after a merge.
 
-        They reapply the changes that were made in this node's partition.
+        The operations repeat the changes that this cluster node's partition made during the split.
         """
         kept = self._saved.get(node, EMPTY_SNAPSHOT)
         there = cib_queries.transient_attributes(root, node)

@@ -1,6 +1,7 @@
-"""Follows the messages between the manager and the address keeper, to learn which failover IPs are up on this node.
+"""Tracks which failover IPs are up on this node, so that connection_exchange.py can share their TCP connections with peers.
 
-connection_exchange.py shares the TCP connections of these addresses. An address with `tickle_connections=false` is left out.
+It learns this from the manager's requests to the address keeper (the process that adds and removes the IPs), and from the
+replies. An address with `tickle_connections=false` is left out.
 """
 
 from __future__ import annotations
@@ -15,7 +16,10 @@ from standfast.base.report import Refused
 
 @dataclass(frozen=True, slots=True)
 class ServedAddress:
-    """A failover IP. `interface` is its parameter `nic`, or "" if the routes decide."""
+    """A failover IP that has been started on this node.
+
+    `interface` is the resource's `nic` parameter, or "" if the interface is chosen from the routing table.
+    """
 
     resource: str
     ip: str
@@ -23,14 +27,13 @@ class ServedAddress:
 
 
 Changes = tuple[tuple[ServedAddress, bool], ...]
-"""Addresses that have come up (True) or gone (False)."""
+"""Pairs of a failover IP and its new state: True if it has come up, False if it has gone down."""
 
 
 class ServedAddresses:
-    """Detects when a failover IP comes up or goes down on this node. An address that is only removed temporarily counts as
-    down.
+    """Detects when a failover IP comes up or goes down on this node. A temporarily removed address counts as down.
 
-    Invariant: an operation is stored only until it is answered or cancelled, and an address only until it stops.
+    Memory stays bounded: an operation is stored only until it is answered or cancelled, and an address only until it stops.
     """
 
     def __init__(self) -> None:

@@ -45,10 +45,10 @@ from standfast.crm_language.statement_parser import Definition
 
 
 class LoadMethod(StrEnum):
-    """How loaded statements are applied to the configuration. No method deletes a node.
+    """Says how `load` applies a text of crm statements to the existing configuration. No method deletes a node.
 
-    UPDATE merges by id. REPLACE first erases everything except the nodes. PUSH merges and deletes the objects missing from the
-    text. EDIT replaces the chosen objects with the text.
+    UPDATE adds new objects and redefines those with the same id. PUSH does the same, and also deletes the objects that the
+    text lacks. REPLACE first erases everything except the nodes. EDIT replaces only the objects that the user selected.
     """
 
     UPDATE = "update"
@@ -64,7 +64,10 @@ Changed = tuple[Configuration, tuple[Report, ...]]
 
 
 def apply_definition(configuration: Configuration, definition: Definition) -> Changed:
-    """Apply one statement, which creates an object. Node, property and monitor statements extend existing objects."""
+    """Return a copy of the configuration with one crm statement applied, and notices for the user.
+
+    Most statements create a new object. The statements `node`, `property` and `monitor` can add to an existing one.
+    """
     draft = WorkingCopy(configuration.copy())
     notices = apply_definition_in_place(draft, definition)
     return draft.finish(), notices
@@ -141,7 +144,10 @@ def load(
 
 
 def _detach_moved_members(document: Configuration, definitions: Sequence[Definition]) -> None:
-    """Detach the members that move from one container to another, so that the order of statements does not matter."""
+    """Take out of its old group or clone each resource that `definitions` assign to a different one.
+
+    A resource cannot be in two at once. Without this step, the result would depend on the order of the statements.
+    """
     containers = [item for item in definitions if item.keyword in grammar_tables.CONTAINER_KEYWORDS]
     takers = {member.get("id"): item.ident for item in containers for member in item.element.iter("member")}
     for item in containers:
@@ -154,9 +160,9 @@ def _detach_moved_members(document: Configuration, definitions: Sequence[Definit
 
 
 def _split_nested_resources(definitions: Sequence[Definition]) -> list[Definition]:
-    """Split each group or clone that is written as XML into one definition per resource, as crm statements would define them.
+    """Return the definitions, with each resource that is nested in a group or clone turned into a definition of its own.
 
-    If the text also has a separate definition for one of the nested resources, that separate definition is used.
+    Only raw XML has such nested resources. If one of them also has a separate definition already, the nested copy is dropped.
     """
     found: list[Definition] = []
     known = {definition.ident for definition in definitions if definition.keyword in grammar_tables.RESOURCE_KEYWORDS}
@@ -262,7 +268,7 @@ def without_missing_members(configuration: Configuration, definition: Definition
 def _create_or_update_object(draft: WorkingCopy, definition: Definition, *, keeps: bool) -> None:
     """Create or update the object that one statement defines. All validation happens before the document is modified.
 
-    If `keeps` is set, a property set keeps the properties that the statement does not mention.
+    If `keeps` is set, a node or property set keeps the old attributes that the statement does not mention.
     """
     if definition.keyword == "monitor":
         _add_monitor_operation(draft, definition)
@@ -324,10 +330,11 @@ def _build_element(draft: WorkingCopy, definition: Definition, previous: ConfigO
 
 
 def _update_option_aliases(draft: WorkingCopy, merged: etree._Element, new_set: etree._Element) -> None:
-    """Give the old and the new name of a renamed cluster option the same value.
+    """Keep the two names of a renamed cluster option at the same value.
 
-    If the property set `new_set` assigns one of the names, update the other name in the property set `merged`.
-    The new name takes precedence over the old one, so changing only the old name could have no effect.
+    `new_set` holds the properties that the user sets, and `merged` is the resulting property set. An option's new name takes
+    precedence over its old name, so setting only the old name could have no effect. The name that the user did not set is
+    therefore updated in `merged` too.
     """
     values = {pair.get("name") or "": pair.get("value") for pair in new_set.iterchildren("nvpair")}
     for pair in merged.iterchildren("nvpair"):
@@ -348,8 +355,8 @@ def _insert_members(members: list[tuple[etree._Element, etree._Element]]) -> lis
     for member, found in members:
         place = member.getparent()
         assert place is not None
-        # Insert a copy of a resource that is already in a group or clone, because inserting the original would move it.
-        # The old group or clone must stay complete, so that the members dropped from it can be found later.
+        # Copy a resource that is already in a group or clone: lxml would move the original out of its parent.
+        # `_replace_object` later needs the complete old parent, to find the members that were dropped.
         place.replace(member, found if found in new_children else copy.deepcopy(found))
     return new_children
 
@@ -363,7 +370,7 @@ def _existing_object(configuration: Configuration, definition: Definition) -> Co
 
 
 def _merge_attributes(old: etree._Element, new: etree._Element) -> etree._Element:
-    """Return a copy of the set or node `old`, updated with the attributes of `new`."""
+    """Return a copy of the property set or node `old`, updated with the attributes and nvpairs of `new`."""
     merged = copy.deepcopy(old)
     merged.attrib.update({name: value for name, value in new.items() if name != "id"})
 
@@ -384,9 +391,9 @@ def _merge_attributes(old: etree._Element, new: etree._Element) -> etree._Elemen
 def _resolve_member_placeholders(
     draft: WorkingCopy, element: etree._Element, definition: Definition
 ) -> list[tuple[etree._Element, etree._Element]]:
-    """Pair each `<member>` placeholder of a parsed group or clone with the resource that it names.
+    """Return (placeholder, resource) for each member of a group or clone. The parser leaves a `<member>` placeholder for each.
 
-    Raise Refused if a resource is missing, already in use or of the wrong kind.
+    Raise Refused if a named resource is missing, belongs to another group or clone, or is of the wrong kind.
     """
     pairs = []
     for member in element.iter("member"):
@@ -440,9 +447,10 @@ def _add_monitor_operation(draft: WorkingCopy, definition: Definition) -> None:
 
 
 def _resolve_references(draft: WorkingCopy, element: etree._Element, where: str) -> None:
-    """Resolve each `$id-ref` in `element` that names a whole object, such as a resource, instead of an attribute set.
+    """Make each `id-ref` in `element` point to an attribute set, as the CIB requires.
 
-    The reference is changed to the id of that object's first set of the same kind.
+    The crm syntax lets `$id-ref` name a whole object, such as a resource. Such a reference is changed to the id of that
+    object's first set of the same kind. Raise Refused if the id does not exist.
     """
     for found in element.iter(etree.Element):
         reference = found.get("id-ref")
@@ -502,9 +510,9 @@ def _raise_definition_error(where: str, message: str, why: str = "", remedy: str
 
 
 def _refuse_rule_on_shared_set(definition: Definition, previous: ConfigObject) -> None:
-    """Raise Refused if `definition` would add a rule to the existing option set `previous`, and so restrict unrelated options.
+    """Raise Refused if `definition` adds a rule to an option set (`previous`) that also holds other options.
 
-    A rule applies to its whole set, including the options that `definition` does not mention.
+    A rule applies to its whole set, so it would restrict options that the user did not mention.
     """
     named = {pair.get("name") for pair in definition.element.iterchildren("nvpair")}
     others = [pair.get("name") or "" for pair in previous.element.iterchildren("nvpair") if pair.get("name") not in named]
@@ -599,7 +607,8 @@ def _restore_masked_secrets(configuration: Configuration, definitions: Iterable[
         owner = next((above.get("id") for above in pair.iterancestors("primitive", "group", "clone", "master")), definition.ident)
         found = configuration.find(owner or "")
         stored = [] if found is None else _settings_matching_masked_value(found.element, name, shown)
-        # An alert's masked recipients can look identical, so match each to its stored value by position.
+        # An alert can have several recipients that look the same once their secrets are masked.
+        # Tell such recipients apart by their order.
         if definition.keyword == "alert":
             alike = _settings_matching_masked_value(definition.element, name, shown)
             stored = [stored[alike.index(pair)]] if len(stored) == len(alike) else stored
@@ -612,6 +621,9 @@ def _restore_masked_secrets(configuration: Configuration, definitions: Iterable[
 
 
 def _settings_matching_masked_value(element: etree._Element, name: str, shown: str) -> list[etree._Element]:
-    """Return the element's settings called `name` that could be the original of `shown`, a value whose secrets are masked."""
+    """Return the stored settings that a masked value may stand for.
+
+    These are the nvpairs and alert recipients in `element` that are called `name`, and are displayed as `shown`.
+    """
     named = (inner for inner in element.iter("nvpair", "recipient") if name_for_secret_masking(inner) == name)
     return [inner for inner in named if shown in (SECRET_MASK, masked_value(name, inner.get("value") or ""))]

@@ -1,15 +1,14 @@
-"""Reads the progress of a migration from a CIB, and prepares the CIB that the other stack loads. No I/O.
+"""Tracks a cluster's migration between Pacemaker and Standfast, and prepares the CIB for the new cluster software. No I/O.
 
-The nodes of a migration exchange no messages of their own, because Pacemaker could not carry them. They agree through the CIB:
+The nodes coordinate only through the CIB, because Pacemaker could not carry other messages between them:
 
-1. The cluster option MIGRATION_MARKER_OPTION is set before maintenance mode, and records whether maintenance mode is to end
-afterwards.
-   no-quorum-policy becomes freeze, so that the nodes that move last keep their addresses without quorum.
-2. Each node stops the old stack, and starts the new one with an empty CIB.
-3. Each node restores its transient attributes, and then offers the version of its saved CIB in CIB_OFFER_ATTRIBUTE.
-4. When all nodes have made an offer, the node with the newest CIB loads it. Each node that sees the result withdraws its offer.
-5. When no offer is left and the probes have found everything in place, any node ends maintenance mode and deletes
-MIGRATION_MARKER_OPTION.
+1. The cluster enters maintenance mode. Before that, MIGRATION_MARKER_OPTION records whether to leave that mode at the end.
+   no-quorum-policy becomes freeze, so that the nodes that migrate last keep their addresses without quorum.
+2. Each node saves the CIB, stops the old software, and starts the new software with an empty CIB.
+3. Each node restores its transient attributes, and then publishes the version of its saved CIB in CIB_OFFER_ATTRIBUTE.
+4. When all nodes have done so, the node with the newest CIB loads it. Each node that sees that CIB deletes its attribute.
+5. When these attributes are gone and the probes have found everything in place, any node ends maintenance mode.
+   That node also deletes MIGRATION_MARKER_OPTION.
 
 Every step follows from what the CIB shows, so a node can repeat its command at any point.
 """
@@ -35,23 +34,25 @@ from standfast.scheduler.plan_result import ActionKind, Change
 MIGRATION_MARKER_OPTION = "standfast-migration"
 MARKER_END_MAINTENANCE = "ends-maintenance"
 MARKER_KEEP_MAINTENANCE = "keeps-maintenance"
-"""The value of MIGRATION_MARKER_OPTION if the administrator had already turned on maintenance mode, which then stays on after
-the migration.
+"""The value of MIGRATION_MARKER_OPTION that says to stay in maintenance mode after the migration.
+
+It is used if the administrator had turned on maintenance mode before the migration began.
 """
 CIB_OFFER_ATTRIBUTE = "standfast-migration-offer"
 MAINTENANCE_MODE_OPTION = "maintenance-mode"
 QUORUM_POLICY_OPTION = "no-quorum-policy"
 SAVED_QUORUM_POLICY_OPTION = "standfast-migration-policy"
-"""The cluster option that holds the administrator's no-quorum-policy while the migration has replaced it."""
+"""The cluster option that saves the original no-quorum-policy, which is temporarily set to freeze during the migration."""
 
 _BOOTSTRAP_OPTIONS_SET_ID = "cib-bootstrap-options"
 _OLD_STACK_NODE_ATTRIBUTES = frozenset(
     ("shutdown", "terminate", "probe_complete", "#feature-set", OUT_OF_CLUSTER_ATTRIBUTE, CIB_OFFER_ATTRIBUTE)
 )
-"""The transient attributes that describe the old stack, and must not be carried over."""
+"""The transient node attributes that are not copied in a migration, because they only concern the cluster software being left."""
 _NON_DISRUPTIVE_CHANGE_VERBS = ("Start", "Promote")
-"""The kinds of change that interrupt no service. Once all resources have been probed, the scheduler starts or promotes only
-those that were down already.
+"""The scheduler's actions that interrupt no service.
+
+Once all resources have been probed, a start or promotion only concerns a service that was down already.
 """
 
 Version = tuple[int, int]
@@ -63,7 +64,10 @@ def migration_marker(cib: Element) -> str:
 
 
 def migration_marker_to_set(cib: Element) -> str:
-    """Return the value that MIGRATION_MARKER_OPTION has, or must get when the migration begins."""
+    """Return the value to store in MIGRATION_MARKER_OPTION, which says whether maintenance mode ends after the migration.
+
+    If the option is already set, return its current value.
+    """
     if migration_marker(cib):
         return migration_marker(cib)
     return MARKER_KEEP_MAINTENANCE if is_in_maintenance(cib) else MARKER_END_MAINTENANCE
@@ -79,7 +83,7 @@ def quorum_policy_to_suspend(cib: Element) -> str:
 
 
 def saved_quorum_policy(cib: Element) -> str:
-    """Return the no-quorum-policy that must be restored, or "" if it was not replaced."""
+    """Return the original no-quorum-policy to restore after the migration, or "" if the migration did not change it."""
     return attribute_value(cib, "crm_config", SAVED_QUORUM_POLICY_OPTION) or ""
 
 
@@ -88,7 +92,7 @@ def is_in_maintenance(cib: Element) -> bool:
 
 
 def is_empty(cib: Element) -> bool:
-    """Return True for the CIB of a new stack that has not loaded the configuration yet."""
+    """Return True if this is the empty CIB with which the new cluster software starts, before the saved CIB is loaded."""
     return not migration_marker(cib) and cib.find("configuration/resources/*") is None
 
 
@@ -101,7 +105,7 @@ def saved_cib_version_text(cib: Element) -> str:
 
 
 def members(cib: Element) -> list[str]:
-    """Return the names of the configured cluster nodes. Remote nodes are left out, because they take no part."""
+    """Return the names of the configured cluster nodes. Remote nodes are left out, because they are not migrated."""
     nodes = cib.iterfind("configuration/nodes/node")
     return sorted(node.get("uname") or "" for node in nodes if node.get("type", "member") != "remote")
 
@@ -112,15 +116,19 @@ def online_members(cib: Element, now_s: int) -> list[str]:
 
 
 def transient_attributes_to_migrate(cib: Element, node: str) -> dict[str, str]:
-    """Return a node's transient attributes, such as promotion scores, ping results and fail counts.
+    """Return the node's transient attributes that must be copied to the new cluster software, such as promotion scores.
 
-    Placement depends on them, and many agents set them again only in a recurring monitor, which maintenance mode suspends.
+    Resource placement depends on them. Many agents would set them again only in a recurring monitor, which does not run in
+    maintenance mode.
     """
     return {name: value for name, value in _transient_attributes(cib, node).items() if name not in _OLD_STACK_NODE_ATTRIBUTES}
 
 
 def saved_cib_version_by_node(cib: Element) -> dict[str, Version]:
-    """Return the version of the saved CIB of each node that has published one in its node attribute."""
+    """Return the version of the CIB that each node saved before it stopped the old cluster software.
+
+    Each node publishes that version in the node attribute CIB_OFFER_ATTRIBUTE. Nodes that have not done so are left out.
+    """
     found = {}
     for node in members(cib):
         if text := _transient_attributes(cib, node).get(CIB_OFFER_ATTRIBUTE):
@@ -138,10 +146,10 @@ def node_that_loads_cib(version_by_node: dict[str, Version]) -> str:
 
 
 def cib_for_new_stack(saved: Element, empty: Element) -> Element:
-    """Return the saved CIB as the new stack loads it: in maintenance mode, with MIGRATION_MARKER_OPTION set, and without
-    status.
+    """Return the CIB to load into the new cluster software, made from the CIB `saved` of the old one.
 
-    `empty` is the new stack's present CIB. The result is newer than that, and names the new stack's software version.
+    The result is in maintenance mode, has MIGRATION_MARKER_OPTION set, and has an empty status section. `empty` is the new
+    software's current CIB. The result takes its `dc-version` from `empty`, and has a higher epoch than both.
     """
     cib = deepcopy(saved)
     _set_option(cib, MIGRATION_MARKER_OPTION, migration_marker_to_set(saved))
@@ -176,7 +184,10 @@ def missing_probes(cib: Element, now_s: int, utc_offset_s: int) -> list[str]:
 
 
 def changes_if_maintenance_ends(cib: Element, now_s: int, utc_offset_s: int) -> list[Change]:
-    """Return what the scheduler would do if maintenance mode ended. Fencing devices are left out: they serve no client."""
+    """Return the actions that the scheduler would take if maintenance mode ended.
+
+    Actions on fencing devices are left out, because they interrupt no service.
+    """
     managed = deepcopy(cib)
     _set_option(managed, MAINTENANCE_MODE_OPTION, "false")
     devices = {device.get("id") for device in fencing_devices(cib)}
@@ -201,7 +212,7 @@ def _transient_attributes(cib: Element, node: str) -> dict[str, str]:
 
 
 def _set_option(cib: Element, name: str, value: str) -> None:
-    """Set a cluster option wherever it occurs. If it does not occur, add it to the set that takes precedence."""
+    """Set a cluster option in every property set that has it. If none has it, add it to `cib-bootstrap-options`."""
     section = cib.find("configuration/crm_config")
     assert section is not None, "the schema requires crm_config"
     pairs = [pair for pair in section.iter("nvpair") if pair.get("name") == name]

@@ -1,6 +1,6 @@
-"""The events and effects of a cluster node's connections to remote nodes (remote_nodes.py).
+"""The inputs (events) and outputs (effects) of remote_nodes.py, which manages the connections to Pacemaker Remote nodes.
 
-The field `line` in them is the number that identifies one TLS connection to a remote host.
+The field `line`, which several of them have, is the id of one TLS connection to a remote host.
 """
 
 from __future__ import annotations
@@ -25,7 +25,10 @@ from standfast.remote.tool_sessions import AskManager
 
 @dataclass(frozen=True, slots=True)
 class RemoteNodeReady:
-    """Event: the remote node's CIB status is current, so it may run operations, numbered from `first_call_id`."""
+    """Event: the remote node's status has been written to the CIB, so the node may now run operations.
+
+    `first_call_id` is the call id for its first operation.
+    """
 
     node: str
     first_call_id: int
@@ -33,7 +36,7 @@ class RemoteNodeReady:
 
 @dataclass(frozen=True, slots=True)
 class ReportConnectionsAgain:
-    """Event: the CIB may have missed recent updates, so report every live connection again."""
+    """Event: send `RemoteNodeConnected` again for every open connection, because the CIB may have missed the earlier reports."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,7 +83,10 @@ class ConnectionClosed:
 
 @dataclass(frozen=True, slots=True)
 class AnswerShutdown:
-    """Event: the reply to `RemoteHostStopping`. If `accepted`, the cluster moves the node's resources and then disconnects."""
+    """Event: the cluster's answer to a remote host that asks to shut down (`RemoteHostStopping`).
+
+    If `accepted`, the cluster moves the node's resources away and then disconnects.
+    """
 
     node: str
     accepted: bool
@@ -88,7 +94,7 @@ class AnswerShutdown:
 
 @dataclass(frozen=True, slots=True)
 class ToolAnswered:
-    """Event: the manager's reply to an `AskManager` request."""
+    """Event: the manager has answered a request (`AskManager`) from a command-line tool on a remote host."""
 
     number: int
     reply: Json
@@ -112,10 +118,10 @@ RemoteInput = (
 
 @dataclass(frozen=True, slots=True)
 class OpenConnection:
-    """Effect: connect to pacemaker-remoted. `ConnectionOpened` or `ConnectionClosed` follows.
+    """Effect: connect to pacemaker-remoted. The outcome arrives as `ConnectionOpened` or `ConnectionClosed`.
 
-    With `only_looks`, only check that the daemon responds, and close the connection at once. Completing the handshake would
-    make the daemon tell its current client that another one has connected.
+    If `only_looks` is True, only check that the daemon responds, and disconnect before the handshake is complete. A complete
+    handshake would make the daemon tell its current client that another one has connected.
     """
 
     line: int
@@ -143,8 +149,8 @@ class CloseConnection:
 class RemoteNodeConnected:
     """Effect: report that this cluster node is connected to the remote node `node`.
 
-    `is_new` means that what the cluster has recorded about that node may be outdated, so it must be probed again. `again` is
-    True if an existing connection is reported once more, in response to `ReportConnectionsAgain`.
+    `is_new` is True if the remote node's resources must be probed again, because their recorded state may be outdated. `again`
+    is True if this repeats an earlier report, in response to `ReportConnectionsAgain`.
     """
 
     node: str
@@ -154,7 +160,7 @@ class RemoteNodeConnected:
 
 @dataclass(frozen=True, slots=True)
 class RemoteNodeDisconnected:
-    """Effect: the connection was closed cleanly and is not migrating to another node."""
+    """Effect: report that the connection to the remote node was closed cleanly, and that no other cluster node takes it over."""
 
     node: str
 

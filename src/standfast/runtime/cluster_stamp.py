@@ -1,7 +1,7 @@
-"""Records which cluster a node's state directory belongs to, so that a destroyed cluster does not come back.
+"""Records which cluster a node's state directory belongs to, so that a destroyed cluster's state is not reused.
 
-`pcs cluster destroy` deletes the key and Pacemaker's cib.xml, but knows nothing of Standfast's state directory. The cluster
-counts as destroyed only if both signs agree: cib.xml is gone, and the key or the cluster name has changed.
+`pcs cluster destroy` deletes the cluster key and Pacemaker's cib.xml, but leaves Standfast's state directory behind. The
+cluster counts as destroyed only if cib.xml is gone and the key or the cluster name has also changed.
 """
 
 from __future__ import annotations
@@ -56,8 +56,7 @@ class ClusterIdentityFile:
         """Delete the cluster engine's stored state if the cluster was destroyed, for example by `pcs cluster destroy`.
 
         That state is the votes, the protocol level, the corosync.conf version and the join invitations. Only the sequence
-        number
-        of the last membership (the view number) is kept, so that these numbers never repeat.
+        number of the last membership is kept, so that these numbers never repeat.
         """
         if not self.is_cluster_destroyed():
             return
@@ -75,7 +74,7 @@ class ClusterIdentityFile:
         return data if data is not None and len(data) == DIGEST_HEX_LENGTH and data.isalnum() else None
 
     def _current_digest(self) -> bytes | None:
-        """Return the digest of the present name and key, or None if there is a key that cannot be read."""
+        """Return the digest of the cluster's current name and key, or None if the key file exists but cannot be read."""
         try:
             key = read_file(self._key_file, FILE_BYTES_MAX)
         except Refused:

@@ -34,9 +34,10 @@ _OFFLINE_STATE = {"in_ccm": "false", "crmd": "offline", "join": "down", "expecte
 
 @dataclass(frozen=True, slots=True)
 class SimulatedEventNote:
-    """One injected or simulated event, as shown in the text and XML output of `crm_simulate`.
+    """A message in the output of `crm_simulate` that describes one injected or simulated event.
 
-    A note without `element` is printed as a plain line. A note with `is_error` goes to stderr.
+    `text` is for the text output. `element` and `attributes` are the tag and attributes for the XML output. A note without
+    `element` is printed as a plain line. A note with `is_error` goes to stderr.
     """
 
     text: str
@@ -64,7 +65,7 @@ class Injections:
     operations: tuple[str, ...] = ()
 
     def __bool__(self) -> bool:
-        """Whether there is anything to inject."""
+        """Return True if there is any event to inject."""
         return self != Injections()
 
 
@@ -82,9 +83,10 @@ class OperationSpec:
 def inject_events(
     cib: etree._Element, wanted: Injections, cluster: Cluster, now_s: int
 ) -> tuple[etree._Element, list[SimulatedEventNote]]:
-    """Return a copy of `cib` with the `wanted` events injected, and notes that describe them.
+    """Return a copy of `cib` with the `wanted` events injected, and messages that describe them.
 
-    `cluster` is the unpacked `cib`, and `now_s` is the timestamp for new entries. Raise Refused (105) for an unknown node.
+    `cluster` is the scheduler's model of `cib`, and `now_s` is the timestamp for new entries. Raise Refused (exit code 105)
+    for an unknown node.
     """
     copy = deepcopy(cib)
     notes: list[SimulatedEventNote] = []
@@ -188,7 +190,7 @@ def _set_node_state(state: etree._Element, values: dict[str, str]) -> None:
 
 
 def node_state(cib: etree._Element, name: str, node_id: str = "") -> etree._Element:
-    """Return the node's <node_state>, creating it if necessary. Raise Refused (105) if the node is unknown."""
+    """Return the node's <node_state>, creating it if necessary. Raise Refused (exit code 105) if the node is unknown."""
     status = get_or_create_child(cib, "status")
     states = list(status.iterchildren("node_state"))
     for state in states:
@@ -262,7 +264,10 @@ def inject_operation(cib: etree._Element, cluster: Cluster, spec: str, now_s: in
 def increment_fail_count(
     state: etree._Element, resource: str, task: str, interval_ms: int, rc: int, now_s: int, *, infinite: bool
 ) -> list[SimulatedEventNote]:
-    """Increment the resource's fail count on a node and set last-failure. Do nothing for a success or a negative probe."""
+    """Increment the resource's fail count on a node, and set its last-failure attribute.
+
+    Do nothing if the operation succeeded, or was non-recurring (such as a probe) and returned "not running".
+    """
     if rc == _OK or (rc == _NOT_RUNNING and interval_ms == 0):
         return []
     operation_name = f"{resource}#{task}_{interval_ms}"
@@ -299,10 +304,10 @@ def _set_transient_attribute(state: etree._Element, name: str, value: str) -> Si
 
 
 def resource_history(state: etree._Element, resource: str, preferred_id: str, agent: tuple[str, str, str]) -> etree._Element:
-    """Return the <lrm_resource> element that holds a resource's operation history in the <node_state> element `state`.
+    """Return a resource's operation history (<lrm_resource>) in the <node_state> element `state`, creating it if necessary.
 
-    The element is looked up by the id `resource` and then by the id `preferred_id`. If neither exists, it is created with the id
-    `preferred_id`. The ids can differ because instances of an anonymous clone are recorded without their number.
+    Look for the id `resource` first, and then for `preferred_id`. A new element gets `preferred_id`. The two differ for an
+    instance of an anonymous clone, which is recorded without its instance number.
     """
     resources = get_or_create_child(get_or_create_child(state, "lrm", state.get("id", "")), "lrm_resources")
     for name in (resource, preferred_id):
@@ -318,7 +323,10 @@ def resource_history(state: etree._Element, resource: str, preferred_id: str, ag
 
 @dataclass(frozen=True, slots=True)
 class OperationResult:
-    """An operation result to record. `resource` is the id in the operation key. `migration` is (source, target)."""
+    """A simulated operation result, to be written to the CIB's operation history.
+
+    `resource` is the resource id as it appears in the operation key. `migration` is (source, target) for a live migration.
+    """
 
     resource: str
     task: str

@@ -29,7 +29,7 @@ from standfast.sbd.watcher import ResetHost, WatcherSettings
 LOG_FLUSH_TIMEOUT_S = 0.5
 """The longest time for which SBD delays resetting the host, so that its last log message can be written."""
 BOOT_S = 600
-"""If the SBD daemon starts within this many seconds after boot, it assumes that the boot process started it, not a user."""
+"""The uptime in seconds below which the host counts as booting. During boot, SBD by default waits for its disks indefinitely."""
 
 
 def watch(settings: SbdSettings, node: str, *, is_trial: bool) -> bool:

@@ -85,6 +85,6 @@ def test_model_never_reaches_two_quorate_views_under_any_quorum_option(tmp_path:
 @needs_spin
 @pytest.mark.slow
 @pytest.mark.parametrize("options", ["TIE_BREAKER", "LAST_MAN"])
-def test_model_finds_two_quorate_views_with_the_rules_of_corosync(tmp_path: Path, options: str) -> None:
+def test_model_checker_finds_two_quorate_partitions_under_corosyncs_quorum_rules(tmp_path: Path, options: str) -> None:
     found = violation(tmp_path, "quorum.pml", "OLD_QUORUM_RULE", "VIEWS=4", f"OPTIONS={options}")
     assert re.search(r"assertion violated.*quorate_views", found)

@@ -143,7 +143,7 @@ def test_changes_from_both_sides_of_a_split_are_merged() -> None:
 
 
 @pytest.mark.parametrize(("announced", "stands"), [({}, False), ({2: 1}, True)], ids=["newest", "beside-0.3.0"])
-def test_standby_set_by_a_minority_partition_is_undone_only_if_all_nodes_support_that_merge_rule(
+def test_merge_undoes_a_standby_set_without_quorum_only_if_all_nodes_support_undoing_it(
     announced: dict[int, int], *, stands: bool
 ) -> None:
     world = started(3)
@@ -186,7 +186,7 @@ def test_changed_cib_wins_over_an_unchanged_cib_from_a_later_membership() -> Non
     assert world.names(1) == ["common", "kept"]
 
 
-def test_changes_made_without_quorum_do_not_outrank_confirmed_changes() -> None:
+def test_cib_changed_without_quorum_loses_to_a_cib_confirmed_by_a_majority() -> None:
     """Two of three confirm a change and all lose power; then the third, whose disk was slow, is written to alone.
 
     The journals lose their ancestry, as if release 0.2.0 had written them, so the ranking alone picks the winner.
@@ -368,7 +368,7 @@ def test_changes_from_three_partitions_are_merged() -> None:
     assert sorted(world.names(1)) == ["from1", "from2", "from4", "more"]
 
 
-def test_two_different_merges_with_the_same_version_are_not_confused() -> None:
+def test_different_merged_cibs_with_the_same_version_are_not_taken_as_identical() -> None:
     """One node completes a merge, but its partner's manager dies first. The partner then merges with a third node."""
     world = started(3)
     world.settle_views([[1], [2], [3]])
@@ -441,7 +441,7 @@ def test_repeated_restarts_do_not_make_a_configuration_look_newer() -> None:
     assert world.names(1) == ["real"]
 
 
-def test_each_new_range_of_num_updates_is_reserved_on_disk_before_it_is_used() -> None:
+def test_num_updates_never_repeats_after_a_restart_because_ranges_are_reserved_on_disk() -> None:
     world = started(1)
     host = world.hosts[1]
     assert host.machine is not None
@@ -544,7 +544,7 @@ def in_a_view_of_two() -> ReplicatedCib:
         SnapshotPart(3, "d" * 64, 0, 1, b"\0" + ReplicatedCib(NodeId(1), 1, None).cib.to_compact_xml()),  # not what it said
     ],
 )
-def test_corrupt_snapshot_is_skipped_and_the_next_best_document_wins(part: SnapshotPart) -> None:
+def test_cib_sync_uses_the_next_best_cib_if_the_snapshot_of_the_best_is_corrupt(part: SnapshotPart) -> None:
     machine = in_a_view_of_two()
     machine.step(MessageDelivered(NodeId(2), hello_of(3, "d" * 64)))
     assert machine.phase is CibSyncPhase.FETCHING
@@ -580,7 +580,7 @@ def test_cib_sync_ignores_messages_from_another_membership_or_sync_attempt() -> 
     assert machine.phase is CibSyncPhase.GATHERING
 
 
-def test_queued_changes_are_applied_in_order_or_rejected_for_retry() -> None:
+def test_changes_arriving_during_cib_sync_are_queued_in_order_and_refused_if_the_queue_is_full() -> None:
     machine = in_a_view_of_two()
     for number in range(1, QUEUED_CHANGES_MAX + 1):
         assert machine.step(ChangeDelivered(NodeId(2), number, b"")) == ()

@@ -335,7 +335,7 @@ def test_attribute_set_by_a_remote_agent_is_stored_for_the_remote_node() -> None
     assert pair.get("value") == "100"
 
 
-def test_unknown_attrd_request_from_a_remote_tool_is_logged_and_disconnected() -> None:
+def test_remote_tool_that_sends_an_unknown_attrd_request_is_logged_and_disconnected() -> None:
     rig = with_far()
     rig.far.types("attrd", etree.Element("create_attrd_op", {"t": "attrd", "task": "levitate"}))
     rig.run(1)

@@ -58,7 +58,7 @@ def test_waiting_datagram_is_read_before_a_timer_that_is_due(loop, readable, is_
     assert order[:2] == ["read", "timer"]
 
 
-def test_due_timer_does_not_fire_if_one_of_the_loops_readers_postpones_it(loop, readable):
+def test_due_timer_does_not_fire_if_a_socket_callback_postpones_it_first(loop, readable):
     fired = []
     loop.direct.set_timer(0, lambda: fired.append(0))
     loop.add_reader(readable, loop.direct.set_timer, time.monotonic() + LATER_S, lambda: fired.append(1))
@@ -73,7 +73,7 @@ def test_flood_of_datagrams_starves_neither_the_loops_timers_nor_other_threads(l
     run_until(loop, done)
 
 
-def test_busy_loop_starves_neither_the_direct_reader_nor_the_direct_timer(loop, readable):
+def test_busy_event_loop_starves_neither_the_heartbeat_socket_nor_the_heartbeat_timer(loop, readable):
     done = asyncio.Event()
 
     def stay_busy():
@@ -84,7 +84,7 @@ def test_busy_loop_starves_neither_the_direct_reader_nor_the_direct_timer(loop, 
     run_until(loop, done)
 
 
-def test_exception_in_a_direct_callback_is_reported_and_the_loop_continues(loop, readable):
+def test_exception_in_a_heartbeat_socket_callback_is_reported_and_the_loop_continues(loop, readable):
     reported, done = [], asyncio.Event()
     loop.set_exception_handler(lambda _, context: reported.append(type(context["exception"])))
 

@@ -71,7 +71,7 @@ def test_log_line_is_selected_only_if_it_contains_a_searched_name_as_a_whole_wor
     assert bool(last_lines_mentioning([line], ("db", "10.0.0.1"), ())) is is_selected
 
 
-def test_only_the_last_lines_are_returned_and_a_secret_is_masked_before_its_line_is_shortened():
+def test_log_excerpt_has_only_the_last_lines_and_truncation_leaks_no_part_of_a_secret():
     long_line = "db " + "x" * (resource_log.LOG_LINE_CHARS_MAX - 12) + "top-secret-value and more \x1b"
     lines = last_lines_mentioning([*(f"db {number}" for number in range(50)), long_line], ("db",), ("top-secret-value",))
     assert (len(lines), lines[0]) == (20, "db 31")
@@ -129,7 +129,7 @@ def test_resource_log_request_is_not_sent_while_a_node_runs_an_older_release(tmp
     assert ("older release" in str(reply["reports"]), broadcasts) == (True, [])
 
 
-def test_request_times_out_if_the_other_node_does_not_answer(tmp_path, monkeypatch):
+def test_log_request_times_out_if_the_other_node_does_not_answer(tmp_path, monkeypatch):
     monkeypatch.setattr(resource_log_requests, "LOG_READ_TIMEOUT_S", 0.01)
     assert ask_first_node(cluster(), tmp_path, is_delivered=False, resource="db", node="n2")[0]["exit_code"] == 124
 

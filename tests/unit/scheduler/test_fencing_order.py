@@ -79,7 +79,7 @@ def test_primary_on_a_lost_node_counts_as_demoted_only_after_the_fencing() -> No
     assert "stonith n2" in prerequisites(schedule(lose(root, "n2"), NOW_S))["demote db"]
 
 
-def test_running_replica_that_needs_only_quorum_is_promoted_without_waiting_for_the_fencing() -> None:
+def test_replica_with_requires_quorum_is_promoted_without_waiting_for_fencing() -> None:
     root = cluster(STATEFUL.format('<nvpair id="m2" name="requires" value="quorum"/>'))
     root = settled(root)
     state_of(root, "n2").remove(state_of(root, "n2").find("lrm"))
@@ -140,13 +140,13 @@ def test_failed_guest_is_recovered_without_fencing_its_host() -> None:
     assert "stonith n2" not in waits_for
 
 
-def test_device_is_used_first_from_the_node_on_which_it_runs() -> None:
+def test_node_that_runs_a_fencing_device_is_the_first_choice_to_use_it() -> None:
     (device,) = schedule(settled(cluster(constraints=prefers("switch", "n3"))), NOW_S).fencing.devices
 
     assert device.nodes == ("n3", "n1", "n2")
 
 
-def test_only_a_ban_of_the_device_itself_keeps_a_node_from_using_it() -> None:
+def test_node_may_use_a_fencing_device_unless_that_device_is_banned_from_it() -> None:
     bans = prefers("switch", "n1", "-INFINITY") + prefers("web", "n2", "-INFINITY")
     bans += prefers("switch", "n3", "-INFINITY", 'role="Promoted"')
 
@@ -171,7 +171,7 @@ def test_nodes_are_fenced_one_after_the_other_if_concurrent_fencing_is_off() -> 
     assert prerequisites(schedule(root, NOW_S))["stonith n3"] == {"stonith n2"}
 
 
-def test_stray_commas_in_a_fencing_level_name_no_device() -> None:
+def test_empty_entries_in_the_device_list_of_a_fencing_level_are_ignored() -> None:
     topology = '<fencing-topology><fencing-level id="l" index="1" target="n2" devices="switch, ,"/></fencing-topology>'
 
     (level,) = schedule(cluster(more=topology), NOW_S).fencing.levels
@@ -179,7 +179,7 @@ def test_stray_commas_in_a_fencing_level_name_no_device() -> None:
     assert level.devices == ("switch",)
 
 
-def test_healthy_primary_on_a_reachable_guest_gets_a_real_demotion_when_the_guest_is_fenced() -> None:
+def test_primary_on_a_reachable_guest_node_is_demoted_by_its_agent_when_the_guest_is_fenced() -> None:
     """Pacemaker 2.1.5 plans the same graph, in which the stop of the virtual machine does not wait for the demotion."""
     on_fail = '<operations><op id="web-monitor" name="monitor" interval="10s" on-fail="fence"/></operations>'
     resources = DUMMY.format("vm", meta("vm", "remote-node", "guest")) + STATEFUL.format("") + DUMMY.format("web", on_fail)

@@ -67,7 +67,7 @@ def test_option_value_accepts_a_cib_or_a_configuration_element(tag: str) -> None
     assert option_value(found, "fencing-enabled") == "false"
 
 
-def test_every_table_of_options_has_the_same_defaults_and_choices() -> None:
+def test_shell_metadata_and_scheduler_agree_on_cluster_option_defaults_and_choices() -> None:
     """Compare the option tables of `crm`, of the metadata for Pacemaker's shells, and of the scheduler."""
     told = {setting.name: setting for setting in CLUSTER_OPTIONS if setting.level != "generated"}
     for name, (old_names, default, kind) in OPTIONS.items():

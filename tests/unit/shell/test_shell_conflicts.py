@@ -47,7 +47,7 @@ def test_conflicts_show_lists_merge_conflicts_with_the_command_to_restore_them()
     )
 
 
-def test_conflicts_take_restores_the_overruled_value_and_removes_the_record() -> None:
+def test_conflicts_take_command_restores_the_value_lost_in_a_merge_and_clears_the_conflict() -> None:
     living = manager()
     own = read_conflict_records(living.cib.root)[0].id
     good, out, err = Shell(living).run("configure", "conflicts", "take", own, "--plan")
@@ -60,7 +60,7 @@ def test_conflicts_take_restores_the_overruled_value_and_removes_the_record() ->
     assert "merge-conflicts" not in living.cib.xml().decode()
 
 
-def test_conflicts_keep_retains_the_current_value_and_removes_the_record() -> None:
+def test_conflicts_keep_command_keeps_the_current_value_and_clears_the_conflict() -> None:
     living = manager()
     assert Shell(living).run("configure", "conflicts", "keep", read_conflict_records(living.cib.root)[0].id)[0]
     assert 'value="2"' in living.cib.xml().decode()

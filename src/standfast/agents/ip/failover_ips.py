@@ -78,7 +78,7 @@ from standfast.base.report import LogReport, Refused, warning
 RESOURCES_MAX = 1024
 
 DEFERRED_REQUESTS_MAX = 256
-"""How many requests can wait for the kernel's first report of the network."""
+"""The most requests that are queued at startup, until the kernel has listed this host's interfaces and addresses."""
 
 STRAY_REPORT_INTERVAL_US = 5 * US_PER_S
 """The minimum time between two reports that another program has added a failover IP to this host. A network manager may add
@@ -87,9 +87,12 @@ the address again as soon as it is removed.
 
 
 class FailoverIps:
-    """Every IPaddr2 resource of a node. `peers` are the addresses of the other nodes. `now_us` must never decrease.
+    """Runs all IPaddr2 resources of this node, with one state machine per address.
 
-    Invariants (`check`): no two resources have the same address, and no managed address is held without confirmed membership.
+    `peers` are the addresses of the other nodes. The time `now_us` that the methods receive must never decrease.
+
+    The method `check` asserts two invariants. No two resources have the same address. A managed address is up only while this
+    node's cluster membership is confirmed.
     """
 
     def __init__(self, peers: tuple[str, ...] = ()) -> None:
@@ -105,20 +108,21 @@ class FailoverIps:
         self._groups: tuple[tuple[str, ...], ...] = ()
         self._machines: dict[str, FailoverIp] = {}
         self._configured: dict[str, tuple[str, Parameters]] = {}
-        """The resource and parameters of each address that the cluster has asked about, with the most recent last."""
+        """Maps each IP address seen in a request to its resource id and parameters. The most recently used address is last."""
         self._stray_ips: tuple[str, ...] = ()
         self._strays_reported_us = -STRAY_REPORT_INTERVAL_US
         self._early_requests: BoundedQueue[RunIpOperation | AdoptAddress] = BoundedQueue(DEFERRED_REQUESTS_MAX)
         self._timer_us: int | None = None
         self._effects: list[IpEffect] = []
         self.late_renewals = 0
-        """How many renewals happened after half of the address's lifetime had passed."""
+        """How often an address's lifetime in the kernel was extended late, with more than half of it used up."""
 
     def step(self, now_us: int, event: IpInput) -> tuple[IpEffect, ...]:
         """Apply one event and return its effects. Input from a user, a peer or the kernel never raises an exception."""
         self._now_us = now_us
         if isinstance(event, TimerFired):
-            # A timer can fire a microsecond early, before anything is due. Forget it, so that it is then set again.
+            # Clear the recorded deadline, so that `_set_timer` arms the timer again even for the same deadline.
+            # This is needed because a timer can fire a microsecond before anything is due.
             self._timer_us = None
         if isinstance(event, MayHoldAddressesUntil):
             self._member_until_us = max(self._member_until_us, event.until_us)
@@ -133,7 +137,7 @@ class FailoverIps:
         self._report_stray_addresses()
         for interface in {effect.interface: None for effect in self._effects if isinstance(effect, Announce)}:
             self._effects += self._isolation.begin_witness_list_update(now_us, interface)
-        # Only during a possible split does the isolation check survey the interfaces that are in use.
+        # Test whether neighbouring hosts are reachable on the failover IPs' interfaces only while the cluster may be split.
         interfaces = self._interfaces_in_use() if self._isolation.is_split_possible else ()
         self._effects += self._isolation.take_due_surveys(now_us, interfaces, self._network, self._ips())
         self._set_timer(interfaces)
@@ -150,13 +154,14 @@ class FailoverIps:
 
     @property
     def is_probing_early(self) -> bool:
-        """Return True if this node is sending ARP probes for an unresponsive peer's failover IPs, or still listening for
-        replies to them.
+        """Return True if this node is sending ARP probes for an unresponsive peer's failover IPs, ahead of a takeover.
+
+        The time spent waiting for replies counts too.
         """
         return self._early_probes.is_probing_any_address
 
     def check(self, now_us: int) -> None:
-        """Assert the invariants after a step at `now_us`."""
+        """Assert that the state of all failover IPs is consistent at the time `now_us`. Call this after `step`."""
         ips = self._ips()
         assert len(ips) == len(set(ips)), ips
         assert len(self._configured) <= RESOURCES_MAX, len(self._configured)
@@ -245,10 +250,10 @@ class FailoverIps:
             self._effects += self._isolation.survey_while_peer_suspect(interface)
 
     def _start_prepared_address(self, address: PreparedAddress) -> None:
-        """Add a failover IP early, before the cluster's start operation arrives.
+        """Take over a failover IP from a peer that was just declared down, without waiting for the cluster's start operation.
 
-        This relies on the ARP probes that were sent while the failed peer was only suspected of being down. If they are
-        unusable, leave the address to the ordinary start.
+        This needs the ARP probes that were sent while the peer was only suspected of being down, which show that the address
+        is free. Without usable probes, do nothing: the start operation will add the address.
         """
         try:
             parameters = parse(address.parameters)
@@ -266,9 +271,7 @@ class FailoverIps:
             self._early_probes.forget_probes_but_keep_listening(place.ip)
 
     def _takeover_candidate_addresses(self) -> Iterator[tuple[AddressPlacement, int]]:
-        """Yield the placement (interface and prefix) and the lease in seconds of each failover IP that is not on this node but
-        could start here.
-        """
+        """Yield each failover IP that this node could take over, as (address with interface and prefix, lease in seconds)."""
         own_ips = set(self._ips())
         for ip, (resource, parameters) in self._configured.items():
             place = None if ip in own_ips or resource in self._unmanaged else self._find_address_placement(parameters)
@@ -278,7 +281,8 @@ class FailoverIps:
                 yield place, parameters.lease_s
 
     def _on_network_changed(self, event: NetworkChanged) -> None:
-        # Discard the ARP probes sent ahead of a takeover: they may have been lost while the interfaces changed.
+        # ARP probes that were sent ahead of a takeover may have been lost while an interface changed.
+        # Starting to probe an empty list of addresses discards their results.
         if event.state.interfaces != self._network.interfaces:
             self._effects += self._early_probes.start_probing(self._now_us, ())
         self._isolation.on_network_changed(self._now_us, self._network, event.state)
@@ -350,7 +354,7 @@ class FailoverIps:
         return tuple(name for name in names if places.is_ethernet(places.find_interface(name, self._network)))
 
     def _is_group_cut_off(self, resource: str) -> bool:
-        """Return True if another address in the resource's group is down because this node has lost that address's network."""
+        """Return True if a failover IP in the group of `resource` is down because this node has lost that IP's network."""
         members = {member for group in self._groups if resource in group for member in group}
         down = members.difference(self.held())
         return any(self._is_cut_off(parameters) for member, parameters in self._configured.values() if member in down)
@@ -374,7 +378,7 @@ class FailoverIps:
         copy that an LVS real server keeps on `lo` is harmless, and is not returned.
         """
         if self._addresses_in_phases(REMOVING):
-            # A failover IP that this node is still removing would look as if another program had added it.
+            # Report nothing during a removal: the address being removed would look as if another program had added it.
             return []
         not_held = self._configured.keys() - self._ips()
         links = {link.name for link in self._network.interfaces if places.is_ethernet(link)}
@@ -403,18 +407,18 @@ class FailoverIps:
     # ---- Direct handovers ----
 
     def _expect_handover(self, operation: RunIpOperation, parameters: Parameters) -> None:
-        """Tell the address's current holder that this node is ready to take it over, provided that the address belongs on an
-        Ethernet interface of this host. No result is reported for the `expect-handover` operation.
+        """Prepare to take over a failover IP in a planned move, and signal to its current holder that this node is ready.
+
+        Do nothing unless the address belongs on an Ethernet interface of this host. No operation result is reported.
         """
         place = self._find_address_placement(parameters)
         if place is not None and places.is_ethernet(places.find_interface(place.interface, self._network)):
             self._handovers.expect_address(self._now_us, operation, PreparedStart(operation.parameters, parameters, place, None))
 
     def _delay_stop_for_handover(self, operation: RunIpOperation, ip: str) -> bool:
-        """Postpone the stop `operation` until the node that takes `ip` over is ready, if this is a planned move with a direct
-        handover.
+        """Postpone the stop of `ip` until the node that takes it over is ready. Return True if the stop was postponed.
 
-        Return True if the stop was postponed.
+        This applies only to a planned move in which the two nodes hand the address over directly.
         """
         machine = self._machines.get(operation.resource)
         if not operation.handover_key or machine is None or machine.phase is not HELD or machine.ip != ip:
@@ -490,7 +494,7 @@ class FailoverIps:
         if isinstance(request, AdoptAddress):
             report = warning("ip.adopt", "cannot be adopted", str(refused), where=request.resource)
             self._effects += (LogReport(report), PersistHeldAddress(request.resource, None))
-        # Stop the resource although its parameters were refused, because an invalid parameter must not keep the address up.
+        # A stop runs even if the parameters are invalid, because a typo must not keep the address up.
         elif request.action == "stop":
             self._stop(request, str(parse_ip_only(request.parameters) or ""))
         else:
@@ -541,10 +545,10 @@ class FailoverIps:
             self._deliver_to_resource(operation.resource, ValidateAllOperation(operation, parameters, place))
 
     def _resolve_other_owner(self, operation: RunIpOperation, ip: str) -> FailoverIp | None:
-        """Return the state machine of another resource that holds `ip` on this node and is still configured with it, or None.
+        """Return the resource, other than the one in `operation`, that owns `ip` on this node. Return None if there is none.
 
-        A resource that holds `ip` but is no longer configured with it was renamed or forgotten (`crm resource refresh`). In
-        that case, pass the address to the resource of `operation` without taking it down.
+        A resource may still hold `ip` although it is no longer configured with it, after a rename or `crm resource refresh`.
+        Such a resource is not an owner. Its address is transferred to the resource in `operation`, and stays up.
         """
         others = (machine for machine in self._machines.values() if machine.resource != operation.resource)
         owner = next((machine for machine in others if machine.ip == ip), None)
@@ -553,8 +557,8 @@ class FailoverIps:
         requester = self._machines.get(operation.resource)
         if requester is None or requester.phase is STOPPED:
             self._transfer_to_resource(owner, operation.resource, is_requested=True)
-        # The requesting resource still holds another address, and cannot take over a second one.
-        # So `ip` is removed from its old resource instead of being transferred.
+        # The resource in `operation` still holds a different address, and a resource can hold only one.
+        # So `ip` cannot be transferred to it, and is taken down instead.
         else:
             self._deliver_to_resource(owner.resource, AddressesRevoked(f"{ip} now belongs to {operation.resource}"))
         return None

@@ -1,12 +1,14 @@
 """Pings nodes whose heartbeats have stopped, and checks whether this host itself has a working network interface.
 
 The pings are ICMP echo requests (RFC 792, RFC 4443). Each carries a random cookie, so only a host that saw the request can
-reply. It also carries its send time, so a late reply is not mistaken for a recent one. Linux does not rate-limit echo replies
-by default (icmp_ratemask in icmp(7)). Without permission to open a raw socket, no pings are sent. The engine then relies on
-missing datagrams alone, as it does if ICMP is filtered.
+reply. Each also carries its send time, so a late reply is not mistaken for a recent one. Linux does not rate-limit echo
+replies by default (icmp_ratemask in icmp(7)).
 
-This host counts as cut off only if none of its interfaces (netdevice(7)) can reach another host. If two hosts share a direct
-cable and one dies, the other loses carrier on that link but keeps serving its clients.
+Without permission to open a raw socket, no pings are sent. The engine then detects a failed node only by its missing
+heartbeats, as it does if ICMP is filtered.
+
+This host counts as cut off only if all its interfaces (netdevice(7)) are unusable. One lost carrier is not enough: it also
+occurs when the peer at the other end of a direct cable dies.
 """
 
 from __future__ import annotations
@@ -128,8 +130,9 @@ class PingSocket:
 
 
 def enable_freebind(sock: socket.socket) -> None:
-    """Allow the socket to bind to an address that this host does not have yet (IP_FREEBIND in ip(7); IPV6_FREEBIND in
-    linux/in6.h).
+    """Allow the socket to bind to an address that this host does not have yet.
+
+    See IP_FREEBIND in ip(7), and IPV6_FREEBIND in linux/in6.h.
     """
     if sock.family == socket.AF_INET6:
         sock.setsockopt(socket.IPPROTO_IPV6, _IPV6_FREEBIND, 1)

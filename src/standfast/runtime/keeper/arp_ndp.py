@@ -60,16 +60,19 @@ def arp_probe(mac: bytes, ip: str) -> bytes:
 
 
 def arp_request(mac: bytes, own_ip: str | None, ip: str) -> bytes:
-    """Build an ARP request for `ip` from `own_ip`, or an ARP probe if `own_ip` is None. Its padding marks the frame as ours."""
+    """Build an ARP request for `ip` from `own_ip`, or an ARP probe if `own_ip` is None.
+
+    The frame is padded with a fixed text, by which `is_own_request_reflected` recognizes it.
+    """
     sender = bytes(4) if own_ip is None else IPv4Address(own_ip).packed
     return _build_arp_frame(mac, _ARP_REQUEST, sender, _ZERO_MAC, IPv4Address(ip).packed)[:42] + _ARP_REQUEST_PADDING
 
 
 def is_own_request_reflected(frame: bytes) -> bool:
-    """Return True if a switch made this ARP reply by rewriting our own request in place.
+    """Return True if this ARP reply was made by a switch on a host's behalf, and not by the host itself.
 
-    Our requests are padded with a recognizable text, which such a reply still contains. A real host builds a new frame that
-    lacks this text.
+    Such a switch turns our request into the reply, so the reply still contains the text with which we pad our requests. A real
+    host builds a new frame without that text.
     """
     return frame[12:14] == b"\x08\x06" and frame[42:60] == _ARP_REQUEST_PADDING
 
@@ -153,7 +156,10 @@ def echo_request(mac: bytes, target_mac: bytes, own_ip: str, ip: str) -> bytes:
 
 
 def parse_address_claim(frame: bytes) -> tuple[str, bytes, str] | None:
-    """Parse a frame that claims or probes an address into (address, MAC, kind). Return None for other or malformed frames."""
+    """Parse an ARP, neighbour discovery or echo reply frame into (claimed or probed IP, sender's MAC, kind).
+
+    The kind is a word such as "probe" or "reply". Return None for other or malformed frames.
+    """
     if len(frame) >= 42 and frame[12:14] == b"\x08\x06":
         return _parse_arp_claim(frame)
     if len(frame) >= 78 and frame[12:14] == b"\x86\xdd":
@@ -231,7 +237,7 @@ def arp_filter(ips: tuple[str, ...]) -> tuple[Instruction, ...]:
 def address_change_filter(ips: tuple[str, ...]) -> tuple[Instruction, ...]:
     """Return a BPF program for a netlink socket that accepts only messages about these IPv4 addresses.
 
-    It relies on IFA_ADDRESS being the first attribute (see inet_fill_ifaddr).
+    The program reads the address at a fixed offset. That works because Linux puts IFA_ADDRESS first (see inet_fill_ifaddr).
     """
     program: list[Instruction] = [(_LD_W, 0, 0, 28)]
     for ip in ips:
@@ -266,9 +272,10 @@ def echo_reply_filter() -> tuple[Instruction, ...]:
 
 
 def failover_ip_traffic_filter(ips: tuple[str, ...], version: int) -> tuple[Instruction, ...]:
-    """Return a BPF program that accepts the headers of packets sent to one of `ips`, and for IPv4 also echo replies.
+    """Return a BPF program that accepts packets sent to one of `ips`, truncated to their headers.
 
-    Only the last 32 bits of each address are compared.
+    `version` is 4 or 6. For IPv4, the program also accepts ICMP echo replies. For IPv6, it compares only the last 32 bits of
+    each address.
     """
     words = [int(ip) & 0xFFFF_FFFF for ip in map(ip_address, ips) if ip.version == version][:BPF_FILTER_IPS_MAX]
     program: list[Instruction] = [(_LD_W, 0, 0, 30 if version == 4 else 50)]
@@ -320,7 +327,7 @@ class _WatchedInterface:
     ips: dict[str, None] = field(default_factory=dict)
     sockets: dict[int, socket.socket] = field(default_factory=dict)  # Keyed by Ethernet type.
     own: str = ""
-    # The addresses in the running proxy ARP test, each with the MAC of the host that is suspected to be a proxy.
+    # Maps each address under test for proxy ARP to the MAC that answered for it, which may be only a proxy's.
     examined: dict[str, bytes] = field(default_factory=dict)
     examination: asyncio.TimerHandle | None = None
     window_us: int = 0
@@ -332,8 +339,9 @@ class _WatchedInterface:
 
 
 class Neighbours:
-    """Sends and receives ARP and NDP frames. Methods raise OSError: EPERM without CAP_NET_RAW, ENODEV if the interface is
-    gone.
+    """Sends and receives ARP and IPv6 neighbour discovery frames.
+
+    The methods raise OSError: EPERM without CAP_NET_RAW, and ENODEV if the interface is gone.
     """
 
     def __init__(
@@ -386,8 +394,7 @@ class Neighbours:
         """Test whether the host with the MAC `target_mac` really uses `ip` or is only an ARP proxy.
 
         There are two tests:
-        - A proxy also answers an ARP probe for `own_ip`. That probe is sent first, so that its reply precedes the one for
-          `ip`.
+        - A proxy also answers an ARP probe for `own_ip`. That probe is sent first, so that its reply arrives first.
         - A real user of `ip` answers a ping. The ping is sent as a raw frame, because this host may have `ip` configured too.
         """
         link, watched = self._require_interface(interface), self._watched_interface(interface)
@@ -426,7 +433,10 @@ class Neighbours:
         return link
 
     def _watched_interface(self, interface: str) -> _WatchedInterface:
-        """Return the interface's watch state. If the interface was recreated with a new index, open new sockets first."""
+        """Return the record of an interface's packet sockets and watched addresses, and create it if necessary.
+
+        If the interface was recreated and has a new index, its sockets are reopened.
+        """
         link = self._require_interface(interface)
         watched = self._watched.get(interface)
         if watched is None or watched.index != link.index:
@@ -505,7 +515,7 @@ Family = Literal["ipv4", "ipv6"]
 
 
 def sysctl_path(family: Family, interface: str, name: str) -> Path:
-    """Return the /proc/sys path of a per-interface setting. The value depends on the network namespace of the reader."""
+    """Return the /proc/sys path of a per-interface sysctl. Each network namespace sees its own value at that path."""
     return Path("/proc/sys/net") / family / "conf" / interface / name
 
 

@@ -26,14 +26,15 @@ from standfast.history.history_entries import (
 PRUNE_INTERVAL_ENTRIES = 500
 """The size and age limits are enforced each time this many entries have been written."""
 SQLITE_CACHE_KIB = 128
-"""SQLite's cache size. The kernel caches the file anyway, and the default would grow the manager by 2 MiB as the history
-fills.
+"""The size of SQLite's page cache. It is small because the kernel caches the file anyway.
+
+The default would add 2 MiB to the manager's memory as the history fills.
 """
 FILE_MODE = 0o640
 _LOST_ENTRIES_SCHEMA = "CREATE TABLE IF NOT EXISTS gap (node TEXT PRIMARY KEY, number INTEGER)"
-"""The table `gap` records that this node may have lost some of its own history entries, and after which entry number.
+"""Creates the table `gap`, which notes that this node may have lost its latest history entries, as in a power cut.
 
-Older releases ignore the table.
+`number` is the number of the last entry before the loss. Older releases ignore the table.
 """
 _BAD_ROW_QUERY = """SELECT 1 FROM entry WHERE typeof(node) != 'text' OR typeof(number) != 'integer' OR typeof(at_us) != 'integer'
     OR typeof(kind) != 'text' OR typeof(facts) != 'text' OR NOT json_valid(facts) LIMIT 1"""
@@ -85,7 +86,8 @@ class HistoryStore:
             db.execute(f"PRAGMA user_version={STORE_FORMAT_VERSION}")
         except sqlite3.Error as fault:
             db.close()
-            if getattr(fault, "sqlite_errorcode", 0) == sqlite3.SQLITE_ERROR:  # A table's definition is garbled.
+            # The generic SQLITE_ERROR here means that a table's definition is corrupt, so report it as corruption.
+            if getattr(fault, "sqlite_errorcode", 0) == sqlite3.SQLITE_ERROR:
                 raise sqlite3.DatabaseError(str(fault)) from fault
             raise
         # SQLite's error message quotes a corrupt table definition, and may therefore be invalid UTF-8.
@@ -112,7 +114,7 @@ class HistoryStore:
         return number if isinstance(number, int) else 0
 
     def mark_own_entries_recovered(self) -> None:
-        """Record that the other members have returned this node's lost entries."""
+        """Clear the note that this node may have lost history entries, once the other members have sent them back."""
         self._db.execute("DELETE FROM gap")
 
     def add(self, rows: Iterable[Row], now_us: int) -> None:

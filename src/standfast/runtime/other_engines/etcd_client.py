@@ -1,8 +1,8 @@
-"""A client for etcd's v3 API through its JSON gateway. It uses h11 for HTTP/1.1 on asyncio streams, and the ssl module for
-TLS.
+"""A client for etcd's v3 API through its JSON gateway.
 
-This module handles connections, deadlines, authentication and the Maintenance API. docs/adr/0014 explains why it uses the
-gateway instead of a client library. It is verified against etcd 3.4, and 3.5 and 3.6 use the same paths.
+This module handles connections, deadlines, authentication and the Maintenance API. It uses h11 for HTTP/1.1 on asyncio
+streams, and the ssl module for TLS. docs/adr/0014 explains why it uses the gateway instead of a client library. It is verified
+against etcd 3.4, and 3.5 and 3.6 use the same paths.
 """
 
 from __future__ import annotations
@@ -88,7 +88,10 @@ class EtcdError(Unreachable):
 
 
 class EtcdClient:
-    """A client for one etcd server. Requests on the same named channel share a connection, which is reopened if it breaks."""
+    """A client for one etcd server.
+
+    It keeps one HTTP connection for each `channel` name that callers pass to `call`, and reopens a connection that breaks.
+    """
 
     def __init__(self, url: str, access: EtcdCredentials, on_report: Callable[[Report], None] = lambda _: None) -> None:
         """Check the credentials without connecting yet. Raise Refused if the certificates or the password are unusable."""
@@ -107,8 +110,9 @@ class EtcdClient:
         self._locks: dict[str, asyncio.Lock] = {}
 
     async def call(self, path: str, body: Json, deadline_s: float, channel: str = "") -> Json:
-        """Send one request and return the reply. Raise CallTimedOut after the deadline, and Unreachable or EtcdError on
-        failure.
+        """Send one request and return the reply.
+
+        Raise CallTimedOut after the deadline, and Unreachable or EtcdError on failure.
         """
         try:
             async with asyncio.timeout(deadline_s), self._locks.setdefault(channel, asyncio.Lock()):
@@ -126,7 +130,8 @@ class EtcdClient:
             self._close_channel(channel)
             raise Unreachable(f"{self.url}: {fault}") from None
         except asyncio.CancelledError:
-            self._close_channel(channel)  # A late reply must not be mistaken for the next request's.
+            # Close the connection, or a late reply would be taken for the reply to the next request.
+            self._close_channel(channel)
             raise
 
     async def stream(self, path: str, body: Json) -> AsyncIterator[Json]:
@@ -202,7 +207,8 @@ class EtcdClient:
             self._stamp = stamp
             try:
                 self._own_tls = self._access.tls_context()
-            # The certificate files may be only half written, so keep the old ones, which may still be valid.
+            # The new certificate files may be only half written.
+            # Keep using the certificates that were loaded earlier, which may still be valid.
             except Refused as half_written:
                 for report in half_written.reports:
                     self._tell(report)
@@ -345,8 +351,9 @@ class EtcdServer(Protocol):
     url: str
 
     async def call(self, path: str, body: Json, deadline_s: float, channel: str = "") -> Json:
-        """Send one request and return the reply. Raise CallTimedOut after the deadline, and Unreachable or EtcdError on
-        failure.
+        """Send one request and return the reply.
+
+        Raise CallTimedOut after the deadline, and Unreachable or EtcdError on failure.
         """
 
     async def quota_bytes(self, deadline_s: float) -> int:
@@ -371,10 +378,10 @@ class EtcdMaintenance:
 
     @property
     def may_revoke_leases_early(self) -> bool:
-        """Return True if etcd may have the bug of old versions that lets a deposed leader revoke leases too early.
+        """Return True if an etcd server may be an old version, in which a former leader can revoke leases before they expire.
 
-        If no server has reported its version yet, assume an old version, because a leader election may be what interrupted the
-        version query.
+        Also return True if no server has reported its version yet. A leader election, which triggers that bug, may be the
+        reason why the version query failed.
         """
         if not self._versions:
             return True
@@ -383,8 +390,8 @@ class EtcdMaintenance:
     async def check_space(self, endpoint: EtcdServer, *, is_ours_to_do: bool) -> None:
         """Check how much database space the etcd server `endpoint` has left, and log any problem.
 
-        `is_ours_to_do` means that this node is the one that maintains etcd. It then also reclaims space if that is needed and
-        allowed.
+        `is_ours_to_do` is True on the one node that is responsible for etcd's maintenance. That node also compacts and
+        defragments the database if it needs that and holds only Standfast's keys.
         """
         if self._is_checking:
             return
@@ -454,8 +461,9 @@ class EtcdMaintenance:
                 raise
 
     async def _defragment(self) -> bool:
-        """Defragment the reachable etcd members one at a time. Stop and return False at a member for which that is not
-        advisable.
+        """Defragment the reachable etcd members one at a time.
+
+        Stop and return False at a member whose database is too large to defragment while the cluster runs.
         """
         for server in self._endpoints:
             try:

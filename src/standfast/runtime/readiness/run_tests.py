@@ -1,4 +1,7 @@
-"""The process that runs this node's readiness tests. It reads its settings on stdin and prints the encoded report."""
+"""The process that tests whether this node could run each resource (the readiness tests).
+
+It reads its settings from stdin, and prints the encoded report to stdout.
+"""
 
 from __future__ import annotations
 
@@ -55,8 +58,9 @@ def run_tests(settings: ReadinessSettings, scheduler_input: SchedulerInput) -> R
 
 
 def _checksum_key(path: str) -> bytes:
-    """Derive the HMAC key for the checksums of the resources' files from the cluster key at `path`. Return an empty key if
-    that file is missing or unreadable.
+    """Return the HMAC key with which the resources' files are checksummed. It is derived from the cluster key at `path`.
+
+    Return an empty key if that file is missing or unreadable.
     """
     try:
         with open(path, "rb") as file:

@@ -1,4 +1,4 @@
-"""Chooses the instances of a promotable clone to promote, and applies colocations with their roles.
+"""Chooses which instances of a promotable clone to promote, and applies the colocation constraints that name a role.
 
 Promotion is decided by the agents' promotion scores and by the location and colocation constraints for the Promoted role
 (Pacemaker: pcmk_sched_promotable.c).
@@ -39,7 +39,7 @@ from standfast.scheduler.unpack.history_entries import glib_merge_sort
 
 
 class AnonymousInstanceIndex:
-    """An index over the instances of one primitive in an anonymous clone.
+    """A per-node lookup table of where a primitive's instances in an anonymous clone run and were probed.
 
     `active` maps each node id to the first instance active there. `probed` holds the nodes where any instance was probed.
     """
@@ -57,10 +57,10 @@ class AnonymousInstanceIndex:
 
 
 def _promotion_score_applies(rsc: Resource, node: Node, instance_cache: dict[str, AnonymousInstanceIndex]) -> bool:
-    """Return True if the promotion score stored on `node` applies to the clone instance `rsc`.
+    """Return True if the promotion score stored on `node` counts for the clone instance `rsc`.
 
-    The instance must be allowed on the node. It must also be active or probed there, or not yet be known on any node.
-    `instance_cache` holds an index of the instances of an anonymous clone.
+    The instance must be allowed on the node. It must also be active or probed there, unless it is not yet active or probed
+    anywhere. `instance_cache` only speeds up repeated calls for an anonymous clone.
     """
     applies = False
     if not rsc.unique:
@@ -159,7 +159,7 @@ def _sort_for_promotion(cluster: Cluster, clone: Resource) -> None:
         chosen = assigned_node(instance)
         if instance.promotion_priority >= 0 and chosen is not None:
             entry = clone.allowed.get(chosen.id)
-            # The entry can be missing: in an opt-in cluster, an unmanaged instance may run on a node that is not allowed.
+            # `clone.allowed` may lack this node: in an opt-in cluster, an unmanaged instance can run where it is not allowed.
             if entry is not None:
                 entry.score = add_scores(instance.promotion_priority, entry.score)
     for colocation in colocations_as_primary(clone):
@@ -172,8 +172,9 @@ def _sort_for_promotion(cluster: Cluster, clone: Resource) -> None:
     for instance in clone.children:
         chosen = assigned_node(instance)
         if not instance.managed and instance.next_role == Role.PROMOTED:
-            # After a split brain, an old primary that could not be stopped is blocked but still promoted.
-            # Pacemaker would keep that instance and demote the new primary, which would leave no working primary.
+            # After a split brain, an old primary whose stop failed is blocked but still promoted.
+            # Pacemaker would keep it and demote the new primary, which would leave no working primary.
+            # So rank the blocked instance below a healthy primary.
             is_stuck = any(leaf.blocked for leaf in primitives(instance))
             instance.promotion_priority = -1 if has_primary and is_stuck else INFINITY
         elif chosen is None:
@@ -224,7 +225,10 @@ def _is_last_choice_for_promotion(instance: Resource) -> bool:
 
 
 def _promotable_node_entry(clone: Resource, rsc: Resource) -> AllowedNode | None:
-    """Return the clone's entry for the instance's assigned node if the instance may be promoted there, and otherwise None."""
+    """Return the node to which the instance `rsc` is assigned, as an entry of `clone.allowed`, if it may be promoted there.
+
+    Return None if it may not.
+    """
     if any(_promotable_node_entry(clone, child) is None for child in rsc.children):
         return None
     node = assigned_node(rsc)
@@ -266,7 +270,11 @@ def _set_instance_next_role(cluster: Cluster, clone: Resource, instance: Resourc
 
 
 def colocate_with_promoted_role(cluster: Cluster, clone: Resource, dependent: Resource, colocation: Colocation) -> None:
-    """Adjust the dependent's scores towards the nodes where instances of `clone` will have the colocation's primary role."""
+    """Apply a colocation of the resource `dependent` with one role of `clone`, such as Promoted.
+
+    Add to the scores of `dependent` on the nodes where an instance will have that role. A mandatory colocation bans
+    `dependent` from the other nodes, unless it links two Promoted roles.
+    """
     places: dict[str, int] = {}
     role = colocation.primary_role.name.lower()
     sentence = f"{dependent.id} is colocated with the {role} instances of {clone.id} ({colocation.id})"
@@ -292,9 +300,10 @@ def colocate_with_promoted_role(cluster: Cluster, clone: Resource, dependent: Re
 
 
 def adjust_promotion_priority(cluster: Cluster, clone: Resource, dependent: Resource, colocation: Colocation) -> int:
-    """Adjust the promotion priority of the instance `dependent`, which is colocated with a role of `clone`. Return the change.
+    """Apply a colocation with a role of `clone` to the promotion priority of the instance `dependent`. Return the change.
 
-    The adjustment depends on whether an instance of `clone` has that role on the dependent's node.
+    If an instance of `clone` will have that role on the same node, add the colocation's score. If none will and the colocation
+    is mandatory, set the priority to -INFINITY.
     """
     role, attribute = colocation.primary_role, colocation.node_attribute
     if compatible_instance(cluster, dependent, clone, role, current=False, attribute=attribute) is not None:

@@ -1,4 +1,7 @@
-"""`crm openstack` manages the OpenStack ports for failover IPs. Without a running cluster, it needs --nodes and --cloud."""
+"""The `crm openstack` commands, which manage the OpenStack network ports for failover IPs.
+
+They normally read the nodes and the cloud from the CIB. If no cluster is running, the user must pass --nodes and --cloud.
+"""
 
 from __future__ import annotations
 
@@ -144,8 +147,9 @@ class OpenStackLevel(Level):
     # ---- Helpers ----
 
     def _read_desired_state(self, words: Sequence[str], verb: str) -> tuple[list[str], DesiredState, Any]:
-        """Parse --cloud and --nodes. Return the other words, the desired cloud state, and the CIB (None if no cluster is
-        running).
+        """Parse --cloud and --nodes, and work out which ports and addresses the cluster needs in the cloud.
+
+        Return the remaining arguments, that desired state, and the CIB (None if no cluster is running).
         """
         given: dict[str, str] = {}
         left: list[str] = []
@@ -166,12 +170,10 @@ class OpenStackLevel(Level):
         return left, found, root
 
     def _with_cluster_id(self, desired: DesiredState, root: Any) -> DesiredState:
-        """Return the desired cloud state with the cluster's unique id filled in. Generate and store the id if there is none
-        yet.
+        """Return `desired` with the cluster's unique id filled in. If the cluster has no id yet, generate and store one.
 
-        The cluster marks the OpenStack ports that it creates with this id, to recognise them later.
-        The cluster's name is not enough for that, because another cluster may have the same name. A port without the id is
-        therefore never changed.
+        The cluster marks the OpenStack ports that it creates with this id, and never changes a port without it. The cluster's
+        name would not do, because another cluster may have the same name.
         """
         if root is None or wanted_addresses.cluster_property(root, wanted_addresses.ID):
             return desired
@@ -195,9 +197,9 @@ class OpenStackLevel(Level):
         return result.is_successful
 
     def _update_allowed_addresses(self, root: Any, modify: Callable[[list[str]], list[str]]) -> None:
-        """Apply `modify` to the cluster property that lists the extra addresses allowed on the nodes' OpenStack ports.
+        """Edit the cluster property that lists the addresses which belong to no resource, but are allowed on the nodes' ports.
 
-        These are the addresses that do not belong to a resource.
+        `modify` receives the current list and returns the new one.
         """
         listed = wanted_addresses.cluster_property(root, wanted_addresses.ALLOW).replace(",", " ").split()
         after = modify(listed)
@@ -205,9 +207,9 @@ class OpenStackLevel(Level):
             self.session.cluster.apply(work.set_property_operations(root, wanted_addresses.ALLOW, " ".join(after)))
 
     def _apply_safe_repairs(self, worker: Any, desired: DesiredState, findings: Sequence[Finding], root: Any) -> list[Report]:
-        """Repair those of the `findings` problems that can be fixed without affecting other users of the cloud.
+        """Repair the problems in `findings` that can be fixed without affecting other users of the cloud.
 
-        Return reports of the changes.
+        Return a report of each change.
         """
         changes: list[Report] = []
         requests = {str(finding.request.body): finding.request for finding in findings if finding.request is not None}
