@@ -167,8 +167,8 @@ def _build_watcher_settings(settings: SbdSettings, header: Header, *, is_continu
     )
 
 
-def _timeout_warnings(rules: WatcherSettings, header: Header) -> tuple[Report, ...]:
-    if rules.is_msgwait_sufficient:
+def _timeout_warnings(settings: WatcherSettings, header: Header) -> tuple[Report, ...]:
+    if settings.is_msgwait_sufficient:
         return ()
     what = (
         f"this host may still be up when it is assumed to be dead: msgwait {header.msgwait_s} s, watchdog {header.watchdog_s} s"

@@ -181,7 +181,7 @@ class OpenStackLevel(Level):
         again = wanted_addresses.read_desired_state(self.session.cluster.cib(), cloud=desired.cloud)
         return replace(desired, cluster=again.cluster) if again is not None else desired
 
-    def _print_outcome(self, result: ReconcileResult, output_format: str, unchanged_message: str, also: str = "") -> bool:
+    def _print_outcome(self, result: ReconcileResult, output_format: str, unchanged_message: str, hint: str = "") -> bool:
         if output_format == "json" or self.session.options.wants_json:
             changes, troubles = ([report._asdict() for report in reports] for reports in (result.changes, result.troubles))
             self.session.write_json(
@@ -192,8 +192,8 @@ class OpenStackLevel(Level):
         self.session.output.print_reports(result.troubles)
         if result.is_successful and not result.changes:
             self.session.output.info(unchanged_message)
-        if result.is_successful and also:
-            self.session.output.info(also)
+        if result.is_successful and hint:
+            self.session.output.info(hint)
         return result.is_successful
 
     def _update_allowed_addresses(self, root: Any, modify: Callable[[list[str]], list[str]]) -> None:
