@@ -166,14 +166,14 @@ def _plan_round_trip(
     )
 
 
-def host_by_service(situation: ObservedClusterState) -> dict[str, str]:
+def host_by_service(cluster_state: ObservedClusterState) -> dict[str, str]:
     """Map each service to the one host that runs all its primitives, or its promoted instance if it is a clone.
 
     A service for which there is no such single host maps to "".
     """
-    hosts = {node.name for node in situation.nodes if not node.launcher}
+    hosts = {node.name for node in cluster_state.nodes if not node.launcher}
     found = {}
-    for top in situation.resources:
+    for top in cluster_state.resources:
         parts = [part for part in all_primitives([top]) if not is_disabled(part)]
         if top.kind == "clone":
             parts = [part for part in parts if is_promotable(top) and part.role in PROMOTED_ROLE_NAMES]
@@ -204,15 +204,17 @@ def _forecast(scheduler_input: SchedulerInput, root: Element, constraints: Itera
     )
 
 
-def _drill_move_constraints(mark: str, nodes: Mapping[str, str], until: str = "") -> list[Element]:
-    """Return location constraints that move each service in `nodes` to its node, as `crm resource move` would.
+def _drill_move_constraints(drill_id: str, node_by_service: Mapping[str, str], until: str = "") -> list[Element]:
+    """Return location constraints that move each service in `node_by_service` to its node, as `crm resource move` would.
 
-    `mark` identifies this drill and becomes part of the constraint ids. The constraints therefore do not replace those of an
+    `drill_id` identifies this drill and becomes part of the constraint ids. The constraints therefore do not replace those of an
     administrator's own move.
     """
-    made = [each for service, node in nodes.items() for each in MoveOrBanRequest(service, node, until=until).constraints()]
+    made = [
+        each for service, node in node_by_service.items() for each in MoveOrBanRequest(service, node, until=until).constraints()
+    ]
     for part in (part for each in made for part in each.iter()):
-        part.set("id", DRILL_CONSTRAINT_ID_PREFIX + mark + part.get("id", "").removeprefix(PREFER))
+        part.set("id", DRILL_CONSTRAINT_ID_PREFIX + drill_id + part.get("id", "").removeprefix(PREFER))
     return made
 
 
@@ -599,8 +601,8 @@ def _condition_true_since(since_s: float | None, now_s: float, *, holds: bool) -
     return None if not holds else now_s if since_s is None else since_s
 
 
-def _has_condition_lasted(since_s: float | None, now_s: float, lasting_s: float) -> bool:
-    return since_s is not None and now_s - since_s >= lasting_s
+def _has_condition_lasted(since_s: float | None, now_s: float, duration_s: float) -> bool:
+    return since_s is not None and now_s - since_s >= duration_s
 
 
 # ---- each week ----------------------------------------------------------------------------------------------------------

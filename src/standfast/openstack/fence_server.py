@@ -243,14 +243,14 @@ def _start_server(fencing: _FenceActionState) -> Steps[bool]:
     return False
 
 
-def _poll_server_until(fencing: _FenceActionState, is_over: Callable[[Server], bool], limit_ms: int) -> Steps[bool]:
-    """Poll the server until `is_over` holds. Return False if `limit_ms` passes first."""
+def _poll_server_until(fencing: _FenceActionState, is_done: Callable[[Server], bool], timeout_ms: int) -> Steps[bool]:
+    """Poll the server until `is_done` holds. Return False if `timeout_ms` passes first."""
     began_ms, _ = yield Pause(0)
     now_ms = began_ms
-    while now_ms < began_ms + limit_ms:
+    while now_ms < began_ms + timeout_ms:
         if server := (yield from _read_server(fencing.server.id)):
             fencing.server = server
-            if is_over(server):
+            if is_done(server):
                 return True
         now_ms, _ = yield Pause(POLL_INTERVAL_MS)
     return False
@@ -419,16 +419,16 @@ def _recorded_reboot_ids(server_id: str) -> Steps[tuple[str, ...] | None]:
     return tuple(neutron_api.string_field(item, "request_id") for item in found if item.get("action") == "reboot")
 
 
-def _is_new_reboot_recorded(server_id: str, before: tuple[str, ...] | None) -> Steps[bool]:
+def _is_new_reboot_recorded(server_id: str, earlier_reboot_ids: tuple[str, ...] | None) -> Steps[bool]:
     """Return True if Nova's action log shows a new, successful reboot of the server.
 
-    `before` holds the request ids of the reboots that were in the log already. It is None if the log was unreadable, and then
-    the result is always True.
+    `earlier_reboot_ids` holds the request ids of the reboots that were in the log already. It is None if the log was
+    unreadable, and then the result is always True.
     """
-    if before is None:
+    if earlier_reboot_ids is None:
         return True
     now = yield from _recorded_reboot_ids(server_id)
-    fresh = [name for name in now or () if name not in before]
+    fresh = [name for name in now or () if name not in earlier_reboot_ids]
     if not fresh:
         return False
     request = HttpRequest(Service.COMPUTE, "GET", f"/servers/{server_id}/os-instance-actions/{fresh[0]}")

@@ -193,9 +193,9 @@ def topic_help(level: Level, get_level: Callable[[str], Level], words: Sequence[
     return level_help(level)
 
 
-def levels_with_command(word: str, names: Iterable[str], get_level: Callable[[str], Level]) -> list[str]:
+def levels_with_command(word: str, level_names: Iterable[str], get_level: Callable[[str], Level]) -> list[str]:
     """Return the names of the non-root levels that have a command or keyword called `word`."""
-    levels = [(name, get_level(name)) for name in names if name]
+    levels = [(name, get_level(name)) for name in level_names if name]
     return [
         name
         for name, level in levels
@@ -203,19 +203,19 @@ def levels_with_command(word: str, names: Iterable[str], get_level: Callable[[st
     ]
 
 
-def all_command_summaries(names: Iterable[str], get_level: Callable[[str], Level]) -> list[tuple[str, str]]:
+def all_command_summaries(level_names: Iterable[str], get_level: Callable[[str], Level]) -> list[tuple[str, str]]:
     """Return ("LEVEL COMMAND", summary) for every command, except the built-in ones that all levels share."""
-    entries = [(name, entry) for name in names for entry in get_level(name).table.values()]
+    entries = [(name, entry) for name in level_names for entry in get_level(name).table.values()]
     return [(f"{name} {entry.name}".strip(), entry.summary) for name, entry in entries if entry.method and entry.name != "define"]
 
 
-def help_pages_from_other_levels(word: str, names: Iterable[str], get_level: Callable[[str], Level]) -> str:
+def help_pages_from_other_levels(word: str, level_names: Iterable[str], get_level: Callable[[str], Level]) -> str:
     """Return the help for the command or keyword `word` from each of the given shell levels that has it.
 
     Each page gets a heading with its level's name. Return "" if no level has `word`.
     """
     found = []
-    for name in names:
+    for name in level_names:
         level = get_level(name)
         entry = next((entry for entry in level.table.values() if word in entry.names and entry.method), None)
         page = level.keyword_help_page(word) or (command_help(entry) if entry is not None else "")

@@ -135,11 +135,11 @@ def _render_node_log(log: NodeLog) -> Html:
     return join_html([element("h3", log.node), content])
 
 
-def _render_explanation(reason: Explanation) -> Html:
-    cures = [element("li", *_render_remedy(cure)) for cure in reason.cures]
+def _render_explanation(explanation: Explanation) -> Html:
+    cures = [element("li", *_render_remedy(cure)) for cure in explanation.cures]
     change = [element("h3", "What would change it"), element("ul", *cures, class_="cures")] if cures else []
-    scores = element("details", element("summary", "All scores"), *(_render_node_scores(place) for place in reason.places))
-    return join_html([element("p", reason.sentence()), *change, scores if reason.places else None])
+    scores = element("details", element("summary", "All scores"), *(_render_node_scores(place) for place in explanation.places))
+    return join_html([element("p", explanation.sentence()), *change, scores if explanation.places else None])
 
 
 def _render_remedy(remedy: PredictedRemedy) -> tuple[Content, ...]:
@@ -184,11 +184,13 @@ def node_page(view: ClusterView, name: str, forecast: Forecast | None) -> Html:
     return join_html(parts)
 
 
-def _render_forecast(plan: Forecast) -> Html:
+def _render_forecast(forecast: Forecast) -> Html:
     """Render the predicted outcome of an action or failure, highlighting the resources that would run nowhere."""
-    lines = [line.strip() for line in plan.lines()]
+    lines = [line.strip() for line in forecast.lines()]
     return element(
-        "div", *(element("p", render_state_badge(line, BAD) if line in plan.lost else line) for line in lines), class_="forecast"
+        "div",
+        *(element("p", render_state_badge(line, BAD) if line in forecast.lost else line) for line in lines),
+        class_="forecast",
     )
 
 

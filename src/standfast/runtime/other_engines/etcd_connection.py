@@ -285,13 +285,13 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
                 self._step(KeysChanged(entries, may_revoke=has_elected and self._maintenance.may_revoke_leases_early))
         return "it closed the watch"
 
-    async def _list_keys(self, deadline_s: float, channel: str = "", revision: int = 0) -> tuple[int, dict[str, int]]:
+    async def _list_keys(self, timeout_s: float, channel: str = "", revision: int = 0) -> tuple[int, dict[str, int]]:
         """List the cluster's keys in etcd as of `revision` (0 means the latest).
 
         Return etcd's current revision, and a dict that maps each key to the revision of its last change.
         """
         request = {**self._cluster_key_range(), "keys_only": True, "revision": str(revision)}
-        found = await self._endpoint.call("/v3/kv/range", request, deadline_s, channel)
+        found = await self._endpoint.call("/v3/kv/range", request, timeout_s, channel)
         keys = {decode_base64(kv["key"]).decode("utf-8", "replace"): int(kv["mod_revision"]) for kv in found.get("kvs", ())}
         return int(found["header"]["revision"]), keys
 

@@ -163,12 +163,12 @@ def expand_tags(
 
 
 def _convert_tag_to_resource_set(
-    cluster: Cluster, constraint: etree._Element, attribute: str, convert: bool
+    cluster: Cluster, constraint: etree._Element, attribute: str, converts_plain_resource: bool
 ) -> etree._Element | None:
     """Replace a constraint's reference to a tag or template with a resource set of its members.
 
-    `attribute` is the XML attribute that holds the reference, such as `first`. If `convert` is true, a reference to a plain
-    resource becomes a set too. Return the new set, or None if nothing was replaced.
+    `attribute` is the XML attribute that holds the reference, such as `first`. If `converts_plain_resource` is true, a
+    reference to a plain resource becomes a set too. Return the new set, or None if nothing was replaced.
 
     `constraint` is modified, so it must be a copy.
     """
@@ -177,7 +177,7 @@ def _convert_tag_to_resource_set(
         return None
     rsc = find_resource(cluster, name)
     names = None if rsc is not None else tag_or_template_members(cluster, name)
-    if names is None and (rsc is None or not convert):
+    if names is None and (rsc is None or not converts_plain_resource):
         return None
     created = etree.SubElement(constraint, "resource_set", id=name)
     for one in names or [name]:

@@ -142,13 +142,13 @@ def _extra_files(options: Options) -> list[str]:
     return [name for value in options.values("extra") for name in ([value] if os.path.exists(value) else value.split())]
 
 
-def _compile_patterns(patterns: Sequence[str], name: str) -> re.Pattern[str]:
+def _compile_patterns(patterns: Sequence[str], option_name: str) -> re.Pattern[str]:
     """Compile the patterns into one case-insensitive regex that matches any of them. Raise Refused if one is invalid."""
     try:
         return re.compile("|".join(patterns), re.IGNORECASE)
     except re.error as fault:
         what = f"{patterns[-1]!r} is not a regular expression"
-        raise refusal("report.pattern", what, str(fault), f"{name} 'passw.*'", exit_code=EXIT_USAGE) from None
+        raise refusal("report.pattern", what, str(fault), f"{option_name} 'passw.*'", exit_code=EXIT_USAGE) from None
 
 
 def collect_local_node_files(folder: Path, period: tuple[int, int], now_s: int, secrets: ReportSecretMasker) -> None:
