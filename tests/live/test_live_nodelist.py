@@ -65,7 +65,7 @@ def flags(host: Host) -> str:
 
 
 @pytest.mark.timed
-def test_cluster_grows_from_two_bare_hosts_to_five_and_shrinks_while_serving(lab: Lab) -> None:
+def test_new_cluster_grows_from_two_hosts_to_five_and_shrinks_while_its_failover_ip_stays_up(lab: Lab) -> None:
     one, two, *others = lab.hosts.values()
     probe, watch = lab.probe(), lab.watch()
     start_s = time.monotonic()

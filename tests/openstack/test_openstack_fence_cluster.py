@@ -69,7 +69,7 @@ def scene(cloud: OpenStackLab, tmp_path: Path) -> Iterator[Scene]:
                 agent(action="on", cloud="lab-owner", plug=port.device)
 
 
-def test_nova_reboots_the_lost_holder_before_its_address_is_taken(scene: Scene) -> None:
+def test_nova_reboots_the_lost_active_node_before_another_node_takes_its_failover_ip(scene: Scene) -> None:
     own = scene.servers[scene.holder.name]
     before, asked = reboots(scene.cloud, own), len(scene.nova.requests)
     scene.lose_the_holder()

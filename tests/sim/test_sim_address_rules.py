@@ -58,7 +58,7 @@ def test_isolated_standby_neither_takes_nor_announces_the_address(cut_ms, has_ea
 
 
 @pytest.mark.parametrize(("has_early_takeover", "outage_s_max"), [(False, 0.5), (True, 0.4)])
-def test_standby_that_never_talked_to_a_client_takes_over_without_delay(has_early_takeover, outage_s_max):
+def test_standby_that_never_had_client_traffic_takes_over_the_failover_ip_without_delay(has_early_takeover, outage_s_max):
     cluster = Cluster(has_early_takeover=has_early_takeover)
     assert not cluster.world.machines[cluster.standby].kernel.contacts
     cluster.do(f"power {cluster.holder}")
@@ -76,7 +76,7 @@ def after_a_power_failure_of_switch_and_holder():
 
 
 @pytest.mark.parametrize("port_ms", [0, 10_000])
-def test_service_starts_two_seconds_after_the_switch_forwards_again(port_ms):
+def test_service_starts_two_seconds_after_its_switch_port_resumes_forwarding(port_ms):
     cluster = after_a_power_failure_of_switch_and_holder()
     cluster.do(f"carrier {cluster.standby} on {port_ms}")
     cluster.run(port_ms / 1000 + 1.9)
@@ -85,7 +85,7 @@ def test_service_starts_two_seconds_after_the_switch_forwards_again(port_ms):
     assert cluster.running() == [cluster.standby]
 
 
-def test_service_stops_while_its_address_is_suspended_and_returns_with_it():
+def test_service_stops_while_its_isolated_host_withdraws_the_ip_and_restarts_when_the_ip_is_back():
     cluster = Cluster()
     cluster.do(f"power {cluster.standby}")
     cluster.run(3)

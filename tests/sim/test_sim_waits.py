@@ -87,7 +87,7 @@ def test_silent_node_is_declared_down_at_the_token_timeout_and_fenced_only_after
     assert world.fenceable[A] == (B,)
 
 
-def test_short_failure_detection_declares_a_node_down_early_but_fences_it_only_after_the_token_timeout() -> None:
+def test_fast_failure_detection_drops_a_node_early_but_allows_fencing_only_after_the_token_timeout() -> None:
     world = Engines(3, EngineTimeouts(token_ms=TOKEN_MS, promised_ms=375))
     world.isolate(B)
     world.run(500 * US_PER_MS)
@@ -115,7 +115,7 @@ def test_mixed_release_cluster_keeps_the_old_timeouts_until_the_last_node_is_upg
 
 
 @pytest.mark.parametrize("has_promised", [False, True])
-def test_heartbeat_confirms_the_membership_only_if_its_sender_has_not_agreed_to_a_newer_one(has_promised: bool) -> None:
+def test_heartbeat_extends_the_membership_lease_only_if_its_sender_has_not_agreed_to_a_newer_view(has_promised: bool) -> None:
     world = Engines(3, EngineTimeouts())
     engine = world.hosts[C].engine
     sender = world.hosts[B].engine._me

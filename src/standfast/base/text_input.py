@@ -26,7 +26,7 @@ EXCERPT_CHARS_MAX = 60
 
 _INVALID_BYTE_PATTERN = re.compile(
     "[\udc80-\udcff]"
-)  # The surrogateescape error handler maps bytes that are invalid in UTF-8 to this range.
+)  # Python's surrogateescape error handler turns each byte that is invalid UTF-8 into one of these code points.
 _TERMINAL_ESCAPE_PATTERN = re.compile(r"\x1b(?:\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b\n]*(?:\x07|\x1b\\)?|[()][0-9A-B]|[=>78c])")
 _INVISIBLE_CHAR_PATTERN = re.compile("[\u00ad\u200b\u200e\u200f\u202a-\u202e\u2060-\u2064\u2066-\u2069\ufeff]")
 """Matches zero-width spaces, direction marks and soft hyphens. Joiners are kept because emoji and several scripts need them."""
@@ -83,7 +83,8 @@ def decode_xml_file(data: bytes, source: str) -> tuple[bytes, tuple[Report, ...]
     """
     declared = _DECLARED_ENCODING_PATTERN.match(data)
     name = declared.group(1).decode().lower() if declared else "utf-8"
-    # If the declaration is readable as ASCII, the file cannot be UTF-16, whatever it declares.
+    # Convert the file from its declared encoding, unless that is a Unicode encoding.
+    # A declared UTF-16 would be wrong here, because the declaration was readable as ASCII.
     if not name.startswith(("utf", "ucs")) and not data.startswith(codecs.BOM_UTF8):
         # If the declared encoding is wrong, decode_text_file guesses from the bytes.
         with contextlib.suppress(LookupError, UnicodeError):
@@ -122,13 +123,14 @@ def _decode(data: bytes, source: str, warnings: list[Report]) -> str:
 
 
 def _decode_windows_1252_byte(byte_match: re.Match[str]) -> str:
-    """Decode an invalid UTF-8 byte as Windows-1252. The five undefined bytes become the replacement character."""
+    """Decode a byte that is invalid in UTF-8 as Windows-1252. Bytes that Windows-1252 does not define become U+FFFD."""
     return bytes((ord(byte_match.group()) - 0xDC00,)).decode("cp1252", "replace")
 
 
 def _detect_utf16_without_bom(data: bytes) -> str:
-    """Detect UTF-16 without a byte order mark from its alternating zero bytes. Return the codec's name, or "" if it is not
-    UTF-16.
+    """Return the codec's name if `data` looks like UTF-16 without a byte order mark, and "" otherwise.
+
+    Such text is recognised by its alternating zero bytes.
     """
     first = data[:_ENCODING_SAMPLE_BYTES]
     half = len(first) // 2

@@ -49,11 +49,12 @@ Numbers = tuple[int, int]
 
 
 class SharedConfiguration(msgspec.Struct, frozen=True, array_like=True):
-    """The last configuration that the local node had in common with the peer `node`, stored as the base for a later merge.
+    """The last configuration that this node and the peer `node` had in common. A later merge uses it as the common ancestor.
 
-    An entry with `node` 0 applies to all peers that have no entry of their own. `configuration` is the XML, and is left empty
-    if it equals the main configuration of the same journal record. `numbers` is its (admin_epoch, epoch), and `state`
-    identifies it in the CIB's list of earlier states.
+    - `node`: the peer's id. An entry with id 0 applies to all peers that have no entry of their own.
+    - `numbers`: the configuration's (admin_epoch, epoch).
+    - `state`: identifies the configuration in the CIB's list of earlier configurations.
+    - `configuration`: the XML. It is empty if it equals the current configuration in the same journal record.
     """
 
     node: int
@@ -63,9 +64,9 @@ class SharedConfiguration(msgspec.Struct, frozen=True, array_like=True):
 
 
 class OverwrittenDocument(msgspec.Struct, frozen=True, array_like=True):
-    """A former local CIB (`xml`) that was replaced, without a merge, by the CIB of the node `owner`.
+    """This node's former CIB (`xml`), saved when the CIB of the node `owner` replaced it without a merge.
 
-    It is saved together with the common ancestor of the two CIBs, so that its changes can be reapplied.
+    `common` is the common ancestor of the two CIBs. Comparing it with `xml` shows the lost changes that must be reapplied.
     """
 
     owner: int
@@ -119,11 +120,11 @@ class LastSharedConfigurations:
         self._present = present
 
     def may_share_ancestor(self, node: NodeId, theirs: tuple[State, ...], ours: tuple[State, ...]) -> bool:
-        """Return True if the CIB of the peer `node` may descend from a configuration that this node once had.
+        """Return True if the CIB of the peer `node` and this node's CIB may have a common ancestor.
 
-        `theirs` lists the earlier configuration states of the peer, and `ours` those of this node. The two lists need not
-        overlap, because the peer may have lost its list in an upgrade. It is enough that this node has met the peer before,
-        unless the peer has since started from an empty configuration.
+        `theirs` lists the peer's earlier configurations, and `ours` lists this node's. An entry in both lists proves a common
+        ancestor. But the peer may have lost its list in an upgrade. So it is also enough that this node has met the peer
+        before, unless the peer has since started from an empty configuration.
         """
         return may_share_ancestor(theirs, ours) or (node in self._shared and EMPTY_STATE not in theirs)
 
@@ -147,27 +148,25 @@ class LastSharedConfigurations:
         self.overwritten = (*self.overwritten, document)[-OVERWRITTEN_DOCUMENTS_MAX:]
 
     def merge_base(self, node: NodeId, states: tuple[State, ...], past: Past) -> bytes:
-        """Return the XML of the last configuration that this node shared with the peer `node`, as the base for a three-way
-        merge.
+        """Return the XML of the common ancestor for a three-way merge with the configuration of the peer `node`.
 
-        `states` lists the states that the peer's configuration has gone through. `past` holds those of the local
-        configuration.
+        The ancestor is the last configuration that both nodes had. `states` lists the peer's earlier configurations, and
+        `past` holds this node's.
         """
         noted = self._shared.get(node)
         if noted is None or not includes_state(states, noted.state):
             known = past.newest_shared_ancestor(states)
             if known is not None:
                 return known
-        # If no shared configuration is recorded for this peer, use the default entry for all peers that have none.
-        # The default entry is correct, because the saved configuration has not changed since this node last met the peer.
+        # A peer without an entry of its own gets the default entry, or else the configuration that this node started with.
+        # That configuration has not changed since this node last met the peer, so it is the one that they shared.
         return (noted or self._shared.get(UNLISTED_NODES_ID, self._present)).configuration
 
     def state_for_journal(self) -> tuple[tuple[SharedConfiguration, ...], tuple[OverwrittenDocument, ...]]:
-        """Return the merge data to store in the next journal record: configurations shared with peers, and overwritten local
-        CIBs.
+        """Return what the next journal record must save for later merges: (shared configurations, overwritten local CIBs).
 
-        Together they are limited to KEPT_MERGE_BASES_BYTES_MAX, because release 0.3.0 refuses larger records. Overwritten CIBs
-        have priority, then the newest shared configurations.
+        Release 0.3.0 refuses larger records, so both together are limited to KEPT_MERGE_BASES_BYTES_MAX. Overwritten CIBs have
+        priority, then the newest shared configurations.
         """
         left = KEPT_MERGE_BASES_BYTES_MAX
         overwritten = []
@@ -264,8 +263,8 @@ def first_version_after_reservation(version: Version) -> Version:
 class JournalWritePlanner:
     """Decides whether each record is appended to the journal or starts a new file.
 
-    Invariants: the records' serial numbers increase. The size that this object tracks is the journal file's size, or 0 if a
-    new file is needed.
+    Invariants: the records' serial numbers increase. `_size_bytes` is the size of the journal file, or 0 if the next record
+    must start a new file.
     """
 
     def __init__(self, recovered: RecoveredRecord | None) -> None:
@@ -273,11 +272,11 @@ class JournalWritePlanner:
         self._size_bytes = 0
         if recovered is not None:
             self._serial = recovered.serial
-            if not recovered.lost_bytes:  # A damaged journal file is never appended to: leaving the size at 0 starts a new file.
+            if not recovered.lost_bytes:  # For a damaged file the size stays 0, so the next record starts a new file.
                 self._size_bytes = recovered.size_bytes
 
     def start_new_file(self) -> None:
-        """Make the next record start a new file, because the content of the current file is unknown."""
+        """Make the next record start a new journal file. Call this when it is unknown what the current file contains."""
         self._size_bytes = 0
 
     def write(self, saved: JournalPayload) -> Append | Rewrite:

@@ -1,7 +1,7 @@
 """Parses environment files in /etc/default and /etc/sysconfig as systemd does, including the settings of `sbd`.
 
-As in sbd(8), "Configuration via environment", options in SBD_OPTS override the other variables. These timeouts apply only to
-diskless SBD. With a disk, the timeouts in its header apply.
+As in sbd(8), "Configuration via environment", options in SBD_OPTS override the other variables. The watchdog timeout in the
+file applies only to diskless SBD. With a disk, the timeouts in the disk's header apply.
 """
 
 from __future__ import annotations
@@ -110,7 +110,10 @@ class SbdSettings:
 
 
 def parse_sbd_settings(text: str, file: str = SBD_SETTINGS_FILES[0]) -> SbdSettings:
-    """Parse the text of /etc/default/sbd. Empty text yields the defaults. Raise Refused (78) if `sbd` would reject it."""
+    """Parse the text of /etc/default/sbd. Empty text yields the defaults.
+
+    Raise Refused with exit code 78 if `sbd` would reject the settings.
+    """
     return sbd_settings_from_variables(read_environment(text), file)
 
 
@@ -155,7 +158,10 @@ def with_command_line_options(
 
 
 def _fields_for_option(option: str, value: str, origin: str) -> dict[str, Any]:
-    """Return the settings fields that one option changes. Logging options and those handled by the caller change none."""
+    """Return the `SbdSettings` fields that one `sbd` command-line option sets, by field name.
+
+    The result is empty for logging options, and for the options that `with_command_line_options` handles itself.
+    """
     match option:
         case "-s":
             return {"disk_wait_s": _parse_numeric_option(option, value, origin), "is_wait_chosen": True}

@@ -53,8 +53,9 @@ class _OpenstackStartBlocker(Enum):
 
 @dataclass(frozen=True, slots=True)
 class _WaitReason:
-    """The reason why the start of `address` must wait for OpenStack. `subject` names the starting node, the lost nodes or the
-    other user of the address.
+    """The reason why the start of the failover IP `address` must wait for OpenStack.
+
+    Depending on `code`, `subject` names the node that is to start the IP, the lost nodes, or whoever else uses the address.
     """
 
     code: _OpenstackStartBlocker
@@ -118,8 +119,10 @@ class CloudStartGate:
         return tuple(sorted(self._since_us))
 
     def delay_if_needed(self, root: Element, start: ExecuteAction) -> bool:
-        """Return True if the start must wait for OpenStack. A waiting start is queued until `release_due_starts`
-        releases or withdraws it."""
+        """Hold back the start of a failover IP if OpenStack is not ready for it, and return True in that case.
+
+        The start stays queued until `release_due_starts` releases or withdraws it.
+        """
         action = start.action
         if action.operation != "start" or tuple(action.agent) != FAILOVER_IP or not cib_queries.openstack_mode(root):
             return False
@@ -188,10 +191,10 @@ class CloudStartGate:
         return None
 
     def _drop_outdated_state(self, root: Element) -> None:
-        """Forget the cached OpenStack facts that no longer apply.
+        """Forget the stored OpenStack reports and waiting times that no longer apply.
 
-        These are the blocked ports of nodes that have returned, the address owners unless openstack-mode is exclusive, and the
-        records of waits that have ended.
+        A blocked port no longer matters once its node has returned. Which port owns an address matters only if openstack-mode
+        is exclusive. A start's waiting time is forgotten once OpenStack is ready for that start.
         """
         mode = cib_queries.openstack_mode(root)
         gone = lost_node_names(root) if mode == "fenced" else frozenset()
@@ -255,9 +258,9 @@ write.
 
 
 class OpenstackUpdates:
-    """Sends the desired address assignments to the openstack package whenever they change.
+    """Tells the code that updates OpenStack which node should have which failover IP, whenever that changes.
 
-    If `openstack-cloud` is not set, this class costs only one property lookup per configuration change.
+    If the cluster property `openstack-cloud` is not set, this class costs only one property lookup per configuration change.
     """
 
     def __init__(self, identity: LocalNodeIdentity, managers: PresentManagers) -> None:
@@ -267,15 +270,15 @@ class OpenstackUpdates:
         self._id_retry_at_us = 0
         self._config_without_cloud: tuple[Cib, int] | None = None
         self._last_inputs: tuple[object, ...] | None = None
-        """The inputs of the last `refresh` call. Most events change none of them, so the work can be skipped."""
+        """The inputs of the last `refresh` call. Most events change none of them, and `refresh` then returns at once."""
 
     def refresh(
         self, now_us: int, cib: Cib, propose: Callable[[tuple[Operation, ...]], None], starting: Starting = ()
     ) -> tuple[CloudConfigured, ...]:
-        """Return a Configured event for the openstack package if the desired state has changed since the last call.
+        """Return a `CloudConfigured` event if what the cluster needs from OpenStack has changed since the last call.
 
-        If the cluster has no OpenStack id yet, `propose` is called to write one. `starting` lists (address, node) for the
-        starts that wait for the cloud.
+        If the CIB has no id for this cluster in OpenStack yet, the callback `propose` is used to write one. `starting` lists
+        (failover IP, node) for each start that waits for OpenStack.
         """
         if (
             self._config_without_cloud is not None
@@ -290,7 +293,8 @@ class OpenstackUpdates:
             return ()
 
         self._last_inputs = asked
-        # A partition with only half of the votes (two_node or a tie-breaker) cannot be sure that the other half is inactive.
+        # `is_sure` means that no other partition can be active.
+        # A quorum of only half the votes (two_node or a tie-breaker) does not guarantee that.
         is_sure = quorum is not None and quorum.quorate and (quorum.is_sole or 2 * quorum.votes > quorum.expected_votes)
         desired = wanted_addresses.read_desired_state(root, is_sure=is_sure, starting=starting)
         if desired is None and self._last is None:
@@ -306,7 +310,8 @@ class OpenstackUpdates:
                 # Clear the cached inputs, so that the next `refresh` runs in full and can retry writing the cluster's id.
                 self._last_inputs = None
             if coordinates and now_us >= self._id_retry_at_us:
-                # Write a random cluster id, which tells this cluster's Neutron ports from those of a cluster of the same name.
+                # Give the cluster a random id, because another cluster in the same cloud may have the same name.
+                # The id marks the Neutron ports that belong to this cluster.
                 self._id_retry_at_us = now_us + CLUSTER_ID_RETRY_US
                 propose(
                     (

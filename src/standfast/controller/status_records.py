@@ -83,9 +83,10 @@ def node_state(node: NodeKey, node_name: str, content: str = "", *, member: bool
 
 
 def set_node_state(node: NodeKey, name: str, **values: str) -> Operation:
-    """Return an operation that sets `values` on a node_state element.
+    """Return an operation that sets the XML attributes `values` on a node's node_state element.
 
-    With no values it changes nothing. A node proposes such an operation to tell the other members the time on its clock.
+    With no `values`, the operation changes nothing. A node sends such an empty change only for its timestamp, which shows the
+    node's clock to the other members.
     """
     return _modify_operation("status", f"<node_state{format_xml_attributes({'id': str(node), 'uname': name, **values})}/>")
 
@@ -104,11 +105,15 @@ def node_join_operations(
     standby: str = "",
     origin: str = "",
 ) -> tuple[Operation, ...]:
-    """Return the operations with which a node marks itself online and replaces its history with the XML in `resources`.
+    """Return the operations with which a joining node marks itself online and replaces its resource history in the CIB.
+
+    `resources` is the XML of the new history. `origin`, if given, is stored as the history's crm-debug-origin.
 
     On a fresh start (`is_new_start`), all transient attributes are deleted, and the standby attribute is set to `standby` if
-    that is given. After a manager restart or a partition (`forgets_failures`), only the fail counts are deleted. Promotion
-    scores must stay, or promoted resources would be demoted. `origin`, if given, is stored as the history's crm-debug-origin.
+    that is given.
+
+    After a manager restart or a network partition (`forgets_failures`), only the fail counts are deleted. Promotion scores
+    must stay, or promoted resources would be demoted.
     """
     where = _node_state_xpath(node)
     drop = [f"{where}/lrm"]
@@ -192,7 +197,10 @@ class HistoryRecord:
 
 
 StatusChange = Operation | HistoryRecord
-"""A change that the controller proposes: a plain CIB operation, or a history record that can be merged with its neighbours."""
+"""A change to the CIB's status section: either a ready CIB operation, or new resource history entries (`HistoryRecord`).
+
+`as_operations` combines consecutive history records into fewer CIB operations.
+"""
 
 
 def as_operations(changes: Iterable[StatusChange]) -> tuple[Operation, ...]:
@@ -253,7 +261,11 @@ def delete_history_entry(node: NodeKey, resource: str, entry: str) -> Operation:
 
 
 def delete_degraded_entries(node: NodeKey, resource: str, operation_key: str) -> Operation:
-    """Return an operation that deletes the degraded results of a cancelled operation (`lrm_rsc_op.is_degraded_entry_of`)."""
+    """Return a CIB operation that deletes the history entries in which a resource operation returned a "degraded" exit code.
+
+    The entries must go when that resource operation is cancelled. Otherwise an old entry would become the resource's latest
+    result (see `lrm_rsc_op.is_degraded_entry_of`).
+    """
     is_degraded = " or ".join(f"@rc-code='{int(rc)}'" for rc in DEGRADED_EXIT_CODES)
     entry = f"lrm_rsc_op[@operation_key='{operation_key}'][@op-status='{int(OpStatus.DONE)}'][{is_degraded}]"
     where = f"{_node_state_xpath(node)}/lrm/lrm_resources/lrm_resource[@id='{resource}']/{entry}"
@@ -300,7 +312,7 @@ def set_cluster_properties(options: Iterable[tuple[str, str]], ids: Mapping[str,
 
 
 HOLD_DOWN_S, HOLD_DOWN_S_MAX = 60, 1800
-"""The minimum and maximum time after a node has rejoined during which no service moves back to it (local_node.py)."""
+"""The shortest and longest time for which services are kept from moving back to a node that has rejoined (local_node.py)."""
 CLOCK_SKEW_TOLERANCE_S = 60
 """A timestamp is corrected only if it is more than this many seconds in the future (docs/operations.md)."""
 LAST_FAILURE_PREFIX = "last-failure-"
@@ -347,7 +359,8 @@ def _reset_future_failure_time(state: Element, resource: str, now_s: int) -> lis
         changed = entry.get("last-rc-change", "")
         if entry.get("operation_key") != failure.get("operation_key") or not changed.isdecimal():
             continue
-        # Match the entry by its old timestamp too, so that a newer result that replaces it meanwhile is not changed.
+        # Select the history entry by its old timestamp as well as its id.
+        # A newer result may replace the entry before this change is applied, and must keep its own timestamp.
         xpath = f"{_node_state_xpath(state.get('id', ''))}/{history}[@id='{entry.get('id')}'][@last-rc-change='{changed}']"
         moved = xml_element_text("lrm_rsc_op", last_rc_change=max(0, int(changed) - ahead_s))
         out.append(Operation(OpKind.MODIFY, xpath=xpath, xml=moved))
@@ -398,13 +411,13 @@ def mark_remote_offline(node_name: str, *, is_removed: bool) -> tuple[Operation,
 
 
 def repair_remote_node_list(root: Element) -> tuple[Operation, ...]:
-    """Return the operations that bring the remote nodes in `<nodes>` in line with the status and the resources.
+    """Return the operations that add missing remote nodes to the CIB's `<nodes>` section and remove obsolete ones.
 
     A connected remote node is added back if a configuration change removed it.
 
-    A remote node whose connection resource was deleted is removed once it is offline. It is also removed if no member has any
-    history for that connection resource. That covers a dead host, which was never marked offline because its connection needed
-    no stop.
+    A remote node is obsolete if its connection resource was deleted. The node is removed once it is offline, or once no member
+    has any history for that resource. The second case covers a dead host, which was never marked offline because its
+    connection needed no stop.
     """
     known = cib_queries.remote_nodes(root)
     out: list[Operation] = []
@@ -458,12 +471,12 @@ def record_membership(root: Element, managers: PresentManagers, cluster_name: st
         if managers.is_fenced(node) and not cib_queries.is_offline(root, node, member=member):
             out += mark_fenced(
                 str(node), name, member=False
-            )  # This manager was fenced, but has reappeared without knowing it, so mark it as fenced again.
+            )  # The node was fenced, yet the CIB shows it as online again, so mark it as fenced once more.
         elif node not in managers.present_node_ids and not cib_queries.is_offline(root, node, member=member):
             expected = cib_queries.expected_state(root, node)
             if not (option_value(root, "fencing-enabled") == "true" or cib_queries.openstack_mode(root) == "fenced"):
-                # Without fencing, a lost node may still be running, so leave its `expected` state in the CIB unchanged.
-                # DRBD's fence-peer handler would read expected="down" as a clean shutdown.
+                # Fencing is off, so a lost node may still be running, and its `expected` state in the CIB must stay as it is.
+                # DRBD's fence-peer handler would mistake expected="down" for a clean shutdown.
                 if member or not expected:
                     expected = "down"
                 out += mark_absent(node, name, member=member, expected=expected)
@@ -477,8 +490,10 @@ def record_membership(root: Element, managers: PresentManagers, cluster_name: st
 
 
 def _update_out_of_cluster_attribute(root: Element, managers: PresentManagers) -> Iterator[Operation]:
-    """Yield an operation that sets OUT_OF_CLUSTER_ATTRIBUTE on this node if its cluster layer is down. Otherwise
-    clear it on all nodes."""
+    """Yield the operations that record in a node attribute whether this node has lost its connection to Corosync or etcd.
+
+    While the connection is down, OUT_OF_CLUSTER_ATTRIBUTE is set on this node. Otherwise it is deleted from all nodes.
+    """
     local = managers.local
     if managers.quorum is not None and NO_CLUSTER_LAYER_FLAG in managers.quorum.flags:
         yield set_transient_attribute(local, managers.name(local), OUT_OF_CLUSTER_ATTRIBUTE, "true")
@@ -509,10 +524,10 @@ def repair_node_list(root: Element, managers: PresentManagers) -> tuple[Operatio
 
 
 def restore_member_states(root: Element, managers: PresentManagers) -> tuple[Operation, ...]:
-    """Return the operations that restore the node_state of present members that the status section does not show as online.
+    """Return the operations that mark running members as online again after a change to the CIB's status section lost them.
 
-    Each member restores its own state and history too, but that takes a moment. A plan that was made in the meantime would
-    consider these members lost, and fence them.
+    Each member also restores its own state and history, but that takes a moment. Meanwhile the scheduler would consider those
+    members lost, and fence them.
     """
     lacking = sorted(set(managers.present_node_ids) - cib_queries.online_nodes(root))
     found = [node_state(node, managers.name(node), member=True, manager=True) for node in lacking]
@@ -549,9 +564,9 @@ def update_builtin_cluster_options(root: Element, cluster_name: str) -> tuple[Op
 
 
 def set_have_watchdog(root: Element, *, is_fed: bool) -> tuple[Operation, ...]:
-    """Return the operation that updates have-watchdog to match this host, if it differs.
+    """Return the operation that sets the cluster option have-watchdog to `is_fed`, or nothing if it has that value already.
 
-    As in Pacemaker, the coordinator's value applies to the whole cluster.
+    `is_fed` is True if this host's watchdog is in use. As in Pacemaker, the coordinator's value applies to the whole cluster.
     """
     value = "true" if is_fed else "false"
     if cib_queries.cluster_option(root, "have-watchdog", "") == value:
@@ -571,7 +586,8 @@ def _set_cluster_options(root: Element, options: list[tuple[str, str]]) -> tuple
 def set_watchdog_timeout(root: Element, node_name: str, resets_in_s: int) -> tuple[Operation, ...]:
     """Return the operations that store this node's watchdog timeout as a node attribute, if the value has changed.
 
-    A `resets_in_s` of 0 means that no reset is guaranteed, and deletes the attribute.
+    `resets_in_s` is the time within which the watchdog resets a hung node. The value 0 means that no reset is guaranteed, and
+    deletes the attribute.
     """
     node = next((each for each in root.iterfind("configuration/nodes/node") if each.get("uname") == node_name), None)
     value = str(resets_in_s or "")

@@ -236,10 +236,10 @@ def _serialize_element(element: etree._Element) -> str:
 
 
 def _merge_base_for_cluster_values(new: etree._Element | None) -> etree._Element | None:
-    """Return the common ancestor to use in a three-way merge of an object, `new`, that the cluster created by itself.
+    """Return a common ancestor for merging the object `new`, which the cluster created by itself, with a user's version of it.
 
-    The ancestor is a copy of `new` without the values that the cluster wrote, so that those values cause no merge conflict.
-    Return None if `new` is not such an object.
+    An example is a `node` entry that both added at the same time. The ancestor is a copy of `new` without the values that the
+    cluster wrote, so that those values cause no conflict. Return None if `new` holds anything that the cluster did not write.
     """
     rest = None if new is None else _without_cluster_written_values(new)
     if rest is None or len(rest):

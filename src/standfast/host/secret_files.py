@@ -72,7 +72,7 @@ def read_secret(folder: Path, owner: str, name: str) -> str:
 
 
 def write_secret(folder: Path, owner: str, name: str, value: str) -> tuple[Path, ...]:
-    """Store a new version of a secret, readable only by root, and return the files in Pacemaker's format.
+    """Store a new version of a secret, readable only by root, and return the paths of its value file and its .sign file.
 
     Raise Refused if the value is too large, and OSError if the files cannot be written.
     """
@@ -92,7 +92,10 @@ def delete_secret(folder: Path, owner: str, name: str) -> tuple[Path, ...]:
 
 
 def store_secret_version(folder: Path, key: SecretKey, version: SecretVersion, data: bytes) -> tuple[Path, ...]:
-    """Store this version of a secret, which may be its deletion, and return the files in Pacemaker's format. Raises OSError."""
+    """Write the given version of a secret to disk, or delete the secret if that version is a deletion.
+
+    Return the paths of the secret's value file and its .sign file. Raise OSError if they cannot be changed.
+    """
     path = _secret_path(folder, *key)
     files = (path, _checksum_path(path))
     record = {_version_path(folder, key): f"{version.stamp_us} {version.digest}\n".encode()}
@@ -109,7 +112,10 @@ def store_secret_version(folder: Path, key: SecretKey, version: SecretVersion, d
 
 
 def read_secret_with_version(folder: Path, key: SecretKey) -> tuple[SecretVersion, bytes] | None:
-    """Return the version and value of a secret or of its deletion. Return None if the secret is missing or damaged."""
+    """Return the version and value of a secret, or None if the secret is missing or damaged.
+
+    For a deleted secret, return the version that records the deletion, and an empty value.
+    """
     recorded = _recorded_version(folder, key)
     try:
         data = read_secret(folder, *key).encode(errors="surrogateescape")
@@ -126,7 +132,10 @@ def read_secret_with_version(folder: Path, key: SecretKey) -> tuple[SecretVersio
 
 
 def stored_versions(folder: Path) -> dict[SecretKey, SecretVersion]:
-    """Return the versions of the intact secrets and of the deletions. Beyond SECRETS_MAX, the oldest deletions are omitted."""
+    """Return the version of each secret on this host, including deleted secrets but not damaged ones.
+
+    If there are more than SECRETS_MAX, the oldest deleted secrets are left out first.
+    """
     keys = sorted({*_secret_keys_in_folder(folder), *_secret_keys_in_folder(folder / VERSIONS_FOLDER)})
     found = [(key, stored[0]) for key in keys if (stored := read_secret_with_version(folder, key)) is not None]
     found.sort(key=lambda each: (each[1].is_deleted, -each[1].stamp_us))
@@ -151,12 +160,13 @@ def _recorded_version(folder: Path, key: SecretKey) -> SecretVersion | None:
 
 
 def _next_version_timestamp_us(folder: Path, key: SecretKey) -> int:
-    """Return a timestamp for a secret's new version that is later than the stored version's, even if this host's clock is
-    behind.
+    """Return the timestamp for a new version of a secret.
+
+    The result is later than the stored version's timestamp, even if this host's clock is behind.
     """
     recorded = _recorded_version(folder, key)
-    # The new timestamp must exceed the recorded one by 2, not by 1.
-    # If another tool has overwritten the secret, that value already counts as the recorded timestamp plus 1.
+    # If another tool has overwritten the secret, that tool's value counts as having the recorded timestamp plus 1.
+    # The new version must be newer than that value too, so add 2.
     lowest_us = 1 if recorded is None else recorded.stamp_us + 2
     return max(time.time_ns() // 1000, lowest_us)
 

@@ -31,8 +31,9 @@ RECONCILE_ROUNDS_MAX = 4
 OVN_DEVICE_OWNER = "network:distributed"
 """The device_owner of ML2/OVN's metadata ports. Such a port shows that the network uses OVN."""
 DHCP_OWNER, OVN_DEVICE = "network:dhcp", "ovnmeta-"
-"""The device_owner of a DHCP agent's port, and the device_id prefix of OVN's metadata ports. Old releases of ML2/OVN give
-their metadata ports that same device_owner.
+"""The device_owner of a DHCP agent's port, and the device_id prefix of OVN's metadata ports.
+
+Old releases of ML2/OVN also mark their metadata ports as "network:dhcp", so only the prefix tells the two kinds apart.
 """
 
 
@@ -49,9 +50,10 @@ class FailedRead:
 class CloudSnapshot:
     """The state of the cloud as read for `crm openstack status` and `doctor`.
 
-    Networks, groups and servers are raw API objects by id. `floating` holds the floating IPs of the relevant ports, or of the
-    whole project. `strangers` are the networks' ports that belong to no node. `denied` is the error of a forbidden trial
-    write.
+    - `networks`, `groups` (security groups) and `servers`: the raw API objects, by id.
+    - `floating`: the floating IPs of the cluster's ports, or of the whole project.
+    - `strangers`: the ports in the nodes' networks that belong to no cluster node.
+    - `denied`: Neutron's error message if a test showed that this user may not set allowed address pairs.
     """
 
     outcome: RoundOutcome = field(default_factory=RoundOutcome)
@@ -74,8 +76,10 @@ class CloudSnapshot:
 
 
 def read_cloud_snapshot(desired: DesiredState, cache: CloudCache, *, is_deep: bool) -> Batches[CloudSnapshot]:
-    """Read the state of the cloud. With `is_deep`, also read what `crm openstack doctor` needs, and send a write that changes
-    nothing to test whether this user may set allowed address pairs.
+    """Read the state of the cloud for `crm openstack status`.
+
+    With `is_deep`, also read what `crm openstack doctor` needs. That includes a test whether this user may set allowed address
+    pairs, made with a write that changes nothing.
     """
     found = CloudSnapshot()
     looking = ReconcileRound(desired, cache, is_thorough=True)
@@ -147,7 +151,8 @@ def _record_reply(snapshot: CloudSnapshot, request_name: str, request: HttpReque
             snapshot.denied = neutron_api.error_text(reply)
         return
     if request_name in ("quota", "version") and answer is not ResponseVerdict.DONE:
-        # Ignore these failed reads. No finding depends on Nova's version, and often only administrators may read the quota.
+        # Do not report that the quota or Nova's version could not be read.
+        # Often only administrators may read the quota, and no diagnosis depends on the version.
         return
     if answer is not ResponseVerdict.DONE or reply.body is None:
         snapshot.unread.append(
@@ -241,8 +246,9 @@ def _port_status(port: Port, snapshot: CloudSnapshot) -> Json:
 
 
 def _address_status(desired: DesiredState, desired_address: DesiredAddress, snapshot: CloudSnapshot, refused: set[str]) -> Json:
-    """Return the JSON status of one address. An address in `refused` is reported as having no port of its own, because the
-    Neutron port that has it belongs to someone else.
+    """Return the status of one failover IP in the cloud, as JSON.
+
+    `refused` holds the addresses whose Neutron port belongs to someone else. They are reported as having no port of their own.
     """
     seen = snapshot.outcome.seen
     home = home_network_of(desired_address, desired, seen)
@@ -295,7 +301,7 @@ def floating_ip_of(port: Port | None, address: str, snapshot: CloudSnapshot) -> 
 
 
 def detached_floating_ips(desired: DesiredState, address: str, snapshot: CloudSnapshot) -> list[FloatingIp]:
-    """Return the floating IPs that were detached from `address` and are not yet reattached."""
+    """Return the floating IPs that this cluster detached from the failover IP `address` and has not yet reattached."""
     return [item for item in snapshot.floating if item.detached_from_address(desired.cluster) == address]
 
 
@@ -313,8 +319,9 @@ class ReconcileResult:
 
 
 def reconcile_until_stable(desired: DesiredState, *, is_thorough: bool = False) -> Batches[ReconcileResult]:
-    """Read and correct the cloud's ports repeatedly until a pass finds nothing to change, so that success is confirmed by a
-    read.
+    """Repeat reading and correcting the Neutron ports until a pass finds nothing left to change.
+
+    That last pass confirms that the changes have taken effect.
     """
     done, memory = ReconcileResult(), CloudCache()
     for _ in range(RECONCILE_ROUNDS_MAX):
@@ -324,7 +331,7 @@ def reconcile_until_stable(desired: DesiredState, *, is_thorough: bool = False) 
             done.troubles = [api_outage_report(outcome)]
             return done
         done.troubles = [trouble.report for trouble in outcome.troubles]
-        # Stop if nothing needed changing, or if every change was rejected, because another pass would only repeat them.
+        # Stop if this pass had nothing to change, or if Neutron rejected all of its changes and would reject them again.
         if not outcome.writes or (done.troubles and not outcome.done):
             return done
     what = "the cloud's ports keep changing"

@@ -1,4 +1,8 @@
-"""The OpenStack part of one node: its identity in the cloud, and, on the coordinator, the reconciler."""
+"""Runs one node's OpenStack tasks.
+
+Every node publishes its cloud identity: its Nova server id and its Neutron ports. The coordinator also runs the reconciler,
+which updates the ports to match the failover IPs.
+"""
 
 from __future__ import annotations
 
@@ -28,9 +32,10 @@ IDENTITY_PUBLISH_INTERVAL_US = 10 * US_PER_S
 
 @dataclass(frozen=True, slots=True)
 class CloudConfigured:
-    """Event: what the CIB asks for in OpenStack, and whether this node is the one that updates the Neutron ports.
+    """Event: the OpenStack settings or failover IPs in the CIB have changed, or this node's role has.
 
-    The desired state is None if the cluster property `openstack-cloud` is not set.
+    `desired` is the state that the cloud should have, or None if the cluster property `openstack-cloud` is not set.
+    `coordinates` is True if this node, named `local`, is the one that updates the Neutron ports.
     """
 
     desired: DesiredState | None
@@ -47,8 +52,10 @@ class CloudIdentityRead:
 
 @dataclass(frozen=True, slots=True)
 class ReadCloudIdentity:
-    """Effect: read this host's identity from the kernel and the config drive or metadata service.
-    `CloudIdentityRead` always follows."""
+    """Effect: read this host's server id and network ports from the kernel and the config drive or metadata service.
+
+    The answer always arrives as a `CloudIdentityRead` event.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,9 +80,12 @@ CloudEffect = (
 
 
 class OpenStack:
-    """Publishes this node's cloud identity and drives the reconciler. It is idle unless `openstack-cloud` is set.
+    """The state machine that publishes this node's server id and ports, and runs the reconciler that updates Neutron.
 
-    The controller turns `PublishCloudIdentity` into node attributes. Invariant: at most one `ReadCloudIdentity` is outstanding.
+    It is idle unless the cluster property `openstack-cloud` is set. The controller stores what `PublishCloudIdentity`
+    publishes as node attributes.
+
+    Invariant: at most one `ReadCloudIdentity` is unanswered.
     """
 
     def __init__(self, seed: int) -> None:

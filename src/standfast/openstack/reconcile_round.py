@@ -48,8 +48,10 @@ from standfast.openstack.wanted_addresses import AddressAllowMode, DesiredState
 WRITE_BATCHES_PER_ROUND_MAX = 8
 DVR_DEVICE_OWNER = "network:router_interface_distributed"
 STALE_READS_MAX = 5
-"""Ignore at most this many consecutive reads that return outdated port revisions. After that, assume that Neutron's database
-was restored from a backup.
+"""How many reads in a row are rejected because they show an older revision of a port than an earlier read or write did.
+
+Such reads normally come from a lagging database replica. If they persist, Neutron's database was probably restored from a
+backup, so they are accepted.
 """
 T = TypeVar("T")
 
@@ -59,10 +61,11 @@ class _OutageError(Exception):
 
 
 class ReconcileRound:
-    """One pass that reads the cloud and brings it to the `desired` state. It updates the caller's `memory`.
+    """One reconciliation pass: reads the Neutron ports, and changes them to match the `desired` state.
 
-    `is_thorough` also searches for our obsolete ports. `blocked` lists (address, node) pairs to skip. `local` is the
-    coordinator's name. It is "" for a command-line tool, which never fences lost nodes.
+    The pass updates `cache`, which the caller keeps between passes. A thorough pass (`is_thorough`) also rereads cached data,
+    and searches for ports that this cluster created but no longer needs. `blocked` lists the (address, node) pairs to leave
+    unchanged. `local` is the coordinator's node name. It is "" for a command-line tool, which never fences lost nodes.
     """
 
     def __init__(
@@ -107,7 +110,7 @@ class ReconcileRound:
         if not self.desired.nodes:
             return
         memory, seen = self.memory, self.outcome.seen
-        if self._is_thorough:  # A thorough pass reads again the cached data that other clients may have changed.
+        if self._is_thorough:  # Drop the cached data that other OpenStack users may have changed.
             memory.server_of_name.clear()
             memory.ports_of_server.clear()
             memory.unguarded = {own: revision for own, revision in memory.unguarded.items() if revision is not None}
@@ -132,8 +135,8 @@ class ReconcileRound:
         ]
         if missing:
             more.append(neutron_api.list_ports_with_addresses(missing))
-        # Also list all ports that this cluster created for failover IPs.
-        # Some name their address only in the description, so a search by address does not find them.
+        # Also list all ports that this cluster created to reserve its failover IPs.
+        # A search by IP address misses some of those ports, because they have the address only in their description.
         if self._is_thorough or missing:
             more.append(neutron_api.list_ports("device_id", [self.desired.cluster], ("device_owner", VIP_DEVICE_OWNER)))
         answers = yield from self._send_reads(more)
@@ -147,7 +150,10 @@ class ReconcileRound:
         self._record_address_ports(ports)
 
     def _reject_stale_port_revisions(self, ports: Iterable[Port]) -> None:
-        """Raise _OutageError if a port's revision is lower than one seen before, which indicates a lagging replica."""
+        """Abort this pass with _OutageError if Neutron shows an older revision of a port than it did before.
+
+        Such an answer comes from a lagging database replica.
+        """
         newest = self.memory.newest
         old = next((port for port in ports if port.revision is not None and port.revision < newest.get(port.id, 0)), None)
         if old is not None and self.memory.lags < STALE_READS_MAX:
@@ -155,13 +161,13 @@ class ReconcileRound:
             why = f"port {old.id} is shown with revision {old.revision} after {newest[old.id]}: the API returns stale data"
             raise self._record_outage(ResponseVerdict.UNKNOWN, Reply(detail=why))
         self.memory.lags = 0
-        # Remember each port's highest known revision, which may come from a write made after this read.
-        # If outdated reads persist, Neutron's database was probably restored from a backup, so trust this read instead.
+        # Remember the highest revision seen for each port, to recognise outdated reads later.
+        # If reads stay outdated, Neutron's database was probably restored from a backup, so forget the higher revisions.
         believed = {} if old is not None else newest
         self.memory.newest = {port.id: max(port.revision or 0, believed.get(port.id, 0)) for port in ports}
 
     def _find_servers(self) -> Batches[None]:
-        """Look up in Nova, by name, the servers of nodes that have not reported their identity."""
+        """Ask Nova for the server ids of the nodes that have not reported their own. The servers are looked up by node name."""
         names = [node.name for node in self.desired.nodes if not node.server and not node.nics]
         if not names or self.memory.server_of_name:
             return
@@ -196,7 +202,7 @@ class ReconcileRound:
         ]
 
     def _assign_ports_to_nodes(self, ports: dict[str, Port]) -> None:
-        """Assign the ports that were read to their nodes."""
+        """Work out which of the Neutron `ports` belong to each cluster node, by port id, MAC address or server id."""
         seen, memory = self.outcome.seen, self.memory
         by_mac = {port.mac: port.id for port in ports.values() if port.owner != VIP_DEVICE_OWNER}
         for node in self.desired.nodes:
@@ -220,9 +226,10 @@ class ReconcileRound:
             del memory.departed[key]
 
     def _with_inferred_port_security(self, port: Port) -> Port:
-        """Return `port` with `has_port_security` set to False if that is known only from a rejected write.
+        """Return `port`, marked as having no port security if an earlier write revealed that.
 
-        This is for clouds that do not report port security. The inference holds until the port's revision changes.
+        Some clouds do not report whether a port has port security. That shows only when Neutron rejects a write of allowed
+        address pairs. The conclusion holds until the port's revision changes.
         """
         is_known = port.has_port_security is None and port.id in self.memory.unguarded
         return replace(port, has_port_security=False) if is_known and self.memory.unguarded[port.id] == port.revision else port
@@ -233,8 +240,9 @@ class ReconcileRound:
             self.memory.subnets[network] = tuple(subnet for subnet in subnets if subnet.network == network)
 
     def _record_address_ports(self, ports: dict[str, Port]) -> None:
-        """Record which of `ports` have each failover IP, and detect the addresses that another client removed from the nodes'
-        ports.
+        """Record, for each failover IP, which of the Neutron `ports` have that address.
+
+        Also detect the failover IPs that another OpenStack user has removed from a node's port.
         """
         seen, memory = self.outcome.seen, self.memory
         networks = seen.networks
@@ -305,8 +313,9 @@ class ReconcileRound:
             seen.strangers = tuple(port for port in neutron_api.parse_ports(body) if port.id not in seen.ports)
 
     def _run_batches(self, steps: Batches[T]) -> Batches[T]:
-        """Send each batch of HTTP requests that the generator `steps` yields, and return its result. Raise _OutageError if the
-        API is down.
+        """Run the generator `steps`, sending each batch of HTTP requests that it yields, and return the generator's result.
+
+        Raise _OutageError if the OpenStack API is down.
         """
         try:
             batch = next(steps)
@@ -401,8 +410,8 @@ class ReconcileRound:
             )
         else:
             if verdict is ResponseVerdict.FULL and isinstance(action, SetPortAddresses) and action.gives:
-                # The port already has the maximum number of allowed address pairs.
-                # Report that problem only for the addresses that were to be added.
+                # Neutron refused the update because the port would have too many allowed address pairs.
+                # Report that problem for the addresses to be added, but not for the addresses to be removed.
                 action = replace(action, takes=())
             for ip, node in _affected_addresses_and_nodes(action):
                 self._record_problem(ip, node, cloud_reports.rejection_error(action, verdict, reply))
@@ -489,10 +498,10 @@ class ReconcileRound:
     # ---- routers that do not listen to announcements ----------------------------------------------------------------
 
     def _refresh_dvr_arp_entries(self) -> Batches[None]:
-        """Update the port description of each node that has just received a failover IP, so that distributed routers send
-        traffic to it.
+        """Make distributed routers (ML2/OVS with DVR) send each failover IP's traffic to the node that has just taken the IP.
 
-        Distributed routers (ML2/OVS with DVR) keep permanent ARP entries, which point to the most recently updated port.
+        Such routers keep permanent ARP entries, which point to the most recently updated port. This method therefore changes
+        the description of that node's port.
         """
         is_dvr = self.desired.dvr == "true" or (self.desired.dvr == "auto" and self.memory.is_dvr is True)
         if self.desired.mode is AddressAllowMode.EXCLUSIVE or not is_dvr:
@@ -516,8 +525,8 @@ class ReconcileRound:
                 self.outcome.seen.replace(neutron_api.parse_written_port(reply.body))
             elif answer in OUTAGE_VERDICTS:
                 raise self._record_outage(answer, reply)
-            # The update failed because another client changed the port at the same time.
-            # No retry is needed, because any change to the port refreshes the routers' ARP entries.
+            # Neutron rejected a port update, for example because another client changed the port at the same time.
+            # Record none of the updates as done, so that they are sent again.
             else:
                 touched.clear()
 
@@ -537,8 +546,9 @@ class ReconcileRound:
             yield from self._refresh_dvr_arp_entries()
 
     def _read_subnets_again(self) -> Batches[None]:
-        """Refresh the cached subnets if this is a thorough pass. This is not urgent, so it runs after all changes have been
-        made.
+        """Reread the cached subnets from Neutron, but only if `is_thorough` was set.
+
+        This is not urgent, so it runs after all changes have been made.
         """
         known = [network for network in self.memory.subnets if network not in self._fresh_subnets]
         if self._is_thorough and known:

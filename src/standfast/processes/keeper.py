@@ -61,9 +61,9 @@ class AddressKeeper:
         self._manager_prepares_takeovers = False
         self._manager_wants_link_state = False
         self._is_cluster_link_forwarding = False
-        # A counter that increases whenever this node starts or stops suspecting that the other node has failed.
-        # The manager quotes this counter when it asks the address keeper to prepare a takeover.
-        # A request with an older value refers to an earlier suspicion, and is ignored.
+        # Counts how often this node has started or stopped suspecting that its peer has failed.
+        # The manager's request to prepare a takeover includes the count that the manager last saw.
+        # A request with an old count is about an earlier suspicion, and is ignored.
         self._suspicion = 0
         self._prepared_addresses: tuple[ip.PreparedAddress, ...] = ()
         self._runs: dict[int, None] = {}
@@ -90,7 +90,7 @@ class AddressKeeper:
                 if suspicion == self._suspicion:
                     self._prepared_addresses = addresses
             case ManagerLost():
-                # First remove any failover IP whose time has run out, because after a freeze the timer may not have fired yet.
+                # If this process was frozen, a failover IP's lease may have expired before its timer fired, so check first.
                 self._pass_event_to_failover_ips(now_us, TimerFired(), out)
                 self._on_manager_lost(now_us, out)
             case ip.RunIpOperation(run):
@@ -172,10 +172,9 @@ class AddressKeeper:
         return is_confirmed and (membership.is_quorate or self._is_allowed_without_quorum)
 
     def _extend_address_lifetimes(self, now_us: int, out: list[KeeperEffect]) -> None:
-        """Allow this node to keep its failover IPs for as long as its cluster membership is confirmed.
+        """Extend the leases of this node's failover IPs to the time until which its cluster membership is confirmed.
 
-        If the membership is not confirmed or the required quorum is missing, grant no more time. Only check whether the time
-        that was granted earlier has run out.
+        If the membership is not confirmed, or the required quorum is missing, only check whether the leases have expired.
         """
         if self._may_hold_addresses(now_us):
             lease = ip.MayHoldAddressesUntil(self._membership.until_us, self._membership.grace_us)
@@ -183,7 +182,7 @@ class AddressKeeper:
         else:
             self._pass_event_to_failover_ips(
                 now_us, TimerFired(), out
-            )  # This node may not hold its failover IPs any longer than already granted, so check whether that time is over.
+            )  # The leases of the failover IPs may not be extended, so only check whether they have expired.
 
     # ---- Events from the manager ----
 

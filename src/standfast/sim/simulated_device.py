@@ -131,7 +131,7 @@ class SimulatedQuorumDevice:
                 self._connect(host, incarnation)
             case qnetd.SendToQnetd(data):
                 line = self._lines.get(host.id)
-                # Drop the data if the connection is gone. The client is about to be told that it has closed.
+                # If the connection is gone, drop the data. An event that reports the loss is already on its way to the client.
                 if line is not None:
                     self._send(line.up, data, lambda: self._deliver_next_data_to_server(line))
             case qnetd.Disconnect():
@@ -273,7 +273,10 @@ class SimulatedQnetd:
     """
 
     def __init__(self, *, is_old: bool = False) -> None:
-        """Create a server. With `is_old` it acts as version 3.0.0, which checks for timeouts every 10 s and lacks KEEP_ACTIVE."""
+        """Create a server. With `is_old`, imitate qnetd 3.0.0, which checks for timeouts only every 10 s.
+
+        That version also lacks the option KEEP_ACTIVE, with which a tie goes to the partition that already has the vote.
+        """
         self._is_old, self._looked_us = is_old, 0
         self.clients: dict[int, Client] = {}
         self._active: tuple[int, ...] = ()

@@ -18,7 +18,10 @@ class TemporaryFailure(Refused):
 
 
 def deliver(attempt: Callable[[float], None]) -> None:
-    """Call `attempt` with its timeout in seconds until it succeeds. Raise Refused if it fails for good or too often."""
+    """Deliver an alert by calling `attempt`, and retry after a pause if that raises TemporaryFailure.
+
+    `attempt` gets its timeout in seconds as its argument. Raise Refused if it fails permanently or too often.
+    """
     end_s = time.monotonic() + DELIVERY_TIMEOUT_S
     for pause_s in (*PAUSES_S, None):
         try:

@@ -32,7 +32,7 @@ usage: standfast play [NODES]            2 to 9 hosts (default 2) on this machin
 Type the other commands in any terminal of the same user, or without `standfast play` at the prompt of the first.
 """
 IN_NAMESPACE_FLAG = "inside"
-"""An internal argument. `standfast play` passes it when it re-executes itself inside a user namespace, to recognise that run."""
+"""An internal argument with which `standfast play` tells its re-executed self that it now runs inside the user namespace."""
 WELCOME_TEXT = """
 The failover IP 172.16.0.100 is on {holder}. Try these commands:
   on 1 crm status     on 2 ip addr     on client ping 172.16.0.100
@@ -111,7 +111,7 @@ def _regain_terminal_foreground() -> None:
     """
     if not sys.stdin.isatty() or os.tcgetpgrp(sys.stdin.fileno()) == os.getpgrp():
         return
-    if not os.getpgrp():  # Id 0 means that this process's group is outside the PID namespace, so start a new group inside it.
+    if not os.getpgrp():  # Group id 0 means that the process group is outside this PID namespace, so create one inside.
         os.setpgid(0, 0)
     before = signal.signal(signal.SIGTTOU, signal.SIG_IGN)  # tcsetpgrp from the background raises SIGTTOU
     try:
@@ -131,7 +131,7 @@ def _create_cluster_directory() -> None:
         if FOLDER_VARIABLE not in os.environ:
             shutil.rmtree(place, ignore_errors=True)
         place.mkdir(mode=0o700, parents=True, exist_ok=True)
-        # The saved pid stays valid when this command later re-executes itself, because exec keeps the process id.
+        # Save the pid of this command. It stays valid when the command re-executes itself, because exec keeps the pid.
         (place / "maker.pid").write_text(str(os.getpid()))
     except OSError as fault:
         what, remedy = f"{place} cannot be written", f"name another directory in {FOLDER_VARIABLE}"
@@ -177,10 +177,10 @@ def _run_practice_cluster(nodes: int) -> int:
 
 
 def _send_client_traffic(lab: Lab) -> None:
-    """Send each practice host one datagram from the client, so that every host has seen a machine outside the cluster.
+    """Send each practice host one datagram from the client machine, so that it has seen a machine outside the cluster.
 
-    This affects what happens when a network split heals. A host that served the failover IP alone during the split gives the
-    IP up if it has never seen such a machine (docs/failover-ip.md).
+    Without that, a host that served the failover IP alone during a network split would give the IP up again when the split
+    heals (docs/failover-ip.md).
     """
     for host in lab.hosts.values():
         lab.client.run(["bash", "-c", f"echo >/dev/udp/{host.address}/9"])

@@ -50,7 +50,7 @@ if TYPE_CHECKING:
 Json = Mapping[str, Any]
 FAILOVERS_MAX, EVENTS_MAX = 8, 10
 HISTORY_ENTRIES_MAX = 1000
-"""How many of the newest event history entries the web interface reads. It is limited because each refresh replays them all."""
+"""How many of the newest event history entries the web interface loads. Each page refresh processes them all, hence the limit."""
 
 GOOD, OFF, NOTE, BAD = "good", "off", "note", "bad"
 """The categories that select the colour and symbol of a displayed state, from best to worst. OFF means stopped on purpose."""
@@ -140,14 +140,14 @@ class ClusterView:
     """The recent failovers as (formatted time, failover) pairs, newest first."""
     recorded_from_us: int
     omits_older_events: bool
-    """True if the event history may have entries from before `recorded_from_us` that were not loaded."""
+    """True if the event history was cut off at HISTORY_ENTRIES_MAX entries, so that older events may exist but are not shown."""
     events: tuple[tuple[str, str], ...]
     """The recent events as (formatted time, sentence), newest first."""
     in_maintenance: bool
     has_record: bool
     proof: str = ""
     is_at_risk: bool = False
-    """True if losing a host is predicted to harm a service. The field `proof` holds the text of that prediction."""
+    """True if a service is predicted to suffer should a host fail. The field `proof` describes the prediction for the user."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -172,7 +172,7 @@ class ViewApiReplies:
 
 
 class StaleCibStatusError(Exception):
-    """Raised if the cached CIB's status section is outdated, but is needed to build the web page's cluster state."""
+    """Raised if the page needs the CIB's status section, but the cached copy is outdated. The caller must fetch the CIB again."""
 
 
 def build_cluster_view(sources: ViewApiReplies, clock: Clock) -> ClusterView:
@@ -187,7 +187,8 @@ def build_cluster_view(sources: ViewApiReplies, clock: Clock) -> ClusterView:
     troubles = tuple(ProblemView(finding, clock(finding.at_s * US_PER_S) if finding.at_s else "") for finding in found)
     entries = sources.entries or ()
     record, now_us = PlacementReplay(entries), int(status["now_s"]) * US_PER_S
-    # The status reports the time in whole seconds, so use the newest history entry's time if that is later.
+    # The cluster status gives the time only in whole seconds, so the newest history entry may seem to lie in the future.
+    # In that case, use the entry's time as the current time.
     now_us = max(now_us, *(entry.at_us for entry in entries[-1:]), 0)
     return ClusterView(
         cluster=cluster_option(situation, "cluster-name") or str((sources.engine or {}).get("cluster_name", "")),
@@ -230,7 +231,7 @@ def _address_views(
             spans = [replace(span, until_us=min(span.until_us, since_us or now_us)) for span in spans]
         elif spans and spans[-1].node in holders and spans[-1].until_us == now_us:
             since_us = spans[-1].from_us
-        else:  # The event history does not reach back to the IP address's start, or this user may not read the history.
+        else:  # The event history does not show when this node took the IP, so use its last start.
             since_us = starts.get((service.id, holders[0]), 0) * US_PER_S
             spans += [ServingPeriod(holders[0], since_us, now_us)] if since_us else []
         tone = service.tone if len(holders) < 2 else BAD
@@ -259,7 +260,7 @@ def _overall_status_severity(services: Sequence[ServiceView], *, has_troubles: b
 
 
 def _stopped_resources(services: Sequence[ServiceView], entries: Sequence[Entry], clock: Clock) -> tuple[Stopped, ...]:
-    """Return the deliberately stopped resources, each attributed to the last change of its target role."""
+    """Return the resources that an administrator has stopped or keeps unpromoted, each with who did so and when."""
     by = {}
     for entry in entries:
         for change in entry.facts.get("changes", ()) if entry.kind == "configuration" else ():
@@ -271,7 +272,7 @@ def _stopped_resources(services: Sequence[ServiceView], entries: Sequence[Entry]
 
 
 def _isolation_notice(status: Json, situation: ObservedClusterState, engine: Json | None) -> str:
-    """Return the notice that the local node is isolated, so that the displayed state of the other nodes may be outdated."""
+    """Return the notice that this node is cut off, and that the page may therefore show outdated states of other nodes."""
     here = str(status["local_node"])
     if status["local_state"] != "active":
         return f"{here} is not in the cluster right now. This page shows the last state that it knew."
@@ -337,7 +338,10 @@ class ServiceView:
 
 @dataclass(frozen=True, slots=True)
 class ServiceListExtras:
-    """Extra data for the service list, by resource id: failover IPs, manual moves and bans, and problems."""
+    """What the service list shows besides each resource's state. All three mappings are keyed by resource id.
+
+    `addresses` holds the failover IPs, `held` describes manual moves and bans, and `lacks` says why a service is unavailable.
+    """
 
     addresses: Mapping[str, str]
     held: Mapping[str, str]
@@ -460,7 +464,7 @@ def _format_node_list(nodes: Sequence[str]) -> str:
 
 
 def _describe_manual_moves_and_bans(root: etree._Element) -> dict[str, str]:
-    """Describe the uncleared constraints of `crm resource move` and `ban`, by resource id."""
+    """Return, by resource id, a description of the constraints that `crm resource move` and `ban` have left in the CIB."""
     found: dict[str, str] = {}
     for item in move_and_ban_constraints(root.find("configuration/constraints")):
         resource, text = item.resource, f"{'moved to' if item.is_move else 'banned from'} {item.node} by hand"

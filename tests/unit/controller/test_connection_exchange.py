@@ -68,7 +68,7 @@ class Pair:
 
 
 @pytest.mark.parametrize("ip", [IP, IP6])
-def test_standby_learns_opened_and_closed_connections(ip):
+def test_standby_learns_which_tcp_connections_opened_and_closed_on_the_active_node(ip):
     pair = Pair(ip)
     pair.scan(range(3000))
     pair.run(0.5)
@@ -78,7 +78,7 @@ def test_standby_learns_opened_and_closed_connections(ip):
     assert not pair.take_over(), "the connections are ended only once"
 
 
-def test_unchanged_and_short_connections_cause_no_traffic():
+def test_unchanged_and_short_lived_tcp_connections_cause_no_updates_to_the_standby():
     pair = Pair()
     pair.scan([0])
     pair.run(1)
@@ -88,7 +88,7 @@ def test_unchanged_and_short_connections_cause_no_traffic():
     assert len(pair.payloads) == 1
 
 
-def test_connection_updates_and_the_connection_list_are_bounded():
+def test_tcp_connections_shared_with_the_standby_are_limited_in_number_and_send_rate():
     pair = Pair(IP6)
     pair.scan(range(SHARED_CONNECTIONS_MAX + 500))
     pair.run(1)
@@ -97,7 +97,7 @@ def test_connection_updates_and_the_connection_list_are_bounded():
     assert len(pair.take_over()) == SHARED_CONNECTIONS_MAX
 
 
-def test_holder_sends_no_second_update_until_the_first_is_delivered():
+def test_active_node_sends_no_second_connection_list_update_until_the_first_is_delivered():
     pair = Pair()
     pair.scan(range(2500))
     pair.run(14, lost_for=(HOLDER, STANDBY))
@@ -123,7 +123,7 @@ def test_restarted_standby_gets_the_whole_connection_list():
     assert pair.take_over() == connections(range(3))
 
 
-def test_connection_lists_are_not_scanned_or_sent_below_protocol_level_4():
+def test_tcp_connections_are_not_shared_until_all_members_support_protocol_level_4():
     pair = Pair(level=3)
     pair.scan(range(3))
     pair.run(1)
@@ -134,7 +134,7 @@ def test_connection_lists_are_not_scanned_or_sent_below_protocol_level_4():
     assert pair.take_over() == connections(range(3))
 
 
-def test_controller_decodes_a_connection_list_message_as_an_empty_one():
+def test_controller_finds_no_cib_change_or_event_in_a_connection_list_message():
     message = manager_messages.decode(connection_exchange.encode(ListsRequest(), HOLDER, 1)[1:])
     assert (message.change, message.event) == (b"", None)
 
@@ -159,13 +159,13 @@ def test_requests_for_the_connection_list_are_rate_limited():
 
 
 @pytest.mark.parametrize("update", [ListUpdate(IP6, 0, bytes(8), b""), ListUpdate(IP, 0, bytes(16_000), bytes(8))])
-def test_incomplete_or_oversized_update_is_malformed(update):
+def test_decoding_a_truncated_or_oversized_connection_list_update_raises_malformed(update):
     with pytest.raises(Malformed):
         connection_exchange.decode(connection_exchange.encode(update, HOLDER, 1))
 
 
 @given(st.binary(max_size=80))
-def test_arbitrary_payload_is_decoded_or_malformed(tail):
+def test_arbitrary_connection_list_message_is_decoded_or_raises_malformed(tail):
     with contextlib.suppress(Malformed):
         ConnectionExchange(STANDBY).on_message(HOLDER, connection_exchange.decode(connection_exchange.MARK + tail))
 
@@ -186,21 +186,21 @@ def test_connections_are_tracked_from_a_successful_operation_until_the_stop(acti
     assert operate(served, "stop") == ((VIP, False),)
 
 
-def test_suspended_address_counts_as_served_only_once_it_is_back_up():
+def test_suspended_failover_ip_has_its_connections_tracked_only_once_it_is_back_up():
     served = ServedAddresses()
     assert operate(served, "start", Rc.DEGRADED) == ()
     assert served.on_answer(NativeResourceChanged("vip", Rc.OK, "")) == ((VIP, True),)
     assert served.on_answer(NativeResourceChanged("vip", Rc.DEGRADED, "")) == ((VIP, False),)
 
 
-def test_connections_are_not_tracked_after_a_failed_start_validation_or_opt_out():
+def test_connections_are_not_tracked_after_failed_start_or_validate_all_or_with_tickling_off():
     served = ServedAddresses()
     assert operate(served, "start", Rc.UNKNOWN_ERROR) == ()
     assert operate(served, "validate-all") == ()
     assert operate(served, "start", tickle_connections="false") == ()
 
 
-def test_renamed_address_stays_up_when_the_old_resource_stops():
+def test_connections_of_a_renamed_ip_resource_stay_tracked_when_the_old_resource_stops():
     served = ServedAddresses()
     operate(served, "start")
     operate(served, "monitor", resource="renamed")

@@ -167,7 +167,7 @@ def test_replay_window_accepts_each_counter_once_and_rejects_old_ones(counters: 
         window.check()
 
 
-def test_replay_window_is_exact_at_its_boundaries() -> None:
+def test_replay_window_accepts_its_oldest_counter_once_and_rejects_the_one_before_it() -> None:
     window = ReplayWindow()
     window.mark_seen(5000)
     assert window.is_fresh(5000 - REPLAY_WINDOW_SIZE + 1)
@@ -200,7 +200,7 @@ def test_reordered_and_duplicated_fragments_yield_the_message_once(data: st.Data
 
 
 @given(st.sets(st.integers(0, 9)), st.sets(st.integers(0, 9)))
-def test_retransmission_fills_the_gaps_of_the_first_attempt(first: set[int], second: set[int]) -> None:
+def test_message_is_reassembled_once_a_retransmission_supplies_the_missing_fragments(first: set[int], second: set[int]) -> None:
     message = bytes(range(200)) * 5
     fragments = split_into_fragments(message, 100 + FRAGMENT_HEAD_BYTES)
     assembly = Reassembler()
@@ -251,7 +251,7 @@ def test_reassembly_buffer_stays_within_its_byte_limit() -> None:
 
 
 @given(st.lists(st.binary(max_size=60), max_size=30))
-def test_random_fragments_are_malformed_or_buffered_within_limits(fragments: list[bytes]) -> None:
+def test_random_fragments_raise_malformed_or_keep_the_reassembly_buffer_within_its_limits(fragments: list[bytes]) -> None:
     assembly = Reassembler()
     for fragment in fragments:
         try:

@@ -224,7 +224,7 @@ def races(seed: int, *, has_gap: bool) -> Neutron:
 
 
 @pytest.mark.slow
-def test_simulated_neutron_races_do_produce_write_conflicts_and_overwritten_lists() -> None:
+def test_simulated_concurrent_port_updates_really_cause_conflicts_and_lost_address_pairs() -> None:
     """Refused writes occur, and lists that Neutron overwrites; or the tests above would prove nothing."""
     assert sum(races(seed, has_gap=False).conflicts for seed in range(12)) > 5
     assert sum(races(seed, has_gap=True).overwritten for seed in range(12)) > 0

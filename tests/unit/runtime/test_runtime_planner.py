@@ -146,7 +146,7 @@ def change(node: int) -> bytes:
     return encode_change(Change((Operation(OpKind.MODIFY, "status", xml=lost(node)),), BY_HAND))
 
 
-def test_child_precomputes_plans_without_changing_the_parents_cib(follower: IncrementalPlanner) -> None:
+def test_forked_process_precomputes_plans_without_changing_the_schedulers_cib(follower: IncrementalPlanner) -> None:
     prepared_plans = PlanPrecomputer(follower, lambda _: 0)
     before = follower.xml()
     prepared_plans.queue_expected_changes((change(2), change(3), b"nonsense"))
@@ -159,7 +159,7 @@ def test_child_precomputes_plans_without_changing_the_parents_cib(follower: Incr
     assert prepared_plans.pipe_fds == ()
 
 
-def test_interrupted_precomputation_does_not_block_and_is_restarted(
+def test_interrupting_plan_precomputation_does_not_wait_for_the_child_and_the_work_resumes(
     follower: IncrementalPlanner, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     prepared_plans = PlanPrecomputer(follower, lambda _: 0)

@@ -206,7 +206,7 @@ def decided(root: etree._Element) -> tuple[object, ...]:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("part", repeats(range(6), quick=1))
-def test_cached_colocation_scores_give_the_same_plan_as_stepwise_addition(part: int, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_plan_is_the_same_with_and_without_cached_colocation_scores(part: int, monkeypatch: pytest.MonkeyPatch) -> None:
     used: list[bool] = []
     kept = colocation_scores.scores_with_cached_chain_added
 

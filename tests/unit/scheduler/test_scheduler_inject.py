@@ -151,7 +151,7 @@ def test_invalid_operation_spec_is_reported_and_leaves_the_cib_unchanged(spec: s
     assert etree.tostring(found.cib) == before == etree.tostring(root)
 
 
-def test_operation_asked_to_fail_aborts_the_simulated_transition() -> None:
+def test_injected_operation_failure_aborts_the_simulated_transition() -> None:
     found = told(settled(), failing=("ha-vip_stop_0@n1=1",), operations=("ha-vip_monitor_10000@n1=7",))
     assert found.outcome is not None
     said = [note.text for note in found.outcome.notes]

@@ -42,7 +42,7 @@ def test_interrupted_node_removal_is_completed_when_run_again(conf: Path, monkey
 
 
 @pytest.mark.parametrize("words", ["show", "update 0 test-node-2=192.0.2.9", "add test-node-1=10.0.0.1 test-node-2=10.0.0.2"])
-def test_link_commands_work_with_a_remote_node_that_has_a_non_numeric_id(conf: Path, words: str) -> None:
+def test_corosync_link_commands_work_when_a_remote_node_has_a_non_numeric_id(conf: Path, words: str) -> None:
     shell = Shell(FakeManager(EMPTY.replace(b"</nodes>", b'<node id="far" uname="far" type="remote"/></nodes>')))
     good, _, err = shell.run("corosync", "link", *words.split())
     assert good, err

@@ -1,6 +1,7 @@
-"""Membership bookkeeping of the Corosync engine: agreement on the next view, message acknowledgements and quorum reports.
+"""Tracks cluster membership when Standfast runs on top of Corosync.
 
-corosync_engine.py drives these classes. Its module docstring explains why membership confirmations are safe.
+The classes here agree on the next view (the list of members), count message acknowledgements and match quorum reports to
+rings. corosync_engine.py drives them. Its module docstring explains why membership confirmations are safe.
 """
 
 from __future__ import annotations
@@ -16,25 +17,26 @@ from standfast.engine.engine_contract import Quorum
 from standfast.engine.quorum.votequorum import downgrade_if_quorum_ignored
 
 ABSENCE_NOTICE_STAGGER_US = 200 * US_PER_MS
-"""The delay between members' attempts to announce that another node's manager process is gone.
+"""How long each member waits, after the previous member's turn, before it announces that a node's manager process is gone.
 
-The member with the lowest node id announces it first. Each further member waits this much longer, and acts only if nobody has
-made the announcement yet.
+One announcement is enough, so the members take turns in the order of their node ids. A member stays silent if another has
+already made the announcement.
 """
 
 
 @dataclass(frozen=True, slots=True)
 class MembershipRoundResult:
-    """The outcome of a round in which the managers exchange their State messages to agree on a view.
+    """The membership (view) on which the nodes' manager processes have agreed in one `MembershipRound`.
 
-    `continues` is the view that continues, or None if a new view is needed. `members` (sorted) are the members of the
-    resulting view. Of these, `away` have no running manager, and `absent` have been announced as absent, so that nobody waits
-    for them. `count` is the number of messages already delivered in that view.
-
-    `highest` is the highest view number that any node knows, and `coordinator` is the node that knows it. That node has
-    reserved the next number, so the two fields together identify a new view.
-
-    `processes` are those that took part in the round. `histories` holds each node's previous view and history digest.
+    - `continues`: the existing view if it is kept, or None if a new view is needed.
+    - `members`: the sorted members of the resulting view.
+    - `away`: the members that have no running manager.
+    - `absent`: the members whose manager was announced as absent, so that nobody waits for them.
+    - `count`: the number of messages already delivered in the resulting view.
+    - `highest`: the highest view number that any node knows.
+    - `coordinator`: the node that knows `highest`. It has reserved the next number, so both together identify a new view.
+    - `processes`: the manager processes that took part in the round.
+    - `histories`: each node's previous view, and a digest of the messages that the node delivered.
     """
 
     continues: ViewKey | None
@@ -48,7 +50,10 @@ class MembershipRoundResult:
     histories: tuple[tuple[NodeId, ViewKey, bytes], ...]
 
     def transitional_members(self, node: NodeId) -> tuple[NodeId, ...]:
-        """Return the sorted nodes that share `node`'s previous view and history, or only `node` if it had no view."""
+        """Return the sorted nodes that come from the same previous view as `node`, and delivered the same messages in it.
+
+        If `node` was in no view before, return only `node`.
+        """
         mine = next((way[1:] for way in self.histories if way[0] == node), (NO_VIEW, b""))
         return tuple(n for n, *way in self.histories if n == node or (tuple(way) == mine and mine[0] != NO_VIEW))
 
@@ -71,8 +76,9 @@ class MembershipRound:
     """
 
     def __init__(self, group: bytes, processes: tuple[Process, ...]) -> None:
-        """Start collecting the State messages of `processes`, which must be sorted. `group` is a hash that identifies this
-        set.
+        """Start a round that waits for one State message from each of the manager `processes`, which must be sorted.
+
+        `group` is a hash that identifies this set of processes.
         """
         self.group = group
         self._processes = processes
@@ -85,14 +91,14 @@ class MembershipRound:
             self.exclude_processes((NodeId(node), pid) for node, pid in state.excluded)
 
     def exclude_processes(self, processes: Iterable[Process]) -> None:
-        """Stop waiting for these processes and leave them out of the result."""
+        """Stop waiting for a State message from these manager processes, and agree on the next view without them."""
         for process in processes:
             if process in self._processes:
                 self._excluded[process] = None
 
     @property
     def excluded_processes(self) -> tuple[Process, ...]:
-        """Return the excluded processes, sorted."""
+        """Return the sorted manager processes that this round no longer waits for and leaves out of its result."""
         return tuple(process for process in self._processes if process in self._excluded)
 
     @property
@@ -102,7 +108,7 @@ class MembershipRound:
 
     @property
     def is_over(self) -> bool:
-        """Return True if every process that is not excluded has sent its State."""
+        """Return True if the round has a State message from every manager process that it still waits for."""
         return not self.awaited_processes and any(p not in self._excluded for p in self._processes)
 
     def result(self, ring: Iterable[NodeId]) -> MembershipRoundResult:
@@ -122,10 +128,9 @@ class MembershipRound:
 
     @staticmethod
     def _state_of_continuable_view(nodes: dict[NodeId, State], ring: dict[NodeId, None]) -> State | None:
-        """Check whether the existing view can be kept after a change of the CPG group.
+        """Return a current member's State message if the existing view can be kept, or None if a new view is needed.
 
-        `nodes` holds each node's State message. Return the State of a current member if the view can be kept, and None if a
-        new view is needed.
+        This is decided whenever a process joins or leaves the CPG group. `nodes` holds each node's State message.
         """
         inside = [state for state in nodes.values() if state.view != NO_VIEW]
         if not inside or any(
@@ -147,10 +152,11 @@ class MembershipRound:
 
 
 class ViewMembers:
-    """Tracks the acknowledgements and liveness of each member of a view.
+    """Tracks, for each member of a view, which messages it has acknowledged and whether its manager process is alive.
 
-    Invariants: all records refer to members. A member that is "away", which means that its manager has exited while its host
-    stayed up, is not listed in `members_with_manager`.
+    A member is "away" if its manager has exited while its host stayed up.
+
+    Invariants: only members of the view are tracked. A member that is away is not listed in `members_with_manager`.
     """
 
     def __init__(self, local: NodeId, members: Sequence[NodeId], votes: Mapping[NodeId, int]) -> None:
@@ -179,14 +185,14 @@ class ViewMembers:
         self._away = {node: until_us + late_us for node, until_us in self._away.items()}
 
     def on_ring_stall(self, now_us: int, stalled_us: int) -> None:
-        """Extend the silence timers after the ring has delivered nothing for `stalled_us`. No peer could be heard meanwhile."""
+        """Extend every peer's silence timeout by `stalled_us`, because Corosync's ring delivered nothing for that long."""
         self._heard_us = {node: min(now_us, heard_us + stalled_us) for node, heard_us in self._heard_us.items()}
 
     def mark_manager_exited(self, node: NodeId, until_us: int, process_count: int) -> None:
         """Record that the manager process of `node` has exited while its host stayed up.
 
-        Unless that manager returns, it is announced as absent at about `until_us`. Members stagger their announcements, by at
-        most `process_count` steps.
+        If that manager is not back by `until_us`, the other members announce it as absent and stop waiting for it. The members
+        take turns to announce that, so this node waits up to `process_count` times ABSENCE_NOTICE_STAGGER_US longer.
 
         Do nothing if the host has left the ring since this view began, because its next manager will not belong to this view.
         """
@@ -215,8 +221,9 @@ class ViewMembers:
                 self._heard_us[node] = now_us
 
     def mark_absent(self, node: NodeId, count: int) -> bool:
-        """Record that the manager of `node` was announced as absent, in message number `count`. Return False if it already
-        was.
+        """Record that a member has announced the manager process of `node` as absent, so that nobody waits for it any more.
+
+        `count` is the sequence number of that announcement. Return False if `node` was absent already or is not a member.
         """
         if node not in self._acked or node in self.absent:
             return False
@@ -225,12 +232,12 @@ class ViewMembers:
 
     @property
     def members_without_manager(self) -> tuple[NodeId, ...]:
-        """Members whose manager is gone, sorted."""
+        """Return the sorted members whose manager process has exited while their host stayed up."""
         return tuple(sorted(self._away))
 
     @property
     def members_with_manager(self) -> tuple[NodeId, ...]:
-        """Return the members whose manager is in the group, sorted."""
+        """Return the sorted members whose manager process is running and is in the CPG group."""
         return tuple(node for node in self.members if node not in self._away and node not in self._gone)
 
     def absence_deadlines(self) -> Iterator[int]:
@@ -238,10 +245,10 @@ class ViewMembers:
         return (until_us for node, until_us in self._away.items() if node not in self.absent)
 
     def take_overdue_members(self, now_us: int, silence_us: int) -> list[NodeId]:
-        """Return the members whose manager process must now be announced as absent.
+        """Return the members whose manager process this node must now announce as absent.
 
-        These are the managers that exited and have not come back in time, and those that have been silent for `silence_us`.
-        The same member is returned again only after another `silence_us`.
+        A manager is overdue if it exited and has not come back in time, or if it has been silent for `silence_us`. The same
+        member is returned again only after another `silence_us`.
         """
         found = [node for node, until_us in self._away.items() if node not in self.absent and now_us >= until_us]
         for node in found:
@@ -260,9 +267,8 @@ class ViewMembers:
     def on_ack(self, node: NodeId, count: int) -> None:
         """Record that `node` has acknowledged the first `count` messages.
 
-        One of these messages may have announced that the manager of `node` is absent. The acknowledgement shows that this
-        manager works again, so it counts as present. All members agree on that, because they receive messages in the same
-        order.
+        If those messages include the announcement that the manager of `node` is absent, that manager evidently works again. It
+        then counts as present. All members reach the same conclusion, because they receive messages in the same order.
         """
         if node not in self._acked:
             return
@@ -271,7 +277,7 @@ class ViewMembers:
             del self.absent[node]
 
     def stable_message_count(self) -> int | None:
-        """Return the number of messages that all active members have received, or None if all members are absent."""
+        """Return how many messages every member has acknowledged, ignoring absent members. Return None if all are absent."""
         return min((count for node, count in self._acked.items() if node not in self.absent), default=None)
 
     def on_heartbeat(self, now_us: int, node: NodeId, sent_us: int, echo_us: int, count: int) -> None:
@@ -303,8 +309,8 @@ class ViewMembers:
         In every case, Corosync must also have delivered the heartbeat back to this node.
         """
         if self._local in self.absent:
-            # This node's own manager process was announced as absent, so the other members no longer wait for it.
-            # The node must therefore not renew its membership lease, and 0 prevents that.
+            # The other members have declared this node's manager process absent, and no longer wait for it.
+            # Return 0, so that this node does not renew its membership lease.
             return 0
         able = [node for node in self.members_with_manager if node not in self.absent]
         own_us = self._acknowledged_us.get(self._local, 0)
@@ -378,7 +384,10 @@ class QuorumReports:
         self._effective = self._latest if self.is_complete else None
 
     def on_report(self, report: QuorumReported) -> bool:
-        """Store a votequorum report. Return True if it takes effect at once, and False if it must wait for its Totem ring."""
+        """Store a quorum report from Corosync's votequorum service, and return True if the report applies at once.
+
+        A report that grants quorum to another Totem ring than the current one applies only once this node has seen that ring.
+        """
         if report.has_vote_counts:
             self._latest = report
         if report.quorate and report.ring != self._ring:
@@ -388,7 +397,7 @@ class QuorumReports:
 
     @property
     def is_complete(self) -> bool:
-        """Return True if the latest report with vote counts is for the current ring."""
+        """Return True if Corosync has reported the vote counts for the current Totem ring."""
         return self._latest is not None and self._latest.ring == self._ring
 
     @property
@@ -405,10 +414,11 @@ class QuorumReports:
 
 
 class NoQuorumWarning:
-    """Decides when to log that this node has no quorum.
+    """Decides when to log the warning that this node has no quorum.
 
-    Invariant: `report` is set exactly while the current view lacks quorum. It is logged after NO_QUORUM_LOG_DELAY_US, and
-    again when no-quorum-policy changes.
+    The warning is logged once quorum has been missing for NO_QUORUM_LOG_DELAY_US, and again when no-quorum-policy changes.
+
+    Invariant: `report` holds the warning while the current view lacks quorum, and is None otherwise.
     """
 
     def __init__(self, nodes: Iterable[NodeId], names: Mapping[NodeId, str]) -> None:
@@ -424,7 +434,7 @@ class NoQuorumWarning:
         self._ignores_quorum = ignores_quorum
 
     def on_quorum(self, now_us: int, reported: QuorumReported, members: Sequence[NodeId]) -> None:
-        """Update the warning for the current view's quorum and members."""
+        """Prepare the no-quorum warning if Corosync reports that quorum is missing, and cancel the warning otherwise."""
         if quorum_from_report(reported).quorate:
             self.report = self.log_at_us = None
             return
@@ -444,10 +454,10 @@ class NoQuorumWarning:
 
 
 BUSY_RING_THRESHOLD_US = 1_000 * US_PER_MS
-"""If this node's messages stay undelivered for this long while the Totem token still circulates, the ring is merely busy.
+"""How long this node's membership lease is extended while its messages stay undelivered although the Totem token circulates.
 
-A shorter delay may mean that Corosync is forming a new ring. The difference matters because the membership lease is extended
-only while a new ring forms.
+The lease may be extended only while Corosync forms a new ring. A short delay may mean that it does. After a longer delay, the
+ring is merely busy.
 """
 
 

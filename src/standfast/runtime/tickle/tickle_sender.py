@@ -1,12 +1,11 @@
-"""Sends tickle ACKs, which end the dead TCP connections of a failover IP's clients. It blocks, so it runs in a thread.
+"""Sends tickle ACKs, which end the dead TCP connections of a failover IP's clients. Sending blocks, so it runs in a thread.
 
 The packets go straight to the next hop's MAC, through a packet socket. Through the IP stack they would do harm in two ways:
 
 * The kernel's ARP request for the client would name the failover IP as its sender. If this node holds the address by mistake,
   that would draw the client away from the real holder, and this node would then reset a healthy connection.
-* Connection tracking would record the connection in the wrong direction. A firewall would then drop the client's next SYN if
-  it
-  comes from the same port, as with NFS.
+* Connection tracking would record the connection in the wrong direction. A firewall would then drop the client's next SYN
+  from the same port, and NFS clients reuse their port.
 
 With a packet socket, a client sends its answer to whichever host it already takes for the holder. Only a kernel that lacks the
 connection sends a reset.
@@ -51,7 +50,9 @@ def send_tickles(ip: str, interface: str, connections: Iterable[bytes], *, cance
     Stop early if `cancelled` is set. Raise OSError or Malformed if sending fails.
 
     `interface` is the resource's parameter `nic`, or "". It is needed for an address that is in a VRF or is link-local.
-    A tickle is either an ACK or a SYN-ACK. With `is_fallback`, each connection gets the kind that it would otherwise not get.
+
+    A tickle is either an ACK or a SYN-ACK. The caller sends both in turn: `is_fallback` marks the second call, which sends
+    each connection the other kind.
     """
     source = packed_ip(ip)
     with netlink_socket(socket.NETLINK_ROUTE) as routing, socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM, 0) as link:
@@ -86,9 +87,9 @@ def _group_by_next_hop(
 
 
 def _tickle_local_clients(ip: str, ports_by_client: PortsByClient, *, is_fallback: bool) -> None:
-    """Send tickle ACKs to the clients that run on this host, because a packet socket cannot reach them.
+    """Send tickle ACKs to the clients that run on this host. A packet socket cannot reach them, so use a raw IP socket.
 
-    With `is_fallback`, each connection gets the other kind of segment (ACK or SYN-ACK) than in the first attempt.
+    `is_fallback` has the same meaning as in `send_tickles`.
     """
     family = socket.AF_INET6 if ":" in ip else socket.AF_INET
     with socket.socket(family, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.IPPROTO_RAW) as raw:
@@ -118,9 +119,10 @@ class _BatchSender:
         )
 
     def send(self, hop: NextHop, mac: bytes, packets: Iterator[bytes]) -> None:
-        """Send the packets to the next hop at `mac`. Give up on the remaining ones if the interface refuses a packet.
+        """Send the packets to the next hop, whose MAC address is `mac`.
 
-        The clients that are skipped get their tickle ACKs with the next repetition.
+        If the interface refuses a packet, drop the remaining ones. The tickle ACKs are sent several times, so those clients
+        get another chance.
         """
         protocol = self._protocol.to_bytes(2)
         self._destination.raw = _SOCKADDR_LL.pack(socket.AF_PACKET, protocol, hop.interface_index, 0, 0, len(mac), mac)

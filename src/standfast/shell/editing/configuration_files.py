@@ -115,10 +115,10 @@ def write_configuration(
     *,
     is_whole: bool,
 ) -> None:
-    """Print the objects as crm text, masking the values of the parameters in `masked_patterns`.
+    """Print the configuration `objects` as crm text, masking the values of parameters whose names match `masked_patterns`.
 
-    Changes that were overruled after a network split are recorded in a special property set.
-    If the whole configuration is shown (`is_whole`), that set is left out, and its records are printed as warnings.
+    When a network split heals, conflicting changes that lost the merge are recorded in a special property set. If the whole
+    configuration is shown (`is_whole`), those records are printed as warnings instead of as a property set.
     """
     if is_whole and configuration.find(configuration_text.MERGE_CONFLICTS_SET_ID) is not None:
         from standfast.cib.merge_conflicts import read_conflict_records

@@ -1,6 +1,6 @@
 """The crm_resource commands that get, set and delete a resource's parameters, meta attributes and utilization.
 
-Does not own: which resource in a group or clone gets the attribute (crm_language/resource_attributes.py).
+crm_language/resource_attributes.py decides which resource in a group or clone gets the attribute.
 """
 
 from __future__ import annotations
@@ -22,12 +22,15 @@ if TYPE_CHECKING:
     from standfast.cli.manager_client import Operation
 
 _LEGACY_PROPERTY_COMMANDS = ("get-property", "set-property")
-"""Legacy options that mean --element with -g and -p. Pacemaker had them until 2.1."""
+"""Old command-line options that mean `--element -g` and `--element -p`. Pacemaker had them until 2.1."""
 _RESOURCES_XPATH = "/cib/configuration/resources"
 
 
 def _attribute_set_tag(invocation: Invocation) -> str:
-    """Return the tag of the attribute set that the options select, or "" for attributes of the resource's own XML element."""
+    """Return the XML tag of the attribute set that the command-line options select, such as `meta_attributes` for --meta.
+
+    Return "" if the options select the XML attributes of the resource's own element.
+    """
     chosen = invocation.options.last(("meta", "utilization", "attribute", *_LEGACY_PROPERTY_COMMANDS))
     return {"meta": "meta_attributes", "utilization": "utilization", "": "instance_attributes"}.get(chosen, "")
 

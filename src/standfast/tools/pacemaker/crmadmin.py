@@ -99,8 +99,9 @@ def print_pacemakerd_status(status: dict[str, Any], output: Output) -> None:
 
 
 def _controller_state(status: dict[str, Any], name: str) -> str:
-    """Return a node's controller state in Pacemaker's terms, such as S_IDLE. Raise Refused (exit code 105) if it is not
-    online.
+    """Return a node's controller state in Pacemaker's terms, such as S_IDLE.
+
+    Raise Refused (exit code 105) if the node is not online.
     """
     node = next((node for node in status["situation"]["nodes"] if node["name"] == name), None)
     if node is None or not node["online"]:

@@ -1,6 +1,6 @@
-"""Entry points that raise the process's priority before importing a tool, so that it responds even on a busy host.
+"""Entry points that raise the process's priority before importing a tool, so that the tool responds even on a busy host.
 
-Imports take most of a tool's run time, so they must come after that. Long-running tools (crm_report, crm_simulate, the
+Imports take most of a tool's run time, so the priority must be raised first. Long-running tools (crm_report, crm_simulate, the
 exporter) keep the normal priority.
 """
 
