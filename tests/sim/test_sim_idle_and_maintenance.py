@@ -24,7 +24,7 @@ def played(*lines: str) -> ClusterRun:
 
 @pytest.mark.parametrize("maintenance_s", [1, 4])
 @pytest.mark.parametrize("target", ["vip", "n1", "cluster"])
-def test_address_that_was_once_suspended_is_monitored_again_after_maintenance(target: str, maintenance_s: int) -> None:
+def test_ip_monitor_resumes_after_maintenance_even_if_a_link_loss_once_degraded_the_ip(target: str, maintenance_s: int) -> None:
     player = played(
         "cluster nodes=2 policy=ignore",
         "at 4s power 2",
@@ -42,14 +42,14 @@ def test_address_that_was_once_suspended_is_monitored_again_after_maintenance(ta
     assert root.find(".//node_state[@id='1']//lrm_rsc_op[@id='vip_monitor_10000'][@rc-code='0']") is not None
 
 
-def test_cluster_counts_as_idle_while_a_silent_member_keeps_a_stopped_node_in_the_view() -> None:
+def test_cluster_is_idle_even_if_a_paused_node_delays_removing_a_stopped_node_from_the_membership() -> None:
     player = played("cluster nodes=3 token_ms=10000", "at 5s pause 3", "at 6s stop 2", "safety 10s")
     root = player.world.machines[ONE].node.controller.cib.root
     assert player.world.machines[NodeId(2)].node is None
     assert root.find("status/node_state[@id='2'][@crmd='online'][@expected='down']") is not None
 
 
-def test_holder_that_is_cut_off_in_maintenance_keeps_the_address_but_loses_its_port_in_exclusive_mode() -> None:
+def test_isolated_node_in_maintenance_keeps_its_ip_but_loses_it_in_neutron_in_exclusive_mode() -> None:
     player = played(
         "cluster seed=5 nodes=3 cloud=exclusive lan=apart",
         "at 15s maintenance 1 cluster true",
@@ -107,7 +107,7 @@ def test_monitor_whose_failure_was_ignored_resumes_when_it_is_enabled_again() ->
     assert is_monitored(player)
 
 
-def test_checker_reports_a_node_that_ignores_the_command_to_shut_down(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_simulator_reports_an_invariant_violation_if_a_node_ignores_a_shutdown_command(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(LocalNode, "_leave_cluster", lambda _self: None)
     with pytest.raises(InvariantViolated, match=r"S21: .*shutdown"):
         played("cluster nodes=3", "at 4s stop 2", "safety 9s")

@@ -1,6 +1,7 @@
-"""Exit codes and their descriptions. The numbers are Pacemaker's (crm/common/results.h), plus two of the Unix shell's.
+"""Exit codes and their descriptions. The numbers are Pacemaker's (crm/common/results.h), plus the shell's 130 and 141.
 
-This module is cheap to import. A code that only one command uses is defined in that command. compat/exit_codes.py has more.
+This module is cheap to import. An exit code that only one command uses is defined in that command's module. Further
+definitions are in compat/exit_codes.py.
 """
 
 from __future__ import annotations

@@ -6,9 +6,7 @@ from collections.abc import Callable
 from typing import NewType
 
 NodeId = NewType("NodeId", int)
-"""A node id from 1 to 2**32-1, like Corosync's `nodeid`. If corosync.conf sets none, it is the node's IPv4 address as a
-number.
-"""
+"""A node id from 1 to 2**32-1, like Corosync's `nodeid`. It defaults to the node's IPv4 address as a number."""
 
 Entropy = Callable[[int], bytes]
 """A function that returns `n` random bytes. Production uses os.urandom, and the simulator uses a seeded stream."""

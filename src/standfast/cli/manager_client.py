@@ -1,4 +1,7 @@
-"""The manager client for the Pacemaker-compatible tools, with helpers for small CIB edits and connection errors."""
+"""The client through which the Pacemaker-compatible tools talk to the cluster manager daemon.
+
+It also has helpers for building small CIB edits and for reporting connection errors.
+"""
 
 from __future__ import annotations
 
@@ -23,8 +26,9 @@ if TYPE_CHECKING:
 
 
 class Manager:
-    """A client for the manager, or for the CIB file named in the environment (local_files.py). Each call opens its own
-    connection.
+    """A client that sends requests to the cluster manager, opening a new connection for each.
+
+    If the environment names a CIB file (local_files.py), the client works on that file instead.
     """
 
     def __init__(self, client: str, timeout_s: float = 60.0, file: str | None = None) -> None:
@@ -97,8 +101,9 @@ class Manager:
         return self.resolve_node(name)[1]
 
     def resolve_node(self, name_or_id: str) -> tuple[str, str]:
-        """Return the configured name and id of a node given by id or by name in any case. Raise Refused (exit code 105) if
-        unknown.
+        """Look up a node by its id or case-insensitive name, and return its configured (name, id).
+
+        Raise Refused (exit code 105) if there is no such node.
         """
         for _, attributes in self.find_elements("/cib/configuration/nodes/node"):
             name = attributes.get("uname", "")

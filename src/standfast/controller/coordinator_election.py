@@ -1,10 +1,12 @@
-"""Decides which node is the coordinator (Pacemaker's DC), and on that node runs the `Coordinator` state machine.
+"""Decides which node is the coordinator (Pacemaker's DC), and on that node runs the planning loop (`Coordinator`).
 
-No votes are cast. The present member with the lowest id becomes the coordinator once it has stopped waiting for other members.
+No votes are cast. The coordinator is the member with the lowest id whose manager process has announced itself. The choice
+first waits briefly for the managers of the other members.
 
-The state machine receives new plans, operation results, fencing results and reports that the cloud is ready. It produces plan
-requests, commands to nodes and CIB changes, which this module carries out. Only this module drives it. Fencing
-(fencing_actions.py) and delayed starts (lost_host_start_delay.py, openstack_start_gate.py) report back with Feedback values.
+The planning loop is a state machine that only this module drives. Its inputs are new plans, operation results, fencing results
+and reports that the cloud is ready. Its outputs are plan requests, commands to nodes and CIB changes, which this module
+carries out. Fencing (fencing_actions.py) and delayed starts (lost_host_start_delay.py, openstack_start_gate.py) report back
+with Feedback values.
 """
 
 from __future__ import annotations
@@ -48,12 +50,10 @@ LOGGED_ACTIONS_MAX = 5
 """The maximum number of actions that are listed in one log line."""
 
 DIRECT_HANDOVER_PROTOCOL_LEVEL = 4
-"""The first protocol level at which a node's address keeper hands a failover IP directly to the next node's keeper."""
+"""The lowest cluster protocol version in which two nodes can hand a failover IP over directly to each other."""
 
 MANAGER_JOIN_GRACE_US = 1_500 * US_PER_MS
-"""How long to wait, after a membership change, for every member's manager to join before a coordinator is chosen without the
-missing ones.
-"""
+"""How long the choice of a coordinator waits, after a membership change, for each member's manager to announce itself."""
 
 
 class CoordinatorRole:
@@ -104,24 +104,31 @@ class CoordinatorRole:
             self._claim_role_if_due()
 
     def _claim_role_if_due(self) -> None:
-        """Claim the coordinator role if it is this node's turn. While members are missing, set a timer to check again."""
+        """Claim the coordinator role if no node has it and this node is next in line.
+
+        While the choice still waits for the managers of other members, set a timer to try again.
+        """
         if self._managers.view is None or self._managers.coordinator is not None:
             return
         self.claim_role()
-        # A timer is needed only while waiting for managers to join.
-        # After that wait, the present member with the lowest id claims the role, and the other nodes receive its claim.
+        # Set a timer for the end of the wait for other members' managers, so that the claim is tried again then.
         if self._is_waiting_for_managers:
             self._out.add(SetTimer(self._managers.since_us + MANAGER_JOIN_GRACE_US, "node"))
 
     @property
     def _is_waiting_for_managers(self) -> bool:
-        """Return True while the choice of a coordinator waits, for up to MANAGER_JOIN_GRACE_US, for some member's
-        manager to join."""
+        """Return True if the choice of a coordinator must still wait for some member's manager to announce itself.
+
+        The wait lasts at most MANAGER_JOIN_GRACE_US.
+        """
         is_missing = not set(self._managers.unannounced_members) <= set(self._replica.members_without_manager)
         return is_missing and self._out.now.us < self._managers.since_us + MANAGER_JOIN_GRACE_US
 
     def claim_role(self) -> None:
-        """If this node is the coordinator or is next in line, broadcast NewCoordinator and record the membership in the CIB."""
+        """Announce this node as the coordinator, and record the current members in the CIB.
+
+        Do so only if this node is the coordinator already, or if there is none and this node is next in line (lowest id).
+        """
         managers = self._managers
         is_next = (
             managers.coordinator is None
@@ -142,7 +149,7 @@ class CoordinatorRole:
                 self._perform_effects(self._coordinator.on_became_coordinator(self._out.now.us))
             else:
                 self.on_cluster_changed("the membership has changed")
-        else:  # Another node has claimed the coordinator role, possibly replacing this node because its manager joined too late.
+        else:  # Another node is the coordinator now, so give up the role in case this node had it.
             self.fencing.on_coordinator_role_lost()
             self._out.drop_commands()
             self._perform_effects(self._coordinator.on_coordinator_role_lost())
@@ -162,9 +169,10 @@ class CoordinatorRole:
         self._perform_effects(self._coordinator.on_cluster_changed(self._out.now.us, reason, is_status=is_status))
 
     def repair_member_entries(self, outcome: ChangeOutcome) -> bool:
-        """Restore the entries of cluster members that a CIB change has removed. Return True if a repair was proposed.
+        """Put cluster members back into the CIB if a change removed them from the node list or the status section.
 
-        The repair must come before the next plan, because a plan without nodes neither stops nor starts anything.
+        Return True if such a repair was proposed. It must come before the next plan, because a plan without nodes neither
+        stops nor starts anything.
         """
         if not self._managers.is_coordinator:
             return False
@@ -189,15 +197,17 @@ class CoordinatorRole:
     def on_takeover_expected(self, suspicion_number: int) -> None:
         """Prepare to take over the failover IPs of a peer that has stopped responding but is not yet declared down.
 
-        `suspicion_number` identifies this period of silence. Nothing is prepared while resource operations
-        are in progress, because they could delay the starts of those addresses.
+        `suspicion_number` tells this silence of the peer from earlier ones. Prepare only if the cluster is idle, because
+        resource operations in progress could delay the start of those IPs.
         """
         if self._coordinator.is_cluster_idle:
             self.takeover.on_takeover_expected(suspicion_number)
 
     def on_plan_made(self, event: PlanMade) -> None:
-        """Handle a plan from the scheduler process. If the plan's request number is negative, send it to the command-line tool
-        that asked for it.
+        """Handle a plan that the scheduler process has computed.
+
+        Normally the plan goes to the planning loop for execution. A negative request number means that a command-line tool
+        asked for the plan, so it is sent to that tool instead.
         """
         if event.address_starts is not None:
             self.takeover.on_address_starts(event.number, event.address_starts)
@@ -245,9 +255,7 @@ class CoordinatorRole:
         )
 
     def _warn_about_ordering_cycles(self, plan: Plan | None) -> None:
-        """Warn about actions that the plan omits because of an ordering cycle. The same warning is not repeated for later
-        plans.
-        """
+        """Warn about actions that the plan omits because of an ordering cycle, unless the last plan had the same cycles."""
         before = self._logged_cycles
         if plan:
             self._logged_cycles = tuple(report.what for report in plan.notices if report.code == "scheduler.circle")
@@ -281,14 +289,14 @@ class CoordinatorRole:
         self._perform_effects(self._coordinator.on_operation_ended(self._out.now.us, note))
 
     def on_action_done(self, action_id: int) -> None:
-        """Mark an action of the plan as complete, because the message that this node sent for it has taken effect."""
+        """Mark an action of the plan as complete, after the cluster has delivered the message that carries the action out."""
         self._perform_effects(self._coordinator.on_action_done(self._out.now.us, action_id))
 
     def on_fencing_event(self, sender: NodeId, event: manager_messages.FencingEvent) -> None:
         self._feed_back_to_planning_loop(self.fencing.on_event(sender, event))
 
     def on_nodes_lost(self, event: LostNodes) -> None:
-        """Handle the cluster layer's report of which missing nodes may be fenced, and whether this host is isolated."""
+        """Handle a report about unreachable nodes: which of them may be fenced, and whether this host itself is cut off."""
         self._stop_wait.set_isolated(is_cut_off=bool(event.cut_off))
         self._feed_back_to_planning_loop(self.fencing.on_nodes_lost(event))
 
@@ -299,14 +307,17 @@ class CoordinatorRole:
             self._stop_wait.set_link_forwarding(is_forwarding=event.is_forwarding)
 
     def release_delayed_starts(self) -> None:
-        """Release the delayed starts that need not wait any longer. The controller calls this after handling an input."""
+        """Execute the resource starts that were delayed for the cloud or for a lost host, if their wait is over.
+
+        The controller calls this method after it has handled an event.
+        """
         while feedback := (*self.cloud_wait.release_due_starts(self._replica.cib.root), *self._stop_wait.release_due_starts()):
             self._feed_back_to_planning_loop(feedback)
 
     def on_timer(self, timer: str) -> None:
-        """Handle an expired timer of the planning loop or of fencing.
+        """Handle the expiry of the timer named `timer`.
 
-        Other timers need no handler. They only wake the controller, which checks the deadlines of delayed starts and deferred
+        Some timers have no case here. They only wake the controller, which checks the deadlines of delayed starts and deferred
         requests after every event.
         """
         match timer:
@@ -331,10 +342,11 @@ class CoordinatorRole:
         self._notify_idle_waiters()
 
     def on_view_installed(self, stopping_until_us: int) -> None:
-        """Handle a new cluster membership. A lost host may still be stopping its services until `stopping_until_us`.
+        """Handle a change of the cluster membership.
 
-        Forget the clients that wait for the cluster to become idle, because their nodes register them again after a membership
-        change.
+        `stopping_until_us` is the time until which a host that has dropped out may still be stopping its services.
+
+        Clients that wait for an idle cluster are forgotten here, because their nodes register them again after the change.
         """
         self._settled_waiters.clear()
         self._stop_wait.on_view_installed(stopping_until_us)
@@ -379,8 +391,8 @@ class CoordinatorRole:
 
     def _execute_action(self, start: planning_loop.ExecuteAction) -> None:
         action = start.action
-        # The only pseudo action that is executed here is the fencing of a guest node.
-        # The guest's virtual machine or container is already stopped, so the fencing is only recorded in the CIB.
+        # The only pseudo-action that reaches this method is the fencing of a guest node.
+        # The guest's VM or container is already stopped, so the fencing only needs to be recorded in the CIB.
         if action.kind is ActionKind.PSEUDO:
             records = status_records.mark_guests_fenced(action.downed)
             self._out.propose(records, expected=True, action=action.id)
@@ -388,8 +400,8 @@ class CoordinatorRole:
         if action.operation == FENCING_OPERATION:
             self._feed_back_to_planning_loop(self.fencing.execute_action(action, start.key))
             return
-        # After a confirmed stop elsewhere (`handover`), a failover IP normally starts without ARP probes.
-        # The probes are still needed while a recently lost host may hold the address.
+        # `handover` lets a failover IP start without ARP probes, because its stop on another node is confirmed.
+        # Do not skip the probes while a host that recently dropped out may still hold the address.
         handover = start.handover and self._out.now.us >= self._stop_wait.until_us
         try:
             router = self._managers.present_node_id_by_name(action.router_node)
@@ -407,17 +419,16 @@ class CoordinatorRole:
             self._perform_effects(self._coordinator.on_action_failed(self._out.now.us, action.id, str(refusal)))
             return
         done = action.id if prepared.completes_on_delivery else 0
-        # Clearing a fail count may allow new starts on the node, so it must trigger a new plan.
+        # Clearing a fail count may let the resource run on the node again, so that CIB change must trigger a new plan.
         opens_nodes = action.operation == "clear_failcount"
         self._out.propose(prepared.operations, order=prepared.order, expected=not opens_nodes, action=done)
 
     def _direct_handover_target_node(self, stop: Action) -> int:
-        """Return the id of the node that may take a failover IP over directly from the node that runs `stop`, or 0 if none
-        may.
+        """Return the id of the node to which the action `stop` may hand its failover IP directly, or 0 if there is none.
 
-        In a direct handover, the two nodes time the move between themselves (agents/ip/direct_handover.py). That requires a
-        start on the other node that follows the stop at once, and that does not probe for address conflicts. On OpenStack
-        there is no direct handover, because a start there may have to wait for the cloud.
+        In a direct handover, the old and the new node agree between themselves on the moment of the move
+        (agents/ip/direct_handover.py). The start on the new node must follow the stop at once, and must not probe for address
+        conflicts. OpenStack rules a direct handover out, because a start there may have to wait for the cloud.
         """
         if stop.operation != "stop" or not stop.uses_builtin_ipaddr2 or self._managers.level < DIRECT_HANDOVER_PROTOCOL_LEVEL:
             return 0
@@ -447,12 +458,12 @@ PRECOMPUTED_PLANS_MAX = 32
 
 
 class SchedulerRequests:
-    """Keeps the scheduler process's copy of the CIB up to date, and sends it plan requests.
+    """Sends plan requests to the scheduler process, and keeps that process's copy of the CIB up to date.
 
-    The scheduler receives the whole CIB once (`Document`), and after that only the changes.
+    The scheduler receives the whole CIB once, as a `Document` message, and after that only the changes.
 
-    Invariant: the changes sent since the last `Document` lead to the replica's current version. If that becomes uncertain, no
-    more changes are sent, and the next request begins with a new `Document`.
+    Invariant: the changes sent since the last `Document` bring the scheduler's copy to the version of this node's CIB. If that
+    is in doubt, no more changes are sent, and the next request sends the whole CIB again.
     """
 
     def __init__(
@@ -467,10 +478,10 @@ class SchedulerRequests:
         self._is_retrying = False
 
     def request_plan(self, request_number: int, *, keep: bool, only_situation: bool = False) -> None:
-        """Ask the scheduler to plan for the current CIB.
+        """Ask the scheduler process to compute a plan for the current CIB.
 
-        `keep` marks a plan that will be executed, and is therefore saved to disk. With `only_situation`, the scheduler returns
-        the cluster status and no plan.
+        Set `keep` if the plan will be executed, so that it is saved to disk. Set `only_situation` to get only the cluster
+        status, without a plan.
         """
         self._send_cib_if_outdated()
         managers = self._managers
@@ -481,10 +492,10 @@ class SchedulerRequests:
         self._out.add(AskPlan(request_number, now_s, None, keep, only_situation, came_with))
 
     def on_reply(self, answer: PlanMade) -> PlanMade | None:
-        """Return the scheduler's reply, or None if the request had to be sent again.
+        """Check the scheduler's reply to a plan request, and return it if it is usable.
 
-        If the scheduler has no copy of the CIB, the request is retried once with the whole CIB. A second failure becomes an
-        error reply.
+        If the reply says that the scheduler has no copy of the CIB, repeat the request with the whole CIB and return None. If
+        that fails too, return a reply that holds an error.
         """
         if not answer.lost:
             self._is_retrying = False
@@ -504,8 +515,8 @@ class SchedulerRequests:
     def on_change_applied(self, outcome: ChangeOutcome, change: bytes) -> None:
         """Forward an applied CIB change to the scheduler process, which keeps its own copy of the CIB.
 
-        The change is forwarded only if that copy is at the version `outcome.before`. The version of this node's CIB cannot be
-        used instead: when several changes are applied together, it already includes the last of them.
+        Forward it only if that copy is at `outcome.before`, the version to which the change was applied. This node's current
+        CIB version is no guide, because it may already include later changes of the same batch.
         """
         self._reset_precompute_timer()
         if self._sent_version is None or self._sent_version == self._replica.cib.version:
@@ -517,10 +528,10 @@ class SchedulerRequests:
         self._out.add(Follow(outcome.before, outcome.after, change))
 
     def on_cib_agreed(self, version: Version, *, replaced: bool) -> None:
-        """Update the scheduler's copy after the members have agreed on a CIB.
+        """Update the scheduler process's copy of the CIB after the cluster members have agreed on whose CIB to use.
 
-        If this node's CIB was kept, only its new version number is sent. If it was `replaced`, the next request sends the
-        whole CIB.
+        `replaced` is True if another node's CIB has replaced this node's. The next plan request then sends the whole CIB.
+        Otherwise only the new version number is sent.
         """
         self._reset_precompute_timer()
         before = self._sent_version
@@ -531,9 +542,10 @@ class SchedulerRequests:
                 self._out.add(Follow(before, version, b""))
 
     def precompute_failover_plans(self) -> tuple[bytes, ...]:
-        """Ask the scheduler to precompute a plan for each single node failure after which this node would be the coordinator.
+        """Ask the scheduler to compute failover plans in advance, each for the failure of one other node.
 
-        Return the CIB changes that record these failures.
+        Only failures after which this node would be the coordinator are covered. Return the hypothetical CIB changes that
+        describe these failures.
         """
         if not self._replica.is_synced or self._managers.unannounced_members:
             return ()
@@ -557,11 +569,10 @@ class SchedulerRequests:
 def cib_changes_for_node_failures(
     root: Element, managers: PresentManagers, cluster_name: str, origin: Origin
 ) -> tuple[bytes, ...]:
-    """Return hypothetical CIB changes that each record the loss of one node, so that failover plans can be computed in
-    advance.
+    """Return hypothetical CIB changes, each marking one node as lost, for computing failover plans in advance.
 
-    Only losses after which this node would be the coordinator are included. The coordinator is the node with the lowest id. So
-    that node prepares for the loss of any other node, and the node with the second-lowest id prepares only for the loss of the
+    Only losses after which this node would be the coordinator are included. The node with the lowest id is the coordinator, so
+    it prepares for the loss of any other node. The node with the second-lowest id prepares only for the loss of the
     coordinator.
     """
     if managers.view is None or managers.quorum is None or managers.local not in managers.present_node_ids:
@@ -585,9 +596,9 @@ def cib_changes_for_node_failures(
 
 
 def _quorum_after_node_loss(quorum: Quorum, members: int) -> tuple[Quorum, ...]:
-    """Return the possible quorum states after one member is lost, assuming that all members have equal votes.
+    """Return the quorum states that are possible after one member is lost, assuming that all members have equal votes.
 
-    With exactly half of the votes left, both states are possible because of two_node and tie-breakers.
+    If exactly half of the votes remain, return both quorate and inquorate, because two_node or a tie-breaker decides.
     """
     votes = quorum.votes - quorum.votes // members
     if 2 * votes == quorum.expected_votes:

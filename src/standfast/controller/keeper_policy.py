@@ -1,5 +1,6 @@
-"""Derives the cluster settings that the address keeper needs from the CIB: maintenance mode, colocated addresses and planned
-restarts.
+"""Derives from the CIB what the address keeper, the process that holds the failover IPs, needs to know.
+
+That is which IPs are unmanaged, which must stay on one node together, and whether a stop is part of a restart.
 """
 
 from __future__ import annotations
@@ -20,8 +21,8 @@ _NO_NODE = NodeId(0)
 def address_keeper_settings(root: Element) -> KeeperClusterSettings:
     """Return the cluster settings that the address keeper (the process that holds the failover IPs) needs.
 
-    The keeper never lets an unmanaged failover IP expire. Maintenance of one node does not make its failover IPs unmanaged in
-    this sense. If that node is lost, the other nodes start its failover IPs, so they must still expire there.
+    They list the unmanaged failover IPs, which the keeper never lets expire. An IP is not listed merely because its node is in
+    maintenance. If that node is lost, another node starts the IP, so it must still expire on the lost node.
     """
     primitives = root.iterfind("configuration/resources//primitive")
     addresses = {each.get("id", ""): each for each in primitives if uses_builtin_ipaddr2(each)}

@@ -54,7 +54,7 @@ NODE_SET_TAG_BY_KEYWORD = {"attributes": "instance_attributes", "utilization": "
 OP_SET_TAG_BY_KEYWORD = {"op_params": "instance_attributes", "op_meta": "meta_attributes"}
 
 Providers = Callable[[str], tuple[str, ...]]
-"""Returns the providers that have an OCF agent of the given type on this host. It resolves bare names like `IPaddr2`."""
+"""The type of a function that returns the OCF providers which have a given agent, such as `IPaddr2`, on this host."""
 
 
 def default_heartbeat_provider(agent_type: str) -> tuple[str, ...]:
@@ -167,10 +167,10 @@ def read_monitor(cursor: Cursor) -> etree._Element:
 
 
 def split_agent(name: str, providers: Providers) -> tuple[str, str, str]:
-    """Split `[CLASS:[PROVIDER:]]TYPE` into (class, provider, type). Return three empty strings if it is malformed.
+    """Split an agent name `[CLASS:[PROVIDER:]]TYPE` into (class, provider, type), or three empty strings if it is malformed.
 
-    A missing provider defaults to heartbeat, then pacemaker, then the first provider that has the agent. If none has it,
-    heartbeat.
+    If an OCF agent's provider is omitted, choose one that has the agent, preferring heartbeat and then pacemaker. If no
+    provider has the agent, choose heartbeat.
     """
     parts = name.split(":")
     if len(parts) > 3 or not all(parts):
@@ -336,10 +336,10 @@ def _take_trailing_option(cursor: Cursor, pattern: re.Pattern[str]) -> str:
 
 
 def _read_constraint_resources(cursor: Cursor, element: etree._Element, qualifier: str, names: tuple[str, ...]) -> None:
-    """Parse the resources of a constraint into `element`.
+    """Parse the resources that a constraint refers to, and store them in the constraint's XML `element`.
 
-    If there is one resource for each XML attribute in `names`, they are stored in those attributes. If not, they become
-    resource sets.
+    `names` are the XML attributes of the constraint's simple form, such as `first` and `then`. That form is used if there is
+    exactly one resource per attribute, and no bracket. Otherwise the resources become resource sets.
     """
     if cursor.remaining == 0:
         cursor.refuse("resources expected")
@@ -395,7 +395,10 @@ def _split_brackets(tokens: list[Token]) -> list[Token]:
 
 @dataclass(slots=True)
 class _ResourceSetReader:
-    """Collects resources into sets. A bracket or a change of role or action ends the current set."""
+    """Builds the `<resource_set>` elements of a constraint from its tokens.
+
+    A new set begins at each bracket, and wherever the suffix of `RESOURCE:ROLE` or `RESOURCE:ACTION` changes.
+    """
 
     cursor: Cursor
     qualifier: str

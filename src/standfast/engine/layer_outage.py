@@ -45,16 +45,16 @@ from standfast.engine.outbox import MessageQueue
 from standfast.engine.view_numbers import ViewNumbers
 
 MEMBERSHIP_CONFIRM_INTERVAL_US = 400 * US_PER_MS
-"""How often this node's membership is confirmed while Corosync or etcd is briefly down.
+"""How often the manager is told that this node is still a member, during a short outage of Corosync or etcd.
 
-Each confirmation refreshes the failover IPs in the kernel, which would otherwise expire.
+Without these confirmations, the failover IPs would expire in the kernel.
 """
 
 CONFIRMATION_VALIDITY_US = 1_500 * US_PER_MS
-"""The longest validity of a membership confirmation that is sent while Corosync or etcd is down."""
+"""The longest time for which this node's membership is confirmed in advance during an outage of Corosync or etcd."""
 
 VIEW_POLL_INTERVAL_US = 500 * US_PER_MS
-"""How often to check whether Corosync or etcd, having come back after an outage, has delivered a new membership view.
+"""How often to check for the first membership view after Corosync or etcd has come back from an outage.
 
 The manager must wait for that view, because only Corosync or etcd may assign the next view number.
 """
@@ -71,11 +71,12 @@ class LayerEventReceived:
 class ClusterLayerLost:
     """Input: Corosync or etcd has become unavailable, or has dropped this node.
 
-    - `kept_until_us` is the time until which the other nodes still count this node as a member, or 0 if they have taken over.
-    - `back_until_us` applies instead if Corosync restarts before `kept_until_us`, because the other nodes then wait for this
-      one.
-    - `was_stopped` corrects an earlier report of a crash: Corosync or etcd was shut down, so the other nodes take over at
-      once.
+    `kept_until_us` is the time until which the other nodes still count this node as a member. It is 0 if they have already
+    taken over this node's resources.
+
+    `back_until_us` replaces that deadline if Corosync restarts in time, because the other nodes then wait for this one.
+
+    `was_stopped` is True if an outage first reported as a crash was a shutdown. The other nodes then take over at once.
     """
 
     reason: str
@@ -93,7 +94,7 @@ class ForwardToClusterLayer:
 
 @dataclass(frozen=True, slots=True)
 class ViewLost:
-    """Effect: notify the manager that its current view has ended without a successor."""
+    """Effect: tell the manager that its membership view is no longer valid, and that no new view has been installed yet."""
 
     reason: str
 
@@ -120,9 +121,10 @@ class ClusterLayerOutage:
     """
 
     def __init__(self, name: str, partition: Callable[[], SingleNodeView]) -> None:
-        """Create the outage handler. `name` is how messages refer to Corosync or etcd.
+        """Create the handler for outages of Corosync or etcd.
 
-        The factory `partition` creates the single-node view that the manager gets during a long outage.
+        `name` is the name of that daemon in messages. `partition` is called during a long outage, to create a membership view
+        that contains only this node.
         """
         self._name = name
         self._partition = partition
@@ -234,17 +236,19 @@ class ClusterLayerOutage:
 
 
 NO_CLUSTER_LAYER_FLAG = "NoClusterLayer"
-"""The quorum flag which says that Corosync or etcd is down, so votes cannot be counted and other nodes may be active.
+"""The quorum flag that means "Corosync or etcd is down", so votes cannot be counted and other nodes may be active.
 
-While it is set, this node neither starts nor keeps resources, even with no-quorum-policy=ignore. That policy assumes that lost
-nodes are dead, which is unlikely here.
+While the flag is set, this node runs no resources, even with no-quorum-policy=ignore. That policy assumes that unreachable
+nodes are dead, which is unlikely when only the local cluster layer has failed.
 """
 
 
 class SingleNodeView:
-    """A single-node view without quorum, in which the manager stops its resources while Corosync or etcd is down.
+    """A membership view with only this node and no quorum, which makes the manager stop its resources.
 
-    Invariants: membership is never confirmed, and the view number has never been used before.
+    The manager gets this view during a long outage of Corosync or etcd.
+
+    Invariants: this node's membership is never confirmed in this view, and the view's number has never been used before.
     """
 
     def __init__(
@@ -256,10 +260,11 @@ class SingleNodeView:
         *,
         tells_along: bool,
     ) -> None:
-        """Prepare the single-node view. `stored_file` is the content of VIEW_NUMBER_FILE. Raise Refused if it is damaged.
+        """Prepare a membership view that contains only this node.
 
-        Some engines report, with each view, which members come from this node's previous view. If `tells_along` is True, the
-        single-node view includes that list too.
+        `stored_file` is the content of VIEW_NUMBER_FILE. Raise Refused if it is damaged.
+
+        Set `tells_along` if the engine's views list which members come from this node's previous view.
         """
         self._local = local
         self._votes = votes
@@ -301,9 +306,11 @@ class SingleNodeView:
 
 
 class LastHeardTimes:
-    """Records when each node was last heard and when it was lost, by the local clock, so that the history can date an outage.
+    """Records when each node was last heard from and when it dropped out, by the local clock.
 
-    Invariant: a node is recorded as lost only if it was heard before.
+    `crm history` uses these times to show when an outage began.
+
+    Invariant: a node is recorded as lost only if it was heard from before.
     """
 
     def __init__(self) -> None:
@@ -339,7 +346,7 @@ SharedEffect = ToClient | LogReport | SetTimer | Persist
 class ExternalEngine(ABC, Generic[Input, Effect]):
     """Base class of the Corosync and etcd engines. It handles manager requests, the timer, flow control and view numbers.
 
-    These engines run inside the manager's process and exit with it, so they ignore Attach and Alive.
+    These engines run inside the manager's process and exit with it, so they ignore its Attach and Alive requests.
     """
 
     view: View | None
@@ -410,9 +417,9 @@ class ExternalEngine(ABC, Generic[Input, Effect]):
         self._out.append(ToClient(event))
 
     def _report_congestion(self, why: str = "", remedy: str = "") -> None:
-        """Tell the manager to pause or resume its broadcasts, if the send queue has filled up or drained.
+        """Tell the manager to pause its broadcasts if the send queue has filled up, or to resume them if it has drained.
 
-        Pass `why` and `remedy` if Corosync or etcd currently accepts no messages at all.
+        Broadcasts also pause if `why` or `remedy` is given, which means that Corosync or etcd refuses all messages.
         """
         is_full = self._outbox.is_congested(was_congested=self._congestion.congested)
         congestion = Congested(is_full or bool(why or remedy), why, remedy)

@@ -49,14 +49,17 @@ SIGKILL_REPEAT_INTERVAL_MS = 10_000
 """The interval for repeating SIGKILL, which a process in uninterruptible sleep survives."""
 
 STALL_THRESHOLD_MS = 1_000
-"""If the executor's timer fires more than this late, the executor itself was stalled.
+"""How late the executor's timer may fire before the executor counts as having stalled.
 
-Each operation that has timed out in the meantime then gets this much extra time, once.
+An operation that timed out during such a stall gets this much extra time, once.
 """
 
 
 def next_kill_time_us(now_us: int, *, is_killed: bool) -> int:
-    """Return the time at which to signal a process group again if it has not exited."""
+    """Return the time of the next SIGKILL for a process group that has just been signalled, in case it does not exit.
+
+    `is_killed` is True if that signal was SIGKILL, and False if it was SIGTERM.
+    """
     return now_us + (SIGKILL_REPEAT_INTERVAL_MS if is_killed else TERM_GRACE_MS) * US_PER_MS
 
 

@@ -46,8 +46,9 @@ def write_drop_in(folder: Path, unit: str, name: str = STANDFAST_OVERRIDE) -> bo
 
 
 def remove_overrides(folder: Path, unit: str, keep: str = "") -> bool:
-    """Delete Standfast's and Pacemaker's drop-ins for the unit, except the one named `keep`. Return True if systemd must
-    reload.
+    """Delete the cluster's systemd drop-in files for `unit`, both Standfast's and Pacemaker's, except the one named `keep`.
+
+    Return True if a file was deleted, so that systemd must reload.
     """
     has_changed = False
     for name in _UNIT_SETTINGS.keys() - {keep}:

@@ -23,8 +23,8 @@ from standfast.scheduler.flags_and_policies import OPTIONAL, PSEUDO, RUNNABLE, A
 
 def schedule_fencing_and_shutdowns(cluster: Cluster) -> None:
     """Create a fencing or shutdown action for each node that needs one. The DC's own fencing or shutdown is ordered last."""
-    # Check whether any resource is managed, including groups and clones, because otherwise no node is fenced.
-    # A group or clone stays managed even if all its members run on a node in maintenance.
+    # Nodes are fenced only if at least one resource is managed.
+    # Groups and clones count too: they stay managed even if all their members run on a node in maintenance.
     managed = any(rsc.managed for rsc in walk_resources(cluster.resources))
     if not managed:
         cluster.add_report(notice("scheduler.fencing", "no fencing until there are resources to manage"))
@@ -91,7 +91,10 @@ def _create_shutdown_action(cluster: Cluster, node: Node) -> Op:
 
 
 def _order_around_fencing(cluster: Cluster, fencing: Op, target: Node) -> None:
-    """Order after `fencing` all actions that require fencing, and the starts of resources whose state on `target` is unknown."""
+    """Make the actions that depend on the fencing of node `target` wait for it.
+
+    These are the actions that require fencing, and the starts of resources whose state on `target` is unknown.
+    """
     for rsc in (leaf for top in cluster.resources for leaf in primitives(top) if leaf.managed):
         for op in reversed(rsc.actions):
             if op.needs == ActionRequirement.FENCING:
@@ -107,10 +110,10 @@ def _order_around_fencing(cluster: Cluster, fencing: Op, target: Node) -> None:
 
 
 def _is_state_known(rsc: Resource, node: Node) -> bool:
-    """Return True if the resource's state on `node` is known.
+    """Return True if the resource's state on `node` is known from a probe.
 
-    For a direct instance of an anonymous clone, a probe of any instance is enough. This does not apply to members of a cloned
-    group, which may be only partly probed.
+    For a primitive in an anonymous clone, a probe of any instance of that clone is enough. That does not hold for the members
+    of a cloned group, because the group may be only partly probed.
     """
     parent = rsc.parent
     if node.id in rsc.probed:
@@ -121,8 +124,8 @@ def _is_state_known(rsc: Resource, node: Node) -> bool:
 def _mark_stops_implied_by_fencing(cluster: Cluster, rsc: Resource, fencing: Op, target: Node) -> None:
     """Turn a resource's stops and demotions on the fenced node into pseudo-actions, because fencing implies them."""
     stops = find_actions(rsc, "stop", target)
-    # Fencing a guest node only means stopping its VM or container.
-    # The stops of resources on a guest are therefore ordered after the fencing even if they do not require fencing.
+    # `ordered` says whether the resource's stops must wait for the fencing.
+    # On a guest node they always must, because fencing a guest only means stopping its VM or container.
     ordered = rsc.needs_fencing or target.launcher is not None
     bundled = rsc.bundle() is not None
     parent_stop = find_newest_action(rsc.outermost_parent(), "stop", None) if stops and ordered else None
@@ -130,8 +133,8 @@ def _mark_stops_implied_by_fencing(cluster: Cluster, rsc: Resource, fencing: Op,
         stop.flags |= PSEUDO | RUNNABLE
         if ordered:
             if not bundled:
-                # Order the stop after the fencing, unless the resource is in a bundle.
-                # In a bundle that ordering would form a cycle, and ordering the stop of the resource's parent is enough.
+                # For a resource in a bundle, ordering its own stop after the fencing would form a cycle.
+                # There it is enough to order the stop of the outermost parent, as is done below.
                 order_actions(fencing, stop, Order.GUEST_ALLOWED)
             if parent_stop is not None:
                 order_actions(fencing, parent_stop, Order.GUEST_ALLOWED)
@@ -165,9 +168,8 @@ def _fence_guest(cluster: Cluster, node: Node) -> Op:
     elif stop is not None:
         order_actions(stop, fencing, implied)
     elif (stop := find_newest_action(connection, "stop", None)) is not None:
-        # A guest node is normally fenced by stopping its VM or container, but that appears stopped (perhaps after a cleanup).
-        # Order the fencing after the stop of the guest's connection instead, since that stop follows the VM's or container's
-        # probe.
+        # The guest's VM or container already appears stopped (perhaps after a cleanup), so it has no stop to wait for.
+        # Wait for the stop of the guest's remote connection instead, which follows the probe of the VM or container.
         order_actions(stop, fencing, Order.ORDERED)
 
     return fencing

@@ -90,9 +90,10 @@ class Simulation:
 
 
 def simulate(cib: etree._Element, request: Scenario, now_s: int) -> Simulation:
-    """Inject events, compute a plan and execute it, as far as `request` asks. `cib` is not modified.
+    """Run a simulation on a copy of `cib`: inject events, compute a plan, and execute the plan.
 
-    `now_s` is the timestamp for injected entries. Raise Refused if an injected event names an unknown node.
+    `request` says which of these steps to run. `now_s` is the timestamp for injected entries. Raise Refused if an injected
+    event names an unknown node.
     """
     when_s, clock = _effective_time(cib, request, now_s)
     cluster = unpack(cib, when_s, sanitized=request.sanitized, utc_offset_s=request.utc_offset_s)
@@ -133,13 +134,13 @@ def _effective_time(cib: etree._Element, request: Scenario, now_s: int) -> tuple
 def execute(
     cib: etree._Element, graph: Graph, now_s: int, history_ids: frozenset[str] = frozenset(), failing: Sequence[str] = ()
 ) -> SimulatedTransition:
-    """Simulate the execution of a transition graph on a copy of `cib`, in repeated passes over its actions like the
-    controller.
+    """Simulate the execution of a transition graph on a copy of `cib`.
 
-    The operations in `failing` fail. After a failure, only pseudo-actions and actions with infinite priority continue.
+    Like the controller, pass over the actions repeatedly and run those that are ready. The operations listed in `failing` are
+    made to fail. After a failure, only pseudo-actions and actions with infinite priority continue.
 
-    `history_ids` holds the resource ids found in the history. A clone instance is shown and recorded with its instance number
-    (`web:0`) if its id without that number is not in `history_ids`.
+    `history_ids` holds the resource ids that occur in the CIB's operation history. It decides whether a clone instance is
+    shown and recorded as `web` or as `web:0`. The numbered id is used if only that one is in `history_ids`.
     """
     stage = _SimulatedExecutor(deepcopy(cib), graph, now_s, history_ids, failing)
     waiting = list(graph.actions)
@@ -162,15 +163,18 @@ class _SimulatedExecutor:
         self.aborted = False
 
     def is_ready(self, action: Action) -> bool:
-        """Return True if the action's inputs have completed and an abort does not prevent it from running."""
+        """Return True if `action` can run: all actions that it depends on have succeeded.
+
+        After the transition is aborted, only pseudo-actions and actions with infinite priority can run.
+        """
         if self.aborted and action.kind != ActionKind.PSEUDO and action.priority < INFINITY:
             return False
         return all(needed in self.done for needed in action.inputs)
 
     def perform(self, action: Action) -> bool:
-        """Simulate one action on the CIB.
+        """Simulate one action, and record its result in the CIB.
 
-        Always return True, which means that the action is finished, because even a failed action is not retried.
+        Always return True for "finished", because even a failed action is not retried.
         """
         succeeded = True
         if action.operation == "stonith" and action.kind == ActionKind.CRM:

@@ -69,9 +69,10 @@ SHORT_FORMS: dict[str, dict[str, str]] = {
     "history": {"r": "resource", "re": "resource"} | {"transitions"[:length]: "transitions" for length in range(1, 10)},
     "node": {"stat": "status-attr", "statu": "status-attr"},
 }
-"""Abbreviations that are ambiguous now, but that crmsh or an earlier release accepted, so they must keep working.
+"""For each shell level, the command or keyword that an ambiguous abbreviation stands for.
 
-For each level of the shell, this maps the abbreviation to the command or keyword that it means.
+crmsh or an earlier Standfast release accepted these abbreviations, so they must keep working.
+
 tests/unit/shell/short_forms.txt lists every abbreviation that a release accepted. If a new command makes one of those
 ambiguous, add that abbreviation here.
 """
@@ -110,10 +111,10 @@ _ANY_ARITY = Arity()
 
 @dataclass(frozen=True, slots=True)
 class Command:
-    """An entry in a level's command table.
+    """The description of one shell command: its name, help texts, completion and implementation.
 
-    `completes` names the kind of completion for each argument (see completion.py); the last kind repeats. `level` names the
-    level that the command enters, if any. `method` names the Level method that implements the command.
+    `completes` names the kind of tab completion for each argument (see completion.py); the last kind repeats. `level` names
+    the shell level that the command enters, if any. `method` names the Level method that implements the command.
     """
 
     name: str
@@ -162,7 +163,7 @@ class Level:
 
     name: ClassVar[str] = ""
     levels: ClassVar[tuple[tuple[str, str], ...]] = ()
-    """The sublevels that can be entered from this level, as pairs of path from the root and summary."""
+    """The sublevels of this level, each as (full name, one-line summary). An example of a full name is "corosync link"."""
     table: ClassVar[dict[str, Command]] = {}
     keywords: ClassVar[Mapping[str, str]] = {}
     """The keywords that define configuration objects on this level, each with a one-line description."""
@@ -177,7 +178,10 @@ class Level:
 
     @staticmethod
     def keyword_help_page(_word: str, _names: Sequence[str] = (), /) -> str:
-        """Return the help page for a keyword or for some of its options, or "" if the word is not a keyword."""
+        """Return the detailed help page for `_word`, a keyword or command of this level, or "" if it has none.
+
+        `_names` selects options of that word, if the user asked only about those.
+        """
         return ""
 
     def __init__(self, session: CommandContext) -> None:
@@ -251,13 +255,14 @@ class Level:
         return method(call)
 
     def discard_pending_state(self) -> None:
-        """Discard this level's uncommitted changes.
+        """Discard the uncommitted changes that were made on this shell level.
 
-        The shell calls this instead of `leave` if a command that named its level, such as `configure delete x`, has failed.
+        A one-line command such as `configure delete x` enters a level and leaves it again. If that command fails, the shell
+        calls this method instead of `leave`.
         """
 
     def on_enter(self) -> bool:
-        """Handle the user entering this level without a command. Return False if that failed and the error was printed."""
+        """React to the user entering this level, as by typing `configure` alone. On failure, print the error and return False."""
         return True
 
     def leave(self) -> bool:
@@ -320,8 +325,9 @@ def split_flags(words: Sequence[str], *flags: str) -> tuple[list[str], bool]:
 
 
 def read_options(usage: str, words: Sequence[str], takes: Sequence[str], flags: Sequence[str] = ()) -> dict[str, str]:
-    """Parse options into a dict by name. Those in `takes` have a value; those in `flags` do not. Raise Refused for other
-    words.
+    """Parse command-line options into a dict of values by option name.
+
+    The options in `takes` have a value, and those in `flags` do not. Raise Refused for any other word.
     """
     given: dict[str, str] = {}
     rest = list(words)

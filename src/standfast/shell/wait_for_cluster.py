@@ -27,9 +27,7 @@ LATE_ACTION_RESULTS_WAIT_S = 0.5
 
 
 class ActionProgressPrinter:
-    """Prints a line on stderr when a cluster action starts or ends, and reminders for slow ones. Active from `start` to
-    `stop`.
-    """
+    """Prints a line on stderr when a cluster action starts or ends, and reminders while an action is slow."""
 
     def __init__(self, cluster: RunningCluster, output: Output, reminder_s: float = REMINDER_INTERVAL_S) -> None:
         self._cluster = cluster

@@ -28,7 +28,7 @@ def test_restored_ip_gets_all_its_routes_back_starting_with_the_connected_route(
     assert list(routes_to_restore(LOST, [VIP], HOST)) == [CONNECTED, DEFAULT, OF_A_RESOURCE]
 
 
-def test_without_the_failover_ip_only_routes_that_the_host_can_still_use_are_restored() -> None:
+def test_after_failover_ip_removal_only_routes_usable_from_the_hosts_own_address_are_restored() -> None:
     assert list(routes_to_restore(LOST, [], HOST)) == [replace(CONNECTED, source="172.16.0.10"), replace(DEFAULT, source="")]
     assert not list(routes_to_restore([CONNECTED], [], NetworkState())), "the host has no address in that network"
 

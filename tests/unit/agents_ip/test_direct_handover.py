@@ -28,7 +28,7 @@ def waiting_successor():
     return rig
 
 
-def test_holder_serves_until_its_successor_is_ready_and_then_signals_the_release():
+def test_old_node_keeps_the_ip_until_the_new_node_is_ready_and_then_signals_its_release():
     rig = stopping_holder()
     rig.run(50 * MS)
     rig.give(HandoverSignalHeard(handover_signal("ready", "another move")))
@@ -54,14 +54,14 @@ def test_node_that_loses_the_address_during_a_handover_sends_no_release_signal()
     assert rig.signals == []
 
 
-def test_stop_that_waits_for_a_handover_completes_before_a_later_start_of_the_address():
+def test_start_during_a_pending_handover_leaves_the_ip_up_and_sends_no_release_signal():
     rig = stopping_holder()
     run = rig.operate("start")
     rig.run(S)
     assert (rig.is_up, rig.done[run].rc, rig.signals) == (True, 0, [])
 
 
-def test_next_holder_adds_the_address_on_the_release_signal_and_keeps_it_when_its_start_runs():
+def test_new_node_adds_the_ip_as_soon_as_the_old_node_releases_it_and_its_start_then_succeeds():
     rig = waiting_successor()
     rig.run(12 * MS)
     rig.give(HandoverSignalHeard(READY))
@@ -75,7 +75,7 @@ def test_next_holder_adds_the_address_on_the_release_signal_and_keeps_it_when_it
     assert (rig.is_up, rig.done[run].rc, rig.signals) == (True, 0, [READY] * 3)
 
 
-def test_successor_removes_the_address_if_no_start_follows():
+def test_new_node_removes_a_handed_over_ip_if_no_start_operation_follows():
     rig = waiting_successor()
     rig.give(HandoverSignalHeard(RELEASED))
     rig.run(PREPARED_START_TIMEOUT_US + MS)
@@ -84,7 +84,7 @@ def test_successor_removes_the_address_if_no_start_follows():
 
 
 @pytest.mark.parametrize("obstacle", ["timeout", "stall", "maintenance", "exclusion"])
-def test_successor_ignores_the_release_signal_after_a_timeout_stall_or_state_change(obstacle):
+def test_new_node_does_not_take_the_ip_after_a_timeout_a_stall_maintenance_or_exclusion(obstacle):
     rig = waiting_successor()
     match obstacle:
         case "timeout":
@@ -99,7 +99,7 @@ def test_successor_ignores_the_release_signal_after_a_timeout_stall_or_state_cha
     assert rig.puts == []
 
 
-def test_handover_frame_is_decoded_only_if_it_is_whole_and_has_the_marker():
+def test_handover_frame_is_ignored_if_it_is_truncated_or_has_another_version():
     frame = handover_frames.encode(OWN, READY)
     assert handover_frames.decode(frame) == HandoverSignalHeard(READY)
     assert handover_frames.decode(frame[:49]) is None

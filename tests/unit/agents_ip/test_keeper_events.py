@@ -24,7 +24,9 @@ def passed_on(monkeypatch: pytest.MonkeyPatch) -> list[object]:
 
 
 @pytest.mark.parametrize("cause", ["is_manager_absent", "is_withdrawn", "is_left_behind"])
-def test_addresses_are_revoked_once_when_the_node_loses_its_right_to_them(passed_on: list[object], cause: str) -> None:
+def test_failover_ips_are_revoked_only_once_if_loss_of_membership_is_reported_repeatedly(
+    passed_on: list[object], cause: str
+) -> None:
     keeper = AddressKeeper((), ())
 
     for now_us in (1, 2):

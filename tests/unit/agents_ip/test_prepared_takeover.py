@@ -69,7 +69,7 @@ def test_address_is_not_added_ahead_of_its_start_unless_arp_probes_show_it_free(
 @pytest.mark.parametrize(
     "event", [NeighbourHeard("eth0", VIP, PEER, "probe"), UnmanagedChanged(("vip",)), AddressesRevoked("this node stalled")]
 )
-def test_address_is_not_added_ahead_of_its_start_if_the_start_would_have_to_wait(event):
+def test_ip_is_not_taken_over_early_after_a_peers_arp_probe_or_if_it_is_unmanaged_or_revoked(event):
     rig = suspecting()
     rig.give(event)
     declare_down(rig)

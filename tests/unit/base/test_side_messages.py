@@ -8,7 +8,7 @@ from standfast.base.byte_reader import Malformed
 from standfast.base.side_messages import SideMessageCodec
 
 
-def test_envelope_has_the_bytes_that_earlier_releases_send():
+def test_message_encoding_is_byte_identical_to_that_of_earlier_releases():
     codec = SideMessageCodec("record", int)
     payload = b"E\x84\xa6record\xc4\x01\x07\xa6sender\x02\xa6number\x00\xa4view\x05"
     assert codec.encode(7, 2, 5) == payload
@@ -16,7 +16,7 @@ def test_envelope_has_the_bytes_that_earlier_releases_send():
     assert codec.decode(payload) == 7
 
 
-def test_message_of_another_type_is_refused_without_quoting_it():
+def test_error_for_a_message_of_the_wrong_type_does_not_reveal_its_contents():
     with pytest.raises(Malformed) as refused:
         SideMessageCodec("secrets", int).decode(SideMessageCodec("secrets", str).encode("hunter2", 2, 5))
     assert "hunter2" not in str(refused.value)

@@ -139,7 +139,7 @@ def test_all_schema_violations_are_reported_up_to_a_limit() -> None:
     assert len(caught.value.reports) == 20
 
 
-def test_element_with_very_many_attributes_is_handled_within_limits() -> None:
+def test_document_with_nested_xml_entity_expansion_is_refused() -> None:
     refusal(b'<!DOCTYPE c [<!ENTITY a "' + b"x" * 1000 + b'"><!ENTITY b "' + b"&a;" * 1000 + b'">]><cib a="&b;&b;"/>')
 
 

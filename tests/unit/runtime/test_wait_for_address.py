@@ -42,7 +42,7 @@ def test_daemon_waits_for_its_address_and_reports_each_problem_once() -> None:
     assert told == [NOWHERE, HALF_WRITTEN, NOWHERE]
 
 
-def test_other_configuration_error_at_startup_is_raised_without_waiting() -> None:
+def test_daemon_fails_at_once_on_a_configuration_error_other_than_a_missing_address() -> None:
     with pytest.raises(Refused, match="a brace is missing"):
         wait_for_address(_attempts(HALF_WRITTEN, "started"), lambda _: None, retry_s=0)
 
@@ -84,7 +84,7 @@ def test_second_node_process_on_the_same_host_is_refused(tmp_path: Path) -> None
     assert elsewhere(f"is_node_running({here})") == "False\n"
 
 
-def test_node_lock_refusal_says_whether_a_node_or_a_remote_daemon_holds_it(tmp_path: Path) -> None:
+def test_error_for_a_second_daemon_says_whether_the_host_runs_a_cluster_node_or_a_remote_node(tmp_path: Path) -> None:
     def starts(daemon: str) -> str:
         code = f"import pathlib; from standfast.host import node_lock; node_lock.{daemon}"
         done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False, timeout=60)

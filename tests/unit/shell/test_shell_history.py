@@ -62,7 +62,7 @@ def test_history_without_arguments_prints_the_latest_events() -> None:
     ]
 
 
-def test_history_since_reports_a_manager_crash_even_if_it_started_before_the_period() -> None:
+def test_history_since_reports_a_crash_of_a_manager_that_was_started_before_the_period() -> None:
     class Restarted(FakeManager):
         def verb_history(self, request: dict[str, Any]) -> dict[str, Any]:
             begun = [
@@ -85,7 +85,7 @@ def test_history_limit_applies_to_later_commands_in_the_session() -> None:
     assert "--since TIME" in typed("history limit 1h")[2]
 
 
-def test_history_failovers_prints_a_table_and_show_prints_one_timeline() -> None:
+def test_history_lists_failovers_in_a_table_and_shows_the_timeline_of_a_chosen_one() -> None:
     _, table, _ = typed("history failovers")
     assert table.splitlines()[0].split() == ["NR", "WHEN", "WHAT", "CAUSE", "NOT", "SERVED", "FROM", "TO"]
     assert table.splitlines()[1].endswith("ha-vip 172.16.0.100  node lost  0.43 s      test-node-1  test-node-2")

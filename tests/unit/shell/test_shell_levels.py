@@ -173,7 +173,7 @@ def test_global_options_are_parsed_and_invalid_ones_refused() -> None:
         ("crm nosuch ", []),
     ],
 )
-def test_compgen_option_prints_completions_for_crmshs_bash_file(
+def test_compgen_option_prints_completions_for_the_bash_completion_script_of_crmsh(
     line: str, words: list[str], capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(agent_lookup, "list_agents", lambda _standard, provider="": ["Stateful"] if provider else [])

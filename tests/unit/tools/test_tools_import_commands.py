@@ -78,7 +78,7 @@ def test_any_printable_argument_reaches_the_program_unchanged(tmp_path: Path) ->
     assert arguments_of([notify for _, notify in commands], tmp_path) == wanted
 
 
-def test_import_notes_shell_syntax_and_ignored_words() -> None:
+def test_keepalived_import_warns_about_shell_syntax_and_ignored_arguments_in_commands() -> None:
     assert "keepalived 2 uses no shell" in imported('"pidof nginx || exit 1"')
     assert "keepalived ignores `-0 nginx`" in imported("killall -0 nginx")
     assert "keepalived 2" not in imported("\"sh -c 'pidof nginx || exit 1'\"")

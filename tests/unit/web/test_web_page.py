@@ -94,7 +94,7 @@ def test_history_entries_that_arrive_late_update_the_page(page: PageRig) -> None
     assert "node lost" in words(next(news["failovers"] for news in stream if "failovers" in news)), "no event tells of it"
 
 
-def test_an_address_that_is_suspended_is_not_shown_as_served(page: PageRig) -> None:
+def test_ip_suspended_on_an_isolated_node_is_shown_as_not_served(page: PageRig) -> None:
     entry_xml = (
         '<lrm_rsc_op id="ha-vip_monitor_10000" operation="monitor" interval="10000" call-id="99" rc-code="190" op-status="0"'
         ' transition-key="3:1:0:x" transition-magic="0:190;3:1:0:x" last-rc-change="1900000000"'
@@ -196,7 +196,7 @@ def test_agent_messages_are_html_escaped(page: PageRig) -> None:
 # ---- what it does -------------------------------------------------------------------------------------------------------
 
 
-def test_moving_an_address_is_previewed_then_done_and_others_see_it(page: PageRig) -> None:
+def test_ip_move_is_previewed_then_applied_and_pushed_to_connected_browsers(page: PageRig) -> None:
     stream = events(page)
     next(news for news in stream if news)
     status, _, html = page.ask("GET", "/preview?action=move&resource=ha-vip&node=node-2")
@@ -226,7 +226,7 @@ def test_moving_an_address_is_previewed_then_done_and_others_see_it(page: PageRi
         ("action=maintain-all", "crm maintenance on"),
     ],
 )
-def test_each_action_has_a_preview(page: PageRig, query: str, forecast: str) -> None:
+def test_preview_page_forecasts_the_effect_of_each_admin_action(page: PageRig, query: str, forecast: str) -> None:
     status, _, html = page.ask("GET", f"/preview?{query}")
     assert (status, forecast in words(html)) == (200, True), words(html)
 
@@ -335,7 +335,7 @@ def test_malformed_http_request_is_rejected(rig: PageRig, sent: bytes, answer: b
     assert rig.ask("GET", "/")[0] == 200
 
 
-def test_login_rejects_sockets_that_do_not_lead_to_the_local_daemons(rig: PageRig) -> None:
+def test_login_is_refused_if_the_passed_socket_is_not_connected_to_the_manager(rig: PageRig) -> None:
     ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_STREAM)
     with ours, theirs, socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as door:
         door.connect(f"{web_page.login_socket_folder()}/{web_page.LOGIN_SOCKET_NAME}")

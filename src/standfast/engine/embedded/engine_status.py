@@ -1,4 +1,4 @@
-"""The embedded engine's status for the corosync tools (cmap_keys.7)."""
+"""Builds the status of Standfast's embedded cluster engine, as the corosync tools show it (keys: man 7 cmap_keys)."""
 
 from __future__ import annotations
 

@@ -74,29 +74,31 @@ from standfast.engine.layer_outage import ExternalEngine
 from standfast.engine.outbox import MessageQueue
 
 KEEPALIVE_INTERVAL_US = 400 * US_PER_MS
-"""The interval between renewals of the etcd lease. Each renewal also extends the 2 s lifetime that the failover IPs have in
-the kernel.
+"""The interval between renewals of this node's etcd lease.
+
+Each renewal also refreshes the failover IPs, which the kernel would otherwise remove after 2 s.
 """
 MEMBERSHIP_CONFIRMATION_US_MAX = 2_000 * US_PER_MS
-"""The longest time for which one confirmation lets this node act as a member.
+"""The longest time for which the engine confirms this node's cluster membership in advance.
 
-A manager process that hangs sends no further confirmations, so its node loses its failover IPs after this time.
+If the manager process hangs, the confirmations stop, and the node loses its failover IPs after this time.
 """
 PROPOSAL_STAGGER_US = 300 * US_PER_MS
-"""The delay between the view proposals of successive nodes, in order of node id. The live node with the lowest id proposes at
-once.
+"""How much longer each node waits than the one before it, in order of node id, before it proposes a new membership view.
+
+The live node with the lowest id proposes at once.
 """
 NODE_KEY_REWRITE_GRACE_US = 1_000 * US_PER_MS
-"""How long a running node needs to notice that its etcd key was deleted, and to write it again.
+"""How long the other nodes wait for a node whose etcd key may have been deleted by mistake, before they drop that node.
 
-That takes three messages to and from etcd.
+In this time a running node can notice the deletion and write its key again, which takes three messages to and from etcd.
 """
 
 
 class _BatchOutbox(MessageQueue):
-    """Sends messages in batches, with one write outstanding at a time.
+    """The queue of outgoing cluster messages, which are written to etcd in batches, one write at a time.
 
-    Invariant: the first `_in_flight` queued messages form the outstanding batch.
+    Invariant: the first `_in_flight` queued messages form the batch that is being written.
     """
 
     def __init__(self) -> None:
@@ -116,7 +118,10 @@ class _BatchOutbox(MessageQueue):
         self._is_refused = False
 
     def next_batch(self, seq: int) -> MessageBatch | None:
-        """Return the next batch for view `seq`, or None if the queue is empty or must wait."""
+        """Return the next batch of messages to write to etcd in the membership view numbered `seq`.
+
+        Return None if the queue is empty, or if the previous batch is still under way or was rejected.
+        """
         if self._in_flight or self._is_undecided or self._is_refused or not self._messages:
             return None
         size = 0
@@ -141,7 +146,7 @@ class _BatchOutbox(MessageQueue):
         self._is_refused = not taken and self._in_flight > 0
 
     def on_delivered(self, count: int) -> None:
-        """Remove `count` messages from the queue, because the watch has delivered their batch."""
+        """Remove the first `count` messages from the queue, because etcd has delivered them back to this node."""
         for _ in range(min(count, len(self._messages))):
             self._remove_first()
         self._in_flight = 0
@@ -157,8 +162,8 @@ class _BatchOutbox(MessageQueue):
 class EtcdEngine(ExternalEngine[EtcdInput, EtcdEffect]):
     """The state machine that provides membership, ordered messages and quorum on top of etcd.
 
-    Invariants: the current view contains this run of this node's manager. At most one write of messages is in flight. View
-    numbers only grow.
+    Invariants: the current membership view lists this node with the boot id of this manager process. At most one batch of
+    messages is being written to etcd at a time. View numbers only grow.
     """
 
     _outbox: _BatchOutbox
@@ -179,7 +184,7 @@ class EtcdEngine(ExternalEngine[EtcdInput, EtcdEffect]):
         self._reset_session_state()
 
     def _reset_session_state(self) -> None:
-        """Reset all session state."""
+        """Forget everything learned in the current etcd session, including the membership view and the queued messages."""
         self._is_open = False
         self._nodes: dict[NodeId, tuple[int, int]] = {}  # node -> (boot id, revision of its key)
         self._highest = 0
@@ -212,7 +217,7 @@ class EtcdEngine(ExternalEngine[EtcdInput, EtcdEffect]):
                         self._on_key_change(now_us, entry, is_news=True)
             case LeaseRenewed(sent_us, view_revision) if self._is_open and self._local in self._nodes:
                 self._renewed_us = max(self._renewed_us, sent_us)
-                # Confirm membership only if etcd has no newer view, because that view might exclude this node.
+                # Confirm this node's membership only if etcd holds no newer view, which might exclude this node.
                 if view_revision == self._view_revision:
                     self._confirmable_until_us = self.lease_expiry_us
                     self._confirm_membership(now_us)
@@ -231,12 +236,12 @@ class EtcdEngine(ExternalEngine[EtcdInput, EtcdEffect]):
 
     @property
     def lease_expiry_us(self) -> int:
-        """Return the time until which this node's key, and so its membership, is guaranteed to exist."""
+        """Return the time until which this node's etcd lease, and thus its membership, is certain to last."""
         return self._renewed_us + self._ttl_us
 
     @property
     def live_nodes(self) -> tuple[NodeId, ...]:
-        """Return the nodes whose key exists, sorted."""
+        """Return the sorted ids of the nodes that are alive, meaning that their key exists in etcd."""
         return tuple(sorted(self._nodes))
 
     @property
@@ -288,7 +293,7 @@ class EtcdEngine(ExternalEngine[EtcdInput, EtcdEffect]):
                 else:
                     self._out.append(RestoreNodeKey(self._view_revision))
         if self._propose_at_us is not None and now_us >= self._propose_at_us:
-            # Schedule another view proposal, because a failed write to etcd produces no event.
+            # Schedule a retry of the view proposal in advance, because a failed write to etcd produces no event.
             self._propose_at_us = now_us + PROPOSAL_STAGGER_US * (len(self._nodes) + 1)
             if now_us < self._keep_members_until_us and not self._member_boots.keys() <= self._nodes.keys():
                 self._propose_at_us = min(self._propose_at_us, self._keep_members_until_us)
@@ -299,10 +304,10 @@ class EtcdEngine(ExternalEngine[EtcdInput, EtcdEffect]):
         self._report_congestion(*self._refusal)
 
     def _confirm_membership(self, now_us: int) -> None:
-        """Confirm this node's membership for a short further time, but not beyond the end of its etcd lease.
+        """Tell the manager that this node remains a member for a short time, at most until its etcd lease ends.
 
-        Each confirmation refreshes the failover IPs in the kernel. They thus stay up for as long as the etcd lease lasts, even
-        if etcd does not answer.
+        Each such confirmation keeps the failover IPs from expiring in the kernel. The IPs thus stay up until the lease ends,
+        even if etcd does not answer.
         """
         until_us = min(now_us + MEMBERSHIP_CONFIRMATION_US_MAX, self._confirmable_until_us)
         is_member = self.view is not None and not self._is_leaving
@@ -358,7 +363,10 @@ class EtcdEngine(ExternalEngine[EtcdInput, EtcdEffect]):
         self._schedule_proposal(now_us)
 
     def _on_lease_revoked(self, now_us: int) -> None:
-        """Handle the deletion of this node's etcd key, which signals that it is alive, while the node is still a member."""
+        """Handle etcd deleting this node's liveness key while the node is still a member.
+
+        If the lease has expired, start a new session. If etcd revoked the lease early, write the key again at once.
+        """
         if now_us >= self.lease_expiry_us:
             self._reopen_session("this node's lease in etcd has expired")
             return
@@ -369,7 +377,7 @@ class EtcdEngine(ExternalEngine[EtcdInput, EtcdEffect]):
         self._out.append(LogReport(warning("etcd.revoked", what, why, "upgrade etcd; find out why its leader stalled")))
 
     def _on_view_record(self, now_us: int) -> None:
-        """Handle a change of the view key: install the view if it contains this node."""
+        """Handle a change of the membership view that is stored in etcd: adopt the new view if it contains this node."""
         record = self._record
         if record is None or (int(self._local), self._boot) not in record.members:
             if self.view is not None:
@@ -393,7 +401,7 @@ class EtcdEngine(ExternalEngine[EtcdInput, EtcdEffect]):
         self._schedule_proposal(now_us)
 
     def _schedule_proposal(self, now_us: int) -> None:
-        """Schedule a view proposal unless the stored view consists of exactly the live nodes."""
+        """Schedule the proposal of a new membership view, unless the view in etcd lists exactly the live nodes."""
         living = tuple((int(node), boot) for node, (boot, _) in sorted(self._nodes.items()))
         if self._record is not None and self._record.members == living:
             self._propose_at_us = None
@@ -405,8 +413,8 @@ class EtcdEngine(ExternalEngine[EtcdInput, EtcdEffect]):
         self._reserved.ensure_reserved(seq)
         members = tuple((int(node), boot) for node, (boot, _) in sorted(self._nodes.items()))
         revisions = dict.fromkeys(self._member_boots, 0) | {node: revision for node, (_, revision) in self._nodes.items()}
-        # Send the expected revision of each node's key along, so that etcd rejects the proposal if any has changed.
-        # A member that is about to be dropped may have rewritten its key in the meantime.
+        # A node that this proposal drops may have written its etcd key again in the meantime.
+        # So the proposal lists the expected revision of each node's key, and etcd rejects it if any has changed.
         nodes = tuple(sorted(revisions.items()))
         self._out.append(ProposeView(encode(ViewRecord(seq, int(self._local), members)), self._view_revision, nodes))
 

@@ -1,7 +1,7 @@
-"""The I/O of the manager process: feeds events to its decision logic (a `Node`) and performs the resulting effects.
+"""The I/O of the manager process: feeds events to the manager's decision logic, and performs the effects that it returns.
 
-Changes are durable before they are visible. After a `Store` effect, messages to the engine and to clients wait until the
-journal is on disk. Only status replies do not wait.
+No change is made known before it is on disk. After a `Store` effect, messages to the cluster engine and to clients wait until
+the journal is synced. Only status replies do not wait.
 
 A separate process, the address keeper, holds the failover IPs. With Corosync or etcd, the manager forwards the confirmed
 membership to the address keeper.
@@ -97,7 +97,7 @@ def read_journal(state_dir: Path, local_node: NodeId, session: int) -> Replicate
 
 
 class ManagerHost:
-    """Runs the manager's decision logic (a `Node`) on an asyncio loop, and performs its I/O, until the manager stops."""
+    """Runs the manager's decision logic (a `ManagerEventRouter`) on an asyncio loop, and performs all I/O for it."""
 
     def __init__(
         self,
@@ -115,10 +115,12 @@ class ManagerHost:
         proof_command: Sequence[str],
         cib_copy: CibFileCopy | None = None,
     ) -> None:
-        """Store the parts of the manager process. Members of `admin_gid` may use the local API, in addition to root.
+        """Set up the manager process from its parts.
 
-        Set `passes_on_membership` if the manager must forward the cluster membership to the address keeper process, which has
-        no connection of its own to Corosync or etcd.
+        Besides root, members of the group `admin_gid` may use the local API.
+
+        Set `passes_on_membership` when running on Corosync or etcd. The manager then forwards the cluster membership to the
+        address keeper, the process that holds the failover IPs.
         """
         self._node = node
         self._run_dir, self._state_dir = run_dir, state_dir
@@ -314,7 +316,7 @@ class ManagerHost:
     # ---- connections ---------------------------------------------------------------------------------------------
 
     async def _monitor_disk_space(self) -> None:
-        """Publish a node attribute when the disk is full, because the local log may have no space for a warning.
+        """Set a node attribute while this node's disk is full, because a warning in the local log might not fit.
 
         The check runs in a thread, because a disk can hang.
         """
@@ -328,15 +330,17 @@ class ManagerHost:
     async def _monitor_sbd_watcher(self) -> None:
         while True:
             seen = read_watcher_state()
-            # The reset time is guaranteed only with the embedded engine, which confirms the membership to the SBD daemon.
+            # Tell the manager whether the SBD daemon runs, and how soon its watchdog resets this host if the node is lost.
+            # Only the embedded engine guarantees that time, because only it confirms the membership to the SBD daemon.
             # With Corosync or etcd, report 0 for "no guarantee".
             self._handle_manager_event(fx.WatchdogStatus(seen.is_there, seen.resets_in_s if self._membership is None else 0))
             await asyncio.sleep(SBD_POLL_S if self._node.controller.is_synced else SBD_STARTUP_POLL_S)
 
     async def _run_drills_when_due(self) -> None:
-        """Start each failover drill when it is due, if this node is the coordinator.
+        """Run `crm drill`, a scheduled test of failover, whenever it is due and this node is the coordinator.
 
-        A drill runs in its own process, so that it leaves no memory behind and can undo its moves even if the manager exits.
+        The drill runs in its own process, so that its memory is freed afterwards. It can thus also move resources back even if
+        the manager exits.
         """
         controller = self._node.controller
         command = (sys.executable, "-m", "standfast.shell.main", "drill", "--due")
@@ -400,7 +404,7 @@ class ManagerHost:
     async def _serve_required_helper(
         self, serve: Callable[[Callable[[fx.NodeInput], None]], Awaitable[None]], code: str, helper: str
     ) -> None:
-        """Serve a helper process that the manager depends on, and exit the manager if the helper dies."""
+        """Handle the messages of a helper process that the manager depends on, and exit the manager if the helper dies."""
         with contextlib.suppress(asyncio.CancelledError):
             await serve(self._handle_manager_event)
             self._log(error(code, f"{helper} died", "", "the manager restarts with a new one"))
@@ -455,11 +459,10 @@ class PacketCaptureService:
         self._seen: tuple[float, Json] = (-PACKET_CAPTURE_CACHE_S, {})
 
     def on_capture_request(self, request: Json, send_reply: Callable[[Json], object]) -> None:
-        """Answer a tool's request to capture network traffic, which shows why other nodes cannot be reached.
+        """Answer a tool's request for a packet capture, which shows why other nodes cannot be reached.
 
-        The request names these nodes (`hosts`) and the engine's UDP `port`. Unless it sets `wait`, it is answered at once with
-        the
-        result of the last capture.
+        The request gives the addresses of those nodes (`hosts`) and the cluster's UDP `port`. If it sets `wait`, the answer
+        comes when a capture has finished. Otherwise the most recent result is sent at once.
         """
         age_s = time.monotonic() - self._seen[0]
         if (self._looking is None or self._looking.done()) and (request.get("wait") or age_s >= PACKET_CAPTURE_CACHE_S / 3):
@@ -487,12 +490,12 @@ OutgoingEffect = fx.ToEngine | fx.Answer
 
 
 class JournalWriter:
-    """Writes the journal (the manager's on-disk copy of the CIB) in a thread, so that a slow disk never delays a monitor.
+    """Writes the journal (the manager's on-disk copy of the CIB) in a thread, so that a slow disk never delays monitoring.
 
-    Writes that arrive during another write are batched, so a change waits for at most two fsyncs. If the disk fails, nothing
-    blocks: a DiskFailed event carries the messages that were waiting, and writes are dropped until the disk works again. A
-    full
-    disk is logged.
+    Changes that arrive during a write are batched into the next one, so a change waits for at most two fsyncs.
+
+    A failed disk blocks nothing. The messages that were waiting for it are passed to the manager in a DiskFailed event.
+    Further writes are dropped until the disk works again. A full disk causes a warning in the log.
 
     Invariant: `_waiting` is empty while no write runs. During a write, it starts with the entries that this write covers.
     """

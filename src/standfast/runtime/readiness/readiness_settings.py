@@ -1,4 +1,4 @@
-"""What the manager passes to the process that runs the readiness tests."""
+"""The settings that the manager passes to the readiness tests, which check whether this node could run each resource."""
 
 from __future__ import annotations
 

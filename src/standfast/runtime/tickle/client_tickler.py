@@ -1,10 +1,10 @@
-"""The manager's part in ending the TCP connections that a failover leaves dead.
+"""Ends the client TCP connections that a failover leaves dead, so that the clients need not wait for their timeouts.
 
-While this node holds an address, the manager lists the connections to it (a scan) and shares them with the other members.
-After a takeover, it sends each client a TCP ACK (a tickle) that leads to a reset of the dead connection.
+While this node holds a failover IP, the manager periodically lists the connections to it (a scan) and shares them with the
+other members. The node that takes the IP over sends each client a TCP ACK (a tickle), which resets the dead connection.
 
-The address keeper and the engine do none of this work. Scans and tickles run in threads, and an error in them never stops the
-manager.
+All of this happens in the manager process, not in the address keeper or the engine. Scans and tickles run in threads, and an
+error in them never stops the manager.
 """
 
 from __future__ import annotations
@@ -32,8 +32,9 @@ from standfast.runtime.tickle.open_connections import connection_counters, open_
 from standfast.runtime.tickle.tickle_sender import send_tickles
 
 SCAN_INTERVAL_S = 1.5
-"""The time between scans of the TCP connections. A connection is shared with the other members once two scans in a row have
-found it.
+"""How often this node lists the client TCP connections to its failover IPs.
+
+A connection is sent to the other nodes once it has appeared in two lists in a row.
 """
 SCAN_CPU_SHARE_MAX = 0.02
 """The fraction of one CPU that may be spent on listing the TCP connections to failover IPs.
@@ -52,14 +53,19 @@ SENDING_THREADS_MAX = 2
 A second thread helps despite the GIL, because most of the time is spent in the kernel.
 """
 CONNECTIONS_PER_THREAD_MIN = 500
-"""The fewest connections for which another thread is used. Tickling fewer takes only milliseconds."""
+"""The fewest client connections per thread that sends tickle ACKs.
+
+Fewer connections take only milliseconds, so an extra thread would not help.
+"""
 
 
 class ClientTickler:
-    """Ends the dead TCP connections of clients after a failover IP has moved to this node, by sending tickle ACKs.
+    """Resets the dead TCP connections of clients after a failover IP has moved to this node, by sending tickle ACKs.
 
-    It also shares the list of connections to this node's failover IPs with the other nodes, and follows the manager's messages
-    to learn which failover IPs this node holds. All methods run on the manager's event loop.
+    It also sends the other nodes the list of connections to this node's failover IPs, so that they can do the same. It learns
+    which IPs this node holds from the messages between the manager and the address keeper process.
+
+    All methods run on the manager's event loop.
     """
 
     def __init__(self, local: NodeId, broadcast: Callable[[Broadcast], None], log: Callable[[Report], None]) -> None:
@@ -104,9 +110,7 @@ class ClientTickler:
                     self._send_timer = loop.call_later(UPDATE_INTERVAL_US_MIN / US_PER_S, self._on_send_timer)
 
     async def serve(self) -> None:
-        """Periodically list the TCP connections to this node's failover IPs and send the list to the other nodes, until
-        cancelled.
-        """
+        """List the TCP connections to this node's failover IPs and send them to the other nodes, repeatedly until cancelled."""
         used_s = 0.0
         try:
             while True:
@@ -121,7 +125,7 @@ class ClientTickler:
     # ---- Sharing ----
 
     async def _scan(self) -> float:
-        """Scan the connections, and return the CPU time that it took."""
+        """List the open TCP connections to this node's failover IPs, and return the CPU seconds that this took."""
         loop = asyncio.get_running_loop()
         ips, counters = frozenset(self._exchange.ips_to_scan), connection_counters()
         last_state, found = self._last_scan
@@ -194,16 +198,16 @@ class ClientTickler:
 
 
 def split_cpus_among_threads(cpus: Set[int], connection_count: int) -> list[list[int]]:
-    """Return the CPUs on which each sending thread may run. No two threads share a CPU.
+    """Divide `cpus` among the threads that send tickle ACKs, and return one list of CPUs per thread.
 
-    The kernel tends to leave new threads on the CPU of their creator for longer than the tickles take.
+    Each thread is pinned to its own CPUs. Otherwise the kernel tends to run all new threads on one CPU at first.
     """
     thread_count = max(1, min(SENDING_THREADS_MAX, len(cpus), connection_count // CONNECTIONS_PER_THREAD_MIN))
     return [sorted(cpus)[first::thread_count] for first in range(thread_count)]
 
 
 def _send_on_cpus(send: Callable[[list[bytes]], None], cpus: list[int], connections: list[bytes]) -> None:
-    with contextlib.suppress(OSError):  # The CPUs have gone offline, or have been taken from the manager's cgroup.
+    with contextlib.suppress(OSError):  # Pinning fails if the CPUs are offline or no longer in the manager's cgroup.
         os.sched_setaffinity(0, cpus)
     send(connections)
 

@@ -37,9 +37,10 @@ def _node_type_can_run_resource(rsc: Resource, node: Node) -> bool:
 
 
 def _is_guest_down_or_stopping(cluster: Cluster, node: Node, launcher: Resource, then: Resource) -> bool:
-    """Return True if a guest node is down or about to stop, so that nothing needs to be probed on it.
+    """Return True if the guest node `node` is down or about to stop, so that nothing needs to be probed on it.
 
-    In that case, order the start of the resource `then` after the probe or stop of `launcher`, the guest's VM or container.
+    `launcher` is the guest's VM or container. If the result is True, the start of resource `then` is also made to wait for a
+    pending probe or stop of `launcher`.
     """
     chosen = launcher.assigned
     if launcher.role == Role.STOPPED:

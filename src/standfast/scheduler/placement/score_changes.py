@@ -62,9 +62,9 @@ def add_location_score(cluster: Cluster, rsc: Resource, node: Node | None, point
 
 
 def allow_on_all_nodes(cluster: Cluster, rsc: Resource) -> None:
-    """Allow a resource on every node with that node's base score, as a symmetric cluster does.
+    """Allow a resource to run on every node, as in a symmetric cluster. Each node starts with its own base score.
 
-    Members of groups and clones are skipped, because their allowed nodes are set when they are unpacked.
+    Members of groups and clones are skipped, because they get their allowed nodes when they are read from the CIB.
     """
     if rsc.exclusive_probes:
         return
@@ -118,9 +118,9 @@ def add_to_score(cluster: Cluster, rsc: Resource, entry: AllowedNode, points: in
 
 
 def discard_reasons(cluster: Cluster, start_index: int, resources: Iterable[Resource]) -> None:
-    """Discard the recorded explanations of score changes for `resources`, from list index `start_index` onwards.
+    """Remove the explanations of score changes that were rolled back from `cluster.reasons`.
 
-    This is needed when those score changes are rolled back.
+    Only entries about `resources`, at `start_index` or later, are removed.
     """
     names = {part.id for part in resources}
     cluster.reasons[start_index:] = [reason for reason in cluster.reasons[start_index:] if reason.resource not in names]

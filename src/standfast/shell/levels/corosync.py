@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from standfast.shell.running_cluster import RunningCluster
 
 
-_ADD_NODE_USAGE = "add-node NAME ADDRESS [ADDRESS...]"  # The order that crmsh uses, ADDRESS NAME, is accepted too.
+_ADD_NODE_USAGE = "add-node NAME ADDRESS [ADDRESS...]"  # crmsh's argument order, ADDRESS NAME, is accepted too.
 _STATUS_TOOL_COMMANDS = {
     "ring": ("corosync_cfgtool", "-s"),
     "quorum": ("corosync_quorumtool", "-s"),
@@ -420,8 +420,9 @@ def _links_text(text: str, names: Sequence[_NodeIdAndName]) -> str:
 
 
 def _conf_with_link_added(text: str, names: Sequence[_NodeIdAndName], words: Sequence[str]) -> str:
-    """Return corosync.conf with a new link, given as `NODE=ADDRESS... [options NAME=VALUE...]`. Raise Refused if it is
-    invalid.
+    """Return corosync.conf with a new link added. Raise Refused if the link is invalid.
+
+    `words` describes the link as `NODE=ADDRESS... [options NAME=VALUE...]`.
     """
     addresses, options = _parse_link_arguments(words)
     links = _link_numbers(_parse_sections(text))

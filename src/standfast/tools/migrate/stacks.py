@@ -31,7 +31,7 @@ _PARSER = etree.XMLParser(resolve_entities=False, no_network=True, huge_tree=Tru
 
 
 class Stack:
-    """One of the two cluster stacks on this host: Pacemaker or Standfast. Every method can safely be called again."""
+    """Base class for controlling Pacemaker or Standfast on this host during a migration. Every method is safe to repeat."""
 
     title = ""
     tools = ""
@@ -54,7 +54,7 @@ class Stack:
         raise NotImplementedError
 
     def state_files(self) -> list[Path]:
-        """Return the files from which the stack would load an earlier configuration."""
+        """Return the files in which this cluster stack stores its configuration between runs."""
         raise NotImplementedError
 
     def load(self, cib: Element) -> None:
@@ -108,8 +108,8 @@ class Pacemaker(Stack):
         return bool(pids_by_process_name("pacemaker-based"))
 
     def stop(self) -> None:
-        # Once Standfast is installed, the unit names of Pacemaker and Corosync refer to Standfast's daemons.
-        # To avoid stopping those daemons, stop a unit only if Pacemaker's or Corosync's own process is running.
+        # Once Standfast is installed, pacemaker.service and corosync.service refer to Standfast's own daemons.
+        # So stop each of the two only if the real Pacemaker or Corosync process is running.
         if self.is_running():
             _stop_daemon("pacemakerd", "pacemaker.service")
         if pids_by_process_name("corosync") and not self._keeps_corosync:
@@ -137,7 +137,10 @@ class Pacemaker(Stack):
 
 
 class Standfast(Stack):
-    """The Standfast stack. It uses the tools of the running installation, which may be a source checkout."""
+    """Controls Standfast on this host during a migration.
+
+    It calls the command-line tools of the installation that runs this code, which may be a source checkout.
+    """
 
     title = "Standfast"
     tools = str(Path(sys.executable).parent)
@@ -208,7 +211,7 @@ def _stop_daemon(name: str, unit: str) -> None:
 
 
 def _write_pacemaker_drop_ins() -> None:
-    """Write the systemd drop-in file that marks a unit as controlled by Pacemaker, for each unit that Standfast has started.
+    """Mark every systemd unit that the cluster has started as controlled by Pacemaker, by writing Pacemaker's drop-in file.
 
     Pacemaker writes that file only when it starts a unit. In a migration it takes over units that already run, so they would
     lack the file.

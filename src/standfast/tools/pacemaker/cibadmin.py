@@ -177,7 +177,7 @@ def _query_cib(manager: Manager, options: Options, output: Output) -> int:
         for path in _matching_element_paths(manager.call("cib.query")["xml"], options.value("xpath")):
             output.item(path, "xpath-query-path", path=path)
     elif "alone" in options:
-        # Print only the outermost element and its attributes. If that element is `<cib>`, they show the CIB's version.
+        # --no-children: print only the outermost element with its attributes, such as the version in `<cib>`.
         name, attributes = next(elements(xml))
         _print_xml(output, tag(name, dict(attributes)))
     else:
@@ -186,7 +186,10 @@ def _query_cib(manager: Manager, options: Options, output: Output) -> int:
 
 
 def _print_cib_digest(options: Options, output: Output, *, is_versioned: bool) -> int:
-    """Print the MD5 digest of the input as Pacemaker computes it: v1 for files on disk, v2 for patches (lib/common/digest.c)."""
+    """Print the MD5 digest of the input XML, as Pacemaker computes it (lib/common/digest.c).
+
+    `is_versioned` selects the digest that Pacemaker uses in patches (v2), instead of the one for files on disk (v1).
+    """
     from hashlib import md5
 
     from standfast.cib.cib_document import compact_xml, pacemaker_digest
@@ -241,11 +244,10 @@ def _cib_operation(command: str, options: Options) -> dict[str, Any]:
 
 
 def _xpath_of_modified_element(manager: Manager, xpath: str, xml: str) -> str:
-    """Return an XPath for the CIB element that the input `xml` modifies: the one with the same tag and id as `xml`.
+    """Return the XPath of the element that `cibadmin --modify --xpath` should change: the one with the tag and id of `xml`.
 
-    The user's `xpath` is returned unchanged if its first match is that element. If `xml` has no id, that must also be the only
-    match.
-    In other cases the result searches below the matches of `xpath`, as Pacemaker does.
+    The user's `xpath` may select that element itself, and is then returned unchanged. Otherwise it is extended to search among
+    the descendants of its matches, as in Pacemaker.
     """
     given, places = _parse_xml(xml), manager.find_elements(xpath)
     own = given.get("id")

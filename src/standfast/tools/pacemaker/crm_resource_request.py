@@ -91,7 +91,10 @@ class Invocation:
         return found
 
     def find_resource_in(self, resources: Iterable[T]) -> T:
-        """Find the -r resource among `resources` and their members. Raise Refused if -r is missing (64) or unknown (105)."""
+        """Return the resource named by the -r option, searching `resources` and their members.
+
+        Raise Refused with exit code 64 if -r is missing, or 105 if the resource is unknown.
+        """
         self.require_resource_option()
         known = flatten_resources(resources)
         for found in known:
@@ -100,7 +103,10 @@ class Invocation:
         raise _unknown_resource_error(self.name, [strip_clone_suffix(found.id) for found in known])
 
     def scheduler_resource(self) -> Resource:
-        """Return the -r resource from the scheduler's model. Raise Refused if -r is missing (64) or unknown (105)."""
+        """Return the scheduler's model of the resource named by the -r option.
+
+        Raise Refused with exit code 64 if -r is missing, or 105 if the resource is unknown.
+        """
         from standfast.scheduler.cluster_model import walk_resources
 
         self.require_resource_option()
@@ -118,8 +124,9 @@ class Invocation:
             raise refusal("crm_resource.usage", what, "", "crm_resource --list shows all", exit_code=EXIT_USAGE)
 
     def node(self, *, is_needed: bool = False) -> str:
-        """Return the name of the -N node, or "" if none was given. Raise Refused if it is unknown (105), or needed but missing
-        (64).
+        """Return the name of the node given with the -N option, or "" if there is none.
+
+        Raise Refused with exit code 105 if the node is unknown, or 64 if -N is missing and `is_needed` is set.
         """
         name = self.options.value("node")
         if not name and is_needed:
@@ -152,6 +159,6 @@ def active_node_names(resource: ResourceLike) -> list[str]:
 
 
 def _unknown_resource_error(name: str, known: Iterable[str]) -> Refused:
-    from standfast.base.unknown_names import no_such_resource  # imported late to keep `-W` fast
+    from standfast.base.unknown_names import no_such_resource  # imported late to keep `crm_resource --locate` fast
 
     return no_such_resource("crm_resource.no-such-resource", name, known, "crm_resource --list shows all")

@@ -136,7 +136,7 @@ def _run_history_command(manager: Manager, options: Options, output: Output, tar
         return 0
 
     records = manager.call("fence.history", **arguments)["records"]
-    # -v normally names a device. Without a value, it asks for the full history, like --verbose.
+    # `-v` is short for --device, but without a value it asks for the full history, like --verbose.
     is_full = output.is_verbose or ("device" in options and not options.value("device"))
     shown = records if is_full else [r for r in newest_fencing_records(records) if r["phase"] == "success"]
     if output.tree is not None:
