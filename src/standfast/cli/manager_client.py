@@ -143,10 +143,10 @@ def nested_xml(*levels: tuple[str, Attributes]) -> str:
     return start + tag(name, dict(attributes)) + "".join(f"</{name}>" for name, _ in reversed(levels[:-1]))
 
 
-def report_if_disconnected(name: str, refused: Refused) -> bool:
+def report_if_disconnected(tool_name: str, refused: Refused) -> bool:
     """If the error means that the cluster is not running, print Pacemaker's connection errors and return True."""
     if refused.exit_code != EXIT_DISCONNECTED:
         return False
     sys.stderr.write("error: Could not connect to launcher: Connection refused\n")
-    sys.stderr.write(f"{name}: Connection to cluster failed: Connection refused\n")
+    sys.stderr.write(f"{tool_name}: Connection to cluster failed: Connection refused\n")
     return True

@@ -595,12 +595,12 @@ def cib_changes_for_node_failures(
     return tuple(out[:PRECOMPUTED_PLANS_MAX])
 
 
-def _quorum_after_node_loss(quorum: Quorum, members: int) -> tuple[Quorum, ...]:
+def _quorum_after_node_loss(quorum: Quorum, member_count: int) -> tuple[Quorum, ...]:
     """Return the quorum states that are possible after one member is lost, assuming that all members have equal votes.
 
     If exactly half of the votes remain, return both quorate and inquorate, because two_node or a tie-breaker decides.
     """
-    votes = quorum.votes - quorum.votes // members
+    votes = quorum.votes - quorum.votes // member_count
     if 2 * votes == quorum.expected_votes:
         return replace(quorum, quorate=True), replace(quorum, quorate=False)
     return (replace(quorum, quorate=2 * votes > quorum.expected_votes),)

@@ -335,16 +335,16 @@ def _take_trailing_option(cursor: Cursor, pattern: re.Pattern[str]) -> str:
     return match.group(1)
 
 
-def _read_constraint_resources(cursor: Cursor, element: etree._Element, qualifier: str, names: tuple[str, ...]) -> None:
+def _read_constraint_resources(cursor: Cursor, element: etree._Element, qualifier: str, attribute_names: tuple[str, ...]) -> None:
     """Parse the resources that a constraint refers to, and store them in the constraint's XML `element`.
 
-    `names` are the XML attributes of the constraint's simple form, such as `first` and `then`. That form is used if there is
+    `attribute_names` are the attributes of the constraint's simple form, such as `first` and `then`. It is used if there is
     exactly one resource per attribute, and no bracket. Otherwise the resources become resource sets.
     """
     if cursor.remaining == 0:
         cursor.refuse("resources expected")
-    if cursor.remaining == len(names) and not any(token.text[0:1] in "([" for token in cursor.tokens[cursor.index :]):
-        for name in names:
+    if cursor.remaining == len(attribute_names) and not any(token.text[0:1] in "([" for token in cursor.tokens[cursor.index :]):
+        for name in attribute_names:
             _read_constraint_resource(cursor, element, qualifier, name)
     else:
         element.extend(_read_resource_sets(cursor, cursor.take_rest(), qualifier))

@@ -89,30 +89,30 @@ class Simulation:
         return self.cib if self.outcome is None else self.outcome.cib
 
 
-def simulate(cib: etree._Element, request: Scenario, now_s: int) -> Simulation:
+def simulate(cib: etree._Element, scenario: Scenario, now_s: int) -> Simulation:
     """Run a simulation on a copy of `cib`: inject events, compute a plan, and execute the plan.
 
-    `request` says which of these steps to run. `now_s` is the timestamp for injected entries. Raise Refused if an injected
+    `scenario` says which of these steps to run. `now_s` is the timestamp for injected entries. Raise Refused if an injected
     event names an unknown node.
     """
-    when_s, clock = _effective_time(cib, request, now_s)
-    cluster = unpack(cib, when_s, sanitized=request.sanitized, utc_offset_s=request.utc_offset_s)
+    when_s, clock = _effective_time(cib, scenario, now_s)
+    cluster = unpack(cib, when_s, sanitized=scenario.sanitized, utc_offset_s=scenario.utc_offset_s)
     before = observed_cluster_state(cluster)
     notes = None
-    if request.injections:
-        cib, done = inject_events(cib, request.injections, cluster, now_s)
+    if scenario.injections:
+        cib, done = inject_events(cib, scenario.injections, cluster, now_s)
         notes = tuple(done)
-        cluster = unpack(cib, when_s, sanitized=request.sanitized, utc_offset_s=request.utc_offset_s)
+        cluster = unpack(cib, when_s, sanitized=scenario.sanitized, utc_offset_s=scenario.utc_offset_s)
 
-    if not request.plan:
+    if not scenario.plan:
         return Simulation(clock, before, cib, notes)
     plan = compute_plan(cluster)
-    if not request.run:
+    if not scenario.run:
         return Simulation(clock, before, cib, notes, cluster, plan)
 
     known = frozenset(name for rsc in walk_resources(cluster.resources) for name in (rsc.id, rsc.history_id) if name)
-    outcome = execute(cib, plan.graph, now_s, known, request.failing)
-    after = observed_cluster_state(unpack(outcome.cib, when_s, utc_offset_s=request.utc_offset_s), shows_pending=False)
+    outcome = execute(cib, plan.graph, now_s, known, scenario.failing)
+    after = observed_cluster_state(unpack(outcome.cib, when_s, utc_offset_s=scenario.utc_offset_s), shows_pending=False)
     return Simulation(clock, before, cib, notes, cluster, plan, outcome, after)
 
 
@@ -121,10 +121,10 @@ def execution_date(cib: etree._Element) -> int | None:
     return parse_int(cib.get("execution-date"))
 
 
-def _effective_time(cib: etree._Element, request: Scenario, now_s: int) -> tuple[int, str]:
+def _effective_time(cib: etree._Element, scenario: Scenario, now_s: int) -> tuple[int, str]:
     """Return the time to simulate, and the output line that announces it (empty if it is the real time)."""
-    if request.date:
-        return request.date_s, f"Setting effective cluster time: {request.date}"
+    if scenario.date:
+        return scenario.date_s, f"Setting effective cluster time: {scenario.date}"
     date_s = execution_date(cib)
     if date_s is None:
         return now_s, ""

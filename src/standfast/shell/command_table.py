@@ -324,16 +324,16 @@ def split_flags(words: Sequence[str], *flags: str) -> tuple[list[str], bool]:
     return left, len(left) < len(words)
 
 
-def read_options(usage: str, words: Sequence[str], takes: Sequence[str], flags: Sequence[str] = ()) -> dict[str, str]:
+def read_options(usage: str, words: Sequence[str], value_options: Sequence[str], flags: Sequence[str] = ()) -> dict[str, str]:
     """Parse command-line options into a dict of values by option name.
 
-    The options in `takes` have a value, and those in `flags` do not. Raise Refused for any other word.
+    The options in `value_options` have a value, and those in `flags` do not. Raise Refused for any other word.
     """
     given: dict[str, str] = {}
     rest = list(words)
     while rest:
         name, has_value, value = rest.pop(0).partition("=")
-        if name in takes and (has_value or rest):
+        if name in value_options and (has_value or rest):
             given[name] = value if has_value else rest.pop(0)
         elif name in flags and not has_value:
             given[name] = "yes"

@@ -117,8 +117,8 @@ class _BatchOutbox(MessageQueue):
         self._in_flight = 0
         self._is_refused = False
 
-    def next_batch(self, seq: int) -> MessageBatch | None:
-        """Return the next batch of messages to write to etcd in the membership view numbered `seq`.
+    def next_batch(self, view_number: int) -> MessageBatch | None:
+        """Return the next batch of messages to write to etcd in the membership view numbered `view_number`.
 
         Return None if the queue is empty, or if the previous batch is still under way or was rejected.
         """
@@ -134,7 +134,7 @@ class _BatchOutbox(MessageQueue):
         self._number += 1
         self._in_flight = len(payloads)
         self._is_undecided = True
-        return MessageBatch(seq, self._number, tuple(payloads))
+        return MessageBatch(view_number, self._number, tuple(payloads))
 
     def on_put_done(self, *, taken: bool) -> None:
         """Record etcd's answer to the write of a message batch.

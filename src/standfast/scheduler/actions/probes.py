@@ -36,20 +36,20 @@ def _node_type_can_run_resource(rsc: Resource, node: Node) -> bool:
     return node.launcher is None or connection_to_hosted_guest(rsc) is None
 
 
-def _is_guest_down_or_stopping(cluster: Cluster, node: Node, launcher: Resource, then: Resource) -> bool:
+def _is_guest_down_or_stopping(cluster: Cluster, node: Node, launcher: Resource, waiting_resource: Resource) -> bool:
     """Return True if the guest node `node` is down or about to stop, so that nothing needs to be probed on it.
 
-    `launcher` is the guest's VM or container. If the result is True, the start of resource `then` is also made to wait for a
+    `launcher` is the guest's VM or container. If the result is True, the start of `waiting_resource` also waits for a
     pending probe or stop of `launcher`.
     """
     chosen = launcher.assigned
     if launcher.role == Role.STOPPED:
         if chosen is not None and chosen.id not in launcher.probed:
-            order_tasks(cluster, launcher, "monitor", then, "start", Order.ORDERED)
+            order_tasks(cluster, launcher, "monitor", waiting_resource, "start", Order.ORDERED)
         return True
     moves = launcher.role > Role.STOPPED and chosen is not None and chosen not in launcher.active_nodes
     if node.remote_reset or node.unclean or launcher.failed or launcher.next_role == Role.STOPPED or moves:
-        order_tasks(cluster, launcher, "stop", then, "start", Order.ORDERED)
+        order_tasks(cluster, launcher, "stop", waiting_resource, "start", Order.ORDERED)
         return True
     return False
 
