@@ -119,14 +119,14 @@ class LastSharedConfigurations:
         self._connected: dict[NodeId, None] = {}
         self._present = present
 
-    def may_share_ancestor(self, node: NodeId, theirs: tuple[State, ...], ours: tuple[State, ...]) -> bool:
+    def may_share_ancestor(self, node: NodeId, peer_states: tuple[State, ...], local_states: tuple[State, ...]) -> bool:
         """Return True if the CIB of the peer `node` and this node's CIB may have a common ancestor.
 
-        `theirs` lists the peer's earlier configurations, and `ours` lists this node's. An entry in both lists proves a common
-        ancestor. But the peer may have lost its list in an upgrade. So it is also enough that this node has met the peer
-        before, unless the peer has since started from an empty configuration.
+        `peer_states` lists the peer's earlier configurations, and `local_states` lists this node's. An entry in both lists
+        proves a common ancestor. But the peer may have lost its list in an upgrade. So it is also enough that this node has
+        met the peer before, unless the peer has since started from an empty configuration.
         """
-        return may_share_ancestor(theirs, ours) or (node in self._shared and EMPTY_STATE not in theirs)
+        return may_share_ancestor(peer_states, local_states) or (node in self._shared and EMPTY_STATE not in peer_states)
 
     def on_synced_with_peers(self, peers: Iterable[NodeId], *, is_everybody: bool) -> None:
         """Record that the nodes in `peers` have the same configuration as this node."""
@@ -147,15 +147,15 @@ class LastSharedConfigurations:
     def add_overwritten(self, document: OverwrittenDocument) -> None:
         self.overwritten = (*self.overwritten, document)[-OVERWRITTEN_DOCUMENTS_MAX:]
 
-    def merge_base(self, node: NodeId, states: tuple[State, ...], past: Past) -> bytes:
+    def merge_base(self, node: NodeId, peer_states: tuple[State, ...], past: Past) -> bytes:
         """Return the XML of the common ancestor for a three-way merge with the configuration of the peer `node`.
 
-        The ancestor is the last configuration that both nodes had. `states` lists the peer's earlier configurations, and
+        The ancestor is the last configuration that both nodes had. `peer_states` lists the peer's earlier configurations, and
         `past` holds this node's.
         """
         noted = self._shared.get(node)
-        if noted is None or not includes_state(states, noted.state):
-            known = past.newest_shared_ancestor(states)
+        if noted is None or not includes_state(peer_states, noted.state):
+            known = past.newest_shared_ancestor(peer_states)
             if known is not None:
                 return known
         # A peer without an entry of its own gets the default entry, or else the configuration that this node started with.

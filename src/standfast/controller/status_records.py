@@ -255,8 +255,8 @@ def forget_history(node: NodeKey, resource: str) -> Operation:
     return Operation(OpKind.DELETE, xpath=f"{_node_state_xpath(node)}/lrm/lrm_resources/lrm_resource[@id='{resource}']")
 
 
-def delete_history_entry(node: NodeKey, resource: str, entry: str) -> Operation:
-    where = f"{_node_state_xpath(node)}/lrm/lrm_resources/lrm_resource[@id='{resource}']/lrm_rsc_op[@id='{entry}']"
+def delete_history_entry(node: NodeKey, resource: str, entry_id: str) -> Operation:
+    where = f"{_node_state_xpath(node)}/lrm/lrm_resources/lrm_resource[@id='{resource}']/lrm_rsc_op[@id='{entry_id}']"
     return Operation(OpKind.DELETE, xpath=where, multiple=True)
 
 

@@ -186,12 +186,12 @@ class AddressKeeper:
 
     # ---- Events from the manager ----
 
-    def _on_cluster_settings(self, now_us: int, policy: ip.KeeperClusterSettings, out: list[KeeperEffect]) -> None:
-        self._is_allowed_without_quorum = policy.is_allowed
-        if policy.unmanaged is not None:
-            self._pass_event_to_failover_ips(now_us, ip.UnmanagedChanged(policy.unmanaged), out)
-        if policy.groups is not None:
-            self._pass_event_to_failover_ips(now_us, ip.GroupsChanged(policy.groups), out)
+    def _on_cluster_settings(self, now_us: int, settings: ip.KeeperClusterSettings, out: list[KeeperEffect]) -> None:
+        self._is_allowed_without_quorum = settings.is_allowed
+        if settings.unmanaged is not None:
+            self._pass_event_to_failover_ips(now_us, ip.UnmanagedChanged(settings.unmanaged), out)
+        if settings.groups is not None:
+            self._pass_event_to_failover_ips(now_us, ip.GroupsChanged(settings.groups), out)
         self._extend_address_lifetimes(now_us, out)
 
     def _on_manager_connected(self, now_us: int, event: ip.ManagerConnected, out: list[KeeperEffect]) -> None:

@@ -358,7 +358,7 @@ class SimulatedQnetd:
             case _:
                 raise AssertionError(f"a client of ours does not send {kind.name}")
 
-    def _on_init(self, client: Client, number: int, options: dict[int, bytes]) -> None:
+    def _on_init(self, client: Client, message_number: int, options: dict[int, bytes]) -> None:
         node = int.from_bytes(options[Option.NODE], "big")
         if any(other.node == node for other in self.clients.values()):
             code = ServerError.DUPLICATE_NODE
@@ -371,13 +371,13 @@ class SimulatedQnetd:
         known = ALL_OPTIONS.removesuffix(Option.KEEP_ACTIVE.to_bytes(2, "big")) if self._is_old else ALL_OPTIONS
         answer = (
             Writer().u16(Option.ERROR).u16(2).u16(code).u16(Option.MESSAGES).u16(len(ALL_MESSAGES)).raw(ALL_MESSAGES)
-            .u16(Option.OPTIONS).u16(len(known)).raw(known).u16(Option.NUMBER).u16(4).u32(number)
+            .u16(Option.OPTIONS).u16(len(known)).raw(known).u16(Option.NUMBER).u16(4).u32(message_number)
             .u16(Option.REQUEST_BYTES_MAX).u16(4).raw(MESSAGE_BYTES_MAX).u16(Option.REPLY_BYTES_MAX).u16(4).raw(MESSAGE_BYTES_MAX)
             .u16(Option.ALGORITHMS).u16(len(ALGORITHMS)).raw(ALGORITHMS).done()
         )  # fmt: skip
         self._send_to_client(client, Writer().u16(MessageKind.INIT_REPLY).u32(len(answer)).raw(answer).done())
 
-    def _on_node_list(self, client: Client, number: int, options: dict[int, bytes], nodes: tuple[int, ...]) -> None:
+    def _on_node_list(self, client: Client, message_number: int, options: dict[int, bytes], nodes: tuple[int, ...]) -> None:
         kind, vote = NodeListKind(options[Option.LIST_KIND][0]), Vote.ASK_LATER
         if kind is NodeListKind.MEMBERSHIP:
             client.ring, client.members = read_ring(options[Option.RING]), nodes
@@ -386,7 +386,7 @@ class SimulatedQnetd:
         else:
             client.configured = nodes
         said = (Option.LIST_KIND, bytes([kind])), encode_ring_option(client.ring), (Option.VOTE, bytes([vote]))
-        self._send_to_client(client, encode_message(MessageKind.NODE_LIST_REPLY, number, *said))
+        self._send_to_client(client, encode_message(MessageKind.NODE_LIST_REPLY, message_number, *said))
 
     # ---- ffsplit -----------------------------------------------------------------------------------------------------
 
@@ -457,8 +457,8 @@ class SimulatedQnetd:
         self._is_telling_losers = False
         self._send_vote(Vote.ACK)
 
-    def _on_vote_info_reply(self, client: Client, number: int) -> None:
-        if number != client.votes_sent:
+    def _on_vote_info_reply(self, client: Client, message_number: int) -> None:
+        if message_number != client.votes_sent:
             return
         client.to_tell = Vote.UNDEFINED
         if self._is_telling_losers and not any(other.to_tell is Vote.NACK for other in self.clients.values()):

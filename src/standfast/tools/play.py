@@ -139,10 +139,10 @@ def _create_cluster_directory() -> None:
     os.environ[FOLDER_VARIABLE] = str(place)
 
 
-def _run_practice_cluster(nodes: int) -> int:
+def _run_practice_cluster(node_count: int) -> int:
     """Start the practice cluster, and run its prompt until the user quits."""
     place = folder()
-    enter_user_namespace([sys.executable, "-m", "standfast.tools.play", str(nodes), IN_NAMESPACE_FLAG])
+    enter_user_namespace([sys.executable, "-m", "standfast.tools.play", str(node_count), IN_NAMESPACE_FLAG])
     if not is_possible():
         raise Refused(
             error("play.tools", "unshare and setpriv are needed", "", "apt-get install util-linux"), exit_code=EXIT_USAGE
@@ -151,9 +151,9 @@ def _run_practice_cluster(nodes: int) -> int:
     for sign in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(sign, lambda *_: sys.exit(0))
     try:
-        with Lab([f"test-node-{number + 1}" for number in range(nodes)]) as lab:
+        with Lab([f"test-node-{number + 1}" for number in range(node_count)]) as lab:
             stack = PlayStack(lab)
-            _print_and_flush(f"Starting {nodes} hosts ...\n")
+            _print_and_flush(f"Starting {node_count} hosts ...\n")
             stack.prepare()
             stack.boot_as_a_user()
             stack.configure()

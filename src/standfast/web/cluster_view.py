@@ -217,15 +217,15 @@ def build_cluster_view(sources: ViewApiReplies, clock: Clock) -> ClusterView:
 
 
 def _address_views(
-    services: Sequence[ServiceView], situation: ObservedClusterState, root: etree._Element, record: PlacementReplay, now_us: int
+    services: Sequence[ServiceView], situation: ObservedClusterState, root: etree._Element, replay: PlacementReplay, now_us: int
 ) -> Iterator[AddressView]:
     """Yield the display data of each failover IP, starting with those that have a problem."""
     addresses = failover_ips_by_resource(root)
     starts = {(op.resource, op.node): op.last_rc_change_s for op in situation.operations if op.task == "start" and not op.rc}
     for service in sorted((each for each in services if each.id in addresses), key=lambda each: each.tone != BAD):
         holders = () if service.is_suspended else service.nodes
-        spans = _serving_periods(record, service.id, now_us)
-        ended = record.resources.get(service.id, ReplayedResourceState()).ended
+        spans = _serving_periods(replay, service.id, now_us)
+        ended = replay.resources.get(service.id, ReplayedResourceState()).ended
         if not holders:
             since_us = ended.at_us if ended is not None else 0
             spans = [replace(span, until_us=min(span.until_us, since_us or now_us)) for span in spans]
@@ -238,10 +238,10 @@ def _address_views(
         yield AddressView(service.id, addresses[service.id], holders, tone, since_us, tuple(spans))
 
 
-def _serving_periods(record: PlacementReplay, resource: str, now_us: int) -> list[ServingPeriod]:
+def _serving_periods(replay: PlacementReplay, resource: str, now_us: int) -> list[ServingPeriod]:
     """Return the periods during which each node served the resource, oldest first."""
     spans: list[ServingPeriod] = []
-    for entry in record.entries:
+    for entry in replay.entries:
         if entry.facts.get("resource") != resource or entry.kind not in ("taken", "released"):
             continue
         node, gap_ms = str(entry.facts.get("on", entry.node)), entry.facts.get("unserved_ms")
@@ -359,24 +359,24 @@ def _build_service_views(situation: ObservedClusterState, root: etree._Element) 
 
 
 def _service_views_of(
-    top: ResourceStatus, situation: ObservedClusterState, configured: ServiceListExtras
+    resource: ResourceStatus, situation: ObservedClusterState, extras: ServiceListExtras
 ) -> Iterator[ServiceView]:
-    if top.kind != "group":
-        yield _service_view(top, situation, configured)
+    if resource.kind != "group":
+        yield _service_view(resource, situation, extras)
         return
 
-    members = _mark_blocked_members([_service_view(member, situation, configured, top) for member in top.children])
-    nodes = _nodes_of(top)
-    state = f"{'Started' if is_fully_active(top) else 'Partly started' if nodes else 'Stopped'}{_format_node_list(nodes)}"
-    is_off = is_disabled(top)
+    members = _mark_blocked_members([_service_view(member, situation, extras, resource) for member in resource.children])
+    nodes = _nodes_of(resource)
+    state = f"{'Started' if is_fully_active(resource) else 'Partly started' if nodes else 'Stopped'}{_format_node_list(nodes)}"
+    is_off = is_disabled(resource)
     yield ServiceView(
-        top.id,
+        resource.id,
         "group",
         f"{state} by an administrator" if is_off and not nodes else state,
         max((member.tone for member in members), key=STATUS_SEVERITIES.index, default=GOOD),
         nodes,
-        held=configured.held.get(top.id, ""),
-        in_maintenance=top.maintenance,
+        held=extras.held.get(resource.id, ""),
+        in_maintenance=resource.maintenance,
         is_disabled=is_off,
         is_held_back=is_off,
     )
@@ -396,13 +396,13 @@ def _mark_blocked_members(members: Sequence[ServiceView]) -> list[ServiceView]:
 
 
 def _service_view(
-    resource: ResourceStatus, situation: ObservedClusterState, configured: ServiceListExtras, group: ResourceStatus | None = None
+    resource: ResourceStatus, situation: ObservedClusterState, extras: ServiceListExtras, group: ResourceStatus | None = None
 ) -> ServiceView:
     nodes, found = _nodes_of(resource), all_primitives([resource])
     is_suspended = any(nodes_with_suspended_ip(leaf.id, situation) for leaf in found)
     is_off = any(map(is_disabled, (resource, *found)))
     marks = _state_flags(resource)
-    lack = configured.lacks.get(resource.id, "")
+    lack = extras.lacks.get(resource.id, "")
     state = (
         f"Not served{_format_node_list(nodes)}: suspended"
         if is_suspended
@@ -410,12 +410,12 @@ def _service_view(
     )
     return ServiceView(
         resource.id,
-        configured.addresses.get(resource.id) or (resource.kind if resource.kind in _CONTAINER_KINDS else resource.agent),
+        extras.addresses.get(resource.id) or (resource.kind if resource.kind in _CONTAINER_KINDS else resource.agent),
         state,
         BAD if is_suspended or lack else _resource_severity(resource, has_marks=bool(marks), is_off=is_off),
         nodes,
         0 if group is None else 1,
-        configured.held.get(resource.id, ""),
+        extras.held.get(resource.id, ""),
         should_run=lack == NOWHERE,
         in_maintenance=resource.maintenance,
         is_suspended=is_suspended,
@@ -433,7 +433,7 @@ def _state_flags(resource: ResourceStatus) -> list[str]:
     return [*marks, "FAILED"] if any(leaf.failed for leaf in found) else marks
 
 
-def _describe_resource_state(resource: ResourceStatus, marks: Sequence[str], *, is_off: bool) -> str:
+def _describe_resource_state(resource: ResourceStatus, flags: Sequence[str], *, is_off: bool) -> str:
     """Describe a resource's state by listing each role with its nodes."""
     found = all_primitives([resource])
     parts = []
@@ -442,7 +442,7 @@ def _describe_resource_state(resource: ResourceStatus, marks: Sequence[str], *, 
         if nodes:
             parts.append(role + _format_node_list(nodes))
     stopped = "Stopped by an administrator" if is_off else "Stopped"
-    return ", ".join(parts or [stopped]) + (f" ({', '.join(marks)})" if marks else "")
+    return ", ".join(parts or [stopped]) + (f" ({', '.join(flags)})" if flags else "")
 
 
 def _resource_severity(resource: ResourceStatus, *, has_marks: bool, is_off: bool) -> str:

@@ -127,23 +127,23 @@ class MembershipRound:
         return MembershipRoundResult(common.view, members, away, absent, common.count, highest, coordinator, tuple(states), ways)
 
     @staticmethod
-    def _state_of_continuable_view(nodes: dict[NodeId, State], ring: dict[NodeId, None]) -> State | None:
+    def _state_of_continuable_view(state_by_node: dict[NodeId, State], ring: dict[NodeId, None]) -> State | None:
         """Return a current member's State message if the existing view can be kept, or None if a new view is needed.
 
-        This is decided whenever a process joins or leaves the CPG group. `nodes` holds each node's State message.
+        This is decided whenever a process joins or leaves the CPG group. `state_by_node` holds each node's State message.
         """
-        inside = [state for state in nodes.values() if state.view != NO_VIEW]
+        inside = [state for state in state_by_node.values() if state.view != NO_VIEW]
         if not inside or any(
             (s.view, s.history_digest, s.count) != (inside[0].view, inside[0].history_digest, inside[0].count) for s in inside
         ):
             return None
         one = inside[0]
-        if any(node not in one.members for node in nodes):
+        if any(node not in one.members for node in state_by_node):
             return None  # A node outside the view has joined.
-        outside = [node for node in one.members if node not in nodes]
+        outside = [node for node in one.members if node not in state_by_node]
         if any(node not in one.away or NodeId(node) not in ring for node in outside):
             return None  # A member has been lost.
-        if any(state.view == NO_VIEW and node not in one.away for node, state in nodes.items()):
+        if any(state.view == NO_VIEW and node not in one.away for node, state in state_by_node.items()):
             return None  # A member's manager restarted before anyone noticed its exit.
         return one
 

@@ -32,9 +32,9 @@ Json = dict[str, Any]
 _KEYWORD_BY_SET_TAG = {"instance_attributes": "params", "meta_attributes": "meta", "utilization": "utilization"}
 
 
-def definitions_of_file(name: str, output: Output, *, is_xml: bool | None = None) -> tuple[Definition, ...]:
+def definitions_of_file(file_name: str, output: Output, *, is_xml: bool | None = None) -> tuple[Definition, ...]:
     """Parse a file of crm text or XML into definitions. If `is_xml` is None, detect the format. Raise Refused on errors."""
-    data, source = read_file(name), source_name(name)
+    data, source = read_file(file_name), source_name(file_name)
     text, notes = decode_text_file(data, source)
     output.print_reports(notes)
     if is_xml is None:
@@ -74,9 +74,9 @@ def definitions_of_xml(data: bytes, source: str) -> tuple[Definition, ...]:
     )
 
 
-def configuration_updated_from_file(root: etree._Element, name: str, output: Output) -> etree._Element:
+def configuration_updated_from_file(root: etree._Element, file_name: str, output: Output) -> etree._Element:
     """Return the `<configuration>` element that results from applying `load update FILE` to the CIB `root`."""
-    definitions = definitions_of_file(name, output)
+    definitions = definitions_of_file(file_name, output)
     return editing.load(Configuration(root), definitions, editing.LoadMethod.UPDATE, (), frozenset())[0].configuration
 
 

@@ -43,12 +43,12 @@ def _attribute_name(invocation: Invocation, command: str) -> str:
 # ---- Reading ----
 
 
-def list_all(request: Invocation) -> int:
+def list_all(invocation: Invocation) -> int:
     """Print all known meta attributes or fencing parameters, with their defaults."""
     from standfast.tools.pacemaker.daemon_metadata import list_options
 
-    wanted, allowed = request.options.value("options"), ("primitive", "fencing")
-    return list_options(request.output, wanted, allowed, everything="all" in request.options)
+    wanted, allowed = invocation.options.value("options"), ("primitive", "fencing")
+    return list_options(invocation.output, wanted, allowed, everything="all" in invocation.options)
 
 
 def get(asked: Invocation) -> int:
