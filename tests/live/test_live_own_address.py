@@ -36,7 +36,7 @@ def lab() -> Iterator[Lab]:
         yield made
 
 
-def test_own_address_conflict_is_detected_only_for_another_engine(lab: Lab) -> None:
+def test_duplicate_of_the_nodes_ip_is_reported_only_if_its_host_runs_a_cluster_engine(lab: Lab) -> None:
     host, other = lab.hosts["a"], lab.others["b"]
     assert host.type(ASK) == "['']\n", "nobody has it"
 

@@ -52,7 +52,7 @@ def test_reconciling_a_healthy_cluster_takes_one_api_call(cloud: OpenStackLab) -
     assert len(cloud.owner.wire) - before == 1
 
 
-def test_foreign_address_pairs_survive_while_another_tool_rewrites_the_pair_list(cloud: OpenStackLab) -> None:
+def test_allowed_address_pairs_written_concurrently_by_another_tool_are_preserved(cloud: OpenStackLab) -> None:
     memory, ports = CloudCache(), cloud.ports()
     other = OpenStackLab()
     over = threading.Event()
@@ -121,7 +121,7 @@ def test_deleting_an_ip_resource_removes_its_address_pairs_even_if_its_port_was_
         cloud.owner.call(neutron_api.delete_port(made))
 
 
-def test_read_only_openstack_user_is_told_the_denying_policy_and_other_projects_write_nothing(cloud: OpenStackLab) -> None:
+def test_read_only_user_gets_the_denying_policy_name_and_another_projects_user_writes_nothing(cloud: OpenStackLab) -> None:
     refused = go(Session("lab-reader"), cloud.desired(HA))
     assert [trouble.report.code for trouble in refused.troubles] == ["openstack.forbidden"]
     assert "create_port:fixed_ips:ip_address" in refused.troubles[0].report.why

@@ -47,7 +47,7 @@ def served(nodes: int = 3, **settings: object) -> CheckedCluster:
     return world
 
 
-def test_random_two_node_plans_include_fencing_with_every_kind_of_delay() -> None:
+def test_random_two_node_fault_plans_cover_undelayed_fixed_delay_and_random_delay_fencing() -> None:
     pairs = [settings for seed in range(1, 400) if (settings := choose_plan(seed).settings).two_node]
     fenced = [settings for settings in pairs if settings.fencing]
     assert len(pairs) // 4 < len(fenced) < len(pairs)
@@ -207,7 +207,7 @@ def test_fault_plan_round_trips_through_its_text_format() -> None:
         assert read(plan.text()) == plan
 
 
-def test_fault_plan_expects_the_unique_largest_partition_to_recover() -> None:
+def test_majority_partition_that_a_fault_plan_expects_to_recover_is_the_only_one_of_its_size() -> None:
     """In 20135 two nodes that were cut off from the rest heard the same third one: three heard each other on both sides."""
     for plan in map(choose_plan, (20135, *range(300))):
         away = {int(verb.split()[1]) for verb in plan.broken if not verb.startswith("cut")}

@@ -14,7 +14,7 @@ from tests.sim.runs.exhaustive_search import READY_MS, SHORT, Findings, Scope, f
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)  # It takes about 20 s of processor time, and a busy machine stretches that.
-def test_service_runs_once_in_every_flapping_schedule_of_three_nodes() -> None:
+def test_service_never_runs_twice_for_any_timing_of_a_recurring_fault_on_three_nodes() -> None:
     command = [sys.executable, "-m", "tests.sim.runs", "--exhaustive", "--short", "--nodes", "3"]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
@@ -23,7 +23,7 @@ def test_service_runs_once_in_every_flapping_schedule_of_three_nodes() -> None:
     assert min(counts) > 3, "each fault must show timeouts to branch at"
 
 
-def test_search_progress_file_records_only_passed_branches_of_the_same_search(tmp_path) -> None:
+def test_resumed_exhaustive_search_skips_only_branches_that_passed_with_the_same_scope(tmp_path) -> None:
     path = tmp_path / "tally"
     held, failed = (((READY_MS, move),) for move in faults_of(1, 3)[:2])
     tally = Tally(path, 3, SHORT)

@@ -67,7 +67,7 @@ def test_survivor_of_two_nodes_adds_the_address_ahead_of_its_start_operation(mon
 
 
 @pytest.mark.parametrize(("has_early_takeover", "standby_adds"), [(False, False), (True, True)])
-def test_holder_that_returns_50_ms_after_its_timeout_loses_the_address_only_with_early_takeover(
+def test_standby_takes_the_ip_during_a_short_isolation_only_if_early_takeover_is_enabled(
     monkeypatch, has_early_takeover, standby_adds
 ):
     cluster = Cluster(monkeypatch, nodes=2, two_node=True, has_early_takeover=has_early_takeover)
@@ -83,7 +83,7 @@ def test_holder_that_returns_50_ms_after_its_timeout_loses_the_address_only_with
 
 
 @pytest.mark.parametrize("settings", [{"nodes": 2, "two_node": True, "fencing": True}, {"nodes": 3}])
-def test_address_is_not_added_ahead_of_its_start_operation_with_fencing_or_over_two_nodes(monkeypatch, settings):
+def test_ip_is_added_only_after_its_start_operation_with_fencing_or_with_three_nodes(monkeypatch, settings):
     cluster = Cluster(monkeypatch, **settings)
     cluster.do(f"power {cluster.holder}")
     cluster.run(12)
@@ -91,7 +91,7 @@ def test_address_is_not_added_ahead_of_its_start_operation_with_fencing_or_over_
 
 
 @pytest.mark.parametrize("stopped_s", [0.1, 2])
-def test_address_that_was_stopped_before_its_holder_died_is_not_added(monkeypatch, stopped_s):
+def test_standby_does_not_take_over_an_ip_that_was_stopped_before_its_holder_died(monkeypatch, stopped_s):
     cluster = Cluster(monkeypatch, nodes=2, two_node=True)
     cluster.stop_address()
     cluster.run(stopped_s)
@@ -101,7 +101,7 @@ def test_address_that_was_stopped_before_its_holder_died_is_not_added(monkeypatc
     assert cluster.steps == []
 
 
-def test_manager_that_hangs_prepares_no_takeover(monkeypatch):
+def test_standby_with_a_hung_manager_does_not_take_over_the_ip_of_a_dead_holder(monkeypatch):
     cluster = Cluster(monkeypatch, nodes=2, two_node=True)
     cluster.do(f"pause {cluster.standby} manager")
     cluster.do(f"power {cluster.holder}")

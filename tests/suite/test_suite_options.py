@@ -104,7 +104,7 @@ def test_every_option_and_meta_attribute_is_covered_by_a_case() -> None:
     assert [name for name in META if name not in words and f" {name}=" not in text] == []
 
 
-def test_every_listed_pacemaker_version_difference_refers_to_an_existing_option_case() -> None:
+def test_list_of_differences_between_pacemaker_versions_names_only_existing_test_cases() -> None:
     names = list(cases())
     assert [start for start in NEWER if not any(name.startswith(start) for name in names)] == []
 

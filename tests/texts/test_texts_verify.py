@@ -49,7 +49,7 @@ def _line(report: Report) -> str:
     return f"{report.severity.value}: {report.what}"
 
 
-def test_every_crm_verify_case_has_a_recorded_pacemaker_answer_and_none_is_left_over() -> None:
+def test_crm_verify_cases_and_recorded_pacemaker_outputs_correspond_one_to_one() -> None:
     assert list(ANSWERS) == list(CASES)
     assert len(CASES) > 200
 
@@ -85,7 +85,7 @@ def test_crm_verify_matches_pacemaker_on_the_scheduler_suite() -> None:
     assert wrong == {}
 
 
-def test_every_listed_difference_from_pacemaker_is_real() -> None:
+def test_cases_listed_as_differing_from_pacemaker_do_not_match_its_crm_verify_output() -> None:
     needless = []
     for name in DIFFERS:
         if name in CASES and name not in ("not-a-cib", "no-xml"):

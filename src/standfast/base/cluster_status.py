@@ -1,7 +1,7 @@
-"""Data classes for the cluster's state according to the CIB status section. The scheduler fills them and `crm status` renders
-them.
+"""Data classes that describe the cluster's state according to the CIB status section.
 
-They hold plain values, so that a tool can read them from a JSON reply without importing the scheduler.
+The scheduler fills these classes, and `crm status` renders them. They hold plain values, so that a tool can read them from a
+JSON reply without importing the scheduler.
 """
 
 from __future__ import annotations
@@ -9,8 +9,9 @@ from __future__ import annotations
 from standfast.base.dataclass import dataclass
 
 RESTARTED_MANAGER_ORIGIN = "restarted-manager"
-"""The `crm-debug-origin` value in the CIB's status section that marks a node whose manager restarted while its services ran
-on.
+"""Marks a node whose cluster manager has restarted while the node's services kept running.
+
+The mark is stored as the `crm-debug-origin` attribute in the CIB's status section.
 """
 
 
@@ -50,7 +51,8 @@ class NodeStatus:
 class OperationStatus:
     """One entry of the operation history, as `crm_mon -o -f` and `crm_resource -O` show it.
 
-    A field is None if the entry lacks that attribute. If `has_key` is False, `key` holds the entry's id instead.
+    A field is None if the CIB entry lacks that attribute. `key` is the operation key, such as `web_monitor_10000`. If the
+    entry has no such key, `has_key` is False and `key` holds the entry's XML id.
     """
 
     resource: str
@@ -128,7 +130,9 @@ class Ban:
 
 @dataclass(frozen=True, slots=True)
 class ObservedClusterState:
-    """The cluster as the CIB's status section shows it, before any decision."""
+    """The current state of the nodes and resources according to the CIB's status section, before the scheduler plans any
+    action.
+    """
 
     nodes: tuple[NodeStatus, ...] = ()
     resources: tuple[ResourceStatus, ...] = ()

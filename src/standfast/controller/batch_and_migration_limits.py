@@ -10,9 +10,10 @@ from standfast.base.dataclass import dataclass
 from standfast.scheduler.plan_result import Action, ActionKind
 
 QUEUE_DEPTH_FACTOR = 4
-"""A node is sent at most this many times the number of actions that it can run at once. The surplus waits in the node's queue.
+"""How many actions a node may have outstanding, as a multiple of the number that it can run in parallel.
 
-When that queue is half empty, it is refilled in one batch.
+The extra actions wait in the node's queue, so that the node never idles. A full queue is refilled in one batch once it is half
+empty.
 """
 
 DEFAULT_ACTION_LIMIT = 4
@@ -23,11 +24,12 @@ MIGRATION_OPERATIONS = ("migrate_to", "migrate_from")
 
 @dataclass(slots=True)
 class TransitionLimits:
-    """Limits how many actions are in progress. `batch_limit` 0 and a `migration_limit` below 1 mean unlimited.
+    """Limits how many actions of a transition are in progress. A `batch_limit` of 0 or a `migration_limit` below 1 is
+    unlimited.
 
-    Each node runs `at_a_time` operations in parallel (executor/load_throttling.py). The coordinator queues a few times that
-    many, so that the node never idles while the remaining actions can still be replanned. Failover IPs are exempt from the
-    node limit, because their built-in agent is very cheap.
+    `at_a_time` says how many operations each node runs in parallel (executor/load_throttling.py). The coordinator (DC) sends a
+    node QUEUE_DEPTH_FACTOR times that many, so that the node never idles. The rest are held back, and can still be replanned.
+    Failover IPs are exempt from the node limit, because their built-in agent is very cheap.
 
     Invariant: each action is counted from the call of `acquire` until the call of `release`.
     """
@@ -54,7 +56,7 @@ class TransitionLimits:
         return not _counts_against_node_limit(action) or _node_counted_for_limit(action) not in self._full
 
     def was_capacity_freed_since_last_call(self) -> bool:
-        """Return True if capacity was freed since the last call, so that throttled actions should be tried again."""
+        """Return True if actions that a limit has held back may now be able to start. Each call resets the answer to False."""
         more = self._has_freed_capacity
         self._has_freed_capacity = False
         return more
@@ -88,8 +90,9 @@ def _counts_against_node_limit(action: Action) -> bool:
 
 
 def _node_counted_for_limit(action: Action) -> str:
-    """Return the node whose limit on concurrent actions applies to `action`. A remote node's actions count against the cluster
-    node connected to it.
+    """Return the node whose limit on concurrent actions applies to `action`.
+
+    For an action on a Pacemaker Remote node, that is the cluster node that holds the remote connection.
     """
     return action.router_node or action.node
 

@@ -52,7 +52,8 @@ class _CibNotYetAgreed(Refused):
 class ToolRequests:
     """Dispatches each API request to the handler for its verb.
 
-    Invariant: at most DEFERRED_REQUESTS_MAX requests wait for a CIB agreement, and they are served in order of arrival.
+    After a membership change, requests that need the CIB wait until the members have synchronized it. Invariant: at most
+    DEFERRED_REQUESTS_MAX requests wait, and they are served in order of arrival.
     """
 
     def __init__(
@@ -129,8 +130,9 @@ class ApiRequest:
             self._caller = Caller(self.text_argument("user"))  # Root may act as another user, to test that user's ACLs.
         self.is_restricted = is_restricted_by_acls(tools.replica.cib.root, self._caller)
         if self.is_restricted and self.fields.get("verb") == "cib.apply":
-            # The verb cib.apply needs no read access, so it gets an empty CIB.
-            # A user who may read nothing may still be allowed to create an object.
+            # Reading the CIB would be refused for a user without any read permission, who may still be allowed to create
+            # objects.
+            # The verb cib.apply only writes, so give its handler an empty CIB.
             self.cib = Cib.empty()
         else:
             self.cib = cib_visible_to_caller(tools.replica.cib, self._caller)
@@ -172,8 +174,8 @@ class ApiRequest:
     ) -> None:
         """Submit a CIB change. Reply with `answer` and the new version once enough nodes have saved the change.
 
-        `forgotten` lists the (node, resource) histories that the change deletes. If `base` is set, the change applies only to
-        that configuration version.
+        `forgotten` lists the (node, resource) pairs whose operation history the change deletes. If `base` is set, the change
+        is applied only if the configuration still has that version.
         """
         if self.is_restricted:
             user = self._caller.user
@@ -197,10 +199,10 @@ class ApiRequest:
         self.out.answers.register_change_waiter(number, self.asker, answer)
 
     def _acl_checked_version(self, base_version: str) -> str:
-        """Return the current configuration version, on which the ACLs are checked, so that the change can be tied to that
-        version.
+        """Return the current configuration version, against which a change's ACLs are checked.
 
-        Raise Refused if the caller requires a different version in `base_version`.
+        The change may be applied only to that version, because the check holds for no other. Raise Refused if the caller
+        requires a different version in `base_version`.
         """
         current = str(self._tools.replica.cib.version).rpartition(".")[0]
         if base_version not in ("", current):
@@ -210,9 +212,10 @@ class ApiRequest:
         return current
 
     def plan(self, render: Callable[[Any], Json], xml: bytes | None = None, *, only_situation: bool = False) -> None:
-        """Ask the scheduler to plan for `xml` or the live CIB, and reply with `render(plan)`.
+        """Ask the scheduler for a plan, and answer the request with `render(plan)` when the plan arrives.
 
-        With `only_situation`, `render` receives the cluster status as JSON instead of a Plan.
+        The plan is for the CIB in `xml`, or by default for the live CIB. With `only_situation`, `render` receives the cluster
+        status as JSON instead of a Plan.
         """
         if xml is None and self.is_restricted:
             xml = self.cib.to_compact_xml()

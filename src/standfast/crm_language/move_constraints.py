@@ -51,7 +51,7 @@ class MoveOrBanConstraint(NamedTuple):
 
 
 class MoveOrBanRequest(NamedTuple):
-    """A request to run a resource on node `to` and to ban it from node `off`. Either may be ""."""
+    """A request to move a resource to the node `to`, to ban it from the node `off`, or both. An unused field is empty."""
 
     resource: str
     to: str = ""
@@ -106,11 +106,10 @@ def build_move_request(
 
 
 def move_source_nodes(is_promoted_by_node: Mapping[str, bool], role: str = "Started") -> list[str]:
-    """Return the nodes that a resource must leave when it is moved.
+    """Return the nodes that a move takes the resource away from.
 
-    `is_promoted_by_node` has an entry for each node on which the resource runs.
-    If an instance is promoted, or `role` is Promoted, only the nodes of promoted instances are returned. Otherwise all the
-    nodes are.
+    `is_promoted_by_node` has an entry for each node on which the resource runs. Normally all those nodes are returned. If an
+    instance is promoted, or `role` is Promoted, only the nodes with a promoted instance are returned.
     """
     promoted = [node for node, is_promoted in is_promoted_by_node.items() if is_promoted]
     return promoted if promoted or role == "Promoted" else list(is_promoted_by_node)

@@ -17,7 +17,7 @@ from standfast.executor.exit_status import Outcome
 class RunState(Enum):
     """The state of one execution of an operation, from its start until its last process exits.
 
-    Only in the state RUNNING is its result still to be reported.
+    In every state but RUNNING, no result remains to be reported.
     """
 
     RUNNING = auto()
@@ -44,9 +44,9 @@ class RunKind(Enum):
 
 @dataclass(slots=True, eq=False)
 class QueuedOperation:
-    """A queued or running request. A recurring job lives until it is cancelled.
+    """A resource operation that is queued or running, also called a job. A recurring job exists until it is cancelled.
 
-    `last_reported` is the last reported result, and `changed_s` is its time in wall-clock seconds.
+    `last_reported` is the job's last reported result, and `changed_s` is the wall-clock time of that result in seconds.
     """
 
     request: Request
@@ -57,7 +57,9 @@ class QueuedOperation:
     last_reported_reason: str = ""
     changed_s: int | None = None
     unanswered_us: int | None = None
-    """Since when this monitor has given no conclusive result and is being retried, or None."""
+    """The time since which this monitor has been retried because it gave no conclusive result. None if it is not being
+    retried.
+    """
     is_to_be_demoted: bool = False
     """True if the agent got a pre-demote notification, so that the next monitor may already find the resource demoted."""
 
@@ -88,19 +90,18 @@ class JobExecution:
     is_reported_unkillable: bool = False
     has_grace: bool = False
     has_queried_systemd: bool = False
-    """True if this monitor of a systemd unit has timed out, and the executor has asked whether the unit or systemd is slow."""
+    """True if this monitor of a systemd unit has timed out, and the executor is finding out whether systemd itself hangs."""
     exited: AgentExited | None = None
     outcome: Outcome | None = None
-    """The outcome of the finished operation, stored here until the agent's meta-data has been fetched and both can be
-    reported.
+    """The result of the finished operation, while the executor fetches the agent's meta-data to report with it.
 
-    `asked_us` is when the meta-data query began.
+    `asked_us` is when that meta-data query began.
     """
     asked_us: int = 0
 
     @property
     def pending_job(self) -> QueuedOperation:
-        """Return the run's job. The run must not have reported its result yet."""
+        """Return the operation that is being executed. Use this only before the operation's result has been reported."""
         assert self.job is not None, self
         return self.job
 
@@ -136,16 +137,20 @@ class OperationQueue:
 
 
 def blocked_job_deadline_us(run: JobExecution, job: QueuedOperation) -> int:
-    """Return the time at which `job` times out while it waits for the processes of the earlier operation `run` to die."""
+    """Return the time at which the queued `job` times out if it cannot start.
+
+    `job` is blocked by `run`, an earlier operation of the same resource whose processes have not exited yet.
+    """
     return max(job.due_us, run.answered_us) + job.request.timeout_ms * US_PER_MS
 
 
 class QueueSchedule:
-    """Tracks which resources have a job that can start, and when the others next need attention. This avoids scanning all
-    queues.
+    """Tracks which resources have an operation that can start now, and when each other resource next needs a timer.
 
-    Invariant (`check`), provided that `reschedule_resource` is called after each change to a queue: `ready` holds exactly
-    the idle queues with a due job. Every other queue with a future deadline or due time has that time in the heap.
+    The executor therefore never has to scan all queues. Call `reschedule_resource` after each change to a queue.
+
+    Invariant (`check`): `ready` holds exactly the idle queues with a due job. Every other queue with a future deadline or due
+    time has that time in the heap.
     """
 
     def __init__(self) -> None:
@@ -197,7 +202,7 @@ def _wakeup_times(now_us: int, queue: OperationQueue) -> Iterator[int]:
     """Yield the deadlines and due times at which the queue needs a timer."""
     run = queue.active
     if run is None:
-        # A job that is already due needs no timer, because it starts as soon as another operation frees a slot.
+        # A job that is already due needs no timer: it waits only for another resource's operation to end and make room.
         yield from (job.due_us for job in queue.waiting if job.due_us > now_us)
         return
     yield run.deadline_us
@@ -224,9 +229,10 @@ def should_report_result(job: QueuedOperation, outcome: Outcome) -> bool:
 
 
 def note_pre_demote_notification(queue: OperationQueue, request: Request) -> None:
-    """Record in `queue` that the resource's next monitor may find it unpromoted, if `request` is a pre-demote notification.
+    """If `request` is a pre-demote notification, tell the jobs in `queue` to expect the resource to be unpromoted.
 
-    MariaDB's agent makes its server read-only as soon as it gets that notification, which must not count as a failure.
+    MariaDB's agent makes its server read-only as soon as it gets that notification. The next monitor must not report that
+    early demotion as a failure.
     """
     if request.action == "notify" and set(request.meta) >= PRE_DEMOTE_NOTIFY_META:
         for job in queue.jobs():
@@ -243,5 +249,5 @@ def last_rc_change_s(job: QueuedOperation, began_s: int, now_s: int) -> int:
         return changed_s
     # Give each new result of a recurring monitor a later timestamp than the previous one.
     # Results with the same call-id are ordered only by this timestamp (Pacemaker's pe__is_newer_op).
-    # A failure in the same second as the previous success would count as older, and would never be recovered.
+    # Otherwise a failure in the same second as the last success would look older, and would trigger no recovery.
     return max(changed_s, job.changed_s + 1)

@@ -38,9 +38,10 @@ interface.
 _SYSCTL_NAMES = ("ipv4/arp_ignore", "ipv4/forwarding", "ipv4/proxy_arp_pvlan", "ipv4/rp_filter", "ipv6/disable_ipv6")
 
 ARP_ANNOUNCE_FEATURE_LEVEL = 3
-"""The lowest feature level of the cluster protocol at which a node answers an ARP probe for its address with an announcement.
+"""The first feature level (version) of the cluster protocol in which nodes answer ARP probes with a gratuitous ARP.
 
-runtime/engine/own_address_conflicts.py sends these announcements.
+Only such nodes help to detect a switch that answers ARP in their place. runtime/engine/own_address_conflicts.py sends the
+gratuitous ARPs.
 """
 PROBES, PROBE_S = 3, 0.05
 _ETH_ARP, _ARP_REQUEST, _ARP_REPLY = 0x0806, 1, 2
@@ -65,9 +66,9 @@ _NOTICE_BY_LINK_KIND = {
 
 
 def network_reports(configuration: Element, ports: Collection[int]) -> tuple[Report, ...]:
-    """Return reports about the networks of this host's failover IPs, and about cluster `ports` that firewalld blocks.
+    """Check the network setup of this host's failover IPs, and whether firewalld blocks the cluster's `ports`.
 
-    Return nothing if `ip` (iproute2) fails.
+    Return the findings, or an empty tuple if the `ip` command (iproute2) fails.
     """
     try:
         links = [link for link in json.loads(_command_output("ip", "-details", "-json", "address")) if link]
@@ -77,8 +78,8 @@ def network_reports(configuration: Element, ports: Collection[int]) -> tuple[Rep
     defaults = {route.get("dev") for route in routes}
     for link in links:
         link["settings"] = {name: _sysctl_value(name, link["ifname"]) for name in _SYSCTL_NAMES}
-        # Mark the link if the host has default routes, but none of them uses this link.
-        # A multipath default route has the device None, and may use any link.
+        # Mark the interface if the host has default routes, but none of them goes through this interface.
+        # A multipath default route names no single device (None), so assume that it uses every interface.
         link["is_off_default"] = bool(defaults) and not defaults & {link["ifname"], None}
     primitives = (each for each in configuration.iterfind(".//primitive") if agent_of(each)[2] == "IPaddr2")
     addresses = {each.get("id", ""): parameters_of(each) for each in primitives}
@@ -87,9 +88,9 @@ def network_reports(configuration: Element, ports: Collection[int]) -> tuple[Rep
 
 
 _PER_RESOURCE_REPORT_CODES = frozenset(("network.port", "network.vrf", "network.slaac"))
-"""The codes of the reports that are given for each failover IP resource, instead of once per network interface.
+"""The codes of the findings whose remedy sets a parameter of one IP resource.
 
-Their remedy, if they have one, sets a parameter of that resource.
+Such a remedy is shown for each affected resource. All other findings are shown once per network interface.
 """
 
 
@@ -115,10 +116,10 @@ def network_type_reports(addresses: Mapping[str, Mapping[str, str]], links: Sequ
 
 
 def proxy_arp_reports(name: str, own_ip: str, peers: Collection[str], received_frames: Collection[ArpFrame]) -> Iterator[Report]:
-    """Yield a notice if ARP probes show that the network uses proxy ARP or ARP suppression.
+    """Yield a notice if the answers to ARP probes show that the network uses proxy ARP or ARP suppression.
 
-    The frames are the answers to probes for this host's own address and for the other nodes' addresses (`peers`).
-    A real node answers every probe with an ARP announcement, so a reply without an announcement must come from the switch.
+    The probes asked for this host's address (`own_ip`) and for those of the other nodes (`peers`). A cluster node answers each
+    probe with a gratuitous ARP. If only a plain ARP reply arrives, the switch must have answered in the node's place.
     """
     why = "a failover does not wait for it, as long as the nodes may ping the failover IP"
     announced = {each.ip for each in received_frames if each.is_announcement}

@@ -1,8 +1,10 @@
-"""The scheduler's own copy of the CIB, which is updated change by change, and its cache of plans.
+"""Keeps the scheduler's own copy of the CIB up to date, and caches the plans that are computed from that copy.
 
-Applying the same changes in the same order yields the same CIB as the manager's (cib/apply_change.py), and version numbers
-confirm this. Unchanged parts are not parsed again (history_entries.py). The last plan is reused until a relevant change
-arrives. Plans for predicted changes can be computed in advance, and are looked up by a hash of their CIB.
+The copy gets the same changes in the same order as the manager's CIB (cib/apply_change.py). Version numbers confirm that both
+agree. Unchanged parts are not parsed again (history_entries.py).
+
+The last plan is reused until a change arrives that can affect it. Plans for predicted changes can be computed in advance, and
+are looked up by a hash of their CIB.
 """
 
 from __future__ import annotations
@@ -41,8 +43,8 @@ last attempt skips no resource.
 _EPOCH_ATTRIBUTE = "epoch"
 """The CIB attribute that counts configuration changes.
 
-Its value can affect a plan: resources do not move back to a node that has just rejoined, and a change of the epoch ends that
-restriction (base/node_attributes.py).
+A new epoch alone can change a plan, because it ends the failback delay. That delay keeps resources from moving back to a node
+that has just rejoined (base/node_attributes.py).
 """
 
 _IGNORED_ROOT_ATTRIBUTES = frozenset((*VERSION_COUNTERS, *LAST_CHANGE_ATTRIBUTES)) - {_EPOCH_ATTRIBUTE}
@@ -51,10 +53,10 @@ _IGNORED_ROOT_ATTRIBUTES = frozenset((*VERSION_COUNTERS, *LAST_CHANGE_ATTRIBUTES
 
 @dataclass(frozen=True, slots=True)
 class CachedPlan:
-    """A plan with its period of validity, from `since_s` up to but excluding `until_s` (None means no end).
+    """A scheduler plan, and the times at which it may be reused.
 
-    The plan is valid only for the time zone offset `utc_offset_s`. `tells` is true if the plan includes its explanations:
-    scores, reasons and cluster status.
+    The plan is valid from `since_s` up to but excluding `until_s` (None means no end), in the time zone `utc_offset_s`.
+    `tells` is True if the plan includes its explanations: scores, reasons and cluster status.
     """
 
     plan: Plan
@@ -74,10 +76,10 @@ class CachedPlan:
 
 @dataclass(frozen=True, slots=True)
 class PrecomputedPlan:
-    """A serialized plan that was computed in advance for a predicted CIB, and the hash of that CIB.
+    """A serialized plan that was computed in advance for a predicted CIB. `key` is the hash of that CIB.
 
-    A large plan is slow to deserialize, so the other fields repeat two of its parts: its period of validity, and those starts
-    of failover IPs that wait for no other action.
+    Deserializing a large plan is slow, so the parts that are needed first are also stored as plain fields. Those parts are the
+    period in which the plan is valid, and the failover IP starts that wait for no other action.
     """
 
     key: bytes
@@ -88,9 +90,9 @@ class PrecomputedPlan:
     address_starts: tuple[Action, ...] = ()
 
     def immediate_ip_starts_at(self, now_s: int, utc_offset_s: int) -> tuple[Action, ...]:
-        """Return the failover IP starts that this cached plan runs without waiting for any other action.
+        """Return the plan's actions that start a failover IP and depend on no other action.
 
-        Return an empty tuple if the plan is not valid at the time `now_s` or for the time zone offset `utc_offset_s`.
+        Return an empty tuple if the plan is not valid at the time `now_s` in the time zone `utc_offset_s`.
         """
         has_expired = self.until_s is not None and now_s >= self.until_s
         return self.address_starts if self.since_s <= now_s and not has_expired and self.utc_offset_s == utc_offset_s else ()
@@ -180,10 +182,10 @@ class IncrementalPlanner:
             self._unchanged.on_element_changed(element)
 
     def _drop_plan_avoiding_rejoined_node(self) -> None:
-        """Discard the cached plan if it kept resources off a node because that node had rejoined recently.
+        """Discard the cached plan if it was computed while a node was in its failback delay.
 
-        A node that has just rejoined the cluster is, for a while, the last choice for resources. A configuration change ends
-        that period, so the cached plan no longer applies.
+        During that delay, resources do not move back to a node that has just rejoined. Call this after a configuration change,
+        which ends the delay and so makes the plan outdated.
         """
         if self._has_hold_down:
             self._last = None
@@ -219,7 +221,10 @@ class IncrementalPlanner:
     def plan_duplicate_stops(
         self, now_s: int, utc_offset_s: int, partition_sizes: Mapping[str, int], *, connects: bool = True
     ) -> Plan | None:
-        """Return the plan that stops duplicate resources after partitions have merged, or None if none is needed."""
+        """Return a plan that stops the extra copies of resources that run on several nodes after a split brain has healed.
+
+        Return None if there are no such copies.
+        """
         if self._cib is None:
             return None
         return plan_stopping_duplicates(self._cib.root, now_s, utc_offset_s, partition_sizes, connects=connects)
@@ -233,17 +238,17 @@ class IncrementalPlanner:
     def precompute_plan_after_change(
         self, change: bytes, now_s: int, utc_offset_s: int = 0, *, connects: bool = True
     ) -> PrecomputedPlan | None:
-        """Apply a predicted CIB change and compute the plan for the result in advance. Return None if the change does not
-        apply.
+        """Apply a predicted CIB change, and compute the resulting plan in advance.
 
-        The planner's CIB stays modified, so call this on a copy or in a forked process.
+        Return None if the change cannot be applied. The planner's CIB stays modified, so call this on a copy of the planner or
+        in a forked process.
         """
         return self.precompute_plan(now_s, utc_offset_s, connects=connects) if self.apply_predicted_change(change) else None
 
     def apply_predicted_change(self, change: bytes) -> bool:
-        """Apply a CIB change that is predicted but has not happened yet to the planner's copy of the CIB.
+        """Apply an expected future change to the planner's copy of the CIB, without checking CIB versions.
 
-        Versions are not checked. Return False if the change cannot be applied.
+        Return False if the change cannot be applied.
         """
         if self._cib is None:
             return False
@@ -291,10 +296,10 @@ class IncrementalPlanner:
         return self._last
 
     def key(self) -> bytes:
-        """Return the key under which a plan for the current CIB is cached.
+        """Return the hash under which a plan for the current CIB is cached.
 
-        The key is a hash of everything in the CIB that can affect a plan, and of whether Pacemaker Remote is supported. The
-        order of history and attributes within a node's state is ignored, because it changes when a node rejoins.
+        The hash covers everything in the CIB that can affect a plan, and whether Pacemaker Remote is supported. The order of a
+        node_state element's children is ignored, because that order changes when the node rejoins.
         """
         assert self._cib is not None
         root = self._cib.root

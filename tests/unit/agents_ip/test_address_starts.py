@@ -73,7 +73,7 @@ def test_start_on_an_interface_without_a_mac_sends_no_probes(handover):
     assert not any("ask" in line for line in rig.log)
 
 
-def test_leftover_address_on_an_unconfirmed_member_is_running_for_a_probe_but_not_a_monitor():
+def test_without_confirmed_membership_a_leftover_ip_passes_a_probe_but_fails_a_monitor():
     rig = Rig(confirming=False)
     rig.up["eth0", VIP, 32] = None
     rig.run(10 * MS)
@@ -82,7 +82,7 @@ def test_leftover_address_on_an_unconfirmed_member_is_running_for_a_probe_but_no
     assert rig.done[rig.operate("monitor")].rc == Rc.NOT_RUNNING
 
 
-def test_monitor_does_not_take_over_a_copy_of_an_address_that_this_node_has_lost():
+def test_monitor_reports_not_running_if_the_ip_reappears_after_it_was_revoked():
     rig = Rig().started()
     rig.give(AddressesRevoked("no quorum"))
     rig.run(S)
@@ -95,7 +95,7 @@ def test_monitor_does_not_take_over_a_copy_of_an_address_that_this_node_has_lost
     assert rig.puts == []
 
 
-def test_suspended_address_that_cannot_be_removed_is_reported_once():
+def test_failure_to_remove_the_ip_during_a_suspected_split_brain_is_reported_once():
     rig = Rig().started()
     rig.give(SplitSuspected(is_alone=True))
     rig.stubborn = True

@@ -252,7 +252,7 @@ def test_right_and_wrong_guesses_of_a_hidden_value_get_the_same_answer() -> None
     assert answers("hush") == answers("wrong")
 
 
-def test_xpath_that_matches_only_after_the_acl_check_changes_nothing() -> None:
+def test_delete_is_a_no_op_if_its_xpath_starts_to_match_only_after_the_acl_check() -> None:
     cib = cib_with(READ_ALL)
     late = Operation(OpKind.DELETE, xpath="/cib[@num_updates='3']/configuration/constraints/rsc_location")
     operations = permitted_operations(cib, Change((late,), ORIGIN), ANNA)

@@ -208,7 +208,7 @@ def test_incomplete_message_is_discarded_when_its_sender_restarts() -> None:
     assert dict(lab.nodes[B].rejection_counters)["incomplete"] == 1
 
 
-def test_no_counter_is_used_twice_in_the_handshakes_of_one_boot() -> None:
+def test_node_never_reuses_a_nonce_across_its_handshakes_with_several_peers() -> None:
     lab = Lab(link_count=2)
     for node in (A, B, C):
         lab.boot(node)
@@ -265,7 +265,7 @@ def test_key_rotation_tolerates_a_node_restart_in_the_middle(ring: KeyRing, rest
     assert lab.say(B, A, b"y") == [b"y"]
 
 
-def test_out_of_order_key_rotation_is_logged_and_recovers() -> None:
+def test_key_mismatch_during_a_rotation_is_logged_and_ends_when_the_peer_gets_the_new_key() -> None:
     lab = pair()
     lab.nodes[A].rotate_keys(_NEW)
     assert lab.say(A, B, b"lost") == []
@@ -310,7 +310,7 @@ def test_message_sent_on_all_links_arrives_on_each_and_updates_its_health() -> N
     assert [health.last_heard_us for health in lab.nodes[B].health(A)] == [lab.now_us] * 3
 
 
-def test_lowest_working_link_is_used_until_it_falls_silent() -> None:
+def test_messages_use_the_lowest_numbered_link_that_still_receives_heartbeats() -> None:
     lab = pair(link_count=3)
     dead = {0}
 
@@ -356,7 +356,7 @@ def test_link_priority_takes_precedence_over_link_number() -> None:
     assert [sent.link for sent in lab.nodes[A].send(lab.now_us, B, b"x")] == [1]
 
 
-def test_link_that_one_side_lacks_is_not_used() -> None:
+def test_link_on_which_the_peer_has_no_address_is_not_used() -> None:
     addresses = {A: (("10.0.0.1", 5405), ("10.1.0.1", 5406)), B: (None, ("10.1.0.2", 5406))}
     a = Links(LinksConfig(A, "c", addresses, addresses[A], RING_1), bytes)
     assert [(sent.link, sent.address) for sent in a.hello_datagrams(0, B)] == [(1, ("10.1.0.2", 5406))]
@@ -382,7 +382,7 @@ def test_links_config_refuses_out_of_range_mtu_link_count_and_node_count() -> No
         LinksConfig(A, "c", {NodeId(n): one for n in range(1, 387)}, one, RING_1)
 
 
-def test_hello_gets_a_reply_from_release_0_2_0_which_is_then_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_peer_on_release_0_2_0_answers_the_handshake_and_is_refused_as_too_old(monkeypatch: pytest.MonkeyPatch) -> None:
     """That release drops a HELLO whose levels are incompatible with its own."""
     lab = Lab()
     new = lab.boot(A)

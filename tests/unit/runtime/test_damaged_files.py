@@ -95,7 +95,7 @@ def test_stored_file_check_reports_nothing_for_a_new_node(tmp_path):
     assert stored_file_findings(is_running=False, folder=tmp_path, is_alone=True) == []
 
 
-def test_append_to_a_deleted_journal_fails_so_that_it_is_rewritten(tmp_path):
+def test_append_to_a_deleted_journal_raises_an_error_and_a_rewrite_restores_the_file(tmp_path):
     journal = JournalFile(tmp_path / "journal")
     journal.path.unlink()
     with pytest.raises(OSError, match="deleted"):

@@ -29,14 +29,14 @@ def test_scheduler_benchmark_produces_timings_for_a_small_cluster(capsys: pytest
     assert etree.parse(tmp_path / "cost.svg").getroot().findall("{*}polyline")
 
 
-def test_benchmark_goals_are_compared_with_the_median() -> None:
+def test_benchmark_goal_is_missed_if_the_median_time_exceeds_it() -> None:
     table = [row(3, 0.030), row(8, 0.050)]
     assert [one.missed("wall") for one in table] == [[], ["event"]]
     assert [one["reached"] for one in as_json(table, 3, "wall")["results"]] == [True, False]
     assert [one["reached"] for one in as_json(table, 3, "cpu")["results"]] == [True, True]
 
 
-def test_benchmark_chart_has_one_line_per_measured_kind() -> None:
+def test_benchmark_chart_draws_one_line_per_series_and_one_point_per_measurement() -> None:
     drawn = etree.fromstring(picture([row(3, 0.03), row(8, 0.05)], "wall").encode())
     assert len(drawn.findall("{*}polyline")) == 1
     assert len(drawn.findall("{*}circle")) == 2

@@ -32,14 +32,16 @@ The old holder keeps serving meanwhile, so a lost signal delays the move but doe
 READY_INTERVAL_US = 5 * US_PER_MS
 
 READY_LATENESS_US_MAX = 20 * US_PER_MS
-"""The node that is to receive a failover IP gives up the handover if it sends its next READY signal this late.
+"""How late a node may be in repeating its READY signal before it abandons the direct takeover of a failover IP.
 
-The limit is far below 80 ms, which is how long any other node must probe before it can take the address.
+A node that stalls for longer might add the address after a third node has taken it. The limit is far below the 80 ms for which
+a third node must probe first.
 """
 
 HANDOVERS_MAX = 16
-"""The maximum number of failover IPs that a node hands over directly at one time, and also the most that it receives. Further
-addresses move by an ordinary stop and start.
+"""The maximum number of failover IPs that a node hands over directly at one time. The same limit applies to receiving.
+
+Further addresses move by an ordinary stop and start.
 """
 
 
@@ -66,8 +68,8 @@ class DelayedStop:
 class _ExpectedAddress:
     """A failover IP that this node is about to take over in a planned move.
 
-    This node repeats the signal `ready`, next at `due_us`. It waits until `until_us` for the current holder's signal
-    `released`.
+    This node keeps sending the signal `ready` to the current holder, and `due_us` is the time of the next repeat. The holder
+    answers with `released` once it has removed the address. This node stops waiting at `until_us`.
     """
 
     start: PreparedStart
@@ -80,8 +82,9 @@ class _ExpectedAddress:
 class DirectHandovers:
     """Tracks the planned moves in which this node hands a failover IP directly to another node, or receives one.
 
-    Call `drop_stale_expectations` first whenever an event is handled. Invariant (`check`): there are at most HANDOVERS_MAX
-    moves in each direction, and none lasts longer than HANDOVER_WAIT_US.
+    Call `drop_stale_expectations` before handling any event, so that a handover that has timed out is not completed.
+
+    Invariant (`check`): there are at most HANDOVERS_MAX moves in each direction, and none lasts longer than HANDOVER_WAIT_US.
     """
 
     def __init__(self) -> None:
@@ -145,9 +148,9 @@ class DirectHandovers:
         return [SendHandoverSignal(each.start.place.interface, each.start.place.ip, each.ready) for each in due]
 
     def take_start_that_awaits(self, signal: bytes) -> tuple[str, PreparedStart] | None:
-        """Remove and return (resource, start) for the start that was waiting for `signal` from the address's previous holder.
+        """Remove and return (resource id, start) for the failover IP that its previous holder has released with `signal`.
 
-        Return None if no start is waiting for that signal.
+        Return None if this node is not waiting for that signal.
         """
         resource = next((resource for resource, each in self._expected.items() if each.released == signal), None)
         return None if resource is None else (resource, self._expected.pop(resource).start)

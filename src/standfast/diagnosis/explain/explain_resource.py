@@ -135,7 +135,10 @@ def _target_role_cause(_context: ExplainContext, rsc: Resource) -> list[Cause]:
 
 
 def _blocked_cause(context: ExplainContext, rsc: Resource) -> list[Cause]:
-    """Return a cause if the resource is held by a failed stop, on-fail=block or stop, multiple-active, or a frozen ticket."""
+    """Return a cause if a failure or a policy keeps the cluster from recovering the resource.
+
+    Examples are a failed stop, on-fail=block, on-fail=stop, multiple-active and a lost ticket with loss-policy=freeze.
+    """
     active = [node.name for node in rsc.active_nodes]
     if len(active) > 1 and rsc.multiple_active in (MultipleActive.BLOCK, MultipleActive.STOP_ONLY):
         policy = "block" if rsc.multiple_active == MultipleActive.BLOCK else "stop_only"
@@ -193,7 +196,10 @@ def _blocked_start_causes(context: ExplainContext, rsc: Resource) -> list[Cause]
 
 
 def _unmet_ordering_causes(context: ExplainContext, rsc: Resource) -> list[Cause]:
-    """Return the ordering constraints that make the resource wait for a resource with an unplaced instance."""
+    """Return a cause for each ordering constraint that makes `rsc` wait for a resource that is not fully running.
+
+    The awaited resource counts as not fully running if one of its instances or members was assigned to no node.
+    """
     names = {part.xml_id for part in self_and_ancestors(rsc)}
     causes = []
     for order in context.cluster.root.iterfind("configuration/constraints/rsc_order"):
@@ -242,7 +248,7 @@ _CAUSE_FINDERS: tuple[Callable[[ExplainContext, Resource], list[Cause]], ...] = 
 REMEDY_SIMULATIONS_MAX = 10
 LARGE_CIB_SIMULATIONS_MAX = 3
 LARGE_CIB_NODES_TIMES_RESOURCES = 5000
-"""If nodes times resources exceeds this, scheduling is slow, and fewer remedies are tried."""
+"""The cluster size (nodes times resources) above which fewer remedies are simulated, because each scheduler run is slow."""
 BLOCKING_RESOURCES_MAX = 4
 _PENDING_CHANGE_TEXT = {
     "Move": "is about to move",
@@ -260,8 +266,10 @@ _PENDING_CHANGE_TEXT = {
 class SchedulerInput:
     """The input of a scheduler run: a CIB with its status section, and the wall-clock time in seconds.
 
-    `clock` formats a time for display. `since` returns when the CIB element with a given id was set, or None. `utc_offset_s`
-    applies to dates without a time zone. `connects` means that the cluster can reach remote nodes.
+    - `clock` formats a time for display.
+    - `since` returns the time at which the CIB element with a given id was set, or None.
+    - `utc_offset_s` is the time zone of dates that name none.
+    - `connects` is True if Pacemaker Remote nodes are supported.
     """
 
     root: etree._Element
@@ -295,7 +303,10 @@ def run_scheduler(scheduler_input: SchedulerInput) -> ExplainContext:
 def explain_from_scheduler_run(
     scheduler_input: SchedulerInput, context: ExplainContext, resource_id: str, trials_max: int = REMEDY_SIMULATIONS_MAX
 ) -> tuple[Explanation, ...]:
-    """Explain a resource from an existing decision, trying at most `trials_max` remedies for each of its primitives."""
+    """Explain a resource's placement from `context`, the result of `run_scheduler`.
+
+    At most `trials_max` remedies are simulated for each primitive of the resource.
+    """
     if len(context.cluster.nodes) * len(context.cluster.resources) > LARGE_CIB_NODES_TIMES_RESOURCES:
         trials_max = min(trials_max, LARGE_CIB_SIMULATIONS_MAX)
     return tuple(
@@ -367,10 +378,10 @@ def _is_active_and_blocked(nodes: tuple[str, ...], causes: Iterable[Cause]) -> b
 
 
 def _without_text_if_node_is_usable(evaluation: NodeEvaluation, *, is_placed: bool, is_decided: bool) -> NodeEvaluation:
-    """Return the node's evaluation, without its explanatory text if that text would be beside the point.
+    """Return `evaluation`, but omit its text if the node could run the resource and something else keeps the resource stopped.
 
-    The text is removed if the node is usable, but the resource runs nowhere (`is_placed` is False) for a reason that applies
-    to the whole cluster (`is_decided`).
+    `is_placed` is True if the resource runs or is about to start. `is_decided` is True if a cluster-wide cause explains the
+    resource's state.
     """
     return replace(evaluation, clause="") if is_decided and not is_placed and evaluation.usable else evaluation
 
@@ -401,10 +412,10 @@ def _tie_break_cause(rsc: Resource, evaluations: list[NodeEvaluation]) -> list[C
 
 
 def _is_blocked_start(change: Change | None) -> bool:
-    """Return True if the plan wants to start the resource but cannot.
+    """Return True if `change` is a start that the scheduler has planned but that cannot run.
 
-    If a stopped clone instance is to be started and promoted, the plan lists only the promotion. So True is also returned for
-    a blocked promotion from the role Stopped.
+    A blocked promotion from the role Stopped counts too. For a clone instance that is to be started and promoted, the plan
+    lists only the promotion.
     """
     return change is not None and change.blocked and (change.verb == "Start" or ("role", "Stopped") in change.places)
 
@@ -429,7 +440,7 @@ def _describe_state_and_change(rsc: Resource, change: Change | None) -> str:
 
 
 def _causes_from_dependencies(context: ExplainContext, causes: list[Cause], rsc: Resource) -> list[Cause]:
-    """Return the causes of the resources that this resource waits for, directly or indirectly."""
+    """Follow the chain of resources that `rsc` waits for, and return the reasons why those resources do not run."""
     found: dict[str, Cause] = {}
     seen = {part.id for part in (rsc, rsc.outermost_parent())}
     queue = [cause.blames for cause in causes if cause.blames]
@@ -453,7 +464,7 @@ def _causes_from_dependencies(context: ExplainContext, causes: list[Cause], rsc:
 
 
 FAILURES = ("why.failed", BLOCKED_CAUSE_CODE, "why.on-fail")
-"""The codes of causes that are failed operations. A cleanup only clears the record, so the failure may recur."""
+"""The codes of the causes that report a failed operation. Their remedy, a cleanup, repairs nothing, so the failure may recur."""
 
 
 class _RemedyEffect(Enum):

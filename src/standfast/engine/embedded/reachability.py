@@ -27,10 +27,12 @@ from standfast.engine.packet_format import NO_VIEW, REACHABILITY_ROWS_MAX, Gossi
 
 
 class ReachabilityTable:
-    """This node's copy of the cluster-wide table of which node hears which.
+    """This node's copy of the cluster-wide table that says which node receives packets from (hears) which.
 
-    Each run of a node's engine (an incarnation) has one row. Invariants: `digest` is the hash of the table, and every row can
-    be reached from this node's row by following who hears whom.
+    The table has one row for each incarnation, that is, for each run of a node's engine process.
+
+    Invariants: `digest` is the hash of the table. Each row belongs to this node, or to a node that it hears directly or
+    through a chain of other nodes.
     """
 
     def __init__(self, me: Incarnation, votes: Mapping[NodeId, int]) -> None:
@@ -39,11 +41,13 @@ class ReachabilityTable:
         self._table: dict[Incarnation, ReachabilityRow] = {me: ReachabilityRow(me, 0, ())}
         self._first_hand: dict[Incarnation, None] = {}
         self.changes = 0
-        """Counts how often the table's information about which node hears which has changed."""
+        """Counts the changes of connectivity between the nodes. Unlike `revision`, it ignores changes of their membership
+        views.
+        """
         self.revision = 0
         """The number of changes so far to any part of the table, including the nodes' views."""
         self.lost_elsewhere: tuple[NodeId, ...] = ()
-        """The nodes that other peers have stopped hearing, according to the table update that was merged last."""
+        """The nodes with which a peer has lost contact, as learned in the latest call of `merge`."""
         self.encoded = b""
         """The table encoded as a Gossip record. It is cached because it is sent repeatedly to every peer."""
         self.digest = 0
@@ -51,7 +55,7 @@ class ReachabilityTable:
 
     @property
     def reachable_peers(self) -> tuple[Incarnation, ...]:
-        """Return the incarnations that this node currently hears."""
+        """Return the peers from which this node currently receives packets."""
         return self._table[self.me].hears
 
     def is_heard_by(self, incarnation: Incarnation) -> bool:
@@ -71,7 +75,7 @@ class ReachabilityTable:
     def set_view(self, view: ViewId, members: tuple[Incarnation, ...]) -> None:
         mine = self._table[self.me]
         self._table[self.me] = ReachabilityRow(self.me, mine.version + 1, mine.hears, view, members)
-        # The view's members may be new to the table. Drop unneeded rows, so that the table still fits into one message.
+        # The new view may add node names to the table, so drop unneeded rows to keep the table within one message.
         self._prune_unreachable_rows()
         self.revision += 1
         self._update_digest()
@@ -108,8 +112,8 @@ class ReachabilityTable:
                 life.node not in self._votes for life in (row.incarnation, *row.hears, *row.members)
             ):
                 continue
-            # Each row lists the nodes that one peer hears, and other nodes may relay copies of the row.
-            # The first row received directly from that peer replaces a relayed copy, even one that claims to be newer.
+            # A peer's row can arrive from the peer itself or be relayed by other nodes, and a relayed copy may be wrong.
+            # The first copy from the peer itself therefore replaces a relayed copy, even one with a higher version.
             if (is_newer and (is_own or not is_settled)) or (is_own and not is_settled and row != known):
                 rows[row.incarnation] = row
             if is_own and row.incarnation in mine:
@@ -135,10 +139,12 @@ class ReachabilityTable:
         return Gossip(tuple(self._table[life] for life in sorted(self._table)))
 
     def desired_view_members(self) -> tuple[Incarnation, ...]:
-        """Return the sorted members, including this node, of the view that this node should be in according to the table."""
+        """Compute from the table which nodes should form the next membership with this node. Return them sorted, this node
+        included.
+        """
         hears = {life: frozenset(row.hears) for life, row in self._table.items()}
-        # A restarting node may briefly be listed twice, with its old and its new engine process.
-        # Prefer the process that this node hears.
+        # A restarting node may briefly have two rows in the table, one for its old and one for its new engine process.
+        # Choose one process per node, preferring the one from which this node receives packets.
         chosen: dict[NodeId, Incarnation] = {}
         mine = hears[self.me]
         for life in sorted(hears):
@@ -152,10 +158,9 @@ class ReachabilityTable:
         return tuple(chosen[node] for node in clique)
 
     def _latest_view_by_node(self, chosen: Mapping[NodeId, Incarnation]) -> dict[NodeId, ViewId]:
-        """Return the latest view that each node is known to have been in.
+        """Return the latest membership view that each node is known to have been in.
 
-        A node's own table row may be outdated, and name a view that the node has left. So each row also counts as evidence for
-        all other members of the view that it names.
+        Each table row names a view and lists its members. All rows are searched, because a node's own row may be outdated.
         """
         latest: dict[Incarnation, ViewId] = {}
         # Apply the views oldest first, so that each node ends up with its latest view.
@@ -170,7 +175,10 @@ class ReachabilityTable:
         self._update_digest()
 
     def _prune_unreachable_rows(self) -> None:
-        """Drop rows that are unreachable from this node's row. Keep the nearest rows if not all fit into one Gossip record."""
+        """Drop the rows of nodes that this node hears neither directly nor through a chain of other nodes.
+
+        If the remaining rows do not fit into one gossip message, keep those of the nodes that are the fewest hops away.
+        """
         mine = self._table[self.me]
         reached = {self.me: mine}
         named = {self.me, *mine.hears, *mine.members}
@@ -227,7 +235,10 @@ def _node_ids(incarnations: tuple[Incarnation, ...]) -> set[NodeId]:
 
 
 CLIQUE_SEARCH_STEPS_MAX = 20_000
-"""The most steps of a clique search. After that the best clique so far is used, which is still deterministic."""
+"""The maximum number of steps in the search for the best set of fully connected nodes (clique).
+
+At the limit, the best clique found so far is used. The same table still gives the same result on every node.
+"""
 
 
 class _CliqueSearch:
@@ -256,8 +267,8 @@ class _CliqueSearch:
 
     def _keep_if_best(self, clique: int) -> None:
         members = _set_bit_indexes(clique)
-        # A group (clique) is ranked by its votes, then its size, then how many of its nodes already share a view.
-        # The last item negates the indexes, which follow the node ids, so that the lowest ids win a tie.
+        # Rank a set of fully connected nodes by its votes, then its size, then how many of its nodes already share a view.
+        # The lowest node ids win a remaining tie, which is why the last item is negated.
         key = (
             sum(self._votes[v] for v in members),
             len(members),
@@ -269,10 +280,10 @@ class _CliqueSearch:
             self.best = clique
 
     def _largest_shared_view_count(self, members: Sequence[int]) -> int:
-        """Return the size of the largest subset of `members` that is already together in one membership view.
+        """Return the largest number of `members` that are currently in the same membership view.
 
-        Among equally large groups, the search for the next view prefers a high count. That keeps a partly reachable node from
-        breaking up an existing view, which would move resources.
+        The count breaks ties between equally large candidates for the next view. Preferring a high count keeps a partly
+        reachable node from breaking up an existing view, which would move resources.
         """
         counts = Counter(self._views[v] for v in members if self._views[v] != NO_VIEW)
         return max(counts.values(), default=0)
@@ -288,7 +299,10 @@ def _set_bit_indexes(mask: int) -> list[int]:
 
 
 def best_clique(adjacent: Sequence[int], votes: Sequence[int], views: Sequence[ViewId], candidates: int) -> int:
-    """Return the best clique within the bit set `candidates`, as a bit set. `adjacent[v]` is the bit set of v's neighbours."""
+    """Return the best set of fully connected nodes (clique) among `candidates`.
+
+    Sets of nodes are bit masks, with bit v for node v. `adjacent[v]` is the set of nodes to which node v is connected.
+    """
     if all(candidates & ~adjacent[v] == 1 << v for v in _set_bit_indexes(candidates)):
         return candidates  # fast path for the usual case of full connectivity
     search = _CliqueSearch([mask & candidates for mask in adjacent], votes, views)

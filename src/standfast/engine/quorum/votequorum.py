@@ -104,8 +104,8 @@ class VoteQuorum:
         self._waiting = self._rules.wait_for_all
         self._rule = _DecidingQuorumRule.MAJORITY
 
-        # The lowest node id of the last view that had a majority, which is what auto_tie_breaker prefers.
-        # Before the first such view the value is None, so that a newly started node wins no tie.
+        # The lowest node id of the last view that had a majority. By default, the half with that node wins a 50:50 split.
+        # The value is None before the first such view, so that a newly started node wins no tie (auto_tie_breaker).
         self._lowest: NodeId | None = None
         self._highest: NodeId | None = None
         self._last_man_standing = self._rules.last_man_standing
@@ -174,10 +174,10 @@ class VoteQuorum:
         return PeerVotes(self._local_node.votes, self._local_node.expected_votes, self._quorate, self._waiting)
 
     def on_view_promised(self, seq: int, members: tuple[NodeId, ...], restarted: Collection[NodeId] = ()) -> Handover:
-        """Record that this node has agreed to join the proposed view number `seq` of `members`. Return what the other members
-        need to know about the earlier views in which this node had, or may have had, quorum.
+        """Record that this node has agreed to join a proposed membership view, and return this node's quorum history.
 
-        `restarted` lists the members that have restarted since this node's view began.
+        The other members need that history to tell whether nodes outside the new view may still have quorum. `seq` is the
+        number of the proposed view. `restarted` lists the members that have restarted since this node's current view began.
         """
         rules = self._rules
         if rules.tie_breaker is None and not rules.last_man_standing and not rules.allow_downscale:
@@ -189,8 +189,8 @@ class VoteQuorum:
         if sum(votes.get(node, 0) for node in members) >= self._fewest_votes_for_quorum():
             self._history.on_view_promised(self._remembered_view(seq, members))
         if rules.wait_for_all and len(members) < len(self._configured):
-            # A restarted member may have forgotten a later view that had quorum, so ignore such members below.
-            # If they counted, they could get around wait_for_all by joining a node that has quorum.
+            # A restarted member has forgotten in which views it had quorum, so treat it as absent when comparing views.
+            # Otherwise a restarted member could bypass wait_for_all by joining a node that has quorum.
             members = tuple(node for node in members if node not in restarted)
         return Handover(self._history.last_quorate_view_seq, self._history.latest_conflicting_view_seq(members, votes))
 
@@ -237,7 +237,7 @@ class VoteQuorum:
 
     @property
     def has_lowered_expected_votes(self) -> bool:
-        """Return True if an operator has lowered the expected votes to those present, so that absent nodes are disregarded."""
+        """Return True if an operator has lowered the expected votes so far that quorum no longer depends on the absent nodes."""
         total, _ = self._total_votes_and_members()
         return self._barrier <= total < self._rules.expected_votes
 
@@ -253,7 +253,7 @@ class VoteQuorum:
 
     @property
     def is_two_node(self) -> bool:
-        """Return True if either of two nodes may run alone."""
+        """Return True if the option two_node is in effect, with which one of the two nodes has quorum on its own."""
         return self._rules.two_node
 
     @property
@@ -268,12 +268,12 @@ class VoteQuorum:
         return self.current_quorum
 
     def skip_wait_for_all_after_crash(self, now_us: int, former: ConfirmedMembership) -> Quorum | None:
-        """Skip wait_for_all if this engine has restarted after a crash so quickly that the node never lost its membership.
+        """Stop waiting for all nodes (wait_for_all) if the engine has crashed and restarted before its membership expired.
 
-        `former` is the last membership that the previous engine process confirmed. If that membership had quorum and has not
-        expired, no partition can have continued without this node.
+        `former` is the last membership that the crashed engine confirmed. If `former` had quorum and has not expired, the
+        other nodes cannot have continued without this node. The wait is then unnecessary.
 
-        Return the new quorum if the wait was skipped and a view is installed, and None otherwise.
+        Return the new quorum, or None if the wait was not skipped or no view is installed yet.
         """
         if not (self._waiting and former.is_quorate and former.until_us > now_us) or self._rules.device_votes:
             return None
@@ -286,10 +286,11 @@ class VoteQuorum:
     # ---- views ----------------------------------------------------------------------------------------------------
 
     def on_view(self, now_us: int, members: tuple[NodeId, ...], peer_states: Mapping[NodeId, PeerVotes], seq: int = 0) -> Quorum:
-        """Count the votes of a newly installed view and return the quorum.
+        """Count the votes of a newly installed membership view, and return the quorum.
 
-        `peer_states` holds each node's announcement for this view. A member without an announcement counts with its configured
-        votes. A non-member that announced `is_leaving` has left cleanly. `seq` is the view's number.
+        `seq` is the view's number. `peer_states` holds the votes that each node has announced for this view. A member that has
+        announced nothing counts with its configured votes. A node that announced `is_leaving` and is not in `members` has left
+        cleanly.
         """
         assert self.local in members
         told = {self.local: self.votes_to_announce(), **peer_states}
@@ -297,15 +298,15 @@ class VoteQuorum:
         known = [handover for handover in handovers if handover is not None]
         self._is_objected = is_quorum_vetoed_by_history(known)
         self._may_win_tie = not has_member_without_history(known)
-        # Another partition may still have quorum, and may have lowered its expected votes.
-        # A node adopts the expected votes of any member that had quorum, so mark all members as not having had it.
+        # This view is denied quorum, because another partition may still have quorum with fewer expected votes.
+        # Nodes copy the expected votes of any member that reports quorum, so clear those reports to prevent the copying.
         if self._is_objected:
             told = {node: replace(votes, is_quorate=False) for node, votes in told.items()}
         self._view_seq = seq
         if self._is_objected or not any(handover.quorate_seq for handover in known):
-            # When this node agreed to join the view, it remembered the view as one that may get quorum.
-            # Forget the view if every member knows that it has no quorum, or if no member has ever had quorum.
-            # In any other case, a member with different expected votes may consider the view quorate.
+            # Before a view is installed, each member records it as possibly quorate, which can deny quorum to later views.
+            # Delete that record if all members know that this view is denied quorum, or if no member has ever had quorum.
+            # Otherwise keep the record, because a member with different expected votes may consider the view quorate.
             self._history.forget_promised_view(seq)
         left = [node for node in self._members if node not in members]
         for node in left:
@@ -319,17 +320,19 @@ class VoteQuorum:
             )
         for node in sorted(told):
             # With allow_downscale, a node that leaves cleanly lowers the expected votes.
-            # Apply such departures last, or the remaining members' older announcements would raise the expected votes again.
+            # Count the leaving nodes last, because the votes that the other members announced earlier would undo the lowering.
             if self._rules.allow_downscale and node not in members and told[node].is_leaving:
                 self._apply_announcement(node, told[node])
         self._recalculate()
         return self.current_quorum
 
     def _maybe_start_last_man_standing(self, now_us: int, members: tuple[NodeId, ...], *, someone_left: bool) -> None:
-        """Start the last_man_standing timer, after which the expected votes are lowered (Corosync: votequorum_sync_init).
+        """Start the last_man_standing timer if needed. When it expires, the expected votes drop to the number of members.
 
-        The timer starts if a node has left (`someone_left`) and enough `members` remain for quorum. It also starts if a
-        tie-breaker is configured, the lowest node id is a member, and the members are at most as many as quorum needs.
+        As in Corosync's votequorum_sync_init, the timer starts in two cases:
+
+        - A node has left, and enough `members` remain for quorum.
+        - auto_tie_breaker is set, the node with the lowest id is a member, and there are no more members than quorum needs.
         """
         if not self._last_man_standing:
             return
@@ -377,8 +380,10 @@ class VoteQuorum:
         return self.current_quorum
 
     def validate_command(self, verb: str, node: NodeId, value: int) -> Report | None:
-        """Return the error with which `apply_operator_command` would reject this command, or None. Call this before
-        broadcasting it."""
+        """Return the error with which `apply_operator_command` would reject this command, or None if the command is valid.
+
+        Call this before sending the command to the other members.
+        """
         if verb == "cancel_wait_for_all":
             return None
         if verb == "expected_votes":
@@ -471,8 +476,8 @@ class VoteQuorum:
         self._configured = configured
         self._barrier = self._highest_expected = expected_votes
         self._waiting = self._rules.wait_for_all and not self._quorate
-        # The remembered earlier views, which can veto quorum, were counted under the old nodelist and rules.
-        # Forget those views if this partition has quorum.
+        # The record of earlier quorate views can deny quorum to a new view, but its vote counts follow the old settings.
+        # Clear that record if this partition has quorum.
         self._history = QuorumHistory() if self._quorate else self._history
         self._last_man_standing = self._rules.last_man_standing
         self.next_us = None
@@ -494,13 +499,16 @@ class VoteQuorum:
         return sum(entry.votes for entry in members) + device_votes, len(members)
 
     def _recalculate(self, *, may_decrease: bool = False, by_members: bool = False) -> None:
-        """Recompute the quorum (Corosync: recalculate_quorum). `by_members` uses the member count as the expected votes."""
+        """Recompute the votes needed for quorum, and whether this partition has them (Corosync: recalculate_quorum).
+
+        With `by_members`, the expected votes are set to the number of members.
+        """
         total, count = self._total_votes_and_members()
         self._local_node.expected_votes = max(self._local_node.expected_votes, total)
         self._needed = self._votes_needed(count if by_members else 0, may_decrease=may_decrease)
         if by_members:
-            # With allow_downscale, the expected votes never fall below the configured minimum.
-            # Corosync differs here: it applies that minimum only to the votes needed.
+            # With allow_downscale, keep the expected votes at or above the configured value.
+            # Corosync lets them fall further, and uses the configured value only to compute the votes needed for quorum.
             expected_votes = max(self._barrier, count) if self._rules.allow_downscale else count
             for member in self._member_nodes():
                 member.expected_votes = expected_votes
@@ -529,7 +537,7 @@ class VoteQuorum:
         if self._rules.wait_for_all and self._waiting:
             is_whole = total == self._local_node.expected_votes
             # wait_for_all normally waits for all votes, but a quorum device is asked to vote only when a node is lost.
-            # With a device, wait for all nodes instead.
+            # With a quorum device, wait for all nodes instead of all votes.
             if self._rules.device_votes:
                 is_whole = all(self._is_member(node) for node in self._configured)
             if not is_whole:
@@ -554,12 +562,15 @@ class VoteQuorum:
 
         self._quorate = quorate
         if self._rules.wait_for_all and not self._rules.device_votes:
-            # With wait_for_all, a node that loses quorum waits for all nodes again.
-            # That is unnecessary with a quorum device, because the device votes for only one node at a time.
+            # With wait_for_all, a node that loses quorum must again wait for all nodes before it can regain quorum.
+            # A quorum device makes that wait unnecessary, because the device votes for only one node at a time.
             self._waiting = not quorate
 
     def _wins_tie(self, total: int) -> bool:
-        """Return True if auto_tie_breaker applies: this half has the tie-breaker, and the other half cannot be quorate."""
+        """Return True if this partition wins a 50:50 split under auto_tie_breaker.
+
+        The partition must contain the tie-breaker node, and the nodes that have left must be too few for quorum.
+        """
         if self._rules.tie_breaker is None or total != self._local_node.expected_votes // 2:
             return False
         if len(self._previous) - len(self._members) >= self._needed:
@@ -590,7 +601,7 @@ def mark_leaving(announcement: PeerVotes) -> PeerVotes:
 
 
 def no_quorum_warning(reason: str, absent: tuple[str, ...], votes: int, *, waits_for_all: bool) -> Report:
-    """Build the warning about missing quorum, with its cause, the command that overrides it and the risk of doing so."""
+    """Build the warning that this node has no quorum. The warning names the command that forces quorum, and its risk."""
     missing = " and ".join(absent)
     start = f"start {missing}: crm cluster start there" if absent else "corosync-quorumtool -s counts the votes"
     what = "this node has no quorum"

@@ -1,7 +1,7 @@
-"""The I/O with which an existing member lets a new host join the cluster with a join token.
+"""Does the network and file I/O on a cluster member while a new host joins the cluster with a join token.
 
-This module performs the effects of a `JoinServer`, and manages the cluster key files that a joining host receives.
-The package joining/ decides who may join, and all members together decide whether the nodelist changes.
+The `JoinServer` in the package joining/ decides who may join, and this module carries out its decisions. All members together
+decide whether the nodelist changes. This module also manages the files of the cluster key, which a joining host receives.
 """
 
 from __future__ import annotations
@@ -31,8 +31,9 @@ INVITATIONS_FILE_BYTES_MAX = 1 << 20
 
 
 class JoinHost:
-    """Performs the I/O of one JoinServer, which admits new hosts to the cluster. Invariant: secrets leave this host only
-    through effects of that server.
+    """Does the network and file I/O for a `JoinServer`, the state machine that admits new hosts to the cluster.
+
+    Invariant: a secret leaves this host only in a datagram that the `JoinServer` has asked to send.
     """
 
     def __init__(
@@ -62,8 +63,10 @@ class JoinHost:
         """A callback that returns the names of the nodes that are currently cluster members."""
 
     def _read_invitations(self) -> Invitations:
-        """Load the stored invitations. If the file is unreadable, start with none: short-lived tokens must not keep a node
-        from starting.
+        """Load the stored invitations, which describe the join tokens that this node has issued.
+
+        If the file is unreadable, log that and return no invitations. Tokens are short-lived, so losing them is better than a
+        node that cannot start.
         """
         try:
             return Invitations(read_file(self._path, INVITATIONS_FILE_BYTES_MAX))
@@ -109,8 +112,9 @@ class JoinHost:
                     self._tasks.start_task(self._admit_joining_host(effect))
 
     async def _admit_joining_host(self, admission: Admit) -> None:
-        """Add the joining host to the nodelist, unless an earlier attempt already did. Then send it the configuration and the
-        key.
+        """Add the joining host to the nodelist, and then send that host corosync.conf and the cluster key.
+
+        The nodelist stays unchanged if an earlier attempt has already added the host.
         """
         name = admission.request.name
         if admission.request.is_replacing and not admission.node and name in self.running():
@@ -133,10 +137,10 @@ class JoinHost:
                 self._step_join_server(package)
 
     def _prepare_admission(self, admission: Admit) -> tuple[str, Admitted]:
-        """Return the new text of corosync.conf ("" if the host is already listed) and the files to send to the joining host.
+        """Return the text of corosync.conf with the joining host added, and the files to send to that host.
 
-        The files are collected here so that any error shows up before the cluster changes. Raises Refused, OSError or
-        ValueError.
+        The text is "" if the host is already listed. The files are read now, so that a read error occurs before the nodelist
+        changes. Raise Refused, OSError or ValueError on failure.
         """
         request = admission.request
         config = self._source.load("")

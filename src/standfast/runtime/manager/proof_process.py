@@ -25,27 +25,28 @@ from standfast.runtime.manager.background_job import BackgroundJob, JobResult
 from standfast.runtime.manager.record_history import INTERNAL_CONNECTION_ID
 
 FIRST_PROOF_DELAY_S = 60.0
-"""The delay between the manager's start and the first simulation of failures (the failure proof). A host that has just started
-has more urgent work.
+"""The delay between the manager's start and the first background simulation of possible failures.
+
+The simulation waits because a host that has just started has more urgent work.
 """
 QUIET_PERIOD_S = 5.0
 DAY_S = 86_400.0
 SIMULATION_CPU_FRACTION_MAX = 0.005
 """The fraction of one CPU that the background simulation of failures (the failure proof) may use in the long run."""
 CPU_BUDGET_RESERVE_S_MAX = 30.0
-"""The most unused CPU budget that the background simulation of failures can accumulate. This reserve lets it check a burst of
-configuration changes without delay.
+"""The maximum CPU time that the background simulation of failures can save up while it is idle.
+
+The saved time lets several simulations run without delay after a burst of configuration changes.
 """
 NETWORK_REPORT_CODE_PREFIXES = ("links.link-", "quorum.device-", "config.changed")
 """The code prefixes of the engine's reports about a change of the links, the quorum device or corosync.conf."""
 
 
 class BackgroundJobSchedule:
-    """Decides when to run the next background simulation of possible failures. It does no I/O.
-
-    The readiness tests are scheduled by this class too.
+    """Decides when to run a periodic background job: the simulation of possible failures, or the readiness tests. No I/O.
 
     Invariants:
+
     - No run is due during a transition, or within `QUIET_PERIOD_S` of other cluster activity.
     - On average, the runs use at most `SIMULATION_CPU_FRACTION_MAX` of one CPU. They can exceed that budget only by
       `CPU_BUDGET_RESERVE_S_MAX` plus the CPU time of one run.
@@ -88,9 +89,9 @@ class BackgroundJobSchedule:
         self.is_current, self._wanted_s = True, now_s + self._period_s
 
     def on_job_ended(self, now_s: float, used_s: float) -> None:
-        """Account for the CPU time (`used_s`) that a failure simulation has used, which delays the next one.
+        """Charge `used_s` seconds of CPU time to the background job's budget, which may delay the next run.
 
-        The time counts even if the simulation produced no result.
+        The time counts even if the run produced no result.
         """
         self._budget_ready_s = (
             max(self._budget_ready_s, now_s - CPU_BUDGET_RESERVE_S_MAX / SIMULATION_CPU_FRACTION_MAX)
@@ -99,9 +100,7 @@ class BackgroundJobSchedule:
 
 
 class FailureSimulationJob:
-    """Runs the failure proof, a simulation of what each possible failure would do, in a child process. At most one runs at a
-    time.
-    """
+    """Simulates in a child process what each possible failure would do to the cluster. Only one simulation runs at a time."""
 
     def __init__(
         self, command: Sequence[str], on_result: Callable[[FailureProofUpdated], None], on_report: Callable[[Report], None]
@@ -171,8 +170,8 @@ class FailureSimulationJob:
             text = f"The next failure could not be rehearsed: {why}"
             found = {"harms": [], **before, "costs_ms": {}, "text": text, "has_failed": True}
         self._proof = replace_outdated_prediction({**found, "at_s": int(time.time()), "is_current": self._schedule.is_current})
-        # If the cluster changed during the simulation, the result's text was replaced by a notice that it is outdated.
-        # Send no alert in that case, because the alert would not show the findings.
+        # Alert only if the findings differ from those of the last alert.
+        # If the cluster changed during the simulation, the text now only says that the result is outdated, so skip the alert.
         is_news = _findings_for_alerts(found) != self._alerted and self._proof["text"] == found["text"]
         if is_news:
             self._alerted = _findings_for_alerts(found)

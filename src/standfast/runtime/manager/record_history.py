@@ -1,8 +1,9 @@
 """Records this node's event history, shares it with the other members, and passes events on to alert_delivery.py.
 
-The package history/ decides what is recorded, based on the same event stream that tools follow. The recorder sees each step
-after its effects were performed, and writes a moment later in a thread, so it never delays a failover. An error here loses
-entries but never stops the manager.
+The package history/ decides what is recorded. Its input is the same stream of events that tools can subscribe to.
+
+Recording never delays a failover: it begins after the manager has acted on an event, and the writes run later in a thread. An
+error here loses history entries but never stops the manager.
 """
 
 from __future__ import annotations
@@ -53,15 +54,16 @@ if TYPE_CHECKING:
 
 
 INTERNAL_CONNECTION_ID = 0
-"""The id of the internal API connection on which the manager subscribes to its own events. Tools get ids from 1 up."""
+"""The id of the API connection on which the history recorder subscribes to the manager's events. Tools get ids from 1 up."""
 FLUSH_DELAY_S = 0.5
 ENTRY_EXCHANGE_INTERVAL_S = 1.0
 QUEUED_ENTRIES_MAX = 1000
 TRACKED_AGENT_RUNS_MAX = 1000
 DEFAULT_QUERY_ENTRY_LIMIT = 1000
 NON_FAILURE_EXIT_CODES = (3, 7, 8, 190, 191)
-"""Monitor exit codes that are not failures: not running (3 for init scripts), promoted and degraded. Most probes return one of
-these.
+"""The exit codes of a monitor that report a state instead of a failure. Most probes return one of these codes.
+
+They mean not running (7, or 3 from an init script), promoted (8) and degraded (190 and 191).
 """
 DRILL_RESULT_FIELDS = (
     *("drill", "service", "with", "from", "to", "arrived", "took_ms", "probes"),
@@ -113,7 +115,9 @@ class HistoryRecorder:
     # ---- events of the manager -----------------------------------------------------------------------------------
 
     def start(self) -> ClientRequested:
-        """Open the history store in the background, and return the request that subscribes to the manager's events."""
+        """Open the history database in the background. Return the API request that subscribes this recorder to the manager's
+        events.
+        """
         self._write("begun", {"release": __version__, "id": str(self._controller.identity.id)})
         self._run_in_store_thread(self._open_store).add_done_callback(self._on_store_opened)
         return ClientRequested(INTERNAL_CONNECTION_ID, 0, 0, {"id": INTERNAL_CONNECTION_ID, "verb": "events"})
@@ -196,7 +200,7 @@ class HistoryRecorder:
                 version = str(message.get("version", ""))
                 if kind != "configuration":
                     self._write(kind, facts)
-                # Record a new CIB version only if its epoch changed, because otherwise only the status section changed.
+                # Record a CIB change only if it raised the epoch, because any other change affects only the status section.
                 elif version.rpartition(".")[0] != epoch:
                     self._write(kind, {**facts, "version": version})
             return
@@ -228,7 +232,7 @@ class HistoryRecorder:
             self._asked_for[connection, request.get("id")] = asked
 
     def _node_names(self) -> dict[str, str]:
-        """Return node names by id. The first events after a start identify other nodes only by id."""
+        """Return the node names by node id, for events that occur so soon after the start that they carry only ids."""
         managers, root = self._controller.managers, self._controller.cib.root
         known = {node.get("id", ""): node.get("uname", "") for node in root.iterfind("configuration/nodes/node")}
         return {**{str(node): managers.name(node) for node in (managers.view.members if managers.view else ())}, **known}
@@ -244,7 +248,7 @@ class HistoryRecorder:
 
     def _flush(self) -> None:
         self._timers.pop("flush", None)
-        # Write the queued entries only once the history database is open. Until then they stay queued.
+        # Entries stay queued until the history database is open.
         if self._waiting and self._store is not None:
             waiting, self._waiting = self._waiting, []
             done = self._run_in_store_thread(self._store_entries, self._store, waiting, self._node_names())
@@ -261,7 +265,9 @@ class HistoryRecorder:
         return False
 
     def _reopen_if_corrupt(self, fault: BaseException) -> bool:
-        """Replace the history database with an empty one if the exception shows that it is corrupt. Return True if it is."""
+        """Return True if `fault` shows that the history database is corrupt, and in that case replace the database with an
+        empty one.
+        """
         from standfast.runtime.manager.history_store import is_corruption_error
 
         if is_corruption_error(fault) and self._store is not None and not self._is_stopping:
@@ -429,8 +435,9 @@ class HistoryRecorder:
         return success(request)
 
     def _nodes_with_missing_entries(self) -> Json:
-        """Return the nodes whose history entries may be missing here, because they are still in transit or the node is
-        unreachable.
+        """Return the names of the nodes whose latest history entries this node may lack.
+
+        Those are the members whose entries have not arrived yet, and the configured nodes that are not members.
         """
         managers = self._controller.managers
         members = managers.view.members if managers.view is not None else (managers.local,)
@@ -456,7 +463,7 @@ def _peer_last_seen_times(peer: Json, now_us: int) -> NodeLossTimestamps:
 
 
 def _with_node_names(facts: Json, names: Mapping[str, str]) -> Json:
-    """Return the facts of a membership event with node ids replaced by names."""
+    """Return a copy of a history entry's `facts`, with names instead of node ids in the lists `members`, `joined` and `left`."""
     lists: Json = {key: [names.get(node, node) for node in facts[key]] for key in ("members", "joined", "left") if key in facts}
     return {**facts, **lists}
 

@@ -109,7 +109,7 @@ _ERROR_MESSAGES = {
     20: "bad operation",
 }
 DISPATCH_ALL = 2
-_TRACK_CURRENT_AND_CHANGES = 1 | 2  # Track both the current state and later changes.
+_TRACK_CURRENT_AND_CHANGES = 1 | 2  # CS_TRACK_CURRENT | CS_TRACK_CHANGES: Corosync reports the quorum now and after each change.
 _CPG_TYPE_AGREED = 2
 _QUORUM_SET = 1
 _CMAP_MAP_STATS = 1
@@ -168,10 +168,12 @@ class Connection:
     # ---- may block: to be called in a thread -----------------------------------------------------------------------
 
     def open(self, until_s: float) -> None:
-        """Connect to all of Corosync's services and join the process group. Raises Unreachable.
+        """Connect to all of Corosync's services and join the process group. Raise Unreachable if that fails.
 
-        If Corosync is still starting, wait for it until the monotonic time `until_s`. A caller that gives up waiting for this
-        method sets the attribute `is_late`. The connection is then closed again, because nobody will use it.
+        If Corosync is still starting, wait until the monotonic time `until_s`.
+
+        This method may return after its caller has timed out. Such a caller sets `is_late`, and the unused connection is then
+        closed.
         """
         try:
             self._open(until_s)
@@ -220,7 +222,7 @@ class Connection:
         self.close()
 
     def quorum_state(self, ring: tuple[int, int], *, quorate: bool) -> QuorumReported:
-        """Return the quorum state of `ring`, with the current vote counts from votequorum."""
+        """Return the quorum state for the Corosync membership with the ring id `ring`, with the current vote counts."""
         if "votequorum" not in self._handles:
             return QuorumReported(ring, quorate, 0, 0, 0, (), has_provider=False)
         info = self._votequorum_info(self.node)
@@ -231,8 +233,9 @@ class Connection:
         return int(self._votequorum_info(node).node_votes) if "votequorum" in self._handles else 0
 
     def ring_and_token_counts(self) -> tuple[int, int]:
-        """Return how many rings the daemon has joined and how many tokens it has received. Raise Unreachable if it does not
-        report them.
+        """Return how many memberships (rings) Corosync has formed, and how many Totem tokens it has received.
+
+        Raise Unreachable if Corosync does not provide these statistics.
         """
         rings, tokens = (self.read_cmap_value(f"stats.srp.{name}", "stats") for name in ("operational_entered", "orf_token_rx"))
         if rings is None or tokens is None:
@@ -240,8 +243,9 @@ class Connection:
         return int(rings), int(tokens)
 
     def read_cmap_value(self, key: str, map_name: str = "cmap") -> str | None:
-        """Return a key's value as corosync-cmapctl prints it, or None if the key does not exist. `map_name` is "cmap" or
-        "stats".
+        """Return a key's value as corosync-cmapctl prints it, or None if the key does not exist.
+
+        `map_name` is "cmap" or "stats".
         """
         if map_name not in self._handles:
             return None
@@ -401,8 +405,9 @@ class Connection:
             self._quorate.append(((ring.nodeid, ring.seq), bool(quorate)))
 
         def nodelist(*_: Any) -> None:
-            """Ignore the quorum service's node list changes, because the process group service (CPG) reports each membership
-            too.
+            """Do nothing when the quorum service reports a new membership.
+
+            Corosync's process group service (CPG) reports the same membership.
             """
 
         table = self._ffi.new("quorum_model_v1_data_t *")

@@ -1,4 +1,4 @@
-"""Runs the readiness tests of one resource on this host."""
+"""Tests whether this host could start a given resource, without starting it. These checks are called readiness tests."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ COMMAND_TIMEOUT_S = 20.0
 OUTPUT_BYTES_MAX = 64 * 1024
 FAILURE_REASON_CHARS_MAX = 160
 LIBRARY_CHECK_PROGRAMS_MAX = 4
-"""The number of a resource's programs whose libraries are tested, because each test starts a process."""
+"""The maximum number of a resource's programs that are checked for missing libraries. Each check costs one run of ldd."""
 COMMAND_FOLDER = "/etc/standfast/readiness.d"
 UNIT_FOLDERS = (
     *LOCAL_DIRECTORIES.unit_dirs,
@@ -59,22 +59,27 @@ _CONFIG_TEST_COMMAND_BY_UNIT = {
     "named": ("named-checkconf",),
     "dnsmasq": ("dnsmasq", "--test"),
 }
-"""The command that tests the configuration of each common server. It is used for systemd units, which have no `validate-all`
-action.
+"""The command that tests a server's configuration, by the name of the server's systemd unit.
+
+Units need such a command because they have no `validate-all` action.
 """
 _USER_PARAMETERS = ("user", "pgdba", "tomcat_user", "named_user", "daemon_user")
 _DEFAULT_USERS = {"mysql": "mysql", "mariadb": "mysql", "galera": "mysql", "pgsql": "postgres", "redis": "redis"}
 _ADDRESS_NOT_LOCAL_ERROR = "Cannot assign requested address"
 _LOG_PREFIX = re.compile(r"^.*?\b(ERROR|WARNING|INFO): +|\d{4}/\d\d/\d\d \d\d:\d\d:\d\d |\d+#\d+: ")
-"""Matches time stamps and process ids, which would make every report differ from the previous one."""
+"""Matches the log level, time stamp and process id in a test's output.
+
+These parts are removed, so that the same failure always yields the same report.
+"""
 
 
 class SavedResourceState(Struct, omit_defaults=True):
-    """What this node remembers about a resource between readiness tests, because the CIB forgets it when the node restarts.
+    """What this node stores about a resource between readiness tests, because the CIB loses these facts when the node
+    restarts.
 
-    - `ran` is the digest of the definition with which the resource last ran here.
+    - `ran` is the digest of the agent and parameters with which the resource last ran on this node.
     - `started_s` is when the resource started.
-    - `baseline_rc` is the exit code of the first validation after that start. Later validations are compared with it.
+    - `baseline_rc` is the exit code of the first configuration test after that start. Later tests are compared with this code.
     """
 
     ran: str = ""
@@ -146,8 +151,8 @@ class ResourceReadinessTests:
         validation = self._run_config_validation(resource, parameters)
         modified_s, newest = named.newest
         # A configuration file counts as edited if it was modified after the resource's start.
-        # The CIB has the start time only in whole seconds, so the file must be newer by a margin of one second.
-        # No margin is needed for servers whose configuration test is known to be reliable.
+        # The CIB rounds the start time to whole seconds, so allow one more second to avoid false reports of an edit.
+        # Servers with a reliable configuration test get no margin, because an edit is reported only if the test fails.
         margin_s = 0 if resource.agent[2].removesuffix(".service") in _CONFIG_TEST_COMMAND_BY_UNIT else 1
         is_edited = bool(resource.started_s) and modified_s > (resource.started_s or 0) + margin_s
         is_newly_invalid = _fails_validation_since_start(resource, validation, saved_state, is_edited=is_edited)
@@ -190,7 +195,7 @@ class ResourceReadinessTests:
         return agent_environment.agent_path(agent, self._settings)
 
     def _library_problems(self, programs: Sequence[str]) -> Iterator[Problem]:
-        """Yield a problem for each program that the dynamic linker could not load. The programs do not run."""
+        """Yield a problem for each program that lacks a shared library according to ldd. The programs are not started."""
         for path in programs[:LIBRARY_CHECK_PROGRAMS_MAX]:
             if path not in self._missing_libraries:
                 self._missing_libraries[path] = re.findall(r"(\S+) => not found", self._run_command(("ldd", path)).text)
@@ -217,7 +222,10 @@ class ResourceReadinessTests:
         return output
 
     def _test_fence_device_login(self, resource: ResourceUnderTest, parameters: Mapping[str, str]) -> Iterator[Problem]:
-        """Run the device's monitor action. It gets a second try, because many devices allow only one session at a time."""
+        """Yield a problem if this host cannot log in to the fence device, which is tested with the agent's monitor action.
+
+        A failed monitor is tried once more, because many devices allow only one session at a time.
+        """
         output = self._run_agent(resource, "monitor", parameters)
         if output.rc:
             output = self._run_agent(resource, "monitor", parameters)
@@ -272,9 +280,10 @@ class ResourceReadinessTests:
 def _fails_validation_since_start(
     resource: ResourceUnderTest, validation: _CommandResult | None, saved_state: SavedResourceState, *, is_edited: bool
 ) -> bool:
-    """Return True if a running resource fails its agent's validation because of a change made since its start.
+    """Return True if a running resource's configuration has become invalid since the resource started.
 
-    Also update `memory.baseline_rc`, the exit code with which later validations are compared.
+    `validation` is the result of the latest configuration test. Its exit code is compared with the earlier one in
+    `saved_state`, which this function also updates.
     """
     if saved_state.started_s != resource.started_s:
         saved_state.started_s = resource.started_s
@@ -312,8 +321,9 @@ def _unit_files(resource: ResourceUnderTest) -> list[str]:
 
 
 def _service_users(resource: ResourceUnderTest, unit_files: Sequence[str]) -> list[str]:
-    """Return the user accounts that the resource's parameters or its systemd unit name. The user of a unit with DynamicUser is
-    left out, because systemd creates that user itself.
+    """Return the user accounts that the resource runs as, according to its parameters or its systemd unit.
+
+    The user of a unit with DynamicUser is left out, because systemd creates that user itself.
     """
     names = [resource.parameters.get(name, "") for name in _USER_PARAMETERS]
     if not any(names) and resource.agent[0] == "ocf":
@@ -335,7 +345,10 @@ def _user_id(name: str) -> int:
 
 
 def _parameters_with_secrets(resource: ResourceUnderTest) -> dict[str, str]:
-    """Return the parameters with the values of their secrets. Raise SecretMissing if this host lacks one."""
+    """Return the resource's parameters with each placeholder for a secret replaced by the secret's value.
+
+    Raise SecretMissing if this host lacks one of the secrets.
+    """
     parameters = dict(resource.parameters)
     for name, value in resource.parameters.items():
         if value == secret_files.MARK:
@@ -344,9 +357,10 @@ def _parameters_with_secrets(resource: ResourceUnderTest) -> dict[str, str]:
 
 
 def _validation_failure_reason(output: _CommandResult, resource: ResourceUnderTest, parameters: Mapping[str, str]) -> str:
-    """Return why the test of a resource's configuration failed.
+    """Return one line that says why the test of a resource's configuration failed.
 
-    If the server's own test command was used, its message is left out, because it quotes the server's configuration file.
+    For a server's own test, such as `nginx -t`, only the exit code is given. Its output could disclose lines of the server's
+    configuration file.
     """
     is_stated = any(line.strip().startswith(REASON_PREFIX) for line in output.text.splitlines())
     if resource.agent[2].removesuffix(".service") in _CONFIG_TEST_COMMAND_BY_UNIT and not is_stated:
@@ -365,11 +379,12 @@ def _failure_reason(output: _CommandResult, resource: ResourceUnderTest, paramet
 
 
 def _run_program(argv: Sequence[str], environment: Mapping[str, str], stdin: bytes) -> _CommandResult:
-    """Run a program, and return its exit code and output. Any processes that it leaves running are killed, even if the calling
-    process is terminated.
+    """Run a program, and return its exit code and output.
+
+    Any process that the program leaves behind is killed, even if the calling process is terminated.
     """
     with os.fdopen(os.memfd_create("input"), "w+b") as given, os.fdopen(os.memfd_create("output"), "w+b") as output:
-        # Write the input first, because a fence agent that reads no action falls back to "reboot".
+        # Write stdin before the program starts, because a fence agent that reads no action defaults to "reboot".
         given.write(stdin)
         given.seek(0)
         try:

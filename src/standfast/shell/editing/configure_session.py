@@ -33,13 +33,14 @@ SAVED_EDIT_FILES_MAX = 100
 
 
 class EditState:
-    """An edit in progress: `base` is the configuration read from the cluster, and `now` is the edited version. Edits never
-    modify `base`.
+    """The uncommitted state of a `crm configure` session.
+
+    `base` is the configuration as read from the cluster, and edits never modify it. `now` is the edited configuration.
     """
 
     def __init__(self, base: Configuration, now: Configuration | None = None) -> None:
         self.base = base
-        self._now = now  # This stays None until `base` is copied for the first edit, so that read-only commands copy nothing.
+        self._now = now  # The edited copy of `base`. It is None until the first edit, so that read-only commands copy nothing.
         self._draft: WorkingCopy | None = None
         self._was_edited = now is not None
         self._deferred: list[Definition] = []
@@ -72,10 +73,9 @@ class EditState:
         return notices
 
     def defer_definition(self, definition: Definition) -> None:
-        """Set aside a definition that refers to an unknown resource, because a later line of the file may define that
-        resource.
+        """Postpone a statement that refers to an unknown resource, which a later line of the file may still define.
 
-        If the resource never appears, the commit fails. Dropping the definition would be unsafe: without a constraint,
+        If the resource never appears, the commit fails. Dropping the statement would be unsafe: without a constraint,
         resources could run on the wrong node.
         """
         self._deferred.append(definition)
@@ -119,7 +119,7 @@ class EditState:
         return committed.version
 
     def replace(self, changed: tuple[Configuration, Sequence[Report]]) -> Sequence[Report]:
-        """Make `changed`, the (configuration, notices) result of an edit function, the current state. Return the notices."""
+        """Replace the edited configuration with the one in `changed`, a pair of (configuration, notices). Return the notices."""
         self.now = changed[0]
         return changed[1]
 

@@ -18,10 +18,10 @@ from standfast.shell.running_cluster import RunningCluster
 
 
 class _BatchingManagerAdapter(Manager):
-    """Lets the shell reuse the tools' code for node attributes, which expects a `Manager` client.
+    """A `Manager` client that collects CIB changes and sends them together, instead of sending each at once.
 
-    Instead of sending each change at once, this adapter collects the changes and sends them together.
-    If several nodes entered standby one by one, resources could move to a node that is about to enter standby too.
+    The shell passes this client to the node attribute code that it shares with `crm_attribute`. Batching matters for standby:
+    if nodes entered standby one by one, resources could move to a node that is about to follow.
     """
 
     def __init__(self, cluster: RunningCluster) -> None:
@@ -99,7 +99,9 @@ class FailCounts(NodeAttributes):
         )
 
     def change(self, node: str, resource: str, value: int) -> None:
-        """Set the resource's fail count on the node. Raise Refused unless it has exactly one fail count there."""
+        """Set the resource's fail count on the node. Raise Refused unless the node has exactly one fail-count attribute for
+        the resource.
+        """
         found = self._fail_count_attributes(node, resource)
         if len(found) != 1:
             why = "it has none" if not found else f"it has {len(found)}"

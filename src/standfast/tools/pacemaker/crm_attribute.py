@@ -106,7 +106,7 @@ def main(options: Options, output: Output) -> int:
 def _update_option_aliases(
     manager: Manager, location: AttributeSetLocation, attribute_filter: sets.AttributeFilter, value: str
 ) -> None:
-    """For a cluster option that was renamed, also set `value` wherever the CIB has the option under its other name.
+    """Set `value` under the other name of a renamed cluster option too, if the CIB contains that name.
 
     The new name takes precedence over the old one, so changing only the old name could have no effect.
     """

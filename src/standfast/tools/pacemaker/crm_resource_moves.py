@@ -99,7 +99,7 @@ def clear(asked: Invocation) -> int:
 
 
 def _active_nodes(resource: ResourceStatus) -> dict[str, bool]:
-    """Map each node where the resource or one of its members is active to whether it is promoted there."""
+    """Return {node name: is promoted there} for each node on which the resource, or one of its members, is active."""
     places = dict.fromkeys(active_node_names(resource), False)
     for leaf in flatten_resources((resource,)):
         places |= dict.fromkeys(leaf.nodes if leaf.role in {"Promoted", "Master"} else (), True)
