@@ -115,7 +115,9 @@ def network_type_reports(addresses: Mapping[str, Mapping[str, str]], links: Sequ
                 yield report
 
 
-def proxy_arp_reports(name: str, own_ip: str, peers: Collection[str], received_frames: Collection[ArpFrame]) -> Iterator[Report]:
+def proxy_arp_reports(
+    interface: str, own_ip: str, peers: Collection[str], received_frames: Collection[ArpFrame]
+) -> Iterator[Report]:
     """Yield a notice if the answers to ARP probes show that the network uses proxy ARP or ARP suppression.
 
     The probes asked for this host's address (`own_ip`) and for those of the other nodes (`peers`). A cluster node answers each
@@ -124,10 +126,10 @@ def proxy_arp_reports(name: str, own_ip: str, peers: Collection[str], received_f
     why = "a failover does not wait for it, as long as the nodes may ping the failover IP"
     announced = {each.ip for each in received_frames if each.is_announcement}
     if gateways := sorted(each.mac for each in received_frames if each.ip == own_ip and not each.is_announcement):
-        what = f"{gateways[0]} answers ARP for this node's address on {name}, as a gateway with proxy ARP does"
+        what = f"{gateways[0]} answers ARP for this node's address on {interface}, as a gateway with proxy ARP does"
         yield notice("network.proxy-arp", what, why)
     elif any(each.ip in peers and each.ip not in announced for each in received_frames):
-        yield notice("network.arp-suppression", f"the switch on {name} answers ARP for other hosts (EVPN, OVN)", why)
+        yield notice("network.arp-suppression", f"the switch on {interface} answers ARP for other hosts (EVPN, OVN)", why)
 
 
 def closed_port_warnings(rules: str, ports: Collection[int]) -> Iterator[Report]:

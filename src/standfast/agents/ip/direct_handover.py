@@ -45,8 +45,8 @@ Further addresses move by an ordinary stop and start.
 """
 
 
-def handover_signal(meaning: str, handover_key: str) -> bytes:
-    return hashlib.sha256(f"{meaning} {handover_key}".encode()).digest()[:HANDOVER_SIGNAL_BYTES]
+def handover_signal(signal_name: str, handover_key: str) -> bytes:
+    return hashlib.sha256(f"{signal_name} {handover_key}".encode()).digest()[:HANDOVER_SIGNAL_BYTES]
 
 
 @dataclass(frozen=True, slots=True)

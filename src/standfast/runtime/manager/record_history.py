@@ -446,7 +446,7 @@ class HistoryRecorder:
         return {"on_their_way": [managers.name(node) for node in lacking], "out_of_reach": [managers.name(node) for node in away]}
 
 
-def _history_query_reply(request: Json, future: asyncio.Future[list[Row]], missing: Json) -> Json:
+def _history_query_reply(request: Json, future: asyncio.Future[list[Row]], nodes_with_missing_entries: Json) -> Json:
     if future.cancelled() or (fault := future.exception()) is not None:
         why = "" if future.cancelled() else str(fault)
         return failure(request, warning("history.unreadable", "the history cannot be read", why, "check the disk"))
@@ -454,7 +454,7 @@ def _history_query_reply(request: Json, future: asyncio.Future[list[Row]], missi
         {"node": node, "number": number, "at_us": at_us, "kind": kind, "facts": msgspec.Raw(facts.encode())}
         for node, number, at_us, kind, facts in future.result()
     ]
-    return success(request, entries=entries, **missing)
+    return success(request, entries=entries, **nodes_with_missing_entries)
 
 
 def _peer_last_seen_times(peer: Json, now_us: int) -> NodeLossTimestamps:

@@ -438,12 +438,12 @@ class Connection:
         return made
 
 
-def _cpg_reason(number: int) -> CpgChangeReason:
-    return CpgChangeReason(number) if number in tuple(CpgChangeReason) else CpgChangeReason.UNKNOWN
+def _cpg_reason(reason_code: int) -> CpgChangeReason:
+    return CpgChangeReason(reason_code) if reason_code in tuple(CpgChangeReason) else CpgChangeReason.UNKNOWN
 
 
-def _raise_on_corosync_error(call: str, code: int, *also_fine: int) -> None:
-    if code != OK and code not in also_fine:
+def _raise_on_corosync_error(call: str, code: int, *tolerated_codes: int) -> None:
+    if code != OK and code not in tolerated_codes:
         raise Unreachable(f"{call}: {_ERROR_MESSAGES.get(code, f'error {code}')}")
 
 

@@ -220,11 +220,13 @@ def _split_path(configuration: Configuration, path: str) -> tuple[ConfigObject, 
     raise configuration_text.unknown_object_error(configuration, words[0])
 
 
-def _require_single_match(matches: list[etree._Element], path: str, item: ConfigObject) -> etree._Element:
+def _require_single_match(matches: list[etree._Element], path: str, config_object: ConfigObject) -> etree._Element:
     if len(matches) == 1:
         return matches[0]
     why = f"there are {len(matches)}" if matches else "there is none"
-    raise Refused(error("crm.no-value", f"{path} does not name one value", why, f"crm configure show {quoted(item.ident)}"))
+    raise Refused(
+        error("crm.no-value", f"{path} does not name one value", why, f"crm configure show {quoted(config_object.ident)}")
+    )
 
 
 def modgroup_definition(configuration: Configuration, words: Sequence[str]) -> Definition:

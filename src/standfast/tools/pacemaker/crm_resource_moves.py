@@ -113,8 +113,8 @@ def _is_promotable(invocation: Invocation, resource: ResourceStatus) -> bool:
     return is_promotable(top)
 
 
-def _has_expired(item: MoveOrBanConstraint) -> bool:
-    end_s = parse_date(item.end)  # None if there is no end date, or it cannot be parsed
+def _has_expired(constraint: MoveOrBanConstraint) -> bool:
+    end_s = parse_date(constraint.end)  # None if there is no end date, or it cannot be parsed
     return end_s is not None and end_s < time.time()
 
 
@@ -145,8 +145,8 @@ def _warn_of_ban(invocation: Invocation, placement: MoveOrBanRequest) -> None:
     )
 
 
-def _delete_constraint_operation(name: str) -> Operation:
-    return delete_operation(f"{_LOCATIONS_XPATH}[@id={xpath_literal(name)}]")
+def _delete_constraint_operation(constraint_id: str) -> Operation:
+    return delete_operation(f"{_LOCATIONS_XPATH}[@id={xpath_literal(constraint_id)}]")
 
 
 def _lifetime_end(invocation: Invocation) -> str:
