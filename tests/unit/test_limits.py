@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import gc
 import gzip
 import io
 import multiprocessing
@@ -191,6 +192,7 @@ CASES: dict[str, list[Callable[[], object]]] = {
 
 def run_limited(case: Callable[[], object], results: multiprocessing.SimpleQueue) -> None:
     """Run the case in this child process with little memory. Put (is refused, error text, CPU seconds) into `results`."""
+    gc.freeze()  # Otherwise the case would be charged for scanning all objects that it inherits from pytest.
     used_bytes = int(Path("/proc/self/statm").read_text().split()[0]) * resource.getpagesize()
     resource.setrlimit(resource.RLIMIT_AS, (used_bytes + MEMORY_BYTES_MAX,) * 2)
     resource.setrlimit(resource.RLIMIT_CPU, (10, 10))
