@@ -36,7 +36,7 @@ def test_manager_without_engine_stops_its_service_before_the_takeover_and_rejoin
 
 @pytest.mark.slow
 @pytest.mark.parametrize("after_s", [0, 0.5])
-def test_manager_that_is_stopped_after_its_engine_stops_its_service_before_it_exits(after_s: float) -> None:
+def test_manager_terminated_after_its_engine_died_stops_its_service_before_exiting(after_s: float) -> None:
     cluster = Cluster(1, QUIET)
     (holder,) = cluster.running()
     machine = cluster.world.machines[holder]

@@ -44,11 +44,11 @@ from standfast.cib.merge_conflicts import DELETED_VALUE_LABEL
 MERGE_RULES_VERSION = 2
 """The newest version of the rules for merging CIB configurations that have diverged.
 
-Each member computes the merge locally, so all members use the newest rules that they all support. Any change of the code that
-alters the result for the same input needs a new version of the rules.
+Each cluster member computes the merge on its own and must get the same result. So the members use the newest version that they
+all support. Any code change that alters the result for the same input needs a new version.
 
-Version 1 is that of release 0.3.0. Version 2 may undo standby settings and bans. It also raises the CIB's epoch if a host's
-configuration is behind although it has the same epoch (document_choice.py).
+Release 0.3.0 has version 1. Version 2 may undo standby settings and bans. Version 2 also raises the CIB's epoch if a host has
+an outdated configuration with the same epoch (document_choice.py).
 """
 RULES_VERSION_THAT_LIFTS_BANS = RULES_VERSION_THAT_RAISES_EPOCH = 2
 
@@ -57,8 +57,9 @@ REFERENCE_TAGS = frozenset(("obj_ref", "resource_ref"))
 """Tags of the elements whose `id` is a reference to another element."""
 
 TAGS_MERGED_AS_ONE_UNIT = frozenset(("rule", "acl_role", "select"))
-"""Tags of the elements that are merged as one unit with all their content. Constraints and fencing levels are merged that way
-too.
+"""Tags of the elements that a merge takes whole from one side, instead of merging their children one by one.
+
+Constraints and fencing levels are taken whole too.
 """
 SECTIONS_OF_INDIVISIBLE_OBJECTS = ("constraints", "fencing-topology")
 
@@ -98,11 +99,12 @@ def merge(
     rules_version: int,
     majority_hosts: frozenset[str],
 ) -> MergeResult:
-    """Merge two `configuration` elements with their common ancestor `base`. The inputs are not modified.
+    """Merge the CIB `configuration` sections `first` and `second`, which both descend from `base`.
 
-    Conflicts named in `reversed_conflicts` are resolved in favor of the side that would normally lose. `majority_hosts` names
-    the hosts that had quorum while `second` was changed without quorum. The result may violate the schema
-    (schema_validation.py).
+    In a conflict, `first` normally wins. `reversed_conflicts` names the conflicts that the normally losing side must win
+    instead. `majority_hosts` names the nodes that had quorum while `second` was changed in a partition without quorum.
+
+    The inputs are not modified. The result may violate the CIB schema (schema_validation.py).
     """
     merging = _ThreeWayMerge(reversed_conflicts)
     before = _flatten_resources(base)
@@ -123,16 +125,14 @@ def merge(
 def merge_object(
     base: Element | None, first: Element | None, second: Element | None, is_same: Comparison
 ) -> Element | Conflict | None:
-    """Merge one configuration object three ways when a shadow CIB (a draft) is committed.
+    """Merge one configuration object of a shadow CIB (a draft) into the cluster's CIB, when the draft is committed.
 
-    `base` is the original object, `first` is the draft's copy of it, and `second` is the cluster's copy. Return the merged
-    object, or None if it is deleted.
+    `base` is the object as it was originally, `first` is the draft's copy, and `second` is the cluster's copy. Return the
+    merged object, or None if it is deleted. Return a Conflict if the cluster's copy has changed and now differs from the
+    draft's.
 
-    `is_same` decides whether two copies are equivalent. Return a Conflict if, by that test, the cluster has changed the object
-    in a different way than the draft has.
-
-    Differences that `is_same` ignores are merged attribute by attribute. There the draft wins, even if it deletes something.
-    Only the draft's XML comments are kept.
+    `is_same` decides whether two copies differ. Differences that `is_same` ignores are merged attribute by attribute, and the
+    draft wins even if it deletes something. Only the draft's XML comments are kept.
     """
     changed = _side_that_changed(base, first, second, is_same)
     if changed is _ChangedMergeSide.BOTH_ALIKE:
@@ -178,7 +178,7 @@ class _ThreeWayMerge:
     def _record_conflict(self, item_name: str, kept_value: str = "", lost_value: str = "", *, is_of_first: bool = False) -> bool:
         """Record that the two sides of the merge changed the same item differently.
 
-        Return True if this merge must resolve that conflict in favor of the side that normally loses.
+        Return True if the caller of `merge` asked that the normally losing side win this conflict.
         """
         self.conflicts.setdefault(item_name, Conflict(item_name, kept_value, lost_value, is_of_first))
         return item_name in self._reversed_conflicts
@@ -202,8 +202,8 @@ class _ThreeWayMerge:
         needed: set[str] = set()
         for key, each in here.items():
             needed |= set(_referenced_ids(each)) - set(_referenced_ids(before.get(key)))
-        # One side may newly refer to a group whose members the other side has all deleted.
-        # Keep those members, so that the group does not end up empty.
+        # Special case: one side added a reference to a group, while the other side deleted all of that group's members.
+        # Keep the deleted members, so that the group does not end up empty.
         for each in here.values():
             inside = [member.get("id", "") for member in each.iterchildren(MEMBER_PLACEHOLDER_TAG)]
             if each.get("id") in needed and all(("resources", name) in gone for name in inside):
@@ -254,8 +254,9 @@ class _ThreeWayMerge:
     # ---- changed on both sides --------------------------------------------------------------------------------------
 
     def merge_element(self, base: Element | None, first: Element | None, second: Element | None, owner: str) -> Element | None:
-        """Return the three-way merge of one element, or None if it is deleted. `owner` names the enclosing object in
-        conflicts.
+        """Return the three-way merge of one XML element, or None if the element is deleted.
+
+        `owner` is the name of the enclosing object, such as a resource, for use in conflict messages.
         """
         changed = _side_that_changed(base, first, second, _are_elements_equivalent)
         if changed is not _ChangedMergeSide.BOTH:
@@ -266,7 +267,8 @@ class _ThreeWayMerge:
             if self._is_first_final:
                 if not len(there):
                     return copy.deepcopy(first)
-                # Treat a set that one side deleted as empty on that side, so that the entries added by the other side survive.
+                # One side deleted this whole element, such as a set of nvpairs, and the other side changed its entries.
+                # Merge as if the deleting side had only emptied the element, so that newly added entries survive.
                 empty = etree.Element(tag_name(there), dict(there.items()))
                 sides = (empty, there) if first is None else (there, empty)
                 rest = self.merge_element(base, *sides, owner)
@@ -344,9 +346,10 @@ class _ThreeWayMerge:
     # ---- standby and bans --------------------------------------------------------------------------------------------
 
     def lift_bans_on_majority_hosts(self, base: Element, first: Element, result: Element, majority_hosts: frozenset[str]) -> None:
-        """Undo each standby or ban that only the second side of the merge placed on a node in `majority_hosts`.
+        """Undo the standby settings and bans that a partition without quorum placed on nodes that had quorum.
 
-        `majority_hosts` names the nodes that had quorum while the second side was changed without quorum.
+        Those nodes, `majority_hosts`, looked dead from that partition but were serving all along. A standby or ban that `base`
+        or `first` also has is kept.
         """
         known = {*_bans_and_standbys(base), *_bans_and_standbys(first)}
         for key, closing in _bans_and_standbys(result).items():
@@ -354,19 +357,19 @@ class _ThreeWayMerge:
                 _lift_ban(closing)
 
     def _record_ban_conflict(self, key: Key, ban_or_standby: Element) -> bool:
-        """Record a merge conflict for a standby setting or ban that the merge is about to undo.
+        """Record as a merge conflict that a standby setting or ban is about to be undone.
 
-        Return True if the caller of `merge` asked for the opposite outcome of this conflict, so that the standby or ban must
-        be kept.
+        Return True if the standby or ban must be kept after all, because the caller of `merge` asked to reverse this conflict.
         """
         return self._record_conflict(
             _conflict_item_name(ban_or_standby, key[1] if ban_or_standby.tag == "nvpair" else ""), "off", "on"
         )
 
     def undo_bans_that_leave_no_host(self, first: Element, second: Element, result: Element) -> None:
-        """Undo one side's standby settings and bans where the merge would leave a resource with no node to run on.
+        """Undo standby settings and bans that, once merged, would leave a resource with no node to run on.
 
-        This applies only if the resource could run somewhere in each of the two configurations before the merge.
+        Normally the second side's settings are undone. Nothing is undone if either configuration alone already left the
+        resource no node.
         """
         here = _bans_and_standbys(first)
         there = _bans_and_standbys(second)
@@ -379,7 +382,7 @@ class _ThreeWayMerge:
             if any({node for _, node in side} >= nodes for side in (mine, theirs)) or not {node for _, node in both} >= nodes:
                 continue
             wishes = [key for key in theirs if key not in mine and key in both]
-            # `any` stops at the first true value, so pass it a complete list to make sure that every conflict is recorded.
+            # Record a conflict for every ban first. With a generator, the `any` below would stop early and skip some.
             turned = [self._record_ban_conflict(key, theirs[key]) for key in wishes]
             lifted = wishes
             if any(turned):
@@ -412,9 +415,10 @@ def _lift_ban(ban_or_standby: Element) -> None:
 
 
 def _flatten_resources(configuration: Element) -> Element:
-    """Return a copy of the configuration in which every resource is directly under `resources`, for merging.
+    """Return a copy of the configuration in which the members of groups and clones are moved to the top level of `resources`.
 
-    Each member of a group or clone leaves a `member` placeholder at its former position.
+    A merge can then match resources by id, wherever they were nested. Each moved resource leaves a `member` placeholder in its
+    group or clone.
     """
     twin = copy.deepcopy(configuration)
     resources = twin.find("resources")
@@ -469,9 +473,9 @@ def _objects_by_key(configuration: Element) -> dict[Key, Element]:
 
 
 def _children(element: Element | None) -> dict[Key, Element]:
-    """Return an element's children under keys by which they can be matched between the two sides of a merge.
+    """Return an element's children by a key that identifies the same child in both configurations being merged.
 
-    A child's key is its id, an nvpair's name, or else its tag and position.
+    The key is the child's id, or the name of an nvpair. A child without either is identified by its tag and position.
     """
     found: dict[Key, Element] = {}
     if element is None:
@@ -545,13 +549,19 @@ def _delete_with_dependents(configuration: Element, name: str) -> None:
 
 
 def _is_group_or_tag_entry(element: Element) -> bool:
-    """Return True if `element` is a member entry of a group or tag. A group or tag stays valid if such an entry is removed."""
+    """Return True if `element` is an entry in the member list of a resource group or of a CIB `tag` element.
+
+    Such an entry can be removed without making its parent invalid.
+    """
     parent = element.getparent()
     return parent is not None and element.tag in (MEMBER_PLACEHOLDER_TAG, "obj_ref") and parent.tag in ("group", "tag")
 
 
 def _insert_at_former_position(new_parent: Element, child: Element) -> None:
-    """Insert a copy of `child` into `new_parent`, after the nearest of its former preceding siblings that is present there."""
+    """Insert a copy of `child` into `new_parent`, at the position that matches its place in its old parent.
+
+    The copy goes after the closest preceding sibling that `new_parent` also has, or first if there is none.
+    """
     there = _children(new_parent)
     former = child.getparent()
     at = 0
@@ -584,10 +594,10 @@ def _conflict_item_name(element: Element, owner: str) -> str:
 
 
 _SECRET_PARAMETER_PATTERN = re.compile(r"passw|secret|token|credential", re.IGNORECASE)
-"""Matches the names of secret parameters, whose values are left out of merge conflict records.
+"""Matches the names of secret parameters. Their values are left out when a merge conflict is recorded.
 
-Every release must compute the same record, so this pattern is fixed and does not follow base/secret_values.py. Other secrets
-are masked when the record is shown.
+Nodes with different releases must record a conflict identically, so this pattern must never change. That is why it is separate
+from base/secret_values.py. Secrets that it misses are masked when the conflict is displayed.
 """
 
 
@@ -602,7 +612,7 @@ def _displayable_value(element: Element) -> str:
 
 
 def _common_keys(first_keys: list[Key], second_keys: list[Key]) -> tuple[list[Key], list[Key]]:
-    """Return the keys that the two lists share, as a pair of lists: one in each input list's order."""
+    """Return both lists, each reduced to the keys that the other list also has."""
     first = dict.fromkeys(first_keys)
     second = dict.fromkeys(second_keys)
     return [key for key in first_keys if key in second], [key for key in second_keys if key in first]
@@ -619,10 +629,11 @@ def _did_both_sides_reorder(before: list[Key], ours: list[Key], theirs: list[Key
 
 
 def _merge_order(before: list[Key], ours: Iterable[Key], theirs: Iterable[Key]) -> list[Key]:
-    """Merge two edited orderings (`ours` and `theirs`) of the keys in `before`, and return all their keys in the merged order.
+    """Merge two edited versions, `ours` and `theirs`, of the ordered list of keys `before`. Return all their keys in order.
 
-    The side that reordered the keys determines the order. If both did, `ours` does. A key that only the other side has follows
-    its predecessor on that side, after any keys that the leading side added at the same position.
+    The result has the order of `ours`, unless only `theirs` has reordered the keys. A key that only the other list has is
+    inserted after its predecessor in that list. If both lists added keys at the same position, those of the list that decides
+    the order come first.
     """
     lead = list(ours)
     other = list(theirs)

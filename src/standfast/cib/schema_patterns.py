@@ -1,10 +1,11 @@
-"""The RELAX NG patterns that describe the allowed content of CIB elements, and the matching of attributes and children.
+"""The RELAX NG patterns with which the attributes and children of CIB elements are validated.
 
-Matching a pattern against an attribute or a child yields its derivative: the pattern that the rest must match.
+A pattern describes the content that an element may have. Validation matches one attribute or child at a time. Each match
+yields a new pattern for the remaining content, called the derivative (J. Clark, "An algorithm for RELAX NG validation", 2002).
+Only the part of RELAX NG that schema_table.py needs is implemented.
 
-This implements the part of RELAX NG validation that schema_table.py needs (J. Clark, "An algorithm for RELAX NG validation",
-2002). `PatternFactory` interns equal patterns, and each pattern caches its derivatives. Validation therefore costs only a few
-lookups per attribute and child.
+`PatternFactory` interns equal patterns, and each pattern caches its derivatives. Validation therefore costs only a few lookups
+per attribute and child.
 
 Attribute types have the names used in schema_table.py. As in XML Schema, white space around a value is ignored. As in libxml2,
 numbers have at most DIGITS_MAX digits.
@@ -135,9 +136,10 @@ class Child(NamedTuple):
 
 
 class Pattern:
-    """A RELAX NG pattern, which describes the attributes and children that are allowed in the rest of an element.
+    """A RELAX NG pattern: a description of the attributes and children that an element may have.
 
-    Patterns are interned by one `PatternFactory` object, and are immutable except for their caches.
+    During validation, a pattern describes only the content that has not been matched yet. One `PatternFactory` creates all
+    patterns, and reuses equal ones. Patterns are immutable except for their caches.
     """
 
     __slots__ = (
@@ -203,8 +205,9 @@ def _matches_empty_content(kind: PatternKind, parts: tuple[Pattern, ...]) -> boo
 
 
 class PatternFactory:
-    """Creates RELAX NG patterns, sharing equal ones, and computes what remains of a pattern after input matches (its
-    derivative).
+    """Creates RELAX NG patterns, and matches attributes and child elements against them.
+
+    Equal patterns share one object. A match returns the pattern for the element's remaining content (the derivative).
     """
 
     def __init__(self) -> None:
@@ -286,9 +289,9 @@ class PatternFactory:
     # ---- derivatives ------------------------------------------------------------------------------------------------
 
     def match_attribute(self, pattern: Pattern, name: str, value: str) -> Pattern:
-        """Return the schema pattern that is left to match after this attribute.
+        """Match one XML attribute against a schema pattern, and return the pattern for the element's remaining content.
 
-        Return the pattern that matches nothing (`none`) if the attribute is not allowed.
+        If the attribute is not allowed, return `self.none`, the pattern that matches nothing.
         """
         types = pattern.datatypes.get(name)
         if types is None:
@@ -317,9 +320,9 @@ class PatternFactory:
         return self.none
 
     def start_tag_close_derivative(self, pattern: Pattern) -> Pattern:
-        """Return the schema pattern that is left to match after an element's last attribute has been read.
+        """Return the pattern that an element's children must match, once all its attributes have been matched.
 
-        Return the pattern that matches nothing (`none`) if a required attribute is missing.
+        If a required attribute is missing, return `self.none`, the pattern that matches nothing.
         """
         if pattern.closed is None:
             kind = pattern.kind
@@ -339,8 +342,8 @@ class PatternFactory:
     def match_child(self, pattern: Pattern, tag: str) -> tuple[Pattern, str]:
         """Match a child element with this `tag` against a schema pattern.
 
-        Return the pattern that the remaining children must match (`none` if the child is not allowed), and the name of the
-        schema definition for the child's content.
+        Return the pattern for the remaining children, and the name of the schema definition for this child's own content. If
+        the child is not allowed, the pattern is `self.none`, which matches nothing.
         """
         found = pattern.after_child.get(tag)
         if found is None:

@@ -1,8 +1,10 @@
-"""Lets tools work on a CIB file instead of the running cluster, as Pacemaker's tools do. Only verbs that need just a CIB work.
+"""Lets tools work on a CIB file instead of the running cluster, as Pacemaker's tools do with CIB_file.
+
+Requests that need a running cluster are refused. Changes follow the same rules as in the cluster, and are validated against
+the schema.
 
 The file may have any encoding and may be compressed: scheduler inputs (`pe-input-12.bz2`) use bzip2, and backups often use
-gzip or xz. Changes follow the same rules as in the cluster and are validated against the schema. The file is rewritten in
-place rather than replaced, because pcs and other callers keep it open and read the result from it.
+gzip or xz. The file is rewritten in place, because pcs and other callers keep it open and read the result from it.
 """
 
 from __future__ import annotations
@@ -86,7 +88,10 @@ def acl_caller_for_user(user: str) -> Caller:
 
 
 class CibFile:
-    """Offers the interface of a manager connection on top of a CIB file. Every call reads the file again."""
+    """A stand-in for a connection to the cluster manager, which answers requests from a CIB file instead.
+
+    Every request reads the file again.
+    """
 
     def __init__(self, path: str) -> None:
         self.path = path
@@ -101,8 +106,9 @@ class CibFile:
         """Do nothing, because the file is not kept open between calls."""
 
     def call(self, verb: str, **arguments: Any) -> Json:
-        """Handle cib.query, cib.apply, status, plan or wait. Raise Refused (exit code 102) for verbs that need a running
-        cluster.
+        """Answer the API request `verb` from the file: cib.query, cib.apply, status, plan or wait.
+
+        Raise Refused (exit code 102) for any other request, because it needs a running cluster.
         """
         match verb:
             case "cib.query":
@@ -125,8 +131,9 @@ class CibFile:
         yield self.call(verb, **arguments)
 
     def root(self) -> Element:
-        """Parse the file and return its root element. Raise Refused with exit code 105 (missing), 66 (unreadable) or 78 (not a
-        CIB).
+        """Parse the file and return its root element.
+
+        Raise Refused with exit code 105 if the file is missing, 66 if it is unreadable, or 78 if it is not a CIB.
         """
         from lxml import etree
 
@@ -243,9 +250,10 @@ def _change_allowed_by_acls(user: str, cib: Cib, change: Change) -> Change:
 
 
 def _extend_to_status_section(operation: Operation) -> tuple[Operation, ...]:
-    """Return the operation and, if it replaces or erases the whole CIB, a second one that does the same to the status section.
+    """Return `operation`, plus an operation on the status section if `operation` replaces or erases the whole CIB.
 
-    This is specific to files. In a running cluster, the status belongs to the nodes and is kept.
+    In a running cluster, such an operation leaves the status section alone, because the nodes maintain it. In a file, the
+    status must be replaced or erased too.
     """
     from standfast.cib.change_format import Operation as Request
     from standfast.cib.change_format import OpKind
@@ -267,8 +275,9 @@ def _replaces_whole_cib(operation: Operation) -> bool:
 
 
 def _copy_cluster_attributes(cib: Cib, operation: Operation) -> None:
-    """If the operation replaces the whole CIB, also copy its have-quorum and dc-uuid attributes, which crm_mon and
-    crm_simulate show.
+    """Copy have-quorum and dc-uuid from the XML in `operation` to `cib`, if the operation replaces the whole CIB.
+
+    crm_mon and crm_simulate show these two attributes.
     """
     if not _replaces_whole_cib(operation):
         return
@@ -305,9 +314,10 @@ def status_reply_for_cib(root: Element) -> Json:
 
 
 def read_xml_file(path: str, notes: list[Report] | None = None) -> bytes:
-    """Return the XML in a file as UTF-8, and append a report to `notes` for anything that had to be guessed.
+    """Return the XML in a file as UTF-8, after decompressing it if necessary.
 
-    Raise OSError if the file is unreadable or too large, or if its compressed data is damaged.
+    If the file's encoding had to be guessed, append a report about that to `notes`. Raise OSError if the file is unreadable or
+    too large, or if its compressed data is damaged.
     """
     with open(path, "rb") as stream:
         return read_xml_stream(stream, path, notes)

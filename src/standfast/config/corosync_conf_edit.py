@@ -64,7 +64,10 @@ def set_value(text: str, path: str, value: str | None) -> str:
 
 
 def _find_section(tree: Section, steps: list[str], path: str) -> tuple[Section, str | None]:
-    """Return (section, None) for the path `steps`. If only the last section is missing, return (its parent, its name)."""
+    """Find the corosync.conf section that the nested section names `steps` lead to, and return (section, None).
+
+    If only the innermost section is missing, return (its parent section, the missing name), so that the caller can create it.
+    """
     section = tree
     for depth, step in enumerate(steps):
         match = _PATH_COMPONENT.fullmatch(step)
@@ -112,21 +115,20 @@ def _section_indentation(section: Section, lines: list[str]) -> str:
 
 
 KILL_REASON_NODE_REMOVED = 1
-"""The value that a `kill` request carries to tell a node that it is being removed from the cluster.
+"""The value in the engine's `kill` request which tells a node that it is being removed from the cluster.
 
-The request is defined in engine/embedded/operator_requests.py.
-
-The node then moves its authkey and configuration aside. Older releases ignore the value and just leave.
+On this value, the node moves its authkey and configuration aside. A node with an older release ignores the value and just
+leaves the cluster. engine/embedded/operator_requests.py handles the request.
 """
 
 _NODE_NAME_PATTERN = re.compile(r"[A-Za-z0-9._-]{1,253}")
 
 
 def with_node_added(text: str, config: ClusterConfig, name: str, address: str, link_addresses: Sequence[str]) -> str:
-    """Return `text` with a node added to the nodelist. Raise Refused if its name or address is invalid or in use.
+    """Return the corosync.conf `text` with a node added to the nodelist. `config` is the parsed form of `text`.
 
-    `config` is the parsed `text`. `address` is the node's address on the first link. `link_addresses` lists all its addresses
-    with prefix lengths, from which those for the other links are chosen.
+    `address` is the new node's address on the first link. Its addresses on further links are picked from `link_addresses`,
+    which lists all its addresses with prefix lengths. Raise Refused if the name or address is invalid or in use.
     """
     taken = next((node for node in config.nodelist if name in (node.name, str(node.id))), None)
     if taken is not None:
@@ -243,10 +245,16 @@ Keys in the `logging` section do so too.
 """
 
 NODELIST_RELOAD_PREFIXES = ("nodelist.", "quorum.")
-"""The prefixes of the corosync.conf keys that a reload can change without a restart, but only if every node takes part."""
+"""The prefixes of the corosync.conf keys for the nodelist and the quorum rules.
+
+A reload applies these keys without a restart only if the change is safe for quorum (engine/embedded/cluster_reload.py).
+"""
 
 CHANGE_CONFIRM_TIMEOUT_S_MAX = 3600
-"""The longest time that a configuration change may wait for confirmation before it is rolled back."""
+"""The upper limit for `--confirm SECONDS`: the time in which the user must confirm a change of corosync.conf.
+
+An unconfirmed change is rolled back.
+"""
 
 _QUORUM_DEVICE_PATH = "quorum.device"
 
@@ -256,9 +264,10 @@ _KEYS_NEEDING_NO_RELOAD = (
     "standfast.minimum_key",
     "standfast.implied_coefficient_ms",
 )
-"""The settings whose change needs neither a reload nor a restart.
+"""The settings that are ignored when listing what has changed in corosync.conf, because no change has to be applied for them.
 
-They are the file's own version number, and derived values that only record which keys the file sets.
+`totem.config_version` only numbers the file's versions. The others are computed by the parser, and record which keys the file
+sets.
 """
 
 _PER_NODE_KEY_PREFIXES = ("logging.", "system.")
@@ -272,7 +281,8 @@ _KEYS_NOT_COMPARED_WITH_PEERS = (
 )
 """The settings that are left out when nodes compare digests of their corosync.conf.
 
-Earlier Standfast releases leave these out, and nodes that run different releases must compute the same digests.
+Earlier Standfast releases compute no digest for these settings. Including them would make identical files look different
+between releases.
 """
 
 
@@ -297,9 +307,10 @@ def setting_values_by_name(config: ClusterConfig) -> dict[str, str]:
 
 
 def setting_digests(config: ClusterConfig, *, is_whole: bool = False) -> tuple[tuple[str, int], ...]:
-    """Return (name, digest) for each setting that must match on all nodes, or for every setting if `is_whole` is true.
+    """Return (name, digest) for each setting, so that nodes can compare their corosync.conf files.
 
-    A digest is eight bytes of SHA-256, so secrets are not disclosed.
+    Settings that may differ between nodes are included only if `is_whole` is true. A digest is eight bytes of SHA-256, so
+    secrets are not disclosed.
     """
     return tuple(
         (name, int.from_bytes(hashlib.sha256(text.encode()).digest()[:8], "big"))
@@ -311,8 +322,8 @@ def setting_digests(config: ClusterConfig, *, is_whole: bool = False) -> tuple[t
 def _adds_or_removes_qnetd(running_config: ClusterConfig, new: ClusterConfig) -> bool:
     """Return True if the new configuration adds a corosync-qnetd quorum device to a two-node cluster, or removes one.
 
-    pcs replaces `two_node` with the device in a single reload. If the device took effect only after a restart, neither node
-    could run alone until then. Such a change is therefore applied without a restart.
+    Unlike other changes of the quorum device, this one is applied without a restart. The reason is that pcs turns `two_node`
+    off and adds the device in a single reload. Until a restart, neither node could otherwise run alone.
     """
     used = [device for device in (running_config.quorum.device, new.quorum.device) if device is not None and device.is_asked]
     return len(new.nodelist) == 2 and [device.model for device in used] == ["net"]

@@ -40,12 +40,15 @@ CLONE_WIDE_OPERATIONS = ("promote", "notify")
 def independent_actions_graph(
     graph: Graph, in_progress: Iterable[Action], primaries: Collection[Primary] = (), unordered: Collection[str] = ()
 ) -> Graph:
-    """Return the actions of `graph` that can run now, while the operations `in_progress` of an earlier plan still run.
+    """Return the part of the new transition `graph` that can run while the earlier operations `in_progress` are unfinished.
 
     An action can run if it neither depends on those operations nor conflicts with them.
 
-    `primaries` are failed promoted instances that may be recovered on their nodes without waiting for a replica's start.
-    `unordered` are the resources that no order constraint links to a promotion or notification in progress.
+    `primaries` are failed promoted clone instances. They may be restarted and promoted on the same node while a replica is
+    still starting.
+
+    `unordered` are the resources that need not wait for a promotion or notification in progress, because no order constraint
+    links them to it.
     """
     present: list[Action] = []
     for action in in_progress:
@@ -77,10 +80,11 @@ def _without_actions(graph: Graph, action_ids: Collection[int]) -> Graph:
 
 
 def _blocked_actions(graph: Graph, ids: set[int]) -> set[int]:
-    """Return `ids`, all actions that depend on them, and every other operation of the affected resources.
+    """Return the ids of all actions that must wait if the actions `ids` must wait.
 
-    A move consists of a stop and a start. If only the start waited, the resource could be stopped for a move to a host that
-    never becomes reachable. So if one operation of a resource must wait, all of them wait.
+    The result includes `ids` and every action that depends on them. If one operation of a resource must wait, all its
+    operations wait. Otherwise a resource could be stopped for a move, while its start waits for a host that never becomes
+    reachable.
     """
     operations = [action for action in graph.actions if _is_resource_operation(action)]
     waits = _with_dependents(graph, ids)
@@ -93,9 +97,11 @@ def _blocked_actions(graph: Graph, ids: set[int]) -> set[int]:
 
 
 def _plan_repeats_or_stops_operation(in_progress: Action, graph: Graph) -> bool:
-    """Return True if the plan repeats the in-progress operation `in_progress`, or stops its resource on that node.
+    """Return True if the new transition `graph` contains the operation `in_progress` again, or stops its resource on that
+    node.
 
-    The result is always True if `in_progress` is a recurring monitor, because no action ever waits for one.
+    The graph's ordering then shows which actions must wait for that operation. A recurring monitor always gives True, because
+    no action ever waits for one.
     """
     wanted = (in_progress.operation, "stop")
     return in_progress.interval_ms > 0 or any(
@@ -107,8 +113,8 @@ def _plan_repeats_or_stops_operation(in_progress: Action, graph: Graph) -> bool:
 def _prerequisites(graph: Graph, ids: set[int]) -> set[int]:
     """Return the ids of the resource operations that the actions in `ids` depend on, directly or indirectly.
 
-    `ids` include operations that an earlier transition has already started, without waiting for these prerequisites. Running
-    a prerequisite alongside them could violate an order constraint of kind Serialize.
+    The caller holds these prerequisites back, because an earlier transition has already started some of the actions in `ids`.
+    Running a prerequisite at the same time could violate an order constraint of kind Serialize.
     """
     by_id = {action.id: action for action in graph.actions}
     found: set[int] = set()
@@ -153,8 +159,9 @@ Primary = tuple[str, str]
 """(resource id, node name) of a promoted clone instance."""
 
 RECOVERY_OPERATIONS = frozenset({"start", "stop", "promote", "demote", "monitor"})
-"""The operations that recover a failed primary. Monitor is included because some agents (Redis) set the promotion score only
-there.
+"""The operations that are needed to recover a failed promoted clone instance.
+
+Monitor is among them because some agents (Redis) set the promotion score only during a monitor.
 """
 
 
@@ -168,12 +175,12 @@ def _instances_with_operation(graph: Graph, operation: str) -> frozenset[Primary
 
 
 def bypass_replica_start(graph: Graph, start: Action, primaries: Collection[Primary]) -> tuple[Graph, set[int]] | None:
-    """Remove a replica's in-progress `start` from the graph, so that a failed primary can be recovered without waiting for it.
+    """Let the recovery of a failed promoted instance (a primary) go ahead while a replica's `start` is still in progress.
 
-    Return the reduced graph and the ids of the actions that must still wait for the start.
+    Return `graph` without that replica's actions, and the ids of the other actions that must still wait for the start.
 
-    Return None if the start does not hold up the recovery of any of `primaries`. Also return None if the plan does not start
-    that replica, or if it also stops or demotes it.
+    Return None if the start does not hold up the recovery of any of `primaries`. Also return None if `graph` does not start
+    that replica, or also stops or demotes it.
     """
     if start.operation != "start" or start.resource not in {resource for resource, _ in primaries}:
         return None
@@ -217,9 +224,9 @@ def _without_dependencies_on(action: Action, removed_ids: Collection[int]) -> Ac
 
 
 def _dependents_ignoring_promote(graph: Graph, ids: Iterable[int], clone: str) -> list[Action]:
-    """Return the actions that depend on the actions `ids`, directly or indirectly, with one dependency ignored.
+    """Return the actions that wait for the actions `ids`, directly or indirectly, if `clone` may be promoted early.
 
-    The promotion of `clone` normally waits until all instances of the clone have started. That dependency is the ignored one.
+    Normally the promotion of a clone waits until all its instances have started. This function ignores that one dependency.
     """
     starts = {f"{clone}_running_0", f"{clone}_confirmed-post_notify_running_0"}
     promotion = {f"{clone}_promote_0", f"{clone}_pre_notify_promote_0"}

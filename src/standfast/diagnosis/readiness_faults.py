@@ -1,5 +1,7 @@
-"""Turns the results of the readiness tests into faults, mostly by comparing a standby node's results with those of the node
-that runs the resource.
+"""Finds the reasons (faults) why a standby node might fail to take over a resource.
+
+The input is the results of the readiness tests, which check a resource's files, ports and users on each node. Most faults come
+from comparing the standby node's results with those of the node that runs the resource.
 """
 
 from __future__ import annotations
@@ -24,9 +26,10 @@ CERTIFICATE_EXPIRING_CODE = "readiness.certificate-expiring"
 CERTIFICATE_EXPIRED_CODE = "readiness.certificate"
 PORT_CLOSED_CODE = "readiness.port-closed"
 _CODES_COMPARED_WITH_ACTIVE_NODE = (ProblemCode.INTERFACE, ProblemCode.LIBRARY)
-"""The problems that are reported for a standby node only if the resource's active node does not have them too.
+"""The problems that are reported for a standby node only if the node that runs the resource does not have them too.
 
-The tests do not know every way to set up a host. If the resource runs despite such a problem, the problem is a false alarm.
+The readiness tests can be wrong about network interfaces and libraries on an unusual host. If the resource runs despite such a
+problem, the problem is a false alarm.
 """
 _EXEMPTION_HINT = f"if it differs on purpose, add it to the meta attribute {readiness_plan.READINESS_IGNORE_SETTING}"
 _READ_AND_EXECUTE = 0o5
@@ -34,7 +37,7 @@ _ALL_RIGHTS = 0o7
 
 
 class EvidenceSeverity(IntEnum):
-    """How badly a finding about a standby node would affect a takeover by that node, from the most to the least serious."""
+    """How serious a problem on a standby node would be if that node had to take over. The most serious comes first."""
 
     FAILS = 0
     LOSES_DATA = 1
@@ -55,8 +58,10 @@ Fault = tuple[EvidenceSeverity, str, str, str]
 def single_node_faults(
     result: ResourceResult, active_result: ResourceResult | None, rsc: Resource, node: str, now_s: int, *, is_running: bool
 ) -> Iterator[Fault]:
-    """Yield the faults that one node's test results show by themselves. `active_result` is the result from the node that runs the
-    resource, if that is another node.
+    """Yield the faults in one node's readiness test `result` that need no second node, such as an expired certificate.
+
+    `active_result` is the result from the node that runs the resource, if that is another node. It serves only to filter out
+    false alarms.
     """
     for problem in result.problems:
         if problem.code in _CODES_COMPARED_WITH_ACTIVE_NODE and (
@@ -122,14 +127,20 @@ def file_differences(
 def _is_referencing_file_identical(
     file: FileResult, standby_files: dict[str, FileResult], active_files: dict[str, FileResult], *, is_comparable: bool
 ) -> bool:
-    """Return True if the configuration file that refers to `file` is identical on both nodes, so that both nodes need `file`."""
+    """Return True if the configuration file that mentions `file` is identical on the active node and the standby node.
+
+    In that case the standby node needs `file` too.
+    """
     if not is_comparable or file.named_in not in standby_files or file.named_in not in active_files:
         return False
     return standby_files[file.named_in].state == active_files[file.named_in].state
 
 
 def port_faults(result: ResourceResult, active_result: ResourceResult, node: str, related_ports: set[int]) -> Iterator[Fault]:
-    """Yield a fault for each port on which the resource listens on its active node, but which it could not bind on `node`."""
+    """Yield a fault for each of the resource's listening ports that could not be bound on the standby `node`.
+
+    Either another program uses the port there, or the node lacks the address to listen on.
+    """
     served = {port.number for port in active_result.ports if port.is_taken}
     for port in result.ports:
         if port.number not in served:
@@ -144,8 +155,10 @@ def port_faults(result: ResourceResult, active_result: ResourceResult, node: str
 
 
 def validation_difference(result: ResourceResult, active_result: ResourceResult, node: str) -> Iterator[Fault]:
-    """Yield a fault if `validate-all` fails on `node` in a way that it does not on the resource's active node. Some agents
-    fail it on every host.
+    """Yield a fault if the agent's `validate-all` action fails on the standby `node`.
+
+    Some agents fail that action on every host. So a failure is ignored if the resource's active node has always had the same
+    one.
     """
     if not result.validation_rc or active_result.validation_rc is None:
         return
@@ -155,9 +168,7 @@ def validation_difference(result: ResourceResult, active_result: ResourceResult,
 
 
 def closed_port_faults(result: ResourceResult, active_result: ResourceResult, node: str) -> Iterator[Fault]:
-    """Yield a fault for each port that clients can reach on the resource's active node, but that the firewall of `node`
-    closes.
-    """
+    """Yield a fault for each port of the resource that the firewall blocks on the standby `node`, but not on the active node."""
     reachable = {port.number for port in active_result.ports if port.is_taken and not port.is_closed}
     for port in result.ports:
         if port.is_closed and port.number in reachable:
@@ -166,8 +177,9 @@ def closed_port_faults(result: ResourceResult, active_result: ResourceResult, no
 
 
 def access_differences(result: ResourceResult, active_result: ResourceResult, node: str, holder: str) -> Iterator[Fault]:
-    """Yield a fault for each file or directory whose permissions on `node` may deny access that the resource has on its active
-    node, `holder`.
+    """Yield a fault for each file or directory that the resource may be unable to use on the standby `node`.
+
+    The cause is stricter permissions than on the active node `holder`, or a full or read-only file system.
     """
     theirs = {file.path: file for file in active_result.files}
     for file in result.files:
@@ -184,9 +196,9 @@ def access_differences(result: ResourceResult, active_result: ResourceResult, no
 
 
 def _standby_grants_fewer_rights(standby_access: FileAccess, active_access: FileAccess, rights: int) -> bool:
-    """Return True if somebody has one of the `rights` to a file on the active node, but not on the standby node.
+    """Return True if a file's owner and mode on the standby node deny someone an access that the active node allows.
 
-    Root only needs an execute bit.
+    `rights` is the mask of the rwx bits to compare. Root counts as denied only if the file has lost all its execute bits.
     """
     as_other = standby_access.mode
     as_group = standby_access.mode >> 3 if standby_access.group == active_access.group else as_other
@@ -207,8 +219,10 @@ def _access_text(access: FileAccess) -> str:
 def user_differences(
     result: ResourceResult, active_result: ResourceResult, node: str, holder: str, *, has_shared_files: bool
 ) -> Iterator[Fault]:
-    """Yield a fault for each user account of the resource that the standby node lacks. A different user id is a fault only if
-    the resource's files move between the nodes.
+    """Yield a fault for each user account that the resource needs and the standby `node` lacks.
+
+    A user whose id differs between the nodes is a fault too, if the resource keeps files on shared storage
+    (`has_shared_files`).
     """
     for name, own in result.user_ids.items():
         theirs = active_result.user_ids.get(name, NO_SUCH_USER)
@@ -222,9 +236,7 @@ def user_differences(
 
 
 def routing_differences(result: ResourceResult, active_result: ResourceResult, node: str, holder: str) -> Iterator[Fault]:
-    """Yield a fault if the node that has the failover IP has a default route or forwards packets, and the standby `node` does
-    not.
-    """
+    """Yield a fault if the standby `node` lacks a default route or IP forwarding that the active node `holder` has."""
     exemption = f"if that is on purpose, add {{}} to the meta attribute {readiness_plan.READINESS_IGNORE_SETTING}"
     if active_result.has_default_route and result.has_default_route is False:
         remedy = f"add one, as on {holder}; {exemption.format('/proc/net/route')}"

@@ -1,4 +1,7 @@
-"""Allocation of view numbers that never repeat, even across restarts. Numbers are reserved on disk in blocks before use."""
+"""Hands out the sequence numbers of membership views, so that none is used twice, even after a restart.
+
+The numbers are reserved on disk, a block at a time, before they are used.
+"""
 
 from __future__ import annotations
 
@@ -13,18 +16,18 @@ RESERVATION_BLOCK_SIZE = 64
 RESERVED_NUMBERS_LOW_WATER_MARK = 16
 
 FIRST_PERSISTED_PROTOCOL_LEVEL = 3
-"""From this protocol version on, the version is also written into the view number file.
+"""The lowest cluster protocol version that is recorded in the view number file, to block an unsafe downgrade.
 
 A host downgraded to release 0.1.0, which knows no protocol versions, would see no peers. In a two-node cluster, both nodes
-would then run all resources. The extra field prevents that, because older releases refuse to start with such a file.
+would then run all resources. Older releases cannot parse a file with the version in it, so they refuse to start.
 """
 
 
 class ViewNumbers:
     """Ensures that no membership view number is used twice, by reserving numbers on disk before they are used.
 
-    Invariant: `seq`, the highest number that may have been used, is at most the reserved `limit`. `limit` is on disk once the
-    effects have been performed.
+    `seq` is the highest number that may have been used. `limit` is the highest reserved number, and `seq` never exceeds it.
+    The `persist` callback is asked to write each new `limit` to disk.
     """
 
     def __init__(self, stored_file: bytes | None, persist: Callable[[str, bytes], None]) -> None:

@@ -49,8 +49,9 @@ def _device_sort_key(candidate: tuple[FenceDevice, bool | None]) -> tuple[bool, 
 
 
 def parse_duration_ms(text: str | None, default_ms: int) -> int:
-    """Parse a duration such as `60`, `60s`, `1min` or `500ms` into milliseconds. Return the default if it is missing or
-    invalid.
+    """Parse a duration such as `60`, `60s`, `1min` or `500ms` into milliseconds.
+
+    Return `default_ms` if `text` is missing or invalid.
     """
     value = parse_ms(text)
     if value is None:
@@ -112,8 +113,8 @@ def action_limit(parameters: Pairs) -> int:
 
 
 WATCHDOG_AGENT = "#watchdog"
-"""The name that stands in for a fence agent in watchdog fencing.
+"""The placeholder agent name of the device that stands for watchdog fencing.
 
-It is an invalid agent name on purpose. A node of an older release without watchdog fencing therefore rejects the job, which
-then goes to another node.
+The name is invalid on purpose. A node whose release has no watchdog fencing therefore rejects the fencing request, and another
+node is asked instead.
 """

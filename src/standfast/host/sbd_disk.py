@@ -102,11 +102,10 @@ class SbdDisk:
         return next((slot for slot, name in self.slots() if is_same_node_name(name, node)), None)
 
     def allocate(self, node: str, on_progress: Callable[[str], None] = lambda _: None) -> int:
-        """Return the node's slot on the disk, and allocate one first if it has none. Raise OSError (ENOSPC) if no slot is
-        free.
+        """Return the node's slot on the disk, and allocate one first if it has none.
 
         Two nodes can claim the same free slot at once. After claiming a slot, a node therefore waits and reads the slot again.
-        If its claim was overwritten, it tries the next slot.
+        If its claim was overwritten, it tries the next slot. Raise OSError (ENOSPC) if no slot is free.
         """
         while (mine := self.slot_of(node)) is None:
             header = self.header()

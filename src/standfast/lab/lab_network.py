@@ -27,10 +27,10 @@ from standfast.lab.namespaces import Space, ending_with_parent
 VIP = "172.16.0.100"
 CLIENT_IP = "172.16.0.200"
 
-# This script gives a lab host in-memory overlays of /etc, /srv, /tmp and /var, and an empty /run and /dev/shm.
-# The real machine's files stay visible, because the project's commands and a test's files may be in /tmp.
-# In a user namespace, the script cannot change folders that belong to the real root.
-# So it creates its folders in the overlay's upper layer, and hides the real cluster's files under a tmpfs.
+# This script gives a lab host its own in-memory overlays of /etc, /srv, /tmp and /var, and an empty /run and /dev/shm.
+# Overlays keep the real machine's files visible, because the project's commands and a test's files may be in /tmp.
+# Inside a user namespace, folders that belong to the real machine's root user cannot be changed.
+# So the script creates its folders in the overlay's upper layer, and hides any real cluster's files under a tmpfs.
 _MOUNT_SCRIPT = """
 set -eu
 mount --make-rprivate /
@@ -67,14 +67,17 @@ class Host(Space):
         super().__init__(name, host=True)
         self.address = address
         self.further: list[str] = []
-        """The host's addresses on the second and further networks."""
+        """The host's IP addresses on the lab's additional networks (links 1 and up). `address` is the one on link 0."""
         self.path = path_of_commands()
         self.run(["sh", "-c", _MOUNT_SCRIPT, str(shared)])
         self.responder: subprocess.Popen[bytes] | None = None
         self.daemons: list[subprocess.Popen[bytes]] = []
 
     def write(self, path: str, content: bytes, mode: int = 0o644) -> None:
-        """Write a file on this host. An existing file that we may not write, such as the real root's, is replaced."""
+        """Write a file on this host. An existing file that is not writable is deleted first.
+
+        In a user namespace, that applies to the files of the real machine's root user.
+        """
         script = 'umask 077; mkdir -p "$(dirname "$0")"; [ -w "$0" ] || rm -f "$0"; cat > "$0"; chmod "$1" "$0"'
         command = self.command(["sh", "-c", script, path, f"{mode:o}"])
         subprocess.run(command, input=content, check=True, timeout=30)
@@ -89,9 +92,8 @@ class Host(Space):
     def start(self, argv: list[str], log: Path, folder: Path = Path(os.devnull)) -> subprocess.Popen[bytes]:
         """Start a daemon on this host in its own session, as systemd would, with its output going to `log`.
 
-        `folder` is a directory of the real machine, which is passed to the daemon as an open descriptor on stdin. The daemon
-        can reach Unix sockets through that descriptor. It could not by path, because the host sees only an overlay copy of the
-        directory.
+        `folder` lets the daemon reach Unix sockets in a directory of the real machine. A path would not work, because the host
+        sees only an overlay copy of that directory. So the open directory is passed as the daemon's stdin.
         """
         with log.open("ab") as output, opened(folder) as seen:
             process = subprocess.Popen(
@@ -125,9 +127,10 @@ class Lab:
     """A virtual network of hosts. Use `with Lab(["test-node-1", "test-node-2"]) as lab:`, which removes everything on exit."""
 
     def __init__(self, names: list[str], client: str = "client", others: tuple[str, ...] = (), links: int = 1) -> None:
-        """Create the lab. `names` are the cluster's nodes, and `others` are extra hosts, such as one for etcd.
+        """Create the lab's hosts and networks.
 
-        `links` is the number of networks between the nodes. Each has its own switch, and `cut_link` breaks one.
+        `names` are the cluster's nodes, and `others` are extra hosts, such as one for etcd. `links` is the number of separate
+        networks between the nodes. `cut_link` disconnects a node from one of them.
         """
         # Compile the package once now, because a lab host would write its bytecode to an overlay that is discarded.
         compileall.compile_dir(Path(__file__).parents[1], quiet=2)
@@ -160,7 +163,10 @@ class Lab:
         self.close()
 
     def probe(self, vip: str = VIP) -> Probe:
-        """Start a responder on every host, and return a Probe that sends to `vip` from the client."""
+        """Return a new Probe, which keeps sending UDP requests from the client to `vip` and records which node replies.
+
+        The program that replies is started on every cluster node, unless it already runs.
+        """
         for host in self.hosts.values():
             if host.responder is None:
                 host.responder = subprocess.Popen(command_in_network_namespace(host, _RESPONDER_SCRIPT, host.name))
@@ -181,7 +187,7 @@ class Lab:
         self.switch.run(["ip", "link", "set", f"p-{name}", "down"])
 
     def silence(self, name: str) -> None:
-        """Make the switch drop all traffic from and to the host. Its link stays up, so it notices only the silence."""
+        """Make the switch drop all traffic from and to the host. Unlike with `cut`, the host does not lose carrier."""
         self.switch.run(["ip", "link", "set", f"p-{name}", "nomaster"])
 
     def hear(self, name: str) -> None:
@@ -249,9 +255,10 @@ class Lab:
 
 
 def command_in_network_namespace(space: Space, program: str, *arguments: str) -> list[str]:
-    """Return the command that runs a Python program in a host's network namespace, but outside its pid namespace.
+    """Return the command line that runs the Python source `program` in a lab host's network namespace.
 
-    The program keeps running while the host is frozen, just as a real host's kernel keeps answering.
+    The program stays outside the host's pid namespace, so it keeps running while the host's processes are frozen. This
+    imitates a real host, whose kernel keeps answering.
     """
     return ending_with_parent(
         ["nsenter", "-t", str(space.pid), "-n", "--", sys.executable, "-uSc", _REAL_TIME_PREAMBLE + program, *arguments]
@@ -264,7 +271,10 @@ def switch_port_name(name: str, link: int) -> str:
 
 
 def path_of_commands() -> str:
-    """Return the PATH for lab hosts: the C client first, then Standfast's commands, then the system's."""
+    """Return the PATH for lab hosts.
+
+    The fast command-line client written in C comes first, then Standfast's Python commands, then the system's.
+    """
     commands = Path(sys.executable).parent
     return f"{commands.parent}/client:{commands}:/usr/sbin:/usr/bin:/sbin:/bin"
 
@@ -367,7 +377,10 @@ class HolderWatch:
             return sum(change.holds and change.at_s >= since_s for change in self._changes)
 
     def _duration_s(self, since_s: float, is_counted: Callable[[int], bool]) -> float:
-        """Return for how many seconds since `since_s` the number of hosts that had the failover IP satisfied `is_counted`."""
+        """Return for how many seconds since `since_s` the predicate `is_counted` was true.
+
+        `is_counted` receives the number of hosts that had the failover IP at each moment.
+        """
         with self._lock:
             changes = list(self._changes)
         holding: set[str] = set()
@@ -411,9 +424,9 @@ class HolderWatch:
 INTERVAL_S = 0.002
 KEPT = 200_000
 PIPE_BYTES = 1 << 20
-"""The size of the pipe through which the client's probe process reports its replies. It holds 50 s of them.
+"""The size of the pipe through which the lab client reports the replies to its UDP requests. It holds 50 s of replies.
 
-On a busy machine the reader may not run for seconds, and a full pipe would block the probe.
+On a busy machine the reading thread may not run for seconds, and a full pipe would stop the client from sending.
 """
 
 _RESPONDER_SCRIPT = r"""
@@ -450,7 +463,10 @@ while True:
 
 @dataclass(frozen=True, slots=True)
 class Answered:
-    """One reply to the probe: when it arrived, when its request was sent (both monotonic seconds), and which host sent it."""
+    """One reply to a UDP request that the lab's client sent to the failover IP.
+
+    `at_s` is when the reply arrived, and `asked_s` is when the request was sent, both in monotonic seconds. `host` replied.
+    """
 
     at_s: float
     asked_s: float
@@ -483,7 +499,7 @@ class Probe:
         self._thread.start()
 
     def pause(self) -> None:
-        """Stop sending requests, except inside `with probe.running():`."""
+        """Stop sending requests. They are sent again only inside a `with probe.running():` block."""
         self._process.send_signal(signal.SIGSTOP)
 
     @contextlib.contextmanager
@@ -518,21 +534,26 @@ class Probe:
         return [host for host, _ in itertools.groupby(a.host for a in asked)]
 
     def outage_s(self, since_s: float) -> float | None:
-        """Return the longest gap between two replies, starting just before `since_s`. Return None if there are fewer than two."""
+        """Return the longest gap between two consecutive replies, in seconds, counting from 0.2 s before `since_s`.
+
+        Return None if there were fewer than two replies.
+        """
         times = [a.at_s for a in self.answers(since_s - 0.2)]
         return max((b - a for a, b in itertools.pairwise(times)), default=None)
 
     def unanswered_s(self, since_s: float) -> float | None:
-        """Return the duration of the longest run of unanswered requests since `since_s`.
+        """Return the longest outage since `since_s` in seconds, calculated from the number of consecutive unanswered requests.
 
-        Unlike `outage_s`, this excludes time in which the machine did not schedule the client or the responder.
+        `outage_s` measures the time between replies instead, so it also counts delays of the lab's own processes on a busy
+        machine.
         """
         numbers = sorted(a.number for a in self.answers(since_s - 0.2) if a.asked_s >= since_s - 0.2)
         return max(((b - a) * self.interval_s for a, b in itertools.pairwise(numbers)), default=None)
 
     def wait_steady(self, timeout_s: float, not_from: str = "", span_s: float = 0.5) -> str:
-        """Wait until a single host other than `not_from` has replied steadily for `span_s`, and return it. Return "" on
-        timeout.
+        """Wait until a single host other than `not_from` has replied steadily for `span_s`.
+
+        Return that host's name, or "" on timeout.
         """
         end_s = time.monotonic() + timeout_s
         while time.monotonic() < end_s:

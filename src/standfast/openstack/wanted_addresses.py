@@ -1,7 +1,8 @@
-"""Reads the desired OpenStack state from the CIB: the addresses, the nodes and the mode.
+"""Reads from the CIB which addresses OpenStack must allow on which nodes' ports, and in which `openstack-mode`.
 
-Every IPaddr2, IPaddr and IPv6addr primitive counts, including nested ones. Stopped ones count too, so that their start needs
-no API call. The property `openstack-allow` adds further addresses and networks.
+The addresses are those of all IPaddr2, IPaddr and IPv6addr resources, also inside groups and clones. Stopped resources are
+included, so that starting them later needs no OpenStack API call. The property `openstack-allow` adds further addresses and
+networks.
 """
 
 from __future__ import annotations
@@ -37,7 +38,10 @@ class AddressAllowMode(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class DesiredNode:
-    """A node and its reported cloud identity. `is_fenced` means that it is lost and its ports must block all addresses."""
+    """A cluster node, with the OpenStack server and network interfaces that it has reported as its own.
+
+    `is_fenced` means that the cluster has lost the node, so its Neutron ports must block all addresses.
+    """
 
     name: str
     server: str = ""
@@ -65,17 +69,15 @@ class DesiredAddress:
 
 @dataclass(frozen=True, slots=True)
 class DesiredState:
-    """The state that the cluster needs in OpenStack.
+    """The addresses that OpenStack must allow on the nodes' Neutron ports, and the settings for doing so.
 
-    `cluster` is the label that marks the Neutron ports made by this cluster. `dvr` says whether the cloud has distributed
-    routers: auto, true or false. `remarks` report invalid settings.
-
-    `revoked` addresses are removed from the nodes' ports, whoever added them (crm openstack revoke).
-
-    `is_sure` means that no other cluster partition can act at the same time. It matters with openstack-mode=fenced.
-
-    `is_whole` means that `addresses` is complete, so any other address that this cluster once allowed may be removed. It is
-    False for a command that names only some addresses.
+    - `cluster` is the label that marks the Neutron ports made by this cluster.
+    - `dvr` says whether the cloud has distributed routers: auto, true or false.
+    - `remarks` are warnings about invalid settings.
+    - `revoked` lists addresses to remove from the nodes' ports, whoever added them (crm openstack revoke).
+    - `is_sure` means that no other cluster partition can act at the same time. It matters with openstack-mode=fenced.
+    - `is_whole` means that `addresses` is complete, so any other address that this cluster once allowed may be removed. It is
+      False for a command that names only some addresses.
     """
 
     cloud: str
@@ -90,7 +92,7 @@ class DesiredState:
     is_whole: bool = True
 
     def is_unwanted(self, address: str) -> bool:
-        """Return True if an address that Standfast once allowed must be removed."""
+        """Return True if `address`, which Standfast allowed on a Neutron port earlier, must now be removed from that port."""
         is_named = any(item.address == address for item in self.addresses)
         return address in self.revoked or (self.is_whole and self.cluster != "" and not is_named)
 
@@ -98,10 +100,12 @@ class DesiredState:
 def read_desired_state(
     root: Element, cloud: str = "", *, is_sure: bool = False, starting: tuple[tuple[str, str], ...] = ()
 ) -> DesiredState | None:
-    """Return the desired OpenStack state from a CIB, or None if neither `openstack-cloud` nor `cloud` is set.
+    """Read from a CIB which addresses OpenStack must allow on which nodes.
 
-    `starting` lists (address, node) for the starts that wait for the cloud. With openstack-mode=exclusive, such an address is
-    assigned to the node on which it is starting.
+    Return None if no cloud is named, either by the argument `cloud` or by the property `openstack-cloud`.
+
+    `starting` lists (address, node) for each failover IP that cannot start until OpenStack allows it. With
+    openstack-mode=exclusive, such an address is assigned to the node on which it is starting.
     """
     cloud = cloud or cluster_property(root, CLOUD)
     if not cloud:
@@ -145,9 +149,10 @@ def configured_cluster_nodes(root: Element, fenced: frozenset[str] = frozenset()
 
 
 def lost_node_names(root: Element) -> frozenset[str]:
-    """Return the nodes that are unexpectedly absent, and those never seen unless `startup-fencing` is off.
+    """Return the names of the nodes that are unexpectedly absent, and so may still hold a failover IP.
 
-    A node that left cleanly or was fenced holds no addresses, so it does not count.
+    A node that left cleanly or was fenced does not count. A node that the cluster has never seen counts, unless
+    `startup-fencing` is off.
     """
     unseen = is_true(cluster_property(root, "startup-fencing") or "true")
     found = set()
@@ -162,7 +167,7 @@ def lost_node_names(root: Element) -> frozenset[str]:
 
 
 def configured_addresses(root: Element, warnings: list[Report]) -> tuple[DesiredAddress, ...]:
-    """Return the addresses of all IP resources in configuration order, without filling in the nodes that run them."""
+    """Return the address of each IP resource in the CIB, in configuration order. The field `holder` is left empty."""
     section = root.find("configuration/resources")
     found = []
     for primitive in section.iter("primitive") if section is not None else ():

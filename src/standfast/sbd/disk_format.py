@@ -25,8 +25,9 @@ NAME_BYTES_MAX = 63
 _MAGIC = b"SBD_SBD_"
 _VERSION = 2
 _HEADER_LAYOUT = struct.Struct("!8sBBxxIIIIIB16s")
-"""The header's fields: magic, version, slots, sector size, four timeouts (watchdog, allocate, loop, msgwait), minor version,
-UUID.
+"""The binary layout of an SBD disk's header.
+
+Its fields are: magic, version, slots, sector size, four timeouts (watchdog, allocate, loop, msgwait), minor version, UUID.
 """
 
 
@@ -52,8 +53,9 @@ FENCING_MESSAGES = (Message.RESET, Message.OFF, Message.CRASHDUMP)
 
 @dataclass(frozen=True, slots=True)
 class Header:
-    """The header of an SBD disk, with the timeouts that apply to all nodes. `uuid` is empty if sbd older than 1.2 created the
-    disk.
+    """The header of an SBD disk, with the timeouts that apply to all nodes.
+
+    `uuid` is empty if the disk was created by a version of sbd before 1.2.
     """
 
     sector_bytes: int
@@ -80,8 +82,9 @@ class Header:
 
 @dataclass(frozen=True, slots=True)
 class Mailbox:
-    """The content of a node's mailbox. `message` can be a value outside `Message`, after a partial write or from a newer
-    release.
+    """The content of a node's mailbox on the SBD disk: a message and its sender.
+
+    `message` may be a number that `Message` does not define, after a partial write or from a newer release.
     """
 
     message: int = Message.CLEAR
@@ -94,9 +97,11 @@ class Mailbox:
 
 
 def should_clear_mailbox(message: int, *, is_first: bool, is_old_fencing_kept: bool) -> bool:
-    """Return True if a node should clear its mailbox after reading this message.
+    """Return True if a node should clear its SBD mailbox after reading `message` from it.
 
-    On the first read, any message predates this boot and is cleared, except a fencing message if `is_old_fencing_kept` is set.
+    A message found on the first read is left over from before this boot, so it is cleared. Only `is_old_fencing_kept`
+    preserves a leftover fencing message.
+
     On later reads, fencing and exit messages are kept, so that an administrator can see why the host went down.
     """
     if is_first:

@@ -45,7 +45,10 @@ FAULT_PAIRS_PER_OUTCOME_MAX = 5
 
 @dataclass(slots=True)
 class RehearsalReport:
-    """The results of a rehearsal: each single and double fault with its outcome. `left_out` counts untried double faults."""
+    """The results of `standfast rehearse`: each simulated fault and pair of faults, with its outcome.
+
+    `left_out` counts the pairs that were not simulated.
+    """
 
     cluster: RehearsedCluster
     before: FaultOutcome
@@ -57,7 +60,11 @@ class RehearsalReport:
 def rehearse(
     cluster: RehearsedCluster, agent_ms: int, doubles_max: int, on_progress: Progress, kinds: tuple[str, ...] = ()
 ) -> RehearsalReport:
-    """Simulate all faults, or only those in `kinds`. Raise Refused if the simulated cluster rejects the configuration."""
+    """Simulate each single fault on a copy of the cluster, then up to `doubles_max` pairs of faults, and return the report.
+
+    If `kinds` is given, only faults of those kinds are simulated. Raise Refused if the simulated cluster rejects the
+    configuration.
+    """
     found = RehearsalReport(cluster, FaultRun(cluster, agent_ms).before)
     faults = tuple(fault for fault in applicable_single_faults(cluster) if not kinds or fault.kind in kinds)
     for number, fault in enumerate(faults):
@@ -171,9 +178,9 @@ def _format_count(number: int, noun: str) -> str:
 
 
 def _harmful_double_faults(report: RehearsalReport) -> dict[tuple[str, ...], list[str]]:
-    """Return the pairs of faults that do more harm together than either does alone.
+    """Find the pairs of faults that do more harm together than either fault does alone.
 
-    The result maps the sentences that describe the harm to the descriptions of the pairs that cause it.
+    Each key of the result describes one harm, as a tuple of sentences. Its value lists the fault pairs that cause this harm.
     """
     alone = {(fault.key, result.service): result for fault, outcome in report.singles for result in outcome.results}
     bad: dict[tuple[str, ...], list[str]] = {}
@@ -193,9 +200,10 @@ def _harmful_double_faults(report: RehearsalReport) -> dict[tuple[str, ...], lis
 
 
 def _sentences_by_reason(reasons: dict[str, list[str]]) -> list[str]:
-    """Return one sentence for each reason why services are down. `reasons` maps a reason to the names of those services.
+    """Return sentences that say which services are not running and why, one for each reason.
 
-    Under the key "", `reasons` holds finished sentences instead of names. Those are returned unchanged.
+    `reasons` maps each reason to the names of the affected services. As an exception, the key "" maps to complete sentences,
+    which are returned unchanged.
     """
     told = []
     for reason, names in reasons.items():
@@ -253,7 +261,7 @@ def _summary_lines(report: RehearsalReport) -> list[str]:
 
 
 def report_as_json(report: RehearsalReport) -> dict[str, Any]:
-    """Return the full report as JSON-compatible values. Times are in microseconds, and None means that the state persists."""
+    """Return the full report as JSON-compatible values. Durations are in microseconds, and None means "does not end"."""
     cluster = report.cluster
     return {
         "nodes": list(cluster.names.values()),
@@ -270,7 +278,7 @@ def report_as_json(report: RehearsalReport) -> dict[str, Any]:
 
 
 def _service_json(result: ServiceOutcome) -> dict[str, Any]:
-    """Return a service's outcome as a dictionary for JSON. The field `cause` is omitted, because the field `why` includes it."""
+    """Return a service's outcome as a dictionary for JSON, without the field `cause`, whose text is repeated in `why`."""
     return {name: value for name, value in asdict(result).items() if name != "cause"}
 
 
@@ -358,9 +366,9 @@ def _double_fault_cell(first_fault: str, second_fault: str, outcome: FaultOutcom
 ASSUMED_START_DURATION_MS = 1000
 """The assumed duration of a resource start if the history recorded none near the failover."""
 HUNG_NODE_TAKEOVER_THRESHOLD_MS = 1000
-"""If a recorded IP takeover took longer than this, a replay assumes that the old node's processes hung while its kernel ran.
+"""The IP takeover time above which the replay of a failover assumes that only the old node's processes hung.
 
-A running kernel keeps answering for the failover IP, which delays the takeover.
+If the old node's kernel still runs, it keeps answering for the failover IP, and that delays the takeover.
 """
 REPLAY_TOLERANCE_US = 500 * US_PER_MS
 """A simulated outage counts as matching the real one if their lengths differ by at most this much.
@@ -371,10 +379,11 @@ For long outages the tolerance is larger: half the length of the real outage.
 
 @dataclass(frozen=True, slots=True)
 class RecordedFailover:
-    """The circumstances of a failover, reconstructed from the history: placement, members and agent and fencing durations.
+    """What the event history says about a real failover, as needed to replay it in the simulator.
 
-    `fault` is the inferred cause, or None for a planned move, and `basis` explains the inference. `fencing_ms` is 0 if no node
-    was fenced.
+    `places` and `members` are the nodes of the resources and the cluster members before the failover. `fault` is the inferred
+    cause, or None for a planned move, and `basis` explains the inference. `agent_ms` is how long a resource start took.
+    `fencing_ms` is how long fencing took, or 0 if no node was fenced.
     """
 
     failover: Failover
@@ -390,8 +399,9 @@ def reconstruct_failover(entries: Sequence[Entry], failover: Failover) -> Record
     """Reconstruct the circumstances of a failover from the history entries of all nodes, given oldest first."""
     own = (entry for entry in entries if (entry.node, entry.number) == (failover.entry.node, failover.entry.number))
     takeover = next(own, failover.entry)
-    # Use the earlier of two figures. The new node records no downtime after fencing, because the old node's status is erased.
-    # The downtime that is derived from all nodes' entries is zero if the old node kept serving.
+    # The start of the outage has two estimates. Either can be too late, so use the earlier one.
+    # The node that took over records no downtime after fencing, because fencing erases the old node's status.
+    # `failover.began_us`, derived from all nodes' entries, shows no downtime if the old node kept serving.
     recorded_began_us = takeover.at_us - int(takeover.facts.get("unserved_ms", 0) * US_PER_MS)
     began_us = min(recorded_began_us, failover.began_us)
     before = [entry for entry in entries if entry.at_us < began_us]
@@ -410,15 +420,16 @@ def reconstruct_failover(entries: Sequence[Entry], failover: Failover) -> Record
 
 
 def _infer_failover_fault(entries: Sequence[Entry], failover: Failover) -> tuple[Fault | None, str]:
-    """Infer the fault behind a failover, and return it with an explanation.
+    """Infer from the event history which fault caused a failover. Return the fault, or None, and an explanation.
 
-    The surviving nodes cannot know why a node went silent, so this uses that node's own next history entry.
+    The surviving nodes cannot know why a node went silent. So the clue is the first entry that the silent node itself wrote
+    afterwards.
     """
     source, target, name = failover.source, failover.target, failover.resource
     addresses = [
         entry.facts for entry in PlacementReplay(entries_around(entries, failover)).entries if entry.facts.get("address")
     ]
-    # The old node counts as cut off from its clients too if it lost a failover IP because it was declared down.
+    # If the old node lost a failover IP because it was declared down, assume that clients could not reach it either.
     is_cut_off = any(facts.get("cause") == LOST and facts.get("from") == source for facts in addresses)
     if failover.cause == HEALED or (failover.cause == PARTED and not is_cut_off):
         return Fault("pair", (source, target), f"{source} and {target} cannot reach each other"), "both kept running"
@@ -451,7 +462,11 @@ def _infer_failover_fault(entries: Sequence[Entry], failover: Failover) -> tuple
 
 
 def _declared_down_us(entries: Sequence[Entry], failover: Failover) -> int:
-    """Return when the old node was declared down. A takeover after fencing records no phases, so the view is used then."""
+    """Return the time at which the cluster declared the failover's old node down.
+
+    The failover's history entry normally records that time, but not after fencing. The time of the membership change in which
+    the node left is used then.
+    """
     phases = dict(failover.entry.facts.get("phases", ()))
     if "noticed" in phases:
         return failover.began_us + int(phases["noticed"] * US_PER_MS)
@@ -468,9 +483,9 @@ def replay(cluster: RehearsedCluster, record: RecordedFailover) -> FaultOutcome:
         raise Refused(error("replay.unknown", what, "so this failover cannot be played"))
 
     pinned = _pinned_configuration(cluster, record.places)
-    # Temporary location constraints put the services on the nodes where they ran before the real failover.
-    # The first attempt removes these constraints again before it injects the fault.
-    # If the service then moves away too early, because it has no stickiness, a second attempt keeps the constraints.
+    # Location constraints have put the services on the nodes where they ran before the real failover.
+    # First try to remove those constraints again before the fault is injected.
+    # A service without stickiness may then move away too early. In that case, start over and keep the constraints.
     for lets_go in (True, False):
         play = FaultRun(replace(cluster, configuration=pinned), record.agent_ms)
         steps = [Fault("leave", (node,), "") for node in names if record.members and node not in record.members]
@@ -511,10 +526,10 @@ def _pinned_configuration(cluster: RehearsedCluster, node_by_service: Mapping[st
 
 
 def replay_text(record: RecordedFailover, outcomes: Mapping[str, FaultOutcome]) -> str:
-    """Format the comparison of a real failover with its simulations as text.
+    """Return a text that compares a real failover with its replays in the simulator.
 
-    `outcomes` maps a label to each simulation's outcome. The first is for the cluster as it is, and an optional second for a
-    modified setup.
+    `outcomes` maps a label to the outcome of each replay. The first replay uses the cluster as configured. An optional second
+    one shows the effect of a changed setting.
     """
     failover = record.failover
     way = f"stays on {failover.target}" if failover.source == failover.target else f"{failover.source} -> {failover.target}"

@@ -1,4 +1,4 @@
-"""A user's live view of the cluster: the daemon connections, the data read over them, and the refresh schedule."""
+"""Keeps a logged-in user's web page up to date: reads the cluster state from the daemons, and sends changes to the browser."""
 
 from __future__ import annotations
 
@@ -33,16 +33,17 @@ PENDING_CALLS_MAX = 32
 Json = dict[str, Any]
 
 HISTORY_ENTRY_DELAY_US_MAX = 600 * US_PER_S
-"""The longest expected delay with which another member's event history entries arrive after a network partition.
+"""How far back the web interface looks for event history entries that arrive late, as they do after a network partition.
 
-If an entry arrives even later, the web interface shows it only after the user logs in again.
+An entry that arrives later than this appears only after the user logs in again.
 """
 COUNTDOWN_STEP_MS = 5000
 """Countdowns on the web page are displayed in steps of this many milliseconds."""
 
 GATHER_S, GATHER_S_MAX = 0.03, 2.0
-"""The minimum and maximum delay, in seconds, before the web page is refreshed. The delay gathers a burst of events into one
-refresh.
+"""The shortest and longest delay between a cluster event and the refresh of the web page, in seconds.
+
+The delay lets one refresh cover a whole burst of events.
 """
 SETTLE_S, LINKS_S, POLL_S = 1.0, 5.0, 2.0
 """The web page's refresh intervals, in seconds.
@@ -54,22 +55,23 @@ SETTLE_S, LINKS_S, POLL_S = 1.0, 5.0, 2.0
 REDRAW_INTERVAL_S = 60.0
 """Redraw the web page at least this often, because the displayed ages and the timeline change even without cluster events."""
 EVENT_STREAM_KEEPALIVE_S = 15.0
-"""How often the web server sends a keep-alive to the browser. page.js warns the user if the event stream stays silent for
-longer.
+"""How often the web server sends a keep-alive to the browser.
+
+page.js warns the user if the event stream stays silent for longer.
 """
 EVENT_STREAMS_PER_USER_MAX = 8
 _EVENTS_WITHOUT_REFRESH = ("hello", "report", "action")
-"""The kinds of manager event after which the web page is not refreshed.
+"""The kinds of manager event that do not trigger a refresh of the web page.
 
-A finished action needs no refresh, because a CIB change always follows it and causes one.
+"action" is among them because every finished action also changes the CIB, and that change triggers the refresh.
 """
 
 
 class UserConnection:
-    """A daemon connection that a user opened and handed to the web server. It supports concurrent requests.
+    """The web server's connection to a cluster daemon on behalf of one logged-in user. It supports concurrent requests.
 
-    The daemon identifies the user by SO_PEERCRED (unix(7)), so every request has that user's permissions. `ended` is set on
-    disconnect.
+    The user opened the socket and passed it to the web server. The daemon identifies the opener by SO_PEERCRED (unix(7)), so
+    every request has that user's permissions. `ended` is set on disconnect.
     """
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -97,7 +99,10 @@ class UserConnection:
             self._calls.pop(number, None)
 
     async def subscribe(self, verb: str, on_event: Callable[[Json], None]) -> None:
-        """Subscribe to events and call `on_event` for each. The last is {"kind": "ended"}. May raise Refused."""
+        """Subscribe to the daemon's events, and call `on_event` for each one. Raise Refused if the daemon refuses.
+
+        When the connection closes, `on_event` is called a last time with {"kind": "ended"}.
+        """
         number, answered = self._send_request(verb, {})
         self._followers[number] = on_event
         try:
@@ -153,7 +158,10 @@ class UserConnection:
 
 
 class BlockingUserConnection:
-    """A blocking wrapper of a UserConnection for `crm` commands in a thread. Changes are attributed to the user."""
+    """Lets the web server run `crm` commands in a worker thread, by offering blocking calls on top of a UserConnection.
+
+    Changes to the cluster are recorded under the name of the logged-in user.
+    """
 
     def __init__(self, connection: UserConnection, loop: asyncio.AbstractEventLoop, user: str) -> None:
         self._connection = connection
@@ -171,7 +179,7 @@ class BlockingUserConnection:
         yield self.call(verb, **arguments)
 
     def close(self) -> None:
-        """Do nothing, because the log-in session owns the connection."""
+        """Do nothing. The underlying connection must stay open for as long as the user is logged in."""
 
 
 def _disconnected_error() -> Refused:
@@ -287,10 +295,10 @@ class ClusterReader:
 
 
 def engine_state_fingerprint(engine: Json | None) -> tuple[object, ...]:
-    """Return a value that summarizes the parts of the membership engine's status that change without an event.
+    """Return a value that changes when the membership engine's status changes in a way that the web page shows.
 
-    The caller can compare two such values to notice a change. The parts are the links, the time until each flapping node may
-    rejoin, and the absent nodes.
+    The engine sends no event for these changes, so the caller polls and compares the values. They cover the link states, the
+    absent nodes, and the time until each flapping node may rejoin.
     """
     known = engine or {}
     links = [
@@ -301,9 +309,10 @@ def engine_state_fingerprint(engine: Json | None) -> tuple[object, ...]:
 
 
 def refresh_delay_s(took_s: float) -> float:
-    """Return the delay before the web page's next refresh: about twice the time that the last refresh took.
+    """Return how long to wait before the web page's next refresh: about twice `took_s`, the duration of the last refresh.
 
-    This leaves the manager, which also plans failovers, idle for two thirds of the time even in a large cluster.
+    Every refresh queries the manager, which must also plan failovers. The wait leaves the manager free for two thirds of the
+    time, even in a large cluster.
     """
     return min(GATHER_S_MAX, max(GATHER_S, 2 * took_s))
 
@@ -327,9 +336,10 @@ class LiveView:
         self._sections: Mapping[str, Html] = {}
 
     async def server_sent_events(self, range_name: str = "") -> AsyncIterator[bytes]:
-        """Yield server-sent events (HTML standard, section 9.2), each a JSON object of the changed sections by id.
+        """Yield the updates of the overview page for one browser, as server-sent events (HTML standard, section 9.2).
 
-        `range_name` is the range of the timeline that this browser shows.
+        Each event is a JSON object that maps the id of each changed page section to its new HTML. `range_name` is the time
+        range that this browser has selected for the timeline.
         """
         if len(self._listeners) >= EVENT_STREAMS_PER_USER_MAX:
             return

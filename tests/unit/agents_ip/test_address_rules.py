@@ -99,11 +99,11 @@ def takeover_ms(rig, *, after_ms=5):
     return (rig.announced[0] - started_us) // MS if rig.announced else None
 
 
-def test_arp_probes_sent_while_the_holder_is_suspected_make_the_takeover_immediate():
+def test_takeover_is_immediate_if_arp_probes_went_unanswered_while_the_holder_seemed_down():
     assert takeover_ms(suspecting()) == 0
 
 
-def test_standby_does_not_take_the_address_if_its_suspected_holder_answers_an_arp_probe():
+def test_standby_does_not_take_the_address_from_a_silent_peer_that_answers_an_arp_probe():
     assert takeover_ms(suspecting(holder_answers=True)) is None
 
 
@@ -154,7 +154,7 @@ def standby_of_a_holder_without_neighbours():
     return rig
 
 
-def test_standby_that_knows_no_neighbours_takes_the_address_but_announces_it_only_once_one_answers():
+def test_standby_knowing_no_neighbours_takes_the_address_and_announces_it_once_a_host_answers():
     rig = standby_of_a_holder_without_neighbours()
     assert rig.is_up
     rig.run(60 * S)
@@ -187,7 +187,7 @@ def test_standby_checks_for_isolation_by_probing_neighbours_that_the_previous_ho
     ("after_s", "age_s", "kinds"),
     [(15, 0, [ShareWitnesses]), (17, 0, []), (0, 299, [ShareWitnesses]), (0, 300, [ShareWitnesses, SurveyReachability])],
 )
-def test_only_the_address_holder_shares_newly_seen_neighbours_and_probes_idle_ones(after_s, age_s, kinds):
+def test_address_holder_shares_recently_seen_neighbours_with_peers_and_probes_idle_ones(after_s, age_s, kinds):
     check = IsolationCheck(("172.16.0.20",))
     check.begin_witness_list_update(0, "eth0")
     effects = check.on_neighbours_read(after_s * S, NeighboursRead("eth0", (Neighbour(CLIENT_IP, CLIENT, age_s),)), ETH0, ())
@@ -211,7 +211,7 @@ def test_neighbour_list_frame_with_arbitrary_contents_is_parsed_or_ignored(tail)
 @pytest.mark.parametrize(
     ("is_grouped", "has_carrier", "yields"), [(True, False, True), (True, True, False), (False, False, False)]
 )
-def test_holder_gives_up_an_address_on_an_arp_probe_only_if_a_grouped_address_has_lost_carrier(is_grouped, has_carrier, yields):
+def test_holder_yields_its_address_to_a_probing_peer_only_if_an_ip_in_its_group_lost_carrier(is_grouped, has_carrier, yields):
     rig = Rig().started()
     rig.living = {CLIENT_IP: CLIENT}
     rig.links = (Interface("eth1", 3, bytes.fromhex("020000000101"), is_up=True, carrier=has_carrier),)
@@ -234,7 +234,7 @@ def unmanaged():
     return rig
 
 
-def test_unmanaged_address_survives_lost_quorum_and_carrier():
+def test_unmanaged_address_stays_up_after_losing_quorum_and_carrier():
     rig = unmanaged()
     rig.give(AddressesRevoked("no quorum", spares_unmanaged=True))
     rig.set_link(carrier=False)

@@ -26,7 +26,7 @@ def holder_in_a_split():
     return rig
 
 
-def test_holder_that_was_never_isolated_sends_no_probe_when_the_split_ends():
+def test_ip_holder_that_never_lost_its_network_sends_no_arp_probe_when_its_peer_returns():
     rig = holder_in_a_split()
     rig.log.clear()
 
@@ -35,7 +35,7 @@ def test_holder_that_was_never_isolated_sends_no_probe_when_the_split_ends():
     assert rig.log == []
 
 
-def test_ip_holder_restarts_its_release_delay_if_the_peers_claims_are_far_apart():
+def test_delay_before_giving_up_a_duplicate_ip_restarts_if_peer_announcements_are_far_apart():
     rig = holder_in_a_split()
     rig.give(PEER_ANNOUNCEMENT)
     rig.run(ADDRESS_CONFLICT_DURATION_US_MAX)
@@ -49,7 +49,7 @@ def test_ip_holder_restarts_its_release_delay_if_the_peers_claims_are_far_apart(
 
 
 @pytest.mark.parametrize("is_announcing", [True, False])
-def test_released_ip_is_reclaimed_from_a_peer_ignoring_pings_only_once_it_stops_announcing(is_announcing):
+def test_node_takes_back_an_ip_from_an_unpingable_peer_only_after_the_peer_stops_announcing_it(is_announcing):
     rig = holder_in_a_split()
     rig.give(PEER_ANNOUNCEMENT)
     rig.run(RELEASE_DELAY_IF_CONNECTED_US)
@@ -66,7 +66,7 @@ def test_released_ip_is_reclaimed_from_a_peer_ignoring_pings_only_once_it_stops_
 
 
 @pytest.mark.parametrize(("kind", "yields"), [("announcement", True), ("request", False)])
-def test_after_many_arp_probes_the_ip_holder_yields_at_once_to_an_announcement_but_not_a_request(kind, yields):
+def test_ip_holder_probed_for_long_by_a_peer_gives_up_the_ip_on_its_announcement_not_its_request(kind, yields):
     rig = holder_in_a_split()
     for _ in range(6):
         rig.give(NeighbourHeard("eth0", VIP, LOWER_MAC, "probe"))

@@ -130,5 +130,5 @@ def test_saved_copy_of_a_cib_is_private_if_it_holds_a_secret(name, value, tmp_pa
         ("secrets-status", "PRI", "PRI"),
     ],
 )
-def test_node_attribute_is_masked_unless_it_is_only_named_after_a_resource(name, value, shown):
+def test_secret_node_attribute_is_masked_but_not_one_that_only_contains_a_resource_name(name, value, shown):
     assert masked_node_attribute(name, value) == shown

@@ -44,7 +44,7 @@ def told(**published: Any) -> list[Event]:
     return list(alert_events(published, CIB, "a"))
 
 
-def test_alert_agent_is_called_per_recipient_and_recipient_settings_override_the_alerts() -> None:
+def test_each_alert_recipient_gets_its_own_agent_call_with_its_own_settings_taking_precedence() -> None:
     one, two, some = agents(CIB)
     assert (one.recipient, one.timeout_ms, one.variables, one.kinds) == (
         "/var/log/one", 15_000, (("debug", "false"),), ("node", "fencing", "resource"),

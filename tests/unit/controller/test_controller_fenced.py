@@ -35,7 +35,7 @@ def test_lost_holder_is_blocked_in_openstack_before_the_address_starts_elsewhere
     assert rig.told("of n1 lets 172.16.0.100 through no more") == 1
 
 
-def test_survivor_of_two_nodes_ignoring_quorum_blocks_the_lost_node_in_openstack() -> None:
+def test_two_node_cluster_with_no_quorum_policy_ignore_blocks_the_lost_node_in_openstack() -> None:
     rig = up(2, no_quorum_policy="ignore")
     rig.kill(1)
     assert rig.until(2, "n2") < 1.5

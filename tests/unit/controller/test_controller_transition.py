@@ -202,7 +202,7 @@ def test_migration_limit_of_one_runs_migrations_one_at_a_time() -> None:
     assert [a.id for a in run.on_action_succeeded(1)] == [2]
 
 
-def test_node_queue_holds_four_times_the_action_limit_and_refills_when_half_empty() -> None:
+def test_node_gets_four_times_its_action_limit_at_once_and_more_when_half_have_finished() -> None:
     run = RunningTransition(crowd(100), 0, "u", TransitionLimits(at_a_time={"n1": 4}))
     assert len(run.start_ready_actions()) == 16
     assert [len(run.on_action_succeeded(n)) for n in range(1, 9)] == [0] * 7 + [8]

@@ -152,7 +152,7 @@ def test_outage_of_a_planned_move_is_measured_from_the_stop_request() -> None:
     assert node.said[0].facts["phases"] == [["released", 9.0], ["served", 2.0]]
 
 
-def test_live_migration_is_no_outage_and_a_later_failure_is_timed_separately() -> None:
+def test_live_migration_records_no_outage_and_does_not_lengthen_a_later_one() -> None:
     """A virtual machine, or the connection to a remote node."""
     for here in ("a", "b"):
         node = Watched(here, "a", "b")
@@ -192,7 +192,7 @@ def test_move_after_a_failed_health_check_names_the_check_as_its_cause() -> None
     assert downtime_of_addresses(node.said, 0, 10**9)[0].planned_s > 0
 
 
-def test_restart_after_a_health_check_recovers_names_the_check_as_its_cause() -> None:
+def test_restart_caused_by_a_failing_health_check_is_recorded_with_that_check_as_its_cause() -> None:
     node, why = Watched("a", "a", "b"), (("a", "the check `true` fails on a: exit code 1"), ("b", "the same"))
     for at_ms, operation, state, against in (
         (100, "stop", "started", why),
@@ -232,7 +232,7 @@ def test_failure_entry_includes_agent_output_and_the_outage_ends_at_restart() ->
     ]
 
 
-def test_paused_node_that_lost_its_address_to_a_peer_records_no_outage() -> None:
+def test_failed_monitor_on_a_paused_node_starts_no_outage_if_the_peer_has_the_address() -> None:
     node = Watched("a", "a", "b")
     node.ended(5000, "a", "monitor", rc=7, interval_ms=10_000, reason="paused for 6 s", active_on=("a", "b"))
     node.signs["b"] = NodeLossTimestamps(heard_us=20_000 * MS, lost_us=20_400 * MS)
@@ -286,7 +286,7 @@ def test_starting_a_clone_instance_is_not_a_failover() -> None:
     assert failovers(node.said) == ()
 
 
-def test_node_forgets_its_open_outages_when_a_partition_heals() -> None:
+def test_start_after_a_partition_heals_is_not_reported_as_the_end_of_an_earlier_outage() -> None:
     node = Watched("a", "a", "b")
     node.ended(1000, "a", "monitor", rc=7, interval_ms=10_000, reason="no carrier")
     node.view(1300, ("a",), left=("b",))
@@ -295,7 +295,7 @@ def test_node_forgets_its_open_outages_when_a_partition_heals() -> None:
     assert node.sentences[-1] == f"vip ({VIP}) was started on a"
 
 
-def test_only_the_first_member_records_a_fencing_event_in_the_history() -> None:
+def test_fencing_event_is_recorded_by_only_one_of_the_surviving_nodes() -> None:
     event = {
         "kind": "fencing",
         "node": "c",
@@ -344,7 +344,7 @@ def test_failover_can_be_looked_up_with_its_timeline_and_downtime() -> None:
     assert round(item.availability_percent, 2) == 99.0
 
 
-def test_duplicate_membership_changes_are_shown_once_and_a_manager_crash_is_reported() -> None:
+def test_history_shows_a_membership_change_seen_by_two_nodes_once_and_reports_a_manager_crash() -> None:
     view = {"members": ["22", "c"], "joined": [], "left": ["a"], "quorate": True, "reason": ""}
     entries = (
         Entry("b", 1, 0, "begun", {"release": "1", "id": "22"}),
@@ -369,7 +369,7 @@ def test_durations_are_formatted_in_human_readable_units() -> None:
     ]  # fmt: skip
 
 
-def test_paused_host_stopping_a_service_that_was_taken_over_records_no_outage() -> None:
+def test_stopping_a_service_that_also_runs_on_the_peer_does_not_start_an_outage() -> None:
     """When the other one is lost later, the service has run there until then."""
     node = Watched("a", "a", "b")
     node.action(1000, "a", "stop", "web", active_on=("a", "b"), state="started")

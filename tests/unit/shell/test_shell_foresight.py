@@ -92,7 +92,7 @@ def test_resource_why_mentions_openstack_for_a_failover_ip_that_is_about_to_star
         assert ("crm openstack status" in out) == waits
 
 
-def test_resource_why_prints_scores_with_full_and_supports_json(cib_file: Path) -> None:
+def test_resource_why_prints_node_scores_with_the_full_option_and_json_on_request(cib_file: Path) -> None:
     assert cib_file.exists()
     _, out, _ = on_file().run("resource", "why", "web", "full")
     assert "    node2: -INFINITY" in out
@@ -213,7 +213,9 @@ WORSE = "after this change, if node1 fails, ha-vip and web stay down: node2 is b
 
 
 @pytest.mark.parametrize(("commit", "question"), [("commit", "still want"), ("commit --plan", "want")])
-def test_commit_that_worsens_the_failure_forecast_asks_for_confirmation_once(cib_file: Path, commit: str, question: str) -> None:
+def test_commit_that_makes_a_node_failure_more_harmful_warns_once_and_asks_for_confirmation(
+    cib_file: Path, commit: str, question: str
+) -> None:
     xml = cib_file.read_bytes()
     with pytest.MonkeyPatch.context() as patch:
         patch.delenv("CIB_file")

@@ -86,7 +86,9 @@ def test_invalid_secret_command_is_refused_with_the_right_exit_code(
     assert elsewhere == []
 
 
-def test_secret_with_a_wrong_checksum_is_refused_with_104(shell: Shell, elsewhere: list[str], tmp_path: Path) -> None:
+def test_reading_a_secret_with_a_wrong_checksum_fails_with_exit_code_104(
+    shell: Shell, elsewhere: list[str], tmp_path: Path
+) -> None:
     secrets = ResourceSecrets(shell.session, tmp_path)
     secrets.set("ha-vip", "password", "hush")
     (tmp_path / "ha-vip" / "password").write_text("other\n")
@@ -119,7 +121,9 @@ def test_passwords_are_masked_in_output_and_not_saved_world_readable(shell: Shel
     assert plain.stat().st_mode & 0o004
 
 
-def test_secret_that_the_managers_have_shared_needs_no_ssh(shell: Shell, elsewhere: list[str], tmp_path: Path) -> None:
+def test_setting_a_secret_uses_no_ssh_if_the_cluster_has_already_copied_it_to_all_nodes(
+    shell: Shell, elsewhere: list[str], tmp_path: Path
+) -> None:
     held = {node: [["ha-vip", "password"]] for node in ("test-node-1", "test-node-2")}
     shell.manager.secrets = {"is_shared": True, "held": held, "conflicts": []}
     ResourceSecrets(shell.session, tmp_path).set("ha-vip", "password", "hush")
@@ -169,7 +173,7 @@ def test_show_masks_every_kind_of_secret(shell: Shell, form: tuple[str, ...]) ->
     assert "MARK" not in out
 
 
-def test_loading_the_masked_text_keeps_the_secrets(shell: Shell, tmp_path: Path) -> None:
+def test_loading_configure_show_output_with_masked_secrets_keeps_their_real_values(shell: Shell, tmp_path: Path) -> None:
     shell.session.options.is_forced = True
     assert shell.file(PLANTED, "configure")[0]
     shell.session.has_ended = False

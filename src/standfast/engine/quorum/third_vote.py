@@ -29,23 +29,24 @@ _EXPIRED_ANSWER = ThirdVoteAnswer(0, 0, "the third vote has expired")
 class QuorumDeviceVote:
     """Requests the quorum device's vote when a node loses its only peer, and applies the answer.
 
-    A node that has lost its peer has no quorum until it gets the vote. If the manager learned that at once, it would stop the
-    resources of a healthy node. So the new view is withheld from the manager until the device decides.
+    A node that has lost its peer has no quorum until it gets the vote. If the resource manager learned that at once, it would
+    stop the resources of a healthy node. So the new membership view is withheld from the manager until the device decides.
 
-    The view is withheld for at most one membership lease, after which all leases of the shared view have expired. There are
-    two exceptions: this node's vote starts a moment later, or the device answers but has not decided. The view is then
-    withheld for up to QDEVICE_DECISION_TIMEOUT_US longer.
+    The view is normally withheld for at most one membership lease. By then, every lease from the old two-node view has
+    expired. The view is withheld for up to QDEVICE_DECISION_TIMEOUT_US longer in two cases: this node's vote starts a moment
+    later, or the device answers but has not decided.
 
     What happens depends on the device's answer:
 
-    - Won, with `is_first`: membership is confirmed at once, and the view is delivered with quorum after the lease.
+    - Won, and the peer cannot have had the vote (`is_first`): the resources keep running, and the view is delivered with
+      quorum after the lease.
     - Won otherwise: resources are not kept, and quorum starts at `from_us`.
     - Lost: the view is delivered at once, without quorum.
     - No answer: the view is delivered without quorum after the lease.
 
-    Quorum is lost if `until_us` passes without a new vote. While the view is withheld, membership confirmations do not extend
-    beyond the vote. Once the manager knows that it has no quorum, they continue for the resources that no-quorum-policy leaves
-    running.
+    Quorum is lost if `until_us` passes without a new vote. While the view is withheld, the membership lease is not renewed
+    beyond the end of the vote. Once the manager knows that it has no quorum, renewals continue for the resources that
+    no-quorum-policy leaves running.
 
     Without a device this class has no effect. Invariants: an unrequested vote is ignored. A vote counts only between its
     `from_us` and `until_us`.
@@ -65,9 +66,9 @@ class QuorumDeviceVote:
         self._view: ViewId | None = None
 
     def prepare_for_new_view(self, now_us: int, view: ViewId, members: Sequence[NodeId]) -> None:
-        """Prepare for a new view before its votes are counted.
+        """Take note of a new membership view, before its votes are counted.
 
-        If both nodes are among `members` again, give up the quorum device's vote, which only a lone node needs.
+        If both nodes are members again, release the quorum device's vote, because only a node that is alone needs it.
         """
         if not self._quorum.has_device:
             return
@@ -89,28 +90,35 @@ class QuorumDeviceVote:
         self._output.add_effect(ReleaseThirdVote(view, self._quorum.nodes))
 
     def on_nodelist_changed(self, now_us: int, view: View | None) -> None:
-        """Handle a new nodelist, which may activate the device if it has two nodes. The members do not change."""
+        """Handle a change of the nodelist that leaves the current members unchanged.
+
+        The quorum device is used only with exactly two configured nodes, so such a change may bring it into use.
+        """
         if view is not None and len(view.members) > 1:
             self.prepare_for_new_view(now_us, view.id, view.members)
 
     def resolve_quorum_of_new_view(self, now_us: int) -> Quorum:
-        """Return the quorum of the newly installed view. If the quorum device must be asked first, withhold the view from the
-        manager until the device decides.
+        """Return the quorum state of the membership view that was just installed.
+
+        If this node has lost its peer, also request the quorum device's vote. The manager is not told of the view until the
+        device decides.
         """
         self.on_timer(now_us)
         return self._quorum.current_quorum
 
     def on_manager_attached(self) -> None:
-        """Discard the events that were held back from the manager, because a manager has just connected.
+        """Stop withholding the membership view, because a manager has just connected and is sent the current view anyway.
 
-        A new view is normally kept from the manager until the quorum device has voted. A manager that connects gets the
-        current view at once, so that delay ends.
+        The events that were held back until the quorum device's vote are discarded.
         """
         self._held_back_until_us = None
         self._output.release_deferred_events(None)
 
     def on_answer(self, now_us: int, answer: ThirdVoteAnswer) -> Quorum | None:
-        """Apply the device's answer. Return the quorum if the manager must be notified of a change."""
+        """Apply the quorum device's answer to the request for its vote.
+
+        Return the new quorum state if the caller must report it to the manager. Otherwise return None.
+        """
         if not self._is_asked:
             return None
         self._answer = answer
@@ -119,9 +127,9 @@ class QuorumDeviceVote:
         return self.on_timer(now_us)
 
     def on_timer(self, now_us: int) -> Quorum | None:
-        """Run the timers for requesting the quorum device's vote, and for that vote's start and expiry.
+        """Do what is due at `now_us`: request the quorum device's vote, start counting that vote, or let it expire.
 
-        Return the quorum if it has changed and the caller must tell the manager. Otherwise return None.
+        Return the new quorum state if the caller must report it to the manager. Otherwise return None.
         """
         if self._view is None or self._is_peer_present:
             return None  # No quorum device vote is needed: there is no device, no view yet, or both nodes are members.
@@ -153,11 +161,10 @@ class QuorumDeviceVote:
 
     @property
     def _view_delivery_deadline_us(self) -> int | None:
-        """Return the latest time at which the manager must be told of the new view, even if the quorum device has not decided.
+        """Return the time at which the manager must be told of the new membership view, or None if no view is being withheld.
 
-        If this node may keep its resources and the device's vote for it becomes valid soon, the deadline is extended until
-        then. The manager then gets the view and quorum together, because even a moment without quorum would stop all
-        resources.
+        Even a moment without quorum would make the manager stop all resources. So if this node may keep its resources and its
+        vote from the quorum device starts soon, the deadline moves to that start.
         """
         until_us = self._held_back_until_us
         answer = self._answer
@@ -176,10 +183,10 @@ class QuorumDeviceVote:
             self._output.release_deferred_events(self._quorum.current_quorum)
 
     def confirmation_limit_us(self, now_us: int) -> int | None:
-        """Return the time beyond which this node's membership lease must not be renewed, because the device's vote ends then.
+        """Return the time at which the quorum device's vote ends. This node's membership lease must not be renewed beyond it.
 
-        Return None if there is no such limit. There is none once the manager knows that it lacks quorum, because
-        no-quorum-policy then decides what runs.
+        Return None if the vote does not limit the lease. That includes the case that the manager knows it has no quorum,
+        because no-quorum-policy then decides what runs.
         """
         if not self._quorum.has_device or self._is_peer_present or not (self._has_vote or self.is_withholding_view):
             return None

@@ -1,8 +1,8 @@
-"""An asyncio event loop that handles the engine's UDP sockets and its timer without a full turn of the loop.
+"""An asyncio event loop that lets the membership engine handle heartbeats with less CPU time.
 
-An idle engine wakes up only for heartbeats, and each time with cold CPU caches. A turn of asyncio's loop then costs three times
-as much as the wakeup itself. This loop therefore calls those few callbacks from inside its selector, and returns to asyncio
-only if asyncio has work. It overrides only public methods.
+An idle engine wakes up only for heartbeats, each time with cold CPU caches. One iteration of asyncio's loop then costs three
+times as much as the wakeup itself. So this loop runs the callbacks for the engine's UDP sockets and timer directly inside its
+selector. It returns to asyncio only if asyncio has work. Only public asyncio methods are overridden.
 """
 
 from __future__ import annotations
@@ -16,10 +16,11 @@ from typing import Any
 
 
 class HeartbeatLoop(asyncio.SelectorEventLoop):
-    """An event loop with `direct` callbacks: readers and one timer.
+    """An asyncio event loop that can run some callbacks without the cost of a loop iteration.
 
-    As in any asyncio loop, the callbacks of readable sockets run before a timer that is due at the same moment, neither kind
-    starves the other, and an exception in a callback goes to the loop's exception handler.
+    Such callbacks, for readable sockets and for one timer, are registered with the attribute `direct`. They follow asyncio's
+    usual rules. Socket callbacks run before a timer that is due at the same moment, and neither kind starves the other.
+    Exceptions go to the loop's exception handler.
     """
 
     def __init__(self) -> None:
@@ -42,9 +43,9 @@ def running_heartbeat_loop() -> HeartbeatLoop:
 
 
 class DirectCallbackSelector(selectors.EpollSelector):
-    """Waits for the loop's file descriptors, and meanwhile runs the direct readers and the direct timer.
+    """A selector that runs its own socket and timer callbacks while asyncio waits in `select`.
 
-    `has_loop_work` is set when a callback is scheduled on the loop, which makes `select` return.
+    `select` returns only when asyncio itself has work. The loop signals newly scheduled work by setting `has_loop_work`.
     """
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
@@ -53,7 +54,7 @@ class DirectCallbackSelector(selectors.EpollSelector):
         self._loop = loop
         self._readers: dict[int, Callable[[], None]] = {}
         self._timer: tuple[float, Callable[[], None]] | None = None
-        # An epoll instance is readable whenever one of its own descriptors is ready (epoll(7)).
+        # Watch all of asyncio's descriptors through one: an epoll descriptor is readable if any of them is (epoll(7)).
         self._loop_descriptor = self.fileno()
         self._outer_epoll = select.epoll()
         self._outer_epoll.register(self._loop_descriptor, select.EPOLLIN)
@@ -79,7 +80,7 @@ class DirectCallbackSelector(selectors.EpollSelector):
             is_timer_due = self._timer is not None and now_s >= self._timer[0]
             if is_loop_ready or self.has_loop_work or (end_s is not None and now_s >= end_s):
                 if is_timer_due:
-                    self._loop.call_at(now_s, self._run_timer_if_due)  # The loop's own readers go first.
+                    self._loop.call_at(now_s, self._run_timer_if_due)  # Let asyncio run the timer, after its ready sockets.
                 return super().select(0) if is_loop_ready else []
             if is_timer_due:
                 self._run_timer_if_due()
@@ -90,7 +91,11 @@ class DirectCallbackSelector(selectors.EpollSelector):
         super().close()
 
     def _wait_and_run_readers(self, end_s: float | None) -> bool:
-        """Wait until `end_s` or the timer, whichever is first. Return True if one of the loop's own descriptors is ready."""
+        """Wait for readable sockets, and run the callbacks that were registered with `add_reader`.
+
+        The wait ends at `end_s` or when the timer is due, at the latest. Return True if a descriptor that asyncio watches is
+        ready.
+        """
         if self._timer is not None and (end_s is None or self._timer[0] < end_s):
             end_s = self._timer[0]
         wait_s = None if end_s is None else max(0.0, end_s - time.monotonic())
@@ -98,7 +103,7 @@ class DirectCallbackSelector(selectors.EpollSelector):
         for descriptor, _ in self._outer_epoll.poll(wait_s, len(self._readers) + 1):
             if descriptor == self._loop_descriptor:
                 is_loop_ready = True
-            elif descriptor in self._readers:  # An earlier reader may have removed this one.
+            elif descriptor in self._readers:  # A previous callback may have unregistered this descriptor.
                 self._run_callback(self._readers[descriptor])
         return is_loop_ready
 

@@ -30,7 +30,7 @@ SECRET_SCAN_INTERVAL_S = 10.0
 DEADLINE_CHECK_INTERVAL_S = 0.1
 """How often the deadlines of waiting agents and clients are checked."""
 AGENT_SECRET_TIMEOUT_US = 4 * US_PER_S
-"""How long an agent's start may be delayed while a secret that it needs may still arrive from another node.
+"""The longest time that a resource agent's run is postponed while a secret that it needs may still arrive from another node.
 
 The delay is also limited to half of the agent's timeout.
 """
@@ -77,7 +77,7 @@ class SecretSharing:
                 self._wake.set()
 
     def run_agent_when_secrets_ready(self, effect: RunAgent, run: Callable[[], None]) -> None:
-        """Start the agent of `effect` by calling `run`, but wait if the agent needs a secret that another node may still send.
+        """Call `run` to start a resource agent, but first wait if the agent needs a secret that another node may still send.
 
         A node that rejoins the cluster probes its resources immediately, before it has received the secrets that it missed.
         Without the wait, such a probe would fail.
@@ -94,15 +94,18 @@ class SecretSharing:
         self._wake.set()
 
     def start_agent_if_waiting(self, effect: KillAgent) -> None:
-        """Start the agent that `effect` is about to kill, if the agent is still waiting for a secret and has not run yet.
+        """Start a resource agent that is still waiting for a secret, because the caller is about to kill that agent.
 
-        The executor expects an exit report for every agent that it kills, and only a started agent can produce one.
+        Whoever asked for the kill expects a report that the agent has exited. Only an agent that was started can produce one.
         """
         if waiting := self._agents.pop(effect.run, None):
             waiting[1]()
 
     def reply_when_synced(self, send_reply: Callable[[Json], None]) -> None:
-        """Have all members compare their secrets, and then call `send_reply` with the answer to a `secrets` request."""
+        """Answer a client's `secrets` request through `send_reply`, once all members have exchanged their secrets.
+
+        The reply is sent after CLIENT_SYNC_TIMEOUT_US at the latest.
+        """
         if len(self._clients) >= QUEUE_LENGTH_MAX:
             send_reply(self._secrets_reply_fields())
             return

@@ -24,7 +24,7 @@ from standfast.scheduler.unpack.history_entries import HistoryEntry, ResourceHis
 
 def handle_config_changes(cluster: Cluster) -> None:
     """Compare the operation history with the configuration, and schedule the reloads, restarts and cleanups that follow."""
-    # Each tuple of strings is an agent's (class, provider, type).
+    # Maps a resource id to the primitives with that id, each with its agent's (class, provider, type).
     by_name: dict[str | None, list[tuple[Resource, tuple[str | None, str | None, str | None]]]] = {}
     for rsc in walk_resources(cluster.planned_resources()):
         if rsc.variant == Variant.PRIMITIVE:
@@ -79,7 +79,10 @@ def _check_resource_history(cluster: Cluster, rsc: Resource, node: Node, history
 
 
 def run_deferred_digest_checks(cluster: Cluster) -> None:
-    """Run the digest comparisons of bundle connections, which had to wait until their containers were assigned to nodes."""
+    """Check whether the parameters of bundles' remote connection resources have changed since their recorded operations.
+
+    These digest comparisons had to wait until the bundles' containers were assigned to nodes.
+    """
     for rsc, node, entry, active in cluster.deferred_checks:
         if active:
             if _check_operation_definition(cluster, rsc, node, entry) and fail_count(cluster, node, rsc).count != 0:
@@ -89,7 +92,7 @@ def run_deferred_digest_checks(cluster: Cluster) -> None:
 
 
 def _schedule_cleanup(cluster: Cluster, rsc: Resource, node: Node) -> None:
-    """Schedule deletion of the history on `node` of a resource that was removed or whose agent was replaced."""
+    """Schedule the deletion of a resource's operation history on `node`, after the resource was removed or its agent replaced."""
     if not rsc.failed and not node.unclean and node.online:
         get_action(cluster, rsc, "delete", node, optional=False)
         order_tasks(cluster, rsc, "stop", rsc, "delete", Order.ORDERED)
@@ -97,7 +100,10 @@ def _schedule_cleanup(cluster: Cluster, rsc: Resource, node: Node) -> None:
 
 
 def _check_operation_definition(cluster: Cluster, rsc: Resource, node: Node, entry: HistoryEntry) -> bool:
-    """Return True if the operation's definition has changed, and schedule the resulting cancel, reload or restart."""
+    """Schedule a cancel, reload or restart if an operation's configuration has changed since it ran, as recorded in `entry`.
+
+    Return True if the configuration has changed.
+    """
     interval = entry.interval_ms
     if interval > 0 and find_op_config(rsc, entry.task, interval, include_disabled=False) is None:
         if cluster.cancel_removed:

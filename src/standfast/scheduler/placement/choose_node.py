@@ -1,7 +1,7 @@
 """Chooses the node for a resource: by highest score, then fewest resources, then current location, then node name.
 
-Resources do not move back to a node that has just rejoined the cluster, until the time `calm_from_s`. Until then, that node is
-the last choice, regardless of score, for every resource that does not already run there.
+Failback to a node that has just rejoined the cluster is delayed. During that delay (`calm_from_s` is its end), the node is the
+last choice for every resource that does not already run there, regardless of score.
 """
 
 from __future__ import annotations
@@ -49,10 +49,11 @@ def _sort_allowed_nodes(cluster: Cluster, table: dict[str, AllowedNode], active:
 
 
 def sort_nodes_best_first(cluster: Cluster, entries: list[AllowedNode], active: Node | None) -> list[AllowedNode]:
-    """Return the entries sorted from best to worst node (Pacemaker: compare_nodes).
+    """Return a resource's allowed nodes sorted from best to worst (Pacemaker: compare_nodes).
 
-    With placement-strategy=balanced the comparison is not transitive, because each node can lead in a different capacity. The
-    result then depends on the input order and the sort algorithm.
+    With placement-strategy=balanced the comparison is not transitive: one node may have more free CPU, and another more free
+    memory. The result then depends on the input order and the sort algorithm, so GLib's sort is imitated, which Pacemaker
+    uses.
     """
     strategy = cluster.option("placement-strategy")
 
@@ -78,7 +79,10 @@ def sort_nodes_best_first(cluster: Cluster, entries: list[AllowedNode], active: 
 
 
 def assign_best_node(cluster: Cluster, rsc: Resource, prefer: Node | None, stop_if_fail: bool) -> None:
-    """Assign `rsc` to its best node. Ties go to `prefer`, and then to the resource's current node if the score is positive."""
+    """Assign `rsc` to the allowed node with the best score.
+
+    Among nodes with that score, `prefer` wins. The resource's current node comes next, but only if the score is positive.
+    """
     roomiest = ban_insufficient_capacity(cluster, rsc) if uses_utilization(cluster) else None
     prefer = prefer or roomiest
     if not rsc.unassigned:

@@ -52,7 +52,10 @@ _TIME_UNITS = ("day", "week", "month", "hour", "minute")
 
 
 class HistoryLevel(Level):
-    """The `history` level. `_from_us` and `_to_us` bound the period that `limit` selected; 0 means unbounded."""
+    """The commands under `crm history`.
+
+    `_from_us` and `_to_us` are the start and end of the period that the user chose with `crm history limit`, or 0 if unset.
+    """
 
     name = "history"
     _from_us = 0
@@ -223,7 +226,7 @@ class HistoryLevel(Level):
     def do_transitions(self, call: CommandCall) -> bool:
         """List this node's saved scheduler inputs. `transition PE` shows one of them, and `crm resource why --at` explains it."""
         words, since_us, _ = self._parse_common_options(call, "transitions")
-        # Ignore crmsh's argument `v`, which adds the dates, because this list always shows them.
+        # crmsh accepts the argument `v` to add dates to the list. Ignore it, because the dates are always shown here.
         numbers = [word for word in words if word != "v"]
         text = transitions_text(since_us // US_PER_S, time_formatter(int(self.session.now_s())), numbers)
         if text:
@@ -321,7 +324,10 @@ class HistoryLevel(Level):
         return True
 
     def find(self, word: str) -> tuple[Command, Report | None]:
-        """Return the command that `word` names. An option implies `events`, as in `crm history --since yesterday`."""
+        """Look up the `crm history` subcommand named `word`.
+
+        If `word` is an option, as in `crm history --since yesterday`, return the default subcommand `events`.
+        """
         is_option = word.startswith("-") and word not in self.table["help"].names
         return (self.table["events"], None) if is_option else super().find(word)
 
@@ -329,8 +335,10 @@ class HistoryLevel(Level):
         return self.do_events(CommandCall("events", ()))
 
     def _parse_common_options(self, call: CommandCall, verb: str) -> tuple[list[str], int, bool]:
-        """Parse the common options. Return the other words, the --since time in microseconds (0 if none), and whether JSON is
-        wanted.
+        """Parse the options --since and -o, which most history commands accept.
+
+        Return the remaining words, the --since time in microseconds, and whether JSON output is wanted. Without --since, the
+        time is the start set by `crm history limit`, or 0.
         """
         words, form = split_output_option((call.name, *call.words) if call.name.startswith("-") else call.words)
         left: list[str] = []
@@ -356,10 +364,10 @@ class HistoryLevel(Level):
         return since_us, is_json
 
     def _read_history_entries(self, *, is_json: bool) -> tuple[Entry, ...]:
-        """Return the history entries up to the end of the period that the user chose with `crm history limit`.
+        """Read the cluster's event history, up to the end time that the user set with `crm history limit`, if any.
 
-        Entries before that period are included too, because the meaning of an entry depends on earlier ones.
-        Unless the output is JSON (`is_json`), warn if some entries may be missing.
+        The start time of that limit is not applied here, because the meaning of an entry depends on earlier entries. Print a
+        notice if some entries may be missing, unless the output is JSON.
         """
         record = read_history_excerpt(self.cluster.call)
         if not is_json and (missing := _incompleteness_notice(record)):

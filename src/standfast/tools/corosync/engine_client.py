@@ -13,8 +13,8 @@ from standfast.client.daemon_connection import Connection
 def connect(not_running_message: str) -> Connection:
     """Return a connection to the membership engine, Standfast's replacement for Corosync.
 
-    If the engine is not running, print `not_running_message` and raise Refused with exit code 1. Both match Corosync, because
-    scripts test for them.
+    If the engine is not running, print `not_running_message` and raise Refused with exit code 1. The message and the exit code
+    are those of Corosync's tools, because scripts test for them.
     """
     try:
         return Connection("engine")
@@ -31,8 +31,9 @@ def engine_status(connection: Connection) -> dict[str, Any]:
 
 
 def parse_number(text: str, error_message: str, low: int = 1, high: int = 0xFFFF_FFFF) -> int:
-    """Parse a numeric option between `low` and `high`. If it is invalid, print `error_message` and exit with code 1, as Corosync
-    does.
+    """Parse a numeric command-line option between `low` and `high`.
+
+    If `text` is invalid, print `error_message` and exit with code 1, as Corosync's tools do.
     """
     if text.isdecimal() and text.isascii() and low <= int(text) <= high:
         return int(text)

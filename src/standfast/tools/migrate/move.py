@@ -24,16 +24,22 @@ from standfast.tools.migrate.stacks import Stack, parse_cib, stored_pacemaker_ci
 
 FOLDER = Path("/var/lib/standfast-migration")
 SAVED_CIB = FOLDER / "cib.xml"
-"""The file with the old stack's CIB, which the new stack may load. It exists only while a migration is unfinished."""
+"""The file in which a migration saves the CIB of the old cluster software, to load it into the new one.
+
+The file exists only while a migration is unfinished.
+"""
 LAST_CIB = FOLDER / "last-cib.xml"
 SAVED_STATUS = Path("/run/standfast-migration.xml")
-"""The old stack's last CIB with its status. It is in /run, because transient attributes must not survive a reboot."""
+"""A copy of the CIB with its status section, from which a migration restores this node's transient attributes.
+
+The file is in /run, because transient attributes must not survive a reboot.
+"""
 POLL_S = 0.5
 SETTLE_S = 30.0
-"""How long a migration waits for the new stack's scheduler to stop planning actions that would interrupt resources.
+"""How long a migration waits for the new cluster's plan to become harmless, before it gives up ending maintenance mode.
 
-The scheduler may plan such actions at first, because agents publish their node attributes with a delay (5 s for ping).
-The time starts once the new stack has probed all resources. If it runs out, the cluster is left in maintenance mode.
+At first the scheduler may plan to interrupt resources, because agents publish their node attributes late (5 s for ping). The
+wait starts once the new cluster software has probed all resources.
 """
 
 
@@ -76,7 +82,7 @@ class Move:
             self._put_source_in_maintenance()
             _print_progress(f"Stopping {self._source.title}; the resources keep running")
         elif not self._target.is_running():
-            # Load the saved CIB only to check that there is one: this raises Refused before anything has been changed.
+            # Fail early, before anything is changed: this call raises Refused if there is no CIB to migrate.
             _saved_cib()
         self._source.stop()
         _save_pacemaker_cib_if_newer()
@@ -93,8 +99,8 @@ class Move:
         source = self._source
         cib = source.cib()
         if state.is_empty(cib):
-            # The CIB is empty if the user is undoing an earlier migration that stopped before it loaded the configuration.
-            # The CIB that the earlier migration saved is still valid, so do not overwrite it.
+            # An empty CIB means that the user is undoing a migration that stopped before it loaded the configuration.
+            # Keep the CIB file that this unfinished migration saved, because it still holds the real configuration.
             return
         if not state.migration_marker(cib):
             source.set_option(state.MIGRATION_MARKER_OPTION, state.migration_marker_to_set(cib))
@@ -115,8 +121,9 @@ class Move:
         _write(SAVED_CIB, cib)
 
     def _advance_configuration_load(self) -> str:
-        """Take the next step towards loading the configuration into the new stack. Return a description of what to wait for,
-        or "" once it is loaded.
+        """Take the next step towards loading the saved CIB into the new cluster software.
+
+        Return "" once the CIB is loaded. Until then, return a description of what the caller is waiting for.
         """
         target = self._target
         cib = target.cib()
@@ -176,7 +183,7 @@ class Move:
         return ""
 
     def _why_resource_states_are_unknown(self, cib: Element) -> str:
-        """Return why the new stack does not know the state of every resource yet, or "" if it does."""
+        """Return what must still happen before the new cluster software knows the state of every resource, or "" if nothing."""
         now_s = int(time.time())
         online = state.online_members(cib, now_s)
         if absent := [name for name in state.members(cib) if name not in online]:
@@ -188,10 +195,11 @@ class Move:
         return ""
 
     def _would_interrupt_resources(self, changes: list[Change]) -> bool:
-        """Return True if any of the `changes` that would follow the end of maintenance mode interrupts a resource.
+        """Return True if ending maintenance mode now would interrupt a resource. `changes` is what the scheduler would then
+        do.
 
-        Such plans may disappear while the new cluster stack settles. Raise Refused if they have persisted for too long (at
-        most SETTLE_S).
+        The caller should wait and ask again, because the plan may improve once the agents have published their node
+        attributes. Raise Refused if the plan has not improved in time, after SETTLE_S at the latest.
         """
         disruptive = [state.change_text(change) for change in changes if state.is_disruptive(change)]
         if not disruptive:
@@ -206,8 +214,9 @@ class Move:
         raise Refused(error("migrate.disruptive", what, why, remedy), exit_code=EXIT_UNSAFE)
 
     def _poll_until_done(self, step: Callable[[], str]) -> None:
-        """Call `step` until it returns "". Any other result describes what it is waiting for, and is printed whenever it
-        changes.
+        """Call `step` repeatedly until it returns "", and raise Refused on timeout.
+
+        Any other return value describes what `step` is waiting for. That description is printed whenever it changes.
         """
         until_s = time.monotonic() + self._timeout_s
         printed = ""

@@ -1,4 +1,7 @@
-"""`crm_resource --locate` prints the nodes where a resource runs. Scripts call it often, so it parses little of the status."""
+"""Implements `crm_resource --locate`, which prints the nodes where a resource runs.
+
+Scripts call this command often. For speed, it parses only the few fields of the cluster status that it needs.
+"""
 
 from __future__ import annotations
 
@@ -43,7 +46,10 @@ def print_resource_locations(invocation: Invocation) -> int:
 
 
 def _instances_to_locate(name: str, found: LocatedResource, resources: list[LocatedResource]) -> list[LocatedResource]:
-    """Return the resources to locate separately: each instance of a clone or cloned primitive, otherwise just the resource."""
+    """Return the resources whose nodes `--locate` prints for `name`.
+
+    For a clone or a cloned primitive, these are all its instances. Otherwise the result is just the resource `found`.
+    """
     if found.kind == "clone":
         return found.children
     if name == found.id:

@@ -1,7 +1,8 @@
-"""Prints the available options with their defaults, for `--list-options` of crm_attribute and crm_resource, and for commands
-such as `pacemaker-controld metadata`, which other cluster shells call.
+"""Prints the available cluster and resource options with their defaults, as Pacemaker does.
 
-In Standfast, the programs that have the names of Pacemaker's daemons only print this information and run no daemon.
+This implements `--list-options` of crm_attribute and crm_resource. It also implements commands such as `pacemaker-controld
+metadata`, which other cluster shells call. In Standfast, the programs named after Pacemaker's daemons only print this
+information and run no daemon.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ from standfast.compat.setting_tables import (
 )
 
 DAEMON_NAMES = ("based", "controld", "fenced", "schedulerd")
-"""The Pacemaker daemon names that print metadata. Each prints the options that belong to that daemon in Pacemaker."""
+"""The values of NAME for which `pacemaker-NAME metadata` works. Each prints the options of that Pacemaker daemon."""
 CRM_VERSION = "CRM Version: 2.1.5 (a3f44794f94)"
 """The output of `pacemaker-controld version`, which crmsh reads to learn which features it may use."""
 
