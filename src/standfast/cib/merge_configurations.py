@@ -170,9 +170,9 @@ def _side_that_changed(
 
 
 class _ThreeWayMerge:
-    def __init__(self, turned: frozenset[str], *, is_first_final: bool = False) -> None:
+    def __init__(self, reversed_conflicts: frozenset[str], *, is_first_final: bool = False) -> None:
         self.conflicts: dict[str, Conflict] = {}
-        self._reversed_conflicts = turned
+        self._reversed_conflicts = reversed_conflicts
         self._is_first_final = is_first_final
 
     def _record_conflict(self, item_name: str, kept_value: str = "", lost_value: str = "", *, is_of_first: bool = False) -> bool:

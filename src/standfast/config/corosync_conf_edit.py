@@ -63,13 +63,13 @@ def set_value(text: str, path: str, value: str | None) -> str:
     return "\n".join([*lines[:at], *(_section_indentation(section, lines) + line for line in new), *lines[at:]])
 
 
-def _find_section(tree: Section, steps: list[str], path: str) -> tuple[Section, str | None]:
-    """Find the corosync.conf section that the nested section names `steps` lead to, and return (section, None).
+def _find_section(tree: Section, section_names: list[str], path: str) -> tuple[Section, str | None]:
+    """Find the corosync.conf section at the path `section_names`, outermost name first, and return (section, None).
 
     If only the innermost section is missing, return (its parent section, the missing name), so that the caller can create it.
     """
     section = tree
-    for depth, step in enumerate(steps):
+    for depth, step in enumerate(section_names):
         match = _PATH_COMPONENT.fullmatch(step)
         if match is None:
             remedy = "for example, nodelist.node[0].name"
@@ -81,7 +81,7 @@ def _find_section(tree: Section, steps: list[str], path: str) -> tuple[Section, 
         position = int(number or 0)
         if position < len(found):
             section = found[position]
-        elif position == len(found) and depth == len(steps) - 1:
+        elif position == len(found) and depth == len(section_names) - 1:
             return section, name
         else:
             raise Refused(error("config.path", f"there is no {step} in {section.name or 'the file'}", path))

@@ -79,15 +79,15 @@ def _without_actions(graph: Graph, action_ids: Collection[int]) -> Graph:
     return replace(graph, actions=tuple(action for action in graph.actions if action.id not in action_ids))
 
 
-def _blocked_actions(graph: Graph, ids: set[int]) -> set[int]:
-    """Return the ids of all actions that must wait if the actions `ids` must wait.
+def _blocked_actions(graph: Graph, waiting_action_ids: set[int]) -> set[int]:
+    """Return the ids of all actions that must wait if the actions `waiting_action_ids` must wait.
 
-    The result includes `ids` and every action that depends on them. If one operation of a resource must wait, all its
+    The result includes those actions and every action that depends on them. If one operation of a resource must wait, all its
     operations wait. Otherwise a resource could be stopped for a move, while its start waits for a host that never becomes
     reachable.
     """
     operations = [action for action in graph.actions if _is_resource_operation(action)]
-    waits = _with_dependents(graph, ids)
+    waits = _with_dependents(graph, waiting_action_ids)
     while True:
         moved = {_primitive_id(action) for action in operations if action.id in waits} - {""}
         whole = {action.id for action in operations if _primitive_id(action) in moved}

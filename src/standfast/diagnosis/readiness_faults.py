@@ -157,8 +157,8 @@ def port_faults(result: ResourceResult, active_result: ResourceResult, node: str
 def validation_difference(result: ResourceResult, active_result: ResourceResult, node: str) -> Iterator[Fault]:
     """Yield a fault if the agent's `validate-all` action fails on the standby `node`.
 
-    Some agents fail that action on every host. So a failure is ignored if the resource's active node has always had the same
-    one.
+    Some agents fail that action on every host. So a failure is ignored if the active node has had the same failure ever since
+    the resource started there.
     """
     if not result.validation_rc or active_result.validation_rc is None:
         return

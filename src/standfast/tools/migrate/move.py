@@ -242,8 +242,8 @@ class Move:
             time.sleep(POLL_S)
 
 
-def _waiting_message(what: str, names: list[str]) -> str:
-    return f"{what} to end: {', '.join(names)}" if names else ""
+def _waiting_message(plural_noun: str, names: list[str]) -> str:
+    return f"{plural_noun} to end: {', '.join(names)}" if names else ""
 
 
 def _saved_cib() -> Element:
