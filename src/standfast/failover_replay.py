@@ -1,6 +1,6 @@
 """Replays a recorded failover in the simulator for `crm history replay`, optionally with one setting changed.
 
-This module belongs to no package because it connects several: the history, the simulator, and this host's name resolution.
+This module is at the top level because it needs several packages: the history, the simulator and host name resolution.
 """
 
 from __future__ import annotations
@@ -32,9 +32,10 @@ ADJUSTED_TIMING_MS_MAX = 60_000
 def replay_failover(
     conf: str, root: etree._Element, entries: Sequence[Entry], failover: Failover, change: str
 ) -> tuple[str, dict[str, Any]]:
-    """Simulate a recorded failover as it was and with `change`, the value of --with. Return the report as text and as JSON.
+    """Simulate a recorded failover twice: with the original settings, and with the setting that `change` names.
 
-    Raise Refused if the change is not one that can be replayed.
+    `change` is the value of the option --with, such as `timeout=2s`. If it is empty, only the first simulation runs. Return
+    the report as text and as JSON. Raise Refused if `change` is not supported.
     """
     name, has_time, time_text = change.partition("=")
     time_ms = (parse_ms(time_text) or 0) if has_time else DEFAULT_FENCING_DURATION_MS if name == "fencing" else 0
@@ -67,10 +68,11 @@ def _cluster_of(conf: str, root: etree._Element) -> RehearsedCluster:
 
 
 def _with_changed_timing(conf: str, root: etree._Element, resource: str, name: str, time_ms: int) -> tuple[str, etree._Element]:
-    """Return corosync.conf and the CIB with one timing changed.
+    """Return corosync.conf and the CIB with the setting `name` changed to `time_ms`. `name` is one of:
 
-    `timeout` sets both limits of the failure detector's timeout, `token` only `totem.token`, and `monitor` the monitor
-    interval.
+    - "token", which sets `totem.token`, the upper limit of the failure detector's timeout;
+    - "timeout", which sets both the upper and the lower limit;
+    - "monitor", which sets the monitor interval of `resource`.
     """
     if name != "monitor":
         conf = set_value(conf, "totem.token", str(time_ms))
@@ -81,5 +83,6 @@ def _with_changed_timing(conf: str, root: etree._Element, resource: str, name: s
     if not monitors:
         raise Refused(error("replay.no-monitor", f"{resource} has no monitor of its own"))
     for number, op in enumerate(monitors):
-        op.set("interval", f"{time_ms + number}ms")  # Add `number`, because a resource's monitors need distinct intervals.
+        # Two monitors of one resource must not have the same interval, so each gets 1 ms more than the previous one.
+        op.set("interval", f"{time_ms + number}ms")
     return conf, copy

@@ -74,7 +74,7 @@ def test_the_address_and_the_service_of_a_crashed_host_start_elsewhere() -> None
         assert max(crash_each_host(hosts)) < (15 if machines.is_accelerated() else EMULATED_S)
 
 
-def test_pacemaker_with_sbd_recovers_from_a_crash_on_the_same_machines() -> None:
+def test_original_pacemaker_and_sbd_recover_from_a_host_crash_as_a_baseline() -> None:
     with Machines(2, (), PACEMAKER) as hosts:
         plug_in_a_disk(hosts)
         settings = COROSYNC_CONF + "".join(NODE.format(host) for host in hosts.all()) + "}\n"

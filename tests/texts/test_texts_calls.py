@@ -78,7 +78,7 @@ def _same(one: Said, other: Said) -> bool:
 
 
 @pytest.mark.parametrize(("prefix", "least"), [("", 800), ("crm_", 250)])
-def test_recorded_output_of_the_original_tools_covers_exactly_the_listed_commands(prefix: str, least: int) -> None:
+def test_each_command_under_test_has_one_recorded_output_from_the_original_tools(prefix: str, least: int) -> None:
     lines = [line for heading in calls(prefix).values() for line in heading]
     assert len(lines) == len(set(lines)) > least
     for answers in ORIGINALS[prefix]:
@@ -86,7 +86,7 @@ def test_recorded_output_of_the_original_tools_covers_exactly_the_listed_command
 
 
 @pytest.mark.parametrize("prefix", VERSIONS)
-def test_each_listed_difference_from_the_original_tools_still_exists_and_is_explained(prefix: str) -> None:
+def test_commands_listed_as_differing_from_the_original_tools_still_differ_and_have_a_reason(prefix: str) -> None:
     answers = ORIGINALS[prefix]
     assert [line for line, ours in DIFFERENT[prefix].items() if any(_same(ours, said[line]) for said in answers)] == []
     assert re.match(r"# \S.*\n", (HERE / f"{prefix}calls_differ.txt").read_text())

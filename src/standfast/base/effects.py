@@ -1,5 +1,6 @@
-"""Events and effects that are shared by the I/O-free state machines. The log effect `LogReport` is in report.py, which tools
-also import.
+"""The inputs (events) and outputs (effects) that several of Standfast's I/O-free state machines have in common.
+
+The effect `LogReport` is in report.py instead, because the command-line tools import it too.
 """
 
 from __future__ import annotations
@@ -17,20 +18,22 @@ class SetTimer:
 
 @dataclass(frozen=True, slots=True)
 class TimerFired:
-    """The timer `name` has fired. Firing early is harmless, but firing late is taken as a sign that the process was paused."""
+    """Reports that the timer `name` has fired.
+
+    A timer may fire early without harm. If it fires late, the receiver assumes that the process was paused.
+    """
 
     name: str = ""
 
 
 @dataclass(frozen=True, slots=True)
 class ThirdVoteAnswer:
-    """The answer of the quorum device, which breaks the tie between two nodes.
+    """The answer of the quorum device, which breaks the tie between two nodes by voting for one of them.
 
-    The device's vote lets this node run resources from `from_us` to `until_us`. If `until_us` is 0, this node has no vote.
-
-    - `is_first` means that the other node cannot have had the vote since the two nodes lost contact. In that case, this node
-      may keep its running resources even before `from_us`.
-    - `is_lost` means that the device has voted against this node, as opposed to not answering.
+    - From `from_us` to `until_us`, this node has the vote and may run resources. If `until_us` is 0, it has no vote.
+    - `is_first` means that the other node has never had the vote since the two lost contact. This node may then keep its
+      running resources even before `from_us`.
+    - `is_lost` means that the device has voted against this node. It is False if the device has merely not answered.
     """
 
     until_us: int

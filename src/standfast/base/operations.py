@@ -94,10 +94,10 @@ class Request:
 
     - `parameters` reach the agent as OCF_RESKEY_name, and `meta` as OCF_RESKEY_CRM_meta_name. Both are sorted by name.
     - A positive `interval_ms` makes the operation recur until it is cancelled. Only changed results are then reported.
-    - `handover` means that the cluster has just confirmed the resource's stop on its previous node. A built-in agent then need
-      not check whether another host has the address.
-    - `is_restart` means that a start on the same node follows this stop.
-    - `successor` is the id of the node that starts a failover IP directly after this stop, or 0
+    - `handover`, on a start, means that the resource has just been stopped on its previous node. The built-in failover IP
+      agent then need not check whether another host has the address.
+    - `is_restart`, on a stop, means that a start on the same node follows.
+    - `successor`, on the stop of a failover IP, is the id of the node that starts the IP directly afterwards, or 0
       (agents/ip/direct_handover.py).
     """
 
@@ -127,11 +127,13 @@ class Request:
 
 @dataclass(frozen=True, slots=True)
 class RunAgent:
-    """Start the program argv[0] (an absolute path) in its own process group, with exactly this environment and standard input.
+    """A request to start an agent's process, in its own process group and with exactly this environment and standard input.
 
-    `resource` and `deadline_us` are recorded so that a restarted manager can take the process over. Secrets (`lrm://`) are
-    looked up for `secrets_of`, or for `resource` if that is empty. The `run` id shows who started the process: the executor
-    counts up from 1, fencing counts down from -1, and health checks start at FIRST_CHECK_RUN_ID.
+    - `argv[0]` is the absolute path of the program.
+    - `resource` and `deadline_us` are recorded, so that a restarted manager can adopt the running process.
+    - `secrets_of` names the resource whose secret parameters (`lrm://`) are filled in. If it is empty, `resource` is used.
+    - `run` identifies this execution. Resource operations count up from 1, fencing counts down from -1, and health checks
+      start at FIRST_CHECK_RUN_ID.
     """
 
     run: int
@@ -174,8 +176,9 @@ class AgentExited:
 
 @dataclass(frozen=True, slots=True)
 class RunNativeOperation:
-    """Pass the operation to the native agent for its resource type. NativeOperationDone answers it, possibly after the request's
-    timeout.
+    """A request to run an operation in a built-in (native) resource agent, without starting a process.
+
+    The reply is NativeOperationDone, which may arrive after the operation's timeout.
     """
 
     run: int
@@ -197,8 +200,8 @@ class CancelNativeOperation:
 class NativeOperationDone:
     """The result of an operation of a built-in (native) agent. A `status` other than DONE means that the agent did not answer.
 
-    A successful stop of a failover IP has a `reason` only if the IP was already absent. The cluster does not treat such a stop
-    as a handover, so the next node still checks whether another host has the IP.
+    A successful stop of a failover IP has a `reason` only if the IP was already absent. Another host may have the IP in that
+    case, so the next node checks for that before it adds the IP.
     """
 
     run: int
@@ -209,8 +212,9 @@ class NativeOperationDone:
 
 @dataclass(frozen=True, slots=True)
 class NativeResourceChanged:
-    """A native agent has noticed, outside any operation, that the resource's state changed. `rc` is what a monitor would
-    return.
+    """Reports that a built-in (native) agent has noticed a change of its resource's state between operations.
+
+    `rc` is the exit code that a monitor would now return.
     """
 
     resource: str
@@ -220,7 +224,10 @@ class NativeResourceChanged:
 
 @dataclass(frozen=True, slots=True)
 class StartMayBeRetried:
-    """A failover IP or remote connection that failed to start on this node can be tried again. `reason` says what has changed."""
+    """Reports that the cause of a failed start on this node is gone, so the cluster may try the start again.
+
+    `resource` is a failover IP or a connection to a remote node. `reason` says what has changed.
+    """
 
     resource: str
     reason: str

@@ -1,4 +1,6 @@
-"""Renders the fencing history and the tickets as text and XML, for the status and for their own commands.
+"""Renders the fencing history and the cluster tickets as text and XML, in Pacemaker's format.
+
+The cluster status uses this output, and so do the commands that show only the history or the tickets.
 
 The history is worded as in lib/fencing/st_output.c of Pacemaker 2.1.5. Its records come from the API requests `status` and
 `fence.history` (api/api_protocol.py).
@@ -97,7 +99,7 @@ class Ticket(NamedTuple):
 
     @property
     def standby(self) -> bool:
-        """Return True if the resources that depend on the ticket must be stopped gracefully."""
+        """Return True if the ticket is in standby: the resources that depend on it must be stopped gracefully."""
         return is_true(self.state.get("standby", "false"))
 
 

@@ -65,10 +65,10 @@ from standfast.remote.remote_effects import (
 )
 
 RESULT_BATCHING_QUEUE_DEPTH_FACTOR = QUEUE_DEPTH_FACTOR // 2
-"""A busy node may hold back its operation results, in order to report several in one message.
+"""Decides when a node is busy enough to hold back its operation results and report several in one message.
 
-A node is that busy while its queue is longer than this factor times the number of operations that it runs at once. The delay
-costs nothing, because the coordinator sends no new commands to a node whose queue is that full.
+The node batches results while its pending operations exceed this factor times the number that it may run in parallel. The
+delay costs nothing, because the coordinator sends no new commands to a node with so many pending operations.
 """
 
 
@@ -86,12 +86,14 @@ def failback_delay_s(since_last_rejoin_s: int) -> int:
 
 
 class LocalNode:
-    """Executes commands on this node, reports its status, and shuts it down cleanly.
+    """Executes the coordinator's commands on this node, reports this node's status, and shuts this node down cleanly.
 
     The node goes from running to stopping (while its resources move away) to stopped (`is_stopped`), and never back.
 
-    Invariants: repeated stop requests do not make the node leave while other nodes would start resources that still run here.
-    Unmanaged resources stay up unless this node was fenced.
+    Invariants:
+
+    - A repeated stop request does not make the node leave while other nodes would start resources that still run here.
+    - Unmanaged resources stay up unless this node was fenced.
     """
 
     def __init__(
@@ -120,7 +122,10 @@ class LocalNode:
         self._previous_partition_size = 1
         self._returned_us: int | None = None
         self._stale_keys: frozenset[str] = frozenset()
-        """The transition keys and fencing job ids that were pending when this node lost contact with the cluster."""
+        """The ids of the operations (their transition keys) and fencing jobs that were pending when this node lost contact.
+
+        The other nodes may have acted since then, so such work must not start any more.
+        """
 
         self._keeper_policy = KeeperClusterSettings(is_allowed=False)
         self.ignores_quorum = False
@@ -139,7 +144,8 @@ class LocalNode:
         match event:
             case Result():
                 self._on_operation_result(event)
-            # These starts waited in the executor's queue, so check that this node is still a member before they run.
+            # These starts waited in the executor's queue, and the cluster may have moved on in the meantime.
+            # Run them only after confirming that this node is still a member.
             case DelayedStartsDropped(requests):
                 for request in requests:
                     if self.managers.view is not None and request.transition_key not in self._stale_keys:
@@ -221,9 +227,9 @@ class LocalNode:
             self._out.log(notice("controller.may-start", f"{resource} may run on this node again: {reason}"))
 
     def broadcast_wall_clock_if_due(self) -> None:
-        """Send this node's wall-clock time to the other nodes when it is due.
+        """Send this node's wall-clock time to the other nodes if the next report is due, so that they can detect clock skew.
 
-        The time travels in a no-op CIB change, which every release accepts.
+        The time is attached to a CIB change that changes nothing, because older releases accept such a message too.
         """
         own = self.identity
         now = self._out.now
@@ -245,7 +251,7 @@ class LocalNode:
         self._policy_read_from = read_from
         self.ignores_quorum = cib_queries.may_start_resources_without_quorum(cib.root)
         policy = address_keeper_settings(cib.root)
-        # An unsynchronized CIB may be outdated, so it must not change which addresses count as unmanaged.
+        # Until the CIB is synchronized it may be outdated, so keep the previous unmanaged addresses and groups.
         if not self._replica.is_synced:
             policy = replace(self._keeper_policy, is_allowed=policy.is_allowed)
         if policy != self._keeper_policy:
@@ -258,7 +264,9 @@ class LocalNode:
     # ---- Commands from the coordinator ----
 
     def on_command(self, sender: NodeId, order: Order) -> None:
-        """Handle a delivered command. Every node receives it, but only the target node executes it."""
+        """Handle a command that was broadcast to all nodes, such as an operation or a fencing job. Only its target executes
+        it.
+        """
         local = self.identity.id
         if isinstance(order, RunFencing):
             self._fencing.on_job_assigned(order)
@@ -290,10 +298,10 @@ class LocalNode:
                 self._out.add(CancelUnstartedFencingJob(name, reason))
 
     def _expect_handover(self, stop: Request) -> None:
-        """Prepare this node to take a failover IP over directly from the node that is about to run the operation `stop`.
+        """Prepare this node to take over a failover IP as soon as the current holder has stopped it.
 
-        This is safe even if `stop` is outdated and never runs. The address is added only on a signal from its old holder, and
-        no such signal would then be sent.
+        `stop` is the holder's stop operation. Preparing is safe even if that operation is outdated and never runs, because
+        this node adds the address only after a signal from the holder.
         """
         self._out.add(RunIpOperation(0, stop.resource, "expect-handover", stop.parameters, 0, handover_key=stop.transition_key))
 
@@ -340,7 +348,7 @@ class LocalNode:
     # ---- Losing contact and rejoining ----
 
     def on_view_installed(self, view: View, *, quorate: bool, coordinated: bool) -> None:
-        """Determine from a new membership (`view`) whether this node was out of contact with the other members.
+        """Record whether a new membership, `view`, shows that this node was out of contact with the other members.
 
         `coordinated` is True if this node was the coordinator before the membership changed.
         """
@@ -356,8 +364,8 @@ class LocalNode:
         elif self._was_stalled or not quorate:
             self._mark_pending_as_stale()
 
-        # When partitions merge, record whether this node is the one that rejoins, which delays services moving back to it.
-        # A node rejoins if the others formed a membership without it, and its side has at most half of the new members.
+        # After partitions merge, services move back to a rejoining node only after a delay.
+        # This node counts as rejoining if the others had a membership without it, and its side is no majority now.
         if last is not None and view.transitional is not None and view.came_from is not None:
             is_minority = 2 * len(view.transitional) <= len(view.members)
             self._has_rejoined |= is_minority and any(former != last.id for former in view.came_from)
@@ -380,10 +388,10 @@ class LocalNode:
             self._previous_partition_size = max(1, self._previous_partition_size)
 
     def on_excluded_from_cluster(self, *, coordinated: bool = False) -> None:
-        """Record that the other nodes may have acted without this node.
+        """Record that the cluster excluded this node for a while, so the other nodes may have acted without it.
 
-        Pending fencing requests from local clients are answered with a failure, unless this node was the coordinator
-        (`coordinated`).
+        Local clients that wait for a fencing result get a failure reply. They keep waiting if `coordinated` is True, which
+        means that this node was the coordinator.
         """
         self._was_out_of_contact = True
         self._mark_pending_as_stale()
@@ -400,8 +408,10 @@ class LocalNode:
         self.remote.save_attributes_before_cib_sync()
 
     def announce_presence(self) -> None:
-        """Write this node's state and operation history into the CIB that the members have just chosen, and announce that its
-        manager has joined.
+        """Announce to the other nodes that this manager has joined, and add this node's state and operation history to the
+        CIB.
+
+        Called after the members have agreed on a CIB.
         """
         own = self.identity
         cib = self._replica.cib
@@ -440,7 +450,7 @@ class LocalNode:
             own.name, own.level, __version__, own.at_a_time, own.boot, fenced, jobs, self._previous_partition_size
         )
         self._out.propose(records, event=present, expected=True)
-        # Repeat the shutdown request, because another node's CIB, which lacks it, may have replaced the local one.
+        # Request the shutdown again: the members may have agreed on a CIB that lacks this node's earlier request.
         if self._is_stopping:
             self._request_shutdown()
 
@@ -463,7 +473,7 @@ class LocalNode:
         if is_mine:
             self.attributes.on_local_cib_change_applied(root)
         is_lost = is_status and self.attributes.is_online_state_removed(root, change)
-        # A node that the cluster has marked as absent must not restore its own state.
+        # Restore this node's deleted status, unless the cluster deleted it because it considers this node absent.
         if is_lost and self.identity.id in self.managers.present_node_ids:
             self._out.propose(
                 (*self._own_state_operations(), *self.attributes.operations_to_restore_attributes(root, forgets_failures=False))
@@ -500,7 +510,7 @@ class LocalNode:
     def stop_with_engine(self) -> None:
         """Begin this node's shutdown because the cluster engine is stopping. Do nothing if the shutdown has begun already.
 
-        This differs from `terminate`, where a repeated call can make the node leave without waiting for its resources.
+        Unlike a second call of `terminate`, a second call of this method never forces the node to leave at once.
         """
         if not self._is_stopping:
             self._begin_node_shutdown(again=False)
@@ -541,9 +551,7 @@ class LocalNode:
         self._exit(0, notice("controller.stopped", "stopped"))
 
     def on_engine_lost(self) -> None:
-        """Handle the loss of the cluster engine: exit at once if this manager is shutting down and has never joined the
-        cluster.
-        """
+        """Exit at once on losing the cluster engine, if this manager is shutting down and has never joined the cluster."""
         if self._is_stopping and not self._has_announced:
             self._release_addresses("this node has left the cluster")
             self._exit(0, notice("controller.stopped", "stopped; the engine exited first"))

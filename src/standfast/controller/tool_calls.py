@@ -1,11 +1,13 @@
-"""Implements the `tool.call` verb, which answers simple tool commands inside the manager.
+"""Answers simple calls of command-line tools, such as crm_attribute, inside the manager (the API verb `tool.call`).
 
-Agents run tools such as crm_attribute in every monitor, and this verb saves the cost of starting Python for each call. The C
-client (packaging/tool_client.c) sends the command line and prints the reply. The manager refuses any call that is not simple.
-After a refusal or any error, the client runs the Python tool, even if the change was already applied. Only idempotent calls
-may therefore be handled here.
+Resource agents run such tools in every monitor, and starting Python for each call would be slow. Instead, a small C program
+(packaging/tool_client.c) sends the command line to the manager and prints the reply.
 
-The tools in tools/ define the behaviour, and tests/unit/controller/test_tool_calls.py checks that both agree.
+The manager refuses any call that is not simple. After a refusal or any error, the C program runs the tool's full Python
+implementation, even if the change was already applied. Only idempotent calls may therefore be handled here.
+
+The Python tools in tools/ define the behaviour, and tests/unit/controller/test_tool_calls.py checks that this module agrees
+with them.
 """
 
 from __future__ import annotations
@@ -44,9 +46,9 @@ from standfast.controller.tool_requests import ApiRequest
 
 ARGUMENTS_MAX = 32
 SEARCHED_STATUS_BYTES_MAX = 1 << 18
-"""The largest cluster status that the manager searches for a resource: about 800 resources, parsed in 2 ms.
+"""The largest cluster status, in bytes, for which the manager itself answers `crm_resource --locate`.
 
-For a larger cluster the Python tool does the search, so that the manager is not blocked.
+That is about 800 resources, parsed in 2 ms. A larger status would block the manager, so the Python tool handles it.
 """
 RENDERED_STATUS_BYTES_MAX = 1 << 16
 """The largest cluster status that the manager renders as crm_mon XML: about 150 resources, which takes 12 ms."""
@@ -83,7 +85,7 @@ _VALUE_OPTIONS = {
 }  # fmt: skip
 """For each tool, maps every spelling of an option that takes a value to the option's canonical name."""
 _OPTIONAL_VALUE_OPTIONS = {"crm_attribute": ("-p", "--promotion")}
-"""Options whose value may be omitted. The value then defaults to the resource of the calling agent."""
+"""The options of each tool that may be given without a value. The value is then the id of the calling agent's resource."""
 _FLAG_OPTIONS = {
     "crm_attribute": _option_spellings(query="-G --query --get-value", delete="-D --delete --delete-attr", quiet="-q -Q --quiet"),
     "crm_master": _option_spellings(query="-G --query --get-value", delete="-D --delete --delete-attr", quiet="-q -Q --quiet"),
@@ -97,10 +99,10 @@ _FLAG_OPTIONS = {
 
 @dataclass(frozen=True, slots=True)
 class _ToolCommandLine:
-    """A parsed command line of `tool`.
+    """The parsed command line of a tool such as crm_attribute.
 
-    `node` and `resource` identify the calling agent, and are empty if the caller is not an agent. `cib`, if set, is XML to use
-    instead of the live CIB.
+    If a resource agent called the tool, `node` and `resource` are the agent's node and resource. Otherwise both are empty.
+    `cib`, if set, is XML to use instead of the live CIB.
     """
 
     words: list[str]
@@ -179,8 +181,8 @@ def _run_crm_attribute(request: ApiRequest, call: _ToolCommandLine) -> None:
     action = _requested_action(call, "query")
     if action != "query":
         if section != "status" and (action == "delete" or call.tool == "crm_master"):
-            # Leave two kinds of change to permanent attributes to the Python tool, because their output is special.
-            # A deletion prints an extra message, and crm_master prints its messages under another tool's name.
+            # The Python tool must delete permanent attributes, because it prints an extra message then.
+            # It must also make the permanent changes of crm_master, whose messages carry another tool's name.
             raise _unsupported_call()
         if section == "crm_config" and len(names_of_option(name)) > 1:
             # This cluster option also has a legacy name.
@@ -326,7 +328,7 @@ def _parse_supplied_cib(xml: str) -> Cib:
 
 def _run_cibadmin(request: ApiRequest, call: _ToolCommandLine) -> None:
     """Handle `cibadmin --query`, which prints the CIB or a part of it."""
-    # cibadmin has no scope "all", so let the Python tool report the error.
+    # Leave `--scope all` to the Python tool, which reports it as an error.
     if "query" not in call.options or call.option("scope") == "all":
         raise _unsupported_call()
     try:
@@ -417,7 +419,10 @@ def _attribute_values(request: ApiRequest, attribute: _Attribute) -> list[str]:
 
 
 def _attribute_exists(request: ApiRequest, attribute: _Attribute) -> bool:
-    """Return True if the attribute exists. Raise Refused if it or its set has an XML id that the tools would not generate."""
+    """Return True if the attribute exists in the CIB.
+
+    Raise Refused if the attribute or its set has a custom XML id, because only the Python tool handles such ids.
+    """
     sets = _attribute_sets(request, attribute.place)
     set_id = attribute.place.set_id
     ids = set()

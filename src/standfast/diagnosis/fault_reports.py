@@ -22,7 +22,10 @@ MINUTE_MS = 60_000
 NETWORK_FAULTS_SHOWN_MAX = 10
 """The maximum number of network faults shown. One failed switch can cause a fault for every node and link."""
 CLOCK_SKEW_WARNING_S = 60
-"""The clock skew that is reported. Message delays add seconds of error, and unsynchronised clocks drift this far within weeks."""
+"""The smallest difference between the nodes' clocks that causes a warning.
+
+Message delays make the measurement wrong by a few seconds. Unsynchronised clocks drift a minute apart within weeks.
+"""
 SET_CLOCKS_REMEDY = "date shows which clock is wrong; there: timedatectl set-ntp true, or chronyc makestep"
 SLOW_OPERATION_WARNING_S = 10
 OP_STATUS_PENDING = -1
@@ -62,8 +65,9 @@ def absent_node_ids_by_address(engine: Engine) -> dict[str, str]:
 
 
 class PartitionCause(NamedTuple):
-    """A known cause that separates `nodes` from this node although their hosts are up. If `are_members` is True, those nodes
-    are still cluster members and their votes still count.
+    """A known reason, such as a firewall, why this node has lost contact with `nodes` although their hosts are up.
+
+    If `are_members` is True, those nodes are still cluster members and their votes still count.
     """
 
     ids: tuple[str, ...]
@@ -77,8 +81,8 @@ class PartitionCause(NamedTuple):
 def partition_causes(status: Mapping[str, Any], engine: Engine) -> Iterator[PartitionCause]:
     """Yield the known reasons why other nodes are out of contact: a stopped manager, a different key or port, or a firewall.
 
-    The reasons come from the cluster engine's list of faults, and from the manager's reply to `network.look` in
-    `engine["wire"]`.
+    The evidence is the cluster engine's list of faults, and what the manager saw of this host's traffic and firewall. The
+    latter is in `engine["wire"]`, the reply to the API verb `network.look`.
     """
     for name in status.get("without_manager") or ():
         why = f"its host is up and still votes; {UNSUPERVISED_SERVICES_TEXT}"
@@ -137,8 +141,9 @@ def _open_firewall_port_advice(commands: Sequence[str], port: object) -> Advice:
 
 
 def _copy_file_advice(file: str, hosts: Collection[str], *, is_quorate: bool) -> Advice:
-    """Return the advice to copy a file from the side with quorum to the other side. `hosts` are the addresses whose file
-    differs.
+    """Return the advice to copy `file` from the partition with quorum to the nodes without quorum.
+
+    `hosts` are the addresses of the nodes whose file differs from the local one.
     """
     outcome = "the nodes meet again; services that run on a restarted node stop there"
     places = {host: f"[{host}]:{file}" if ":" in host else f"{host}:{file}" for host in hosts}
@@ -160,14 +165,17 @@ def quorum_policy(status: Mapping[str, Any]) -> str:
 
 
 def fault_reports(engine: Engine, nodes: Mapping[str, str], policy: str = "") -> tuple[Report, ...]:
-    """Convert the engine's faults to reports. `nodes` has the node names by id, and `policy` is the no-quorum-policy."""
+    """Return a report for each network fault that the cluster engine has found, up to NETWORK_FAULTS_SHOWN_MAX.
+
+    `nodes` maps node ids to names, and `policy` is the value of no-quorum-policy.
+    """
     faults = engine_network_faults(engine)
     names = {_peer_name_in_engine_messages(peer): nodes.get(str(peer["node"]), "") for peer in (engine or {}).get("peers", ())}
     known = {called: name for called, name in names.items() if called and name and name != called}
     shown = [_report_with_node_names(each, known) for each in faults[:NETWORK_FAULTS_SHOWN_MAX]]
     # Reword the report of lost quorum, because the engine's text assumes that services stop without quorum.
     if policy == "ignore":
-        # The usual remedy is to start the missing nodes, which does not help if a node's software release is too old.
+        # Starting the missing nodes does not help if one runs too old a release, so keep the engine's remedy then.
         is_too_old = any(each["code"] == "links.old-release" for each in faults)
         remedy = "to have a spare node again, start the missing ones"
         shown = [
@@ -210,8 +218,8 @@ def disk_fault_reports(status: Mapping[str, Any]) -> tuple[Report, ...]:
 def unwritable_disk_join_report(status: Mapping[str, Any]) -> tuple[Report, ...]:
     """Return a report if this node cannot join the cluster because its disk is unwritable.
 
-    The cluster engine must save each membership's number to disk before it can join. Until it can, the rest of this node's
-    status is stale.
+    The cluster engine must save a membership's number to disk before it joins that membership. While the node cannot join, the
+    rest of its status is outdated.
     """
     node, without = status.get("local_node"), status.get("without_journal", {})
     if node not in without or status["local_state"] != "disconnected":
@@ -228,7 +236,7 @@ def _peer_name_in_engine_messages(peer: Mapping[str, Any]) -> str:
 
 def _report_with_node_names(fault: Fault, names: Mapping[str, str]) -> Report:
     what, why, remedy = _fault_headline(fault), str(fault["why"]), str(fault["remedy"])
-    # Every address in this fault's text stands for a node, so replace all of them with node names.
+    # The report of lost quorum uses addresses only to name nodes, so replace every address with the node's name.
     if fault["code"] == "quorum.none":
         what, why, remedy = (_replace_engine_node_names(text, names, 0) for text in (what, why, remedy))
     # Replace only the first occurrence of a node's address with the node's name.
@@ -239,9 +247,10 @@ def _report_with_node_names(fault: Fault, names: Mapping[str, str]) -> Report:
 
 
 def _replace_engine_node_names(text: str, names: Mapping[str, str], count: int) -> str:
-    """Return `text` with the cluster engine's labels for nodes replaced by the node names in the CIB.
+    """Replace each node's address or corosync.conf name in a message of the cluster engine with the node's name in the CIB.
 
-    `names` maps each label to its node name. Each label is replaced at most `count` times, or everywhere if `count` is 0.
+    `names` maps what the engine calls a node to its name in the CIB. Each is replaced at most `count` times, or everywhere if
+    `count` is 0.
     """
     for called, name in names.items():
         text = re.sub(rf"(?<![\w.:-]){re.escape(called)}(?![\w-]|[.:]\w)", name.replace("\\", ""), text, count=count)

@@ -1,6 +1,6 @@
-"""Lists and runs this host's fence agents for the tools, to fetch their meta-data or validate parameters.
+"""Lists the fence agents on this host, and runs them for the command-line tools to get meta-data or validate parameters.
 
-Does not own: the cluster's devices, and when one is used (fencing/).
+The fencing of nodes, and the choice of a fence device, are in fencing/.
 """
 
 from __future__ import annotations
@@ -21,8 +21,9 @@ from standfast.host import installed_agents
 SBIN = "/usr/sbin"
 TIMEOUT_S = 20.0
 DUMMY_FENCE_TARGET = "node1"
-"""A dummy target, because some agents validate parameters only if a target is given. Pacemaker's fencing library does the
-same.
+"""The made-up node name that is passed to a fence agent as its target when its parameters are validated.
+
+Some agents validate only if a target is given. Pacemaker's fencing library does the same.
 """
 
 
@@ -64,8 +65,9 @@ def run_agent_action(agent: str, action: str, parameters: Mapping[str, str], tim
 
 
 def check(agent: str, parameters: Mapping[str, str], timeout_s: float = TIMEOUT_S) -> AgentOutput:
-    """Run the agent's `validate-all` action on the parameters. Those that are meant for the cluster (pcmk_*, provides) are
-    left out.
+    """Validate a fence device's parameters by running the `validate-all` action of its agent.
+
+    The parameters that are meant for the cluster (pcmk_*, provides) are not passed to the agent.
     """
     if is_cluster_glue_plugin(agent):
         metadata(agent)
@@ -80,8 +82,9 @@ def check(agent: str, parameters: Mapping[str, str], timeout_s: float = TIMEOUT_
 
 
 def _agent_path(agent: str) -> str:
-    """Return the fence agent's path. Standfast's own agents are next to its Python interpreter, and take precedence over
-    /usr/sbin.
+    """Return the path of a fence agent.
+
+    Standfast's own agents are next to its Python interpreter, and take precedence over those in /usr/sbin.
     """
     own = Path(sys.executable).parent / agent
     return str(own) if agent in OWN_FENCE_AGENTS and own.exists() else f"{SBIN}/{agent}"

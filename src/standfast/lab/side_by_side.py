@@ -1,6 +1,7 @@
-"""Measurements for which all stacks run at the same time, so that the machine's other work affects them equally.
+"""Benchmarks several HA stacks while all of them are running, so that other load on the machine affects them equally.
 
-Each stack has its own hosts. Only the client of the stack whose turn it is sends requests.
+Each stack has its own hosts and its own test client. The stacks are measured in turn, and only the client of the stack being
+measured sends requests.
 """
 
 from __future__ import annotations
@@ -15,9 +16,10 @@ from standfast.lab.outage_measurements import BusyHost, Rig
 from standfast.lab.timed_cut import evenly_spread_fractions
 
 FAULTS_IN_TURNS = ("move", "cut")
-"""The faults for which the benchmark runs all HA stacks at once and tests them in turn.
+"""The benchmark scenarios that are measured while all HA stacks run, on one stack after the other.
 
-Only these tests also include the stacks that are tuned for fast failover, because tuning has little effect on the others.
+"move" moves the failover IP by command, and "cut" disconnects the host that has it. The stacks that are tuned for fast
+failover take part only in these scenarios, because tuning has little effect on other scenarios.
 """
 
 Log = Callable[[str], None]
@@ -46,7 +48,10 @@ def running_rigs(kinds: Sequence[type[Stack]], log: Log) -> Iterator[list[Rig]]:
 def outages_in_turns(
     rigs: Sequence[Rig], faults: Sequence[str], runs: int, log: Log
 ) -> Iterator[tuple[Stack, str, float | None]]:
-    """Inject each of `faults` `runs` times, into one stack after the other. Yield (stack, fault, outage in seconds)."""
+    """Measure the outage that each of `faults` causes in each HA stack, one stack at a time, and repeat that `runs` times.
+
+    Yield (stack, fault, outage in seconds).
+    """
     served_since_s = dict.fromkeys(rigs, time.monotonic())
     for run, fraction in enumerate(evenly_spread_fractions(runs), 1):
         for fault in faults:
@@ -72,8 +77,9 @@ class FalseFailovers:
 
 
 def count_false_failovers(rigs: Sequence[Rig], load: BusyHost, duration_s: float, log: Log) -> dict[str, FalseFailovers]:
-    """Let the busy loops of `load` compete with all stacks for `duration_s`, and return the false failovers of each stack by
-    its name.
+    """Overload the machine's CPUs for `duration_s`, and count the failovers that each HA stack makes although no host fails.
+
+    `load` runs the busy loops. The result maps each stack's name to its counts.
     """
     time.sleep(max(rig.stack.settle_s for rig in rigs))
     log(f"{load.loops} busy loops for {duration_s:g} s")

@@ -1,8 +1,8 @@
-"""The I/O of the SBD watcher: the watchdog device, one thread per disk and one for the manager. sbd/watcher.py makes the
-decisions.
+"""Does the I/O of the SBD daemon (the watcher): feeds the watchdog, reads the SBD disks and queries the cluster manager.
 
-Threads are used because a read can hang for minutes. All code is loaded before the watchdog is armed, because after that the
-main thread must never wait for a disk.
+sbd/watcher.py makes the decisions. A read can hang for minutes, so each disk and the manager get a thread of their own.
+
+Once the watchdog is armed, the main thread must never wait for a disk. All code is therefore imported before that.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ OnEvent = Callable[[Event], None]
 
 
 class WatcherHost:
-    """Runs the decision logic of the SBD daemon on an asyncio loop, until it is asked to stop or it resets the host."""
+    """Runs the SBD daemon's state machine (sbd/watcher.py) and performs its I/O, until the daemon stops or resets the host."""
 
     def __init__(
         self,
@@ -66,12 +66,11 @@ class WatcherHost:
         pid_file: Path,
         on_armed: Callable[[], None],
     ) -> None:
-        """Set up the I/O of the SBD daemon (the watcher).
+        """Set up the I/O of the SBD daemon.
 
-        - `header` is the header of the first readable disk.
+        - `header` is the header of the first readable SBD disk.
         - `reset_host` resets this host, and `on_armed` is called once the watchdog is running.
-        - `pid_file` is removed only on a clean exit. A leftover file tells the next watcher that the host should have been
-          reset.
+        - `pid_file` is removed only on a clean exit. A leftover file tells the next daemon that it replaces a crashed one.
         """
         self._rules = rules
         self._header = header
@@ -115,11 +114,10 @@ class WatcherHost:
                 engine.cancel()
 
     def _start_disk_readers(self, on_event: OnEvent) -> None:
-        """Start a thread for each SBD disk that reads this node's mailbox.
+        """Start one thread for each SBD disk, to read this node's mailbox on that disk.
 
         A disk that appears only after startup may hold an outdated fencing message, so the first message on such a disk is
-        ignored. No valid message is lost that way: a valid one is written to a majority of the disks, and is read from another
-        disk.
+        ignored. This loses no valid fencing message, because the sender writes it to a majority of the disks.
         """
 
         def keeps_old_fencing() -> bool:
@@ -132,9 +130,9 @@ class WatcherHost:
             threading.Thread(target=self._publish_disk_states, name="disks", daemon=True).start()
 
     def _publish_disk_states(self) -> None:
-        """Keep writing the disks' states to a file for the metrics exporter, which may not open disks.
+        """Keep writing the state of the SBD disks to a file, because the metrics exporter is not allowed to open the disks.
 
-        This runs in a thread, because the file system can hang too.
+        This runs in a thread, because a write to the file system can hang too.
         """
         inherit_main_thread_priority()
         while True:
@@ -210,7 +208,7 @@ class WatcherHost:
             self._ended.set_result(exit_code)
 
     def _on_engine_connected(self, _engine: asyncio.StreamWriter) -> None:
-        # Reset the membership to "unconfirmed", because the newly connected engine has not confirmed it yet.
+        # A newly connected cluster engine has not yet confirmed this node's membership, so discard any old confirmation.
         self._step_watcher(ConfirmedMembership())
 
 
@@ -226,8 +224,10 @@ class DiskReader:
     ) -> None:
         """Prepare to poll this node's mailbox on the SBD disk at `path`.
 
-        A disk whose timeouts differ from those in the header `expected` is not watched. `keeps_old_fencing` returns whether a
-        fencing message that is already on the disk at the first read must be reported.
+        The disk counts as failed if its timeouts differ from those in the header `expected`.
+
+        The first read may find an old fencing message. That message is reported if the callback `keeps_old_fencing` returns
+        True, and erased otherwise.
         """
         self._number = number
         self._path = path

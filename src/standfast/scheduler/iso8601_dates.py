@@ -91,7 +91,10 @@ def parse_date(text: str | None, utc_offset_s: int = 0) -> int | None:
 
 
 def utc_offset_of(text: str, utc_offset_s: int) -> int:
-    """Return the UTC offset in seconds of a date and time: its own zone if given, otherwise local time. A bare date is UTC."""
+    """Return the UTC offset, in seconds, that applies to the ISO 8601 date in `text`.
+
+    A time without a zone gets the local offset, `utc_offset_s`. A date without a time counts as UTC.
+    """
     if _parse_day(text) is None:
         return 0
     rest = text[len(_DATE_CHARACTERS.match(text).group()) :]  # type: ignore[union-attr]
@@ -125,7 +128,7 @@ def datetime_from_epoch(seconds: int) -> datetime:
 
 
 def date_spec_fields(now_s: int, utc_offset_s: int = 0) -> dict[str, int]:
-    """Return the local calendar fields of `now_s`, keyed by their date_spec attribute names."""
+    """Return the year, month, hour and so on of `now_s` in local time, under the names that a rule's date_spec uses."""
     moment = datetime_from_epoch(now_s + utc_offset_s)
     iso = moment.isocalendar()
     return {

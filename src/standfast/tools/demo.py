@@ -128,8 +128,9 @@ def format_outage(outage_s: float) -> str:
 
 
 def as_json(demonstration: Demonstration) -> dict[str, Any]:
-    """Return the demo's results as JSON. `outage_s` is the longest gap between replies to a client that polls every
-    `interval_s`.
+    """Return the demo's results as a JSON object.
+
+    In it, `interval_s` is how often the test client sends a request, and `outage_s` is the longest time without a reply.
     """
     return {
         "demo": demonstration.name,

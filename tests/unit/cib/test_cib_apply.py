@@ -47,7 +47,7 @@ def test_outcome_reports_a_configuration_change_only_if_the_configuration_change
     assert cib.configurations == 2
 
 
-def test_each_operation_in_a_sequence_yields_the_expected_version_and_sections() -> None:
+def test_each_cib_operation_reports_the_new_version_and_the_changed_sections() -> None:
     cib = Cib.empty()
     conversation: list[tuple[OpKind, str, str, dict[str, object], str, tuple[str, ...]]] = [
         # kind, scope, xml, options -> version after, sections
@@ -97,7 +97,7 @@ def test_document_with_an_old_schema_is_still_valid_after_a_change() -> None:
     assert len(list(Cib.parse(cib.xml(), "again").root.iter("primitive"))) == 2
 
 
-def test_change_at_protocol_level_1_is_refused_if_release_0_1_0_would_refuse_it() -> None:
+def test_change_with_protocol_level_1_is_validated_by_the_rules_of_release_0_1_0() -> None:
     """All nodes must apply a change by the rules of its level, so that they keep the same document."""
     cib = Cib.empty()
     do(cib, OpKind.REPLACE, "cib", '<cib epoch="9" num_updates="0" validate-with="pacemaker-1.0"><configuration/></cib>')
@@ -109,7 +109,7 @@ def test_change_at_protocol_level_1_is_refused_if_release_0_1_0_would_refuse_it(
         apply(cib, Change((Operation(OpKind.DELETE, xpath="//resources/child::primitive"),), old))
 
 
-def test_xpath_translate_is_refused_below_protocol_level_3() -> None:
+def test_xpath_translate_function_is_refused_in_a_change_with_protocol_level_below_3() -> None:
     cib = Cib.empty()
     do(cib, OpKind.CREATE, "resources", DUMMY)
     lower = Operation(OpKind.DELETE, xpath="//primitive[translate(@id,'P','p')='p']")
@@ -201,7 +201,7 @@ def test_modify_increments_values_and_adds_missing_children() -> None:
     assert query(cib, expression="//nvpair").count("<nvpair") == 2
 
 
-def test_replacing_the_document_keeps_the_status_and_continues_from_the_new_epoch() -> None:
+def test_replacing_the_cib_keeps_the_status_and_increments_the_epoch_of_the_replacement() -> None:
     cib = Cib.empty()
     do(cib, OpKind.MODIFY, "status", '<node_state id="1" uname="n1"/>', allow_create=True)
     do(cib, OpKind.MODIFY, "", '<cib have-quorum="1"/>')

@@ -54,7 +54,7 @@ def told(before: str, after: str) -> list[str]:
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_every_definition_parses_in_every_schema_version(version: str) -> None:
+def test_all_element_definitions_of_each_schema_version_parse_and_refer_to_known_elements(version: str) -> None:
     """Definitions are normally parsed on first use, so this test parses all of them."""
     table = grammar(version)
     needed = {child for name in table.names() for child in table.definition(name).children().values()}
@@ -88,7 +88,7 @@ def test_document_that_uses_every_element_is_valid() -> None:
         ("<status/>", '<status/><configuration/>', "a second <configuration> in <cib>"),
     ],
 )  # fmt: skip
-def test_each_violation_names_its_line_id_and_remedy(before: str, after: str, words: str) -> None:
+def test_schema_violation_message_gives_the_line_the_element_id_and_a_remedy(before: str, after: str, words: str) -> None:
     assert any(words in sentence for sentence in told(before, after)), told(before, after)
 
 

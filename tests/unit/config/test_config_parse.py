@@ -127,7 +127,7 @@ def test_example_corosync_conf_is_parsed_into_the_expected_values() -> None:
     assert config.unknown == ()
 
 
-def test_each_ineffective_key_in_the_example_file_gets_one_notice() -> None:
+def test_each_ignored_or_outdated_key_in_the_example_corosync_conf_gets_one_notice() -> None:
     assert [report.as_one_line() for report in parse_config(SEED).notices] == [
         "corosync.conf:4:3: transport: udpu is accepted, but Standfast always uses its own encrypted UDP transport",
         "corosync.conf:6:5: totem.interface.ringnumber is the old name for linknumber, which transport: knet would require",
@@ -242,7 +242,7 @@ def test_legacy_member_sections_become_the_nodelist_if_there_is_none() -> None:
     assert [node.id for node in nodes] == [0x0A000001, 0x0A000002]
 
 
-def test_no_effect_notices_are_omitted_with_the_corosync_engine() -> None:
+def test_keys_that_only_corosync_uses_cause_no_notice_if_corosync_is_the_engine() -> None:
     text = "crypto_cipher: aes256\ntransport: udpu\ninterface {\nlinknumber: 3\n}\n"
     users = "uidgid {\nuid: 33\n}\n"
     assert len(parse_config(small(text, rest=users)).notices) == 4
@@ -398,7 +398,7 @@ def test_arbitrary_bytes_give_a_valid_configuration_or_a_clean_error(data: bytes
     assert parse_config(serialize_config(config)) == config
 
 
-def test_truncated_file_is_rejected_or_has_the_complete_nodelist() -> None:
+def test_truncated_corosync_conf_is_never_accepted_with_a_shorter_nodelist() -> None:
     """A truncated file must never be mistaken for a smaller cluster."""
     whole = parse_config(SEED)
     for length in range(len(SEED)):
@@ -409,7 +409,7 @@ def test_truncated_file_is_rejected_or_has_the_complete_nodelist() -> None:
         assert config.nodelist == whole.nodelist
 
 
-def test_read_tree_reports_binary_input_instead_of_raising() -> None:
+def test_parse_section_tree_returns_errors_for_binary_input_instead_of_raising() -> None:
     tree, faults = parse_section_tree(b"\xff\xfe\x00", "x")
     assert tree.items == ()
     assert faults

@@ -30,7 +30,7 @@ def test_sbd_device_list_is_parsed_with_quotes_and_spaces(value: str) -> None:
     assert parse_sbd_settings(f"SBD_DEVICE={value}\n").devices == ("/dev/a", "/dev/b", "/dev/c")
 
 
-def test_each_sbd_variable_sets_its_setting() -> None:
+def test_each_variable_in_the_sbd_file_is_parsed_into_the_matching_setting() -> None:
     text = """SBD_PACEMAKER=no\nSBD_STARTMODE="clean"\nSBD_DELAY_START=41\nSBD_WATCHDOG_DEV=/dev/watchdog1
 SBD_WATCHDOG_TIMEOUT=15s\nSBD_TIMEOUT_ACTION=noflush,crashdump\nSBD_PIDFILE=/run/own.pid\n"""
     assert parse_sbd_settings(text) == SbdSettings(
@@ -50,7 +50,7 @@ def test_disabling_the_watchdog_gives_an_empty_watchdog_device(line: str) -> Non
     assert parse_sbd_settings(line).watchdog_device == ""
 
 
-def test_sbd_opts_override_the_other_variables() -> None:
+def test_options_in_sbd_opts_override_the_other_variables_of_the_sbd_file() -> None:
     text = 'SBD_DEVICE=/dev/a\nSBD_OPTS="-W -n Alpha -d /dev/b -d /dev/c -w /dev/v -P -P -C 60 -r off -T -z"\n'
     assert parse_sbd_settings(text) == SbdSettings(
         devices=("/dev/b", "/dev/c"),

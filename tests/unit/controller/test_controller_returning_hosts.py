@@ -116,7 +116,7 @@ def test_majority_keeps_its_services_running_when_the_minority_rejoins(lost: int
     assert stops(rig, served[0]) == []
 
 
-def test_previously_recovered_failure_causes_no_stop_after_a_partition_heals() -> None:
+def test_service_that_failed_and_recovered_earlier_is_not_stopped_when_a_partition_heals() -> None:
     rig = grouped()
     rig.agents["Dummy", "monitor"] = 7
     rig.run(15)
@@ -181,7 +181,7 @@ def test_address_starts_after_a_foreign_host_repeatedly_releases_and_retakes_it(
     assert len(rig.holders()) == 1
 
 
-def test_node_banned_by_an_address_conflict_can_take_over_once_the_cluster_runs_the_address() -> None:
+def test_ban_from_an_address_conflict_is_lifted_once_another_node_has_started_the_address() -> None:
     """Otherwise the node's ban would be lifted only after the holder's death, which would delay the failover by seconds."""
     rig = refused()
     rig.segment.stranger = ""
@@ -196,7 +196,7 @@ def test_node_banned_by_an_address_conflict_can_take_over_once_the_cluster_runs_
     assert rig.host(other).addresses
 
 
-def test_cleanup_stops_the_rechecks_of_an_address_conflict() -> None:
+def test_resource_cleanup_ends_the_periodic_checks_for_an_address_conflict() -> None:
     rig = refused()
     rig.segment.stranger = ""
     rig.ask("n1", "resource.cleanup", resource="vip")

@@ -202,7 +202,7 @@ def test_node_is_reported_unfit_for_takeover_after_a_failed_drill_until_a_drill_
     assert objections("") == []
 
 
-def test_drill_report_says_that_no_client_was_measured_if_the_probes_ran_on_the_target() -> None:
+def test_drill_report_says_that_no_outage_was_measured_if_the_probing_host_was_the_target() -> None:
     report = {"result": "passed", "moved": 2, "longest_ms": 0, "seen_from": TWO}
     assert describe_drill_result(report).startswith("drill passed")
     assert f"no client was measured: {TWO} was the target" in describe_drill_result({**report, "unmeasured": ["ip"]})
@@ -271,7 +271,7 @@ def test_drill_ends_safely_if_either_host_is_lost(lost: str, away: dict[str, str
     assert world.end() == DrillFinished("ended", f"node {lost} is offline", away)
 
 
-def test_manual_move_ends_the_drill_and_keeps_its_constraint() -> None:
+def test_operators_move_during_a_drill_ends_the_drill_and_the_move_stays_in_effect() -> None:
     world = World()
     world.until_away()
     world.add(*MoveOrBanRequest("ip", TWO).constraints())
@@ -279,7 +279,7 @@ def test_manual_move_ends_the_drill_and_keeps_its_constraint() -> None:
     assert world.root.find("configuration/constraints/*[@id='cli-prefer-ip']") is not None
 
 
-def test_constraint_of_a_crashed_drill_expires_and_triggers_cleanup() -> None:
+def test_location_constraint_left_by_a_crashed_drill_expires_and_is_then_cleaned_up() -> None:
     world = World("location firmly ip 500: test-node-1\n")
     world.until_away()
     assert world.drill.step(world.now_s + 1, ManagerRequestFailed("no manager")) == ()

@@ -83,7 +83,7 @@ def test_crm_verify_reports_missing_data_protection_only_in_verbose_text_mode(
 
 
 @pytest.mark.parametrize("name", HEALTHY)
-def test_verify_reports_no_missing_protection_for_a_healthy_configuration(name: str) -> None:
+def test_verify_gives_no_data_protection_warning_for_a_safe_configuration(name: str) -> None:
     shell = configured()
     for line in HEALTHY[name]:
         assert shell.run("configure", *shlex.split(line))[0]
@@ -91,7 +91,7 @@ def test_verify_reports_no_missing_protection_for_a_healthy_configuration(name: 
 
 
 @pytest.mark.parametrize("kind", ["filesystem", "mariadb", "postgresql"])
-def test_verify_reports_no_missing_protection_for_built_in_scripts(kind: str) -> None:
+def test_verify_gives_no_data_protection_warning_for_resources_created_by_built_in_scripts(kind: str) -> None:
     given = {
         "filesystem": ["device=/dev/sdb1", "directory=/srv/data", "fstype=xfs"],
         "mariadb": ["password=x", "virtual-ip:ip=192.0.2.9"],

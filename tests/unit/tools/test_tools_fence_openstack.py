@@ -45,7 +45,7 @@ def test_fence_agent_refuses_invalid_options(words: list[str]) -> None:
     ("action", "rc", "told"),
     [("status", 0, "Status: ON\n"), ("status", 2, "Status: OFF\n"), ("reboot", 0, "Success: Rebooted\n"), ("off", 1, "")],
 )
-def test_manual_fence_openstack_run_prints_fence_agents_messages(
+def test_fence_openstack_run_from_the_command_line_prints_the_standard_result_message(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], action: str, rc: int, told: str
 ) -> None:
     monkeypatch.setattr(fence_openstack, "run_fencing", lambda _: FenceResult(rc))
@@ -109,7 +109,7 @@ def test_password_is_read_from_the_password_script(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_random_fence_agent_input_raises_nothing_but_refused(tmp_path: Path) -> None:
+def test_random_fence_agent_input_is_parsed_or_refused_and_never_crashes(tmp_path: Path) -> None:
     chance = random.Random(5)
     letters = "OS_AUTHURL=export '\"\\#$`\n\0é=-"
     for _ in range(2_000):

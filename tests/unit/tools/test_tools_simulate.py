@@ -84,7 +84,7 @@ def test_crm_simulate_quiet_prints_only_scores_and_utilization(settled: Path) ->
     assert run("-x", str(settled), "-S", "-Q")[1] == ""
 
 
-def test_crm_simulate_prints_the_set_datetime_before_and_after_the_simulation(settled: Path) -> None:
+def test_crm_simulate_prints_the_time_given_by_set_datetime_and_rejects_an_invalid_one(settled: Path) -> None:
     _, out, _ = run("-x", str(settled), "-S", "-t", "2030-01-01")
     assert out.startswith("Setting effective cluster time: 2030-01-01\nCurrent cluster status:\n")
     assert out.count("Setting effective cluster time: 2030-01-01\n") == 2
@@ -111,7 +111,7 @@ def test_crm_simulate_xml_output_has_all_sections_and_the_exit_status() -> None:
     assert (code, etree.fromstring(out).find("status").get("message")) == (65, "Invalid data given")  # type: ignore[union-attr]
 
 
-def test_crm_simulate_without_an_operation_prints_only_the_status(settled: Path) -> None:
+def test_crm_simulate_with_only_an_input_file_prints_only_the_cluster_status(settled: Path) -> None:
     code, out, _ = run("-x", str(settled))
     assert code == 0
     assert "Transition Summary" not in out
@@ -429,7 +429,7 @@ FAILURES = {
 
 @pytest.mark.slow
 @pytest.mark.parametrize("more", FAILURES)
-def test_crm_simulate_ignores_comments_and_invents_no_failure_details(more: str, tmp_path: Path) -> None:
+def test_crm_simulate_reads_an_old_cib_with_comments_and_prints_only_recorded_failure_details(more: str, tmp_path: Path) -> None:
     path = tmp_path / "old.xml"
     path.write_text(OLD_HISTORY.replace("@", more))
     words = ["-x", str(path), "-c", "--output-as=xml"]

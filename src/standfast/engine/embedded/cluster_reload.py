@@ -71,9 +71,10 @@ An engine without reload support ignores these messages, so the reload times out
 """
 
 _ASK, _ANSWER, _DROP, _CHANGE = range(FIRST_RELOAD_MESSAGE_TYPE, FIRST_RELOAD_MESSAGE_TYPE + 4)
-"""The message types of a reload: request, answer, cancellation, and a request that may also replace corosync.conf.
+"""The message types of a corosync.conf reload.
 
-Only the last kind of request can change the nodelist and the quorum rules.
+`_ASK` requests a reload, `_ANSWER` accepts or refuses it, and `_DROP` cancels it. `_CHANGE` is a request that can also carry a
+new file, and change the nodelist and the quorum rules.
 """
 
 _RELOAD_FAILED_REMEDY = "no node has applied anything; fix it, then try again"
@@ -81,11 +82,12 @@ _RELOAD_FAILED_REMEDY = "no node has applied anything; fix it, then try again"
 
 @dataclass(slots=True)
 class _PendingReload:
-    """The state of the reload in progress.
+    """The state of the corosync.conf reload in progress.
 
-    `text` replaces every member's file unless it is empty. `is_relisting` is True if the nodelist and the quorum rules are
-    applied too. `waiting` holds the members that have not yet agreed. `draft` holds the settings that this node has read and
-    accepted.
+    - `text` is the new file for all members. If it is empty, each member reloads its own file.
+    - `is_relisting` is True if the reload also applies the nodelist and the quorum rules.
+    - `waiting` holds the members that have not yet agreed.
+    - `draft` holds the new settings once this node has read and accepted them.
     """
 
     number: int
@@ -101,8 +103,8 @@ class _PendingReload:
 class ConfigReloadProtocol:
     """Runs the protocol by which all members agree to reload corosync.conf.
 
-    Invariants: at most one reload is in progress, and it is the same on all members of a view. A deadline is set exactly while
-    this node's own request is pending.
+    Invariants: at most one reload is in progress, and all members of a view see the same one. The deadline `next_us` is set
+    only while a reload that this node requested is pending.
     """
 
     def __init__(self, local: NodeId, boot: int, names: dict[NodeId, str], broadcast: Callable[[int, bytes], None]) -> None:
@@ -124,7 +126,10 @@ class ConfigReloadProtocol:
     def request(
         self, now_us: int, draft: ReloadedSettings, text: str = "", *, is_relisting: bool = False, confirm_s: int = 0
     ) -> None:
-        """Start a reload of each member's own file, or of `text` if given. Raise Refused if a reload is already in progress."""
+        """Ask all members to reload corosync.conf. Raise Refused if a reload is already in progress.
+
+        If `text` is given, it replaces the file on all members. Otherwise each member reloads its own file.
+        """
         if self._own_request is not None or self._pending is not None:
             raise Refused(error("reload.under-way", "another reload is in progress", "", "wait a few seconds, then try again"))
         number = (self._boot + self._count) & 0xFFFF_FFFF_FFFF_FFFF
@@ -139,9 +144,10 @@ class ConfigReloadProtocol:
         self.next_us = now_us + RELOAD_TIMEOUT_US
 
     def run_timers(self, now_us: int, output: StepOutput) -> None:
-        """Cancel this node's reload request if its deadline has passed.
+        """Cancel the reload that this node requested, if the members have not all answered by the deadline.
 
-        The cancellation is broadcast in total order, because the last answer may still be in flight.
+        The last answer may still be in flight. The cancellation is therefore broadcast in total order, so that all members
+        agree on which came first.
         """
         if self.next_us is None or now_us < self.next_us:
             return
@@ -173,11 +179,12 @@ class ConfigReloadProtocol:
         members: Sequence[NodeId],
         why_not_applicable: Callable[[ReloadedSettings], str] = lambda _: "",
     ) -> ReloadedSettings | None:
-        """Handle one delivered message of the reload protocol. Return the new settings if all members have now agreed.
-        Otherwise return None.
+        """Handle one message of the reload protocol. Return the new settings once all members have agreed, and otherwise None.
 
-        The callback `why_not_applicable` returns the reason why a new nodelist cannot be applied now, or "". It must give the
-        same result on all members. Raise Malformed if the message is invalid.
+        Raise Malformed if the message is invalid.
+
+        The callback `why_not_applicable` returns the reason why a new nodelist cannot be applied now, or "". The callback must
+        give the same result on all members.
         """
         kind, number, digests, text, confirm_s = _decode_reload_message(payload)
         if kind in (_ASK, _CHANGE):
@@ -318,8 +325,8 @@ def _describe_differing_settings(
 def _encode_reload_request(reload_id: int, digests: tuple[tuple[str, int], ...], text: str | None, confirm_s: int) -> bytes:
     """Encode the message that asks all members to reload corosync.conf.
 
-    If `text` is given, the message carries it as the new file. Without `text`, the older message type is used, which every
-    release understands.
+    If `text` is None, the message has the type `_ASK`, which older releases understand too. Otherwise it has the type
+    `_CHANGE`, and carries `text` as the new file.
     """
     writer = Writer().u8(_ASK if text is None else _CHANGE).u64(reload_id).u16(len(digests))
     for name, mark in digests:
@@ -373,8 +380,11 @@ def why_nodelist_cannot_apply(
 ) -> str:
     """Return the reason why the running cluster cannot apply the nodelist and quorum rules of `new_settings`, or "" if it can.
 
-    `members` are the members of the current view, and `next_members` those of the next view if it is being installed.
-    `is_reduced` is True if an operator has declared the absent nodes gone for good. Every member computes the same result.
+    Every member computes the same result.
+
+    - `members` are the members of the current view.
+    - `next_members` are the members of the next view, while that view is being installed.
+    - `is_reduced` is True if an operator has lowered the expected votes, and so declared the absent nodes permanently lost.
     """
     if not changes_nodelist_or_quorum(config, new_settings):
         return ""
@@ -462,9 +472,9 @@ class CorosyncConfVersions:
         self.config = config
         self.local_version = _read_version(stored_file)
         self._committed_text = config.text
-        """The last permanent text of corosync.conf, which is the one that `local_version` refers to.
+        """The text of corosync.conf as of the last final change. `local_version` is the version of this text.
 
-        It differs from the active file during a trial change, which is rolled back unless the operator confirms it.
+        The active file differs from this text while a change still awaits the operator's confirmation and may be rolled back.
         """
         self._quorum = quorum
         self._output = output
@@ -500,10 +510,9 @@ class CorosyncConfVersions:
         return crc32(self.config.text.encode())
 
     def on_change_confirmed(self, now_us: int, sender: NodeId, checksum: int) -> None:
-        """Handle the message from `sender` that confirms a change of corosync.conf, so that the change is not rolled back.
+        """Fetch corosync.conf from `sender` if the operator has confirmed a change of the file that this node has missed.
 
-        `checksum` is the checksum of the confirmed file. If this node has a different file, it joined after the change, and
-        fetches the file from `sender`.
+        `checksum` is the checksum of the confirmed file. A node has missed the change if it joined only afterwards.
         """
         if checksum not in (0, self.checksum):
             self._has_missed = True
@@ -518,7 +527,7 @@ class CorosyncConfVersions:
     # ---- peers ----------------------------------------------------------------------------------------------------
 
     def on_session_established(self, node: NodeId) -> None:
-        """Forget the file version of `node`, because a new session means that its engine may have restarted."""
+        """Forget which version of corosync.conf `node` has, because a new session means that its engine may have restarted."""
         self._matching_peers.pop(node, None)
 
     def request_version(self, node: NodeId) -> None:
@@ -530,9 +539,9 @@ class CorosyncConfVersions:
             self._send_version(node, asks=True)
 
     def check_peer_version(self, now_us: int, sender: NodeId, records: Iterable[Record]) -> bool:
-        """Handle the file version records in a packet. Return True if `sender` has the same corosync.conf as this node.
+        """Return True if `sender` has the same corosync.conf as this node. If not, the caller must drop the sender's packet.
 
-        The caller must drop the rest of the packet otherwise.
+        Before deciding, handle those `records` of the packet that announce a version of the file or transfer the file.
         """
         for record in records:
             if isinstance(record, FileVersionNotice):
@@ -559,8 +568,9 @@ class CorosyncConfVersions:
         return self._quorum.votes_to_announce().is_quorate
 
     def _is_peer_file_newer(self, peer: FileVersionNotice | FileTransfer) -> bool:
-        """Return True if the peer's corosync.conf takes precedence over this node's. Both nodes apply the same rule, so they
-        choose the same file.
+        """Return True if the peer's corosync.conf takes precedence over this node's.
+
+        Both nodes apply the same rule, so they choose the same file.
         """
         theirs = peer.version
         mine = self.local_version
@@ -602,8 +612,8 @@ class CorosyncConfVersions:
         if not self._is_peer_file_newer(newer) or self._was_changed_in_current_view(newer.version, sender):
             return
         # If the peer's corosync.conf equals the local one, adopt only its version number, which needs no restart.
-        # The local text must be permanent for that, not a change that is still waiting for the operator's confirmation.
-        # A rollback of such a change would leave the old text with the new version number.
+        # Do not adopt the number while the local text still awaits the operator's confirmation.
+        # A rollback would then leave the old text with the new version number.
         if newer.text == self.config.text == self._committed_text:
             self._adopt_version(newer.version, (sender,))
             return
@@ -618,22 +628,25 @@ class CorosyncConfVersions:
 
 
 def encode_conf_version_file(version: FileVersion, text: str) -> bytes:
-    """Encode VERSION_FILE: one line with the version, and one with the digest of its corosync.conf, `text`."""
+    """Return the content of VERSION_FILE: a line with `version`, and a line with the SHA-256 of `text`, the corosync.conf."""
     changes = (version.agreed, version.apart)
     numbers = " ".join(f"{each.view.seq} {each.view.coordinator} {each.number}" for each in changes)
     return f"{numbers}\n{sha256(text.encode()).hexdigest()}\n".encode()
 
 
 def version_matches_content(stored_file: bytes, content: bytes) -> bool:
-    """Return True if the stored version `stored_file` belongs to a corosync.conf with this content.
+    """Return True if `content` is the corosync.conf that `stored_file`, the content of VERSION_FILE, was written for.
 
-    Earlier releases stored no digest, and the result is then False.
+    The check compares digests. Earlier releases stored no digest, and the result is then False.
     """
     return stored_file.splitlines()[1:] == [sha256(content).hexdigest().encode()]
 
 
 def _read_version(stored_file: bytes | None) -> FileVersion:
-    """Parse the stored file version. A damaged one counts as never changed, so corosync.conf is fetched from a peer again."""
+    """Return the version of corosync.conf that is recorded in `stored_file`, the content of VERSION_FILE.
+
+    If that file is missing or damaged, return the lowest version, so that corosync.conf is fetched from a peer again.
+    """
     words = (stored_file or b"").partition(b"\n")[0].decode("ascii", "replace").split()
     if len(words) != 6 or not all(word.isdigit() and len(word) < 20 for word in words):
         return INITIAL_FILE_VERSION

@@ -37,16 +37,16 @@ CONTROL_RECORDS_PER_PACKET_MAX = 64
 """The most control records (those unrelated to message ordering) allowed in one packet. A correct peer sends only a few."""
 
 SEGMENT_BYTES_MAX = 65_507
-"""The largest valid segment. A segment must fit into one datagram, and no MTU setting allows a larger one."""
+"""The largest valid piece (segment) of a broadcast message. A piece must fit into one UDP datagram, whatever the MTU."""
 
 VIEW_NUMBER_ALWAYS_ACCEPTED_MAX = 1 << 40
 VIEW_NUMBER_JUMP_MAX = 1 << 16
-"""The most by which a peer's membership view number may exceed the highest one that this node knows.
+"""How far a peer's membership view number may exceed the highest one that this node knows.
 
-The limit keeps a faulty peer from using up all view numbers in one step.
+Without a limit, a faulty peer could use up all view numbers in one step.
 
-A new node knows no number yet, but must be able to join any real cluster. So numbers up to VIEW_NUMBER_ALWAYS_ACCEPTED_MAX
-plus this limit are always accepted. Reaching those would take one view per second for 35,000 years.
+A new node knows no view number yet, but must be able to join any real cluster. The limit therefore counts from
+VIEW_NUMBER_ALWAYS_ACCEPTED_MAX at least. To reach that number, a cluster would need one view per second for 35,000 years.
 """
 
 LOG_INTERVAL_US = 60 * US_PER_S
@@ -57,7 +57,9 @@ class InvalidPacketFilter:
     """Counts impossible and malformed packets, and logs them with a rate limit for each peer and kind of error."""
 
     def __init__(self, log: Callable[[Report], None], names: Mapping[NodeId, str] | None = None) -> None:
-        """`log` logs a report, and `names` holds the nodes' display names."""
+        """Create the filter. The callback `log` writes a report to the log, and `names` maps node ids to names for the
+        reports.
+        """
         self._log = log
         self.names = names or {}
         self.impossible = 0
@@ -143,8 +145,7 @@ def _why_record_is_invalid(sender: Incarnation, record: Record, membership: Memb
         case Propose(id=view):
             return _wrong_coordinator_error("a proposal", view, sender) or _view_number_error(view.seq, membership)
         case Install(id=view, origins=origins):
-            # This node accepts only views whose members it can hear.
-            # A view with a node outside the local nodelist therefore cannot be genuine.
+            # A node outside the local nodelist cannot talk to this node, and a valid view has only members that can.
             strangers = [origin.incarnation.node for origin in origins if origin.incarnation.node not in membership.configured]
             stranger = f"a view with node {strangers[0]}, which the nodelist does not have" if strangers else ""
             return _wrong_coordinator_error("a view", view, sender) or _view_number_error(view.seq, membership) or stranger
@@ -174,10 +175,10 @@ def _wrong_coordinator_error(record_kind: str, view: ViewId, sender: Incarnation
 
 
 def _entry_number_error(old: ViewId, last_seq: int, membership: Membership, local_seq: int) -> str:
-    """Return an error text if a peer cannot have reached sequence number `last_seq` in the view `old`, and "" if it can.
+    """Return an error text if a peer claims a message sequence number that it cannot have reached, and "" otherwise.
 
-    `local_seq` is the sequence number that this node has reached. No correct member of the same view is more than
-    OUT_OF_ORDER_DISTANCE_MAX ahead of it, because of flow control.
+    The peer claims `last_seq` in the view `old`, and this node has reached `local_seq`. Flow control keeps a correct member of
+    the same view at most OUT_OF_ORDER_DISTANCE_MAX messages ahead.
     """
     if old == membership.view and last_seq > local_seq + OUT_OF_ORDER_DISTANCE_MAX:
         return f"entry {last_seq} of view {old.seq}.{old.coordinator}, which has about {local_seq}"

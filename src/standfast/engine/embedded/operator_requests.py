@@ -43,11 +43,14 @@ from standfast.engine.quorum.votequorum import VoteQuorum
 from standfast.engine.quorum_settings import quorum_device_votes
 
 OPERATOR_COMMAND_NAMES = ("expected_votes", "votes", "cancel_wait_for_all", "kill", "leave", "confirm")
-"""The operator commands. A verb's index in this tuple is its code on the wire."""
+"""The names of the operator commands. A command is sent to the other nodes as its index in this tuple."""
 
 
 class UnconfirmedChange(NamedTuple):
-    """A corosync.conf change that awaits confirmation. If none arrives by `until_us`, the settings `before` are restored."""
+    """A change of corosync.conf that the operator has yet to confirm.
+
+    Without a confirmation by `until_us`, the engine returns to the previous configuration, `before`.
+    """
 
     until_us: int
     before: EngineConfig
@@ -57,7 +60,7 @@ class OperatorActions(Protocol):
     """The callbacks through which operator commands act on the engine."""
 
     def members(self) -> tuple[NodeId, ...]:
-        """Return the members of the view in which the commands are being delivered."""
+        """Return the members of the current membership view, who all execute the same operator commands."""
 
     def on_quorum_changed(self, quorum: Quorum | None) -> None:
         """Store `quorum` and report it to the manager. None means that quorum has not changed."""
@@ -116,7 +119,11 @@ class OperatorRequests:
         self.run_commands(now_us)
 
     def before_view_install(self, now_us: int, members: Sequence[NodeId]) -> None:
-        """Prepare for a new view of `members`: execute the old view's remaining commands, and abort any unfinished reload."""
+        """Finish the work of the old membership view: execute its remaining operator commands, and abort any unfinished
+        reload.
+
+        `members` are the members of the new view.
+        """
         self._next_members = members
         self.run_commands(now_us)
         self._next_members = ()
@@ -277,10 +284,9 @@ class OperatorRequests:
         return replace(config, quorum=replace(config.quorum, expected_votes=new_settings.expected_votes))
 
     def _why_nodelist_cannot_apply(self, new_settings: ReloadedSettings) -> str:
-        """Return the reason why the running cluster cannot switch to the nodelist and quorum rules in `new_settings`, or "" if it
-        can.
+        """Return why the running cluster cannot switch to the nodelist and quorum rules of a reloaded corosync.conf, or "".
 
-        `new_settings` holds the settings of the reloaded corosync.conf. Every member computes the same answer.
+        `new_settings` holds the settings of that file. Every member computes the same answer.
         """
         return why_nodelist_cannot_apply(
             self.config,

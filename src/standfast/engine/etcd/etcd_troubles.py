@@ -93,7 +93,7 @@ REVISIONS_KEPT_BY_COMPACTION = 1000
 """Compaction keeps this many revisions, so that a briefly disconnected node can resume its watch."""
 
 DEFRAGMENT_BYTES_MAX = 64 << 20
-"""Defragment automatically only below this usage. A member answers no requests while it is defragmented."""
+"""The amount of data above which etcd is not defragmented automatically, because it answers no requests meanwhile."""
 
 _MB = 1_000_000
 
@@ -121,16 +121,20 @@ class SpaceStatus:
 
 @dataclass(frozen=True, slots=True)
 class SpaceMaintenance:
-    """Maintenance to perform in this order: compact up to revision `compact_at` (0 to skip), then defragment."""
+    """The steps that free space in etcd: compact its history up to revision `compact_at` (0 to skip), then defragment if
+    asked.
+    """
 
     compact_at: int = 0
     defragments: bool = False
 
 
 class EtcdSpaceMonitor:
-    """Plans etcd's compaction and warns when space runs short. `crm status` shows `faults`.
+    """Plans the compaction of etcd's history, and warns when etcd runs short of space.
 
-    Invariant: no revision is compacted twice. The last REVISIONS_KEPT_BY_COMPACTION revisions are kept unless space is short.
+    The attribute `faults` holds the current warning, which `crm status` shows.
+
+    Invariants: no revision is compacted twice. The last REVISIONS_KEPT_BY_COMPACTION revisions are kept unless space is short.
     """
 
     def __init__(self) -> None:
@@ -150,7 +154,7 @@ class EtcdSpaceMonitor:
         return SpaceMaintenance(self._compacted, status.is_low_on_space)
 
     def on_space_freed(self, before: SpaceStatus) -> Report:
-        """Clear the fault and return a notice that maintenance has freed space."""
+        """Clear the warning that etcd is short of space, and return a notice that compaction and defragmentation have helped."""
         self.faults = ()
         what = "etcd was full, and accepts writes again" if before.is_full else "etcd was nearly full, and has room again"
         why = "it holds only Standfast's keys, so it was compacted and defragmented"
@@ -159,8 +163,8 @@ class EtcdSpaceMonitor:
     def check_space(self, status: SpaceStatus) -> Report | None:
         """Record whether etcd is short of space, and return a warning the first time that it is nearly full.
 
-        Call this if compaction and defragmentation have freed no space. A completely full etcd gets no warning here, because
-        any node logs that condition when etcd rejects its write.
+        Call this if compaction and defragmentation have freed no space. Return no warning if etcd is completely full: each
+        node already logs one when etcd rejects its write.
         """
         before, self.faults = self.faults, ()
         if not status.is_low_on_space:

@@ -43,12 +43,13 @@ PGSQL_PARAMETER_DEFAULTS = {
 
 COMMAND_TIMEOUT_S = 5.0
 RETRY_PERIOD_S = 20.0
-"""How long to keep retrying the queries to other PostgreSQL servers that are running or starting. Those servers, or the
-primary's IP address, may not be reachable yet.
+"""How long to keep querying the other PostgreSQL servers, if the cluster reports that one is running or starting.
+
+Those servers, or the primary's IP address, may not be reachable at once.
 """
 
 TimelineSwitches = dict[int, int]
-"""Maps each earlier timeline to the WAL position at which the server left it."""
+"""Maps each earlier PostgreSQL timeline to the WAL position at which the server switched to the next timeline."""
 
 
 class CleanShutdownState(NamedTuple):
@@ -74,10 +75,10 @@ class ServerReplicationState(NamedTuple):
 
 
 def with_pgsql_lock_check(effect: RunAgent) -> RunAgent:
-    """Return the command to run for an agent operation, wrapped in a check of PostgreSQL's lock file if necessary.
+    """Return `effect`, the request to run an agent, with a check of PGSQL.lock added if the pgsql agent needs it.
 
-    The pgsql agent refuses to start while PGSQL.lock exists. For such a start, the command first runs this module, which
-    removes the file if no data can be lost. Any other `effect` is returned unchanged.
+    The pgsql agent refuses to start while PGSQL.lock exists. Such a start is changed to run this module first, which removes
+    the file if no data can be lost. Any other request is returned unchanged.
     """
     if not effect.argv[0].endswith(PGSQL_AGENT_PATH_SUFFIX) or effect.argv[1:] != ("start",):
         return effect

@@ -1,7 +1,7 @@
 """Builds and parses rtnetlink messages (rtnetlink(7)). This module opens no sockets.
 
-Each function must take only microseconds. Lease renewals wait for them, and every message of a storm is parsed, for example
-when a host starts a thousand containers.
+Each function must take only microseconds, because it delays the renewal of the failover IPs' leases. Every message from the
+kernel is parsed, and there can be a flood of them, for example when a host starts a thousand containers.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ TABLE_MAIN, _UNICAST, _SCOPE_LINK = 254, 1, 253
 # These RTPROT_* values say who created a route: the kernel, a boot script, an administrator or DHCP.
 # Routes with other values belong to routing daemons, which restore their own routes.
 _BY_KERNEL, _BY_BOOT, _BY_ADMIN, _BY_DHCP = 2, 3, 4, 16
-_RTNH_F_ONLINK = 0x4  # RTNH_F_ONLINK, the only route flag that is part of a route's configuration and not of its current state.
+_RTNH_F_ONLINK = 0x4  # This route flag is kept when a route is saved. The other flags only describe the route's current state.
 _OPER_UNKNOWN, _OPER_UP = 0, 6  # Operational states of an interface (RFC 2863, include/uapi/linux/if.h).
 _IFF_UP = 0x1
 _NODAD, _NOPREFIXROUTE = 0x02, 0x200
@@ -93,7 +93,7 @@ RouteKey = tuple[int, str, int]
 
 
 def split_messages(data: bytes) -> Iterator[tuple[int, int, bytes]]:
-    """Yield the messages in one datagram as (type, flags, message including its header). Raises Malformed."""
+    """Split a netlink datagram, and yield (type, flags, whole message) for each message. Raise Malformed on a bad length."""
     at = 0
     while at < len(data):
         if len(data) - at < 16:
@@ -165,9 +165,9 @@ def parse_address_message(message: bytes) -> Address | None:
 
 
 def parse_connected_route(message: bytes) -> ConnectedRoute | None:
-    """Parse a route message. Return None unless it is a directly connected network in the main table.
+    """Parse a route message. Return None unless the route leads to a directly connected network and is in the main table.
 
-    A router's full table passes through here, so most routes are rejected by the fixed header before any attribute is parsed.
+    A routing table can be huge. For speed, most routes are rejected by their header, before any attribute is parsed.
     """
     family, length, _, _, table, _, scope, kind, _ = _unpack_family_header(_RTMSG, message)
     if table != TABLE_MAIN or kind != _UNICAST or not length or (family == INET and scope != _SCOPE_LINK):
@@ -190,9 +190,10 @@ def parse_route_with_source(message: bytes) -> tuple[RouteKey, SourcedRoute] | N
 
     Return None for a route that is not IPv4 unicast, or that belongs to a routing daemon.
 
-    The result's flag `is_hosts_own` marks a route that seems to belong to the host's own network configuration:
-    - If the message is a change notification, the flag is set if the route has replaced another route.
-    - If the message is part of a dump, the flag is set for the default route and for routes from the kernel or DHCP.
+    The result's flag `is_hosts_own` guesses whether the host's own network configuration created the route. The flag is set:
+
+    - in a change notification, if the route has replaced another route;
+    - in a dump, for the default route and for routes from the kernel or DHCP.
     """
     family, length, _, tos, table, protocol, scope, kind, flags = _unpack_family_header(_RTMSG, message)
     if family != INET or kind != _UNICAST or protocol not in (_BY_KERNEL, _BY_BOOT, _BY_ADMIN, _BY_DHCP):
@@ -279,9 +280,9 @@ def _flag_names(bits: int) -> frozenset[str]:
 
 
 def dump_request(message_type: int, family: int, sequence: int) -> bytes:
-    """Build a request to dump all links, all addresses, or the main table's unicast routes.
+    """Build a request to dump all links, all addresses, or the main table's unicast routes, as `message_type` selects.
 
-    `family` 0 means all families, but the kernel filters routes by table only for a single family.
+    A `family` of 0 means all address families. The kernel then returns the routes of all tables, not only of the main one.
     """
     if message_type == GETLINK:
         return _build_request(

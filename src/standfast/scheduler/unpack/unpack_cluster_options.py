@@ -24,7 +24,7 @@ DEPRECATED_OPTION_HINTS = {
     "stop-removed-resources": "",
     "cancel-removed-actions": "",
 }
-"""The deprecated options that will always be true in a later release, each with a hint on what to use instead."""
+"""The deprecated boolean cluster options that a later release will fix to true. Each maps to extra advice for the warning."""
 
 
 def unpack_config(cluster: Cluster) -> None:
@@ -63,8 +63,9 @@ def unpack_config(cluster: Cluster) -> None:
 
 
 def _uses_unfencing(configuration: etree._Element) -> bool:
-    """Return True if any resource or rsc_defaults provides or requires unfencing. Templates, rules and id-refs are not
-    resolved.
+    """Return True if any resource or rsc_defaults provides or requires unfencing.
+
+    Templates, rules and id-refs are not resolved.
     """
     pairs = (*configuration.iterfind("resources//meta_attributes/nvpair"), *configuration.iterfind("rsc_defaults/*/nvpair"))
     return any(pair.get("name") in ("provides", "requires") and pair.get("value") == "unfencing" for pair in pairs)

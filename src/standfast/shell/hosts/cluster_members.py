@@ -99,8 +99,9 @@ def _describe_running_cluster() -> list[str]:
 
 
 def _existing_cluster_files() -> list[str]:
-    """Describe the files that show this host belongs to a cluster. Ignore Debian's default corosync.conf, which has only
-    127.0.0.1.
+    """Return a phrase for each file (authkey, corosync.conf) that shows that this host already belongs to a cluster.
+
+    Debian's default corosync.conf, which lists only 127.0.0.1, does not count.
     """
     found = [f"there is a key, {KEYFILE}"] if os.path.exists(KEYFILE) else []
     try:
@@ -326,9 +327,9 @@ def _read_or_create_host_id() -> bytes:
 
 
 def _request_join(token: JoinToken, request: JoinRequest) -> JoinPackage:
-    """Exchange join messages with a member, and return the configuration and key. Raise Refused on failure.
+    """Ask a cluster member to admit this host, and return the configuration and key that it sends. Raise Refused on failure.
 
-    The exchange uses the cluster's own UDP port, which firewalls must allow anyway.
+    The messages use the cluster's own UDP port, which firewalls must allow anyway.
     """
     family = socket.AF_INET6 if ":" in token.addresses[0][0] else socket.AF_INET
     port = token.addresses[0][1]
@@ -360,7 +361,10 @@ def _now_us() -> int:
 
 
 def add_hosts(session: CommandContext, hosts: Sequence[str]) -> bool:
-    """Make each host join over ssh, with its own token. Tokens go through standard input, so that `ps` cannot show them."""
+    """Add each of `hosts` to the cluster by running `crm cluster join` on it over ssh. Return True if all have joined.
+
+    Each host gets its own join token. The token is sent on standard input, so that `ps` cannot show it.
+    """
     require_cluster_host()
     local = host_name()
     are_in = True
@@ -432,7 +436,10 @@ def _is_removal_unfinished(session: CommandContext, name: str) -> bool:
 
 
 def _plan_removal(session: CommandContext, name: str) -> tuple[NodeConfig, str, str]:
-    """Return the node, its name, and the text of corosync.conf without it. Raise Refused if the node cannot be removed."""
+    """Check that the node `name` can be removed, and raise Refused if not.
+
+    Return the node's nodelist entry, its name, and the text of corosync.conf without the node.
+    """
     text = read_corosync_conf()
     config = parse_conf_without_dns(text)
     if config.own.engine != "embedded":

@@ -65,10 +65,11 @@ from standfast.shell.running_cluster import RunningCluster
 SBD_FENCE_DEVICE_ID = "stonith-sbd"
 """The resource id of the SBD fence device, the same as in crmsh."""
 FENCE_RACE_DELAY_S = 2
-"""The fencing delay that protects one node of a two-node cluster, so that it survives if both try to fence each other.
+"""How long the fencing of the first node of a two-node cluster is delayed, so that it wins if both fence each other.
 
-The protected node gets one second to notice the loss of its peer, and one second to write the fencing message to the SBD disk.
-The delay need not cover the peer's reset: once a fencing message is waiting for a node, that node fences nobody
+That node needs one second to notice the loss of its peer, and one second to write the fencing message to the SBD disk.
+
+The delay need not last until the peer has reset. A node fences nobody once a fencing message is waiting for it
 (runtime/sbd_disk_tasks.py).
 """
 DEFAULT_DISK_TIMEOUTS = {"watchdog": 4, "allocate": 2, "loop": 1, "msgwait": 8}
@@ -127,15 +128,17 @@ exit 0
 
 MAINTENANCE_OPTION = "maintenance-mode"
 UNFINISHED_CHANGE_FILE = "sbd-change-unfinished"
-"""The name of a marker file in STATE_DIR that exists while a command that changes SBD holds the cluster in maintenance mode.
+"""The name of a marker file in STATE_DIR, which says that an SBD command has switched maintenance mode on.
 
-If that command is killed, maintenance mode stays on. The next such command then finds the file, and ends maintenance mode.
+If that command is killed, maintenance mode stays on. The next SBD change then finds the file, and switches maintenance mode
+off.
 """
 
 
 def set_up_sbd_with_disks(session: CommandContext, disks: Sequence[str], watchdog: str, *, is_agreed: bool) -> bool:
-    """Set up SBD fencing with these disks on all hosts. `watchdog` is a device, a kernel module, or "" to keep the current
-    one.
+    """Set up SBD fencing with `disks` on all hosts.
+
+    `watchdog` is the path of a watchdog device, the name of a kernel module, or "" to keep the current watchdog.
     """
     check_disks(disks)
     if not prepare_disks(session, disks, is_agreed=is_agreed):
@@ -198,15 +201,17 @@ def _start_watchers(session: CommandContext, disks: Sequence[str], watchdog: str
     if is_sbd_change_unfinished() or (is_watcher_running() and is_other):
         apply_change_and_restart_watchers(session, lambda hosts, undo: change_sbd_disks(session, hosts, values, undo), driver)
         return
-    # No SBD daemon has to be restarted, so this change is never rolled back.
-    # The steps that would undo it therefore go to a throwaway ExitStack.
+    # No running SBD daemon needs a restart, so nothing is rolled back on failure, and the undo stack is discarded.
     change_sbd_disks(session, hosts, values, ExitStack())
     raise_if_any_host_failed(run_on_hosts(hosts, watcher_start_script(driver)), "sbd was not started everywhere")
     session.output.write(f"sbd runs with the cluster on {', '.join(hosts.names)}.")
 
 
 def _report_unreachable(session: CommandContext, names: Sequence[str], disks: Sequence[str]) -> None:
-    """Tell the user about hosts that ssh cannot reach, and warn if the disks or the CIB show that SBD is not set up there."""
+    """Tell the user about each host that ssh cannot reach, and whether SBD is already set up on that host.
+
+    A host counts as set up if it has a mailbox on all `disks`. For diskless SBD, the CIB must show its watchdog.
+    """
     if disks:
         done = set.intersection(*map(sbd_command.mailbox_owners, disks))
     else:
@@ -239,11 +244,10 @@ def delete_sbd_fence_devices(session: CommandContext, edit: EditState) -> None:
 
 
 def sbd_self_fencing_warning(leaving_nodes: Sequence[str]) -> Report | None:
-    """Return a warning if stopping the nodes in `leaving_nodes` (by default this one) would make SBD reset the remaining
-    nodes.
+    """Return a warning if stopping `leaving_nodes` (by default this node) would make SBD reset the remaining nodes.
 
-    SBD resets a node that can neither read its disks nor see a majority of the votes (sbd/watcher.py).
-    For SBD, one node of two is no majority, even if Corosync's `two_node` option gives it quorum.
+    SBD resets a node that can neither read its disks nor see a majority of the votes (sbd/watcher.py). For SBD, one node of
+    two is no majority, even if Corosync's `two_node` option gives it quorum.
     """
     status = engine_status()
     if not status or not is_watcher_running():
@@ -328,9 +332,9 @@ def prepare_disks(session: CommandContext, disks: Sequence[str], *, is_agreed: b
 def change_sbd_disks(session: CommandContext, hosts: ClusterHostNames, values: Mapping[str, str], undo: ExitStack) -> None:
     """Write the new SBD disks to each host's settings file, and remove the disk parameters from the SBD fence devices.
 
-    A fence device that still named an old disk would write its fencing messages where no host reads them. A running host would
-    then be considered dead.
-    Without disk parameters, a fence device uses the disks in the host's settings file.
+    A fence device that still named an old disk would write its fencing messages where no host reads them. The cluster would
+    then consider a host fenced although it still runs. Without disk parameters, a fence device uses the disks in the settings
+    file.
     """
     update_settings_files(hosts, lambda _: values, undo)
     present = session.cluster.configuration()
@@ -358,9 +362,10 @@ def change_sbd_disks(session: CommandContext, hosts: ClusterHostNames, values: M
 def update_settings_files(
     hosts: ClusterHostNames, values: Callable[[Mapping[str, str]], Mapping[str, str]], undo: ExitStack
 ) -> None:
-    """Update variables in each host's SBD settings file and keep the rest, since hosts may differ. Raise Refused on failure.
+    """Change some variables in the SBD settings file of each host. Raise Refused on failure.
 
-    `values` computes the new variables from the file's current ones.
+    The function `values` receives a file's current variables, and returns those to set. All other lines are kept, because they
+    may differ between hosts.
     """
     found = run_on_hosts(hosts, READ_SETTINGS_SCRIPT)
     raise_if_any_host_failed(found, "sbd's file cannot be read on all hosts")
@@ -414,10 +419,10 @@ def all_hosts(cluster: RunningCluster) -> ClusterHostNames:
 
 
 def watcher_start_script(driver: str = SOFTWARE_WATCHDOG) -> str:
-    """Return a shell script that starts the SBD watcher unless it is running. `driver` is the module to load if there is no
-    watchdog.
+    """Return a shell script that starts the SBD daemon unless it is running.
 
-    On a systemd host whose cluster is stopped, the script only enables the unit.
+    `driver` is the kernel module to load if the watchdog device is missing. On a systemd host whose cluster is stopped, the
+    script only enables the unit.
     """
     return _START_SCRIPT_TEMPLATE % (
         _SOURCE_SETTINGS_SCRIPT,
@@ -444,7 +449,7 @@ def _format_host_errors(failed: Sequence[NodeResult]) -> str:
 
 
 Change = Callable[[ClusterHostNames, contextlib.ExitStack], None]
-"""A function that makes a change on the hosts, and pushes a callback that undoes it onto the stack."""
+"""A function that changes the SBD setup of the given hosts. It adds callbacks that undo its work to the given ExitStack."""
 
 
 def is_sbd_change_unfinished() -> bool:

@@ -1,8 +1,7 @@
 """Finds the damaged files in the state directory that keep this node from starting, and the commands that repair them.
 
-A node replaces most damaged files by itself (docs/operations.md). It does not replace the files that hold its configuration or
-its votes. If it did, it would silently forget their contents, and could then outvote the nodes that still have the correct
-data.
+A node replaces most damaged files by itself (docs/operations.md). The files that hold its configuration or its votes are left
+to the administrator. A node that had silently lost their contents could outvote the nodes that still have the correct data.
 """
 
 from __future__ import annotations
@@ -39,8 +38,8 @@ def stored_file_findings(*, is_running: bool, folder: Path = Path(STATE_DIR), is
     is_alone = _has_no_peers() if is_alone is None else is_alone
     backup = _newest_scheduler_input(folder) if is_alone and not is_running and (is_lost or journal in damaged) else None
     headlines = {path: f"{path} is damaged" for path in damaged}
-    # Report a missing journal only if a saved scheduler input exists from which to restore the configuration.
-    # Without such a backup, a missing journal is no fault: the node is new, or gets the configuration from its peers.
+    # Report a missing CIB journal only if a saved scheduler input can restore the configuration.
+    # Otherwise a missing journal is normal: the node is new, or gets the configuration from its peers.
     if is_lost and backup is not None:
         headlines[journal] = f"{journal} is missing or empty"
 
