@@ -104,7 +104,9 @@ def test_pure_packages_use_no_clock_randomness_file_or_socket() -> None:
     assert [line for line in found if line not in allowed] == []
 
 
-def test_purity_check_detects_each_kind_of_violation(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_check_for_side_effects_detects_clocks_files_os_imports_and_set_iteration(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr("tests.unit.test_architecture.SOURCE", tmp_path)
     bad = tmp_path / "bad.py"
     bad.write_text("import time\nfrom os import path\nx = open('f')\nfor i in {1, 2}: pass\ny = datetime.now()\n")
@@ -155,7 +157,7 @@ def searches_a_reason(node: ast.AST) -> bool:
 
 
 @pytest.mark.slow
-def test_no_decision_depends_on_the_wording_of_a_reason() -> None:
+def test_no_code_branches_on_the_wording_of_an_error_message() -> None:
     """Rewording a message must not change behaviour. Use a code with fields, such as `exit_reasons.ReasonCode`."""
     checked = [path for path in files() if name(path) not in REASON_PARSERS]
     assert [f"{name(path)}:{getattr(n, 'lineno', 0)}" for path in checked for n in nodes(path) if searches_a_reason(n)] == []
@@ -165,7 +167,7 @@ def test_no_decision_depends_on_the_wording_of_a_reason() -> None:
     "code",
     ["IN_USE in done.reason", "reason.endswith(COPY)", "'time' in (op.exit_reason or '')", "'a' in str(facts.get('reason'))"],
 )
-def test_architecture_check_detects_code_that_searches_the_text_of_a_reason(code: str) -> None:
+def test_architecture_check_detects_code_that_searches_an_error_message(code: str) -> None:
     assert searches_a_reason(ast.parse(code, mode="eval").body)
 
 

@@ -35,7 +35,7 @@ class CloudWorker:
     """
 
     def __init__(self, cloud: str) -> None:
-        """Start the child process that sends OpenStack API requests now, so that it is ready when the first ones come."""
+        """Start the child process at once, so that it is ready when the first OpenStack API request is made."""
         self.calls = 0
         self._cloud = cloud
         self._buffer = b""
@@ -44,8 +44,9 @@ class CloudWorker:
         )
 
     def ask(self, batch: tuple[HttpRequest, ...], timeout_ms: int = CALL_TIMEOUT_MS) -> tuple[Reply, ...]:
-        """Send all requests concurrently, and return the replies in the same order. An unanswered request gets a timeout
-        reply.
+        """Send a batch of OpenStack API requests concurrently, and return the replies in the same order.
+
+        An unanswered request gets a timeout reply.
         """
         numbers = range(self.calls + 1, self.calls + 1 + len(batch))
         lines = b"".join(

@@ -31,14 +31,14 @@ class XmlBuilder:
         self.close()
 
     def add_empty_element(self, name: str, /, **attributes: str | None) -> None:
-        """Add an empty XML element with the given attributes.
+        """Add an empty XML element whose attributes are given as keyword arguments.
 
-        A keyword that ends in two underscores names an attribute with dashes: `last_rc_change__` becomes `last-rc-change`.
+        To get dashes in a name, end its keyword with two underscores: `last_rc_change__` becomes `last-rc-change`.
         """
         self.element(name, _attribute_names(attributes))
 
     def element(self, name: str, attributes: Mapping[str, str | None]) -> None:
-        """Add an empty element whose attribute names are used verbatim."""
+        """Add an empty XML element whose attributes are given as a mapping. The attribute names are not converted."""
         self.lines.append("  " * len(self._names) + tag(name, attributes))
 
     def open(self, name: str, /, **attributes: str | None) -> XmlBuilder:
@@ -79,12 +79,12 @@ class XmlBuilder:
 
 
 def _attribute_names(attributes: Mapping[str, str | None]) -> dict[str, str | None]:
-    """Convert keywords to attribute names: `last_rc_change__` becomes `last-rc-change`."""
+    """Convert keyword arguments to XML attributes. A name that ends in two underscores gets dashes (`a_b__` to `a-b`)."""
     return {(name[:-2].replace("_", "-") if name.endswith("__") else name): value for name, value in attributes.items()}
 
 
 def begin_pacemaker_result(request: str) -> XmlBuilder:
-    """Return a tree with an open `<pacemaker-result>` element. `request` is the command line."""
+    """Return an XML builder with an open `<pacemaker-result>` element. `request` is the tool's command line."""
     tree = XmlBuilder()
     tree.open("pacemaker-result", api_version__=API_VERSION, request=request)
     return tree

@@ -22,7 +22,7 @@ from standfast.base.side_messages import SideMessageCodec
 from standfast.engine.engine_contract import View
 
 SINCE_LEVEL = 4
-"""The protocol level that introduced these messages (base/releases.py)."""
+"""The first version of the cluster protocol in which nodes exchange lists of TCP connections (base/releases.py)."""
 
 SHARED_CONNECTIONS_MAX = 20_000
 """The maximum number of TCP connections that a node reports to the others, over all its failover IPs. They take about 2 MiB on
@@ -34,24 +34,26 @@ STORED_ADDRESSES_MAX = 1024
 IP_CHARS_MAX = 45
 
 UPDATE_BYTES_MAX = 16_000
-"""The most bytes of connection data in one update. The engine sends such an update in about a dozen packets, which are too few
-to delay a heartbeat.
+"""The most bytes of TCP connection data in one list update.
+
+The limit keeps an update to about a dozen packets, so that sending it cannot delay a heartbeat.
 """
 UPDATE_INTERVAL_US_MIN = 50 * US_PER_MS
 """The minimum time between two updates of this node's list of TCP connections. With UPDATE_BYTES_MAX, it limits the traffic to
 320 kB a second.
 """
 DELIVERY_TIMEOUT_US = 15 * US_PER_S
-"""An update counts as lost if the broadcast has not been delivered to its own sender within this time."""
+"""How long a node waits to receive its own broadcast of a list update. After that, it assumes a loss and resends its lists."""
 REQUEST_INTERVAL_US_MIN = 5 * US_PER_S
-"""The minimum time between two requests from this node that the other nodes resend their complete lists of TCP connections."""
+"""The minimum time between two broadcasts in which this node asks the others for their complete TCP connection lists."""
 
 PORTS_BYTES = 4
 
 
 class ListUpdate(msgspec.Struct, frozen=True, tag="update"):
-    """A change to the list of open TCP connections of the failover IP `ip`. `serial` numbers the changes, and 0 begins a new
-    list.
+    """The TCP connections to the failover IP `ip` that were opened and closed since the previous update.
+
+    `serial` numbers the updates, and 0 begins a new list.
     """
 
     ip: str
@@ -90,8 +92,11 @@ def connection_size_bytes(ip: str) -> int:
 
 @dataclass(slots=True)
 class _LocalConnectionList:
-    """The TCP connections to a failover IP that this node holds. `scanned` are those that the last scan found, `lasting` those
-    that the last two scans both found, and `sent` those that the other members were told about.
+    """The TCP connections to one failover IP that this node holds.
+
+    - `scanned` has the connections that the last scan found.
+    - `lasting` has those that both of the last two scans found.
+    - `sent` has those that were reported to the other members.
     """
 
     scanned: Set[bytes] = frozenset()
@@ -106,7 +111,7 @@ class _LocalConnectionList:
 
 @dataclass(slots=True)
 class _ReceivedConnectionList:
-    """The connections that the node `holder` has reported for one address."""
+    """The TCP connections to one failover IP, as reported by `holder`, the node that holds the IP."""
 
     holder: NodeId
     next_serial: int = 0
@@ -114,8 +119,7 @@ class _ReceivedConnectionList:
 
 
 class ConnectionExchange:
-    """Replicates the lists of TCP connections to failover IPs: sends changes to this node's lists, and stores those of other
-    nodes.
+    """Tells the other nodes which TCP connections are open to this node's failover IPs, and stores their lists.
 
     A connection is sent only after two scans in a row have found it, so short requests to a busy web server cause no traffic.
 
@@ -165,10 +169,9 @@ class ConnectionExchange:
     # ---- Events on this node ----
 
     def on_address_up(self, ip: str) -> Set[bytes]:
-        """Start sending the list of TCP connections to the failover IP `ip` to the other nodes, because this node now holds
-        it.
+        """Start sharing the TCP connections to the failover IP `ip`, which this node now holds.
 
-        Return the connections that the previous holder reported, which are now dead.
+        Return the connections that the IP's previous holder reported, which are now dead.
         """
         self._own.setdefault(ip, _LocalConnectionList())
         stored = self._stored.pop(ip, None)
@@ -214,8 +217,10 @@ class ConnectionExchange:
             own.restart()
 
     def _apply_list_update(self, sender: NodeId, update: ListUpdate) -> None:
-        """Apply an update to the stored connection list. If earlier updates were missed, request the complete lists but still
-        apply this update, because an outdated connection in a list does no harm.
+        """Apply another node's update to the stored list of TCP connections.
+
+        If earlier updates were missed, also request the complete lists. The update is applied even then, because an outdated
+        connection in a list does no harm.
         """
         stored = self._stored.pop(update.ip, None)
         if stored is None or not update.serial:

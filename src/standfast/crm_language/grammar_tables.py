@@ -64,7 +64,7 @@ CONTAINER_MEMBER_TAGS = frozenset(("primitive", "group"))
 ATTRIBUTE_TERMINATORS = frozenset(
     ("params", "meta", "utilization", "operations", "op", "op_params", "op_meta", "rule", "attributes")
 )
-"""Words that end a list of name=value pairs, so no attribute can have such a name without a value."""
+"""The keywords that end a list of name=value pairs. The parser never takes one for an attribute name without a value."""
 
 OP_ATTRIBUTES = frozenset((
     "id", "name", "interval", "description", "start-delay", "interval-origin", "timeout", "enabled", "record-pending", "role",
@@ -108,7 +108,7 @@ TAGS_WITHOUT_OWN_ID = frozenset((
     "select", "select_attributes", "select_fencing", "select_nodes", "select_resources",
     "resource_ref", "obj_ref", "role_ref", "member",
 ))  # fmt: skip
-"""Elements that need no id, or whose id names another object."""
+"""The XML tags for which no id is generated: they need none, or their `id` attribute refers to another object."""
 
 IDENTIFYING_ATTRIBUTES_BY_TAG = {
     "node": ("uname",),
@@ -121,7 +121,7 @@ IDENTIFYING_ATTRIBUTES_BY_TAG = {
     "recipient": ("value",),
     "attribute": ("name",),
 }
-"""For each tag, the attributes that match a new child element to an existing one, so that it keeps its id."""
+"""For each XML tag, the attributes that identify the same element before and after an edit, so that it can keep its id."""
 
 ACL_RIGHTS = ("read", "write", "deny")
 ACL_SPECS = {

@@ -29,9 +29,7 @@ _PGSQL_REPLICATION_MODES = ("async", "sync")
 """The values of the pgsql agent's rep_mode that enable replication."""
 _MARIADB_AGENTS = ("ocf:mysql", "ocf:mariadb", "ocf:galera", "systemd:mariadb", "systemd:mysql")
 MARIADB_START_TIMEOUT_MIN_S = 900
-"""The shortest start timeout for MariaDB that causes no warning. MariaDB's own systemd unit allows this long for crash
-recovery.
-"""
+"""A shorter start timeout for MariaDB causes a warning. MariaDB's own systemd unit allows this long for crash recovery."""
 
 
 def missing_data_protection_warnings(configuration: Configuration) -> Iterator[Report]:
@@ -126,8 +124,9 @@ def _recurring_monitors(element: etree._Element) -> list[etree._Element]:
 
 
 def _commands_to_set_check_level(item: ConfigObject, element: etree._Element, level: str) -> list[str]:
-    """Return the commands that set the monitor's OCF_CHECK_LEVEL. If the resource has one monitor per role, they change the
-    monitor of the unpromoted role.
+    """Return the `crm` commands that set OCF_CHECK_LEVEL on the resource's monitor operation.
+
+    If the resource has one monitor per role, the commands change the monitor of the unpromoted role.
     """
     usual = [op for op in _recurring_monitors(element) if op.get("role") not in ("Promoted", "Master", "Stopped")]
     if not usual:

@@ -37,11 +37,13 @@ _KEEP_COROSYNC_REMEDY = "keep Corosync: add `standfast { engine: corosync }` to 
 
 @dataclass(frozen=True, slots=True)
 class NodeFacts:
-    """What was found on this node.
+    """The facts about this node and its cluster on which the migration check is based.
 
-    `cib` is the running cluster's CIB. `key_faults` are the reasons why the engine would refuse the key. `has_agent` tells
-    whether an agent, given as class, provider and type, is installed. `corosync_users` names the processes, other than
-    Pacemaker's, that have loaded a library of Corosync. `sbd` is None if no SBD watcher runs.
+    - `cib` is the running cluster's CIB.
+    - `key_faults` are the reasons why Standfast would refuse Corosync's authkey.
+    - `has_agent` tells whether an agent, given as class, provider and type, is installed.
+    - `corosync_users` names the processes, other than Pacemaker's, that have loaded a Corosync library.
+    - `sbd` is None if SBD is not running.
     """
 
     cib: Element
@@ -53,7 +55,7 @@ class NodeFacts:
     corosync_users: tuple[str, ...] = ()
     sbd: SbdSettings | None = None
     has_debian_packages: bool = True
-    """Debian has the ocf:pacemaker agents in a package of their own. RPM systems have them in the package pacemaker."""
+    """True on Debian-based hosts. Unlike on RPM hosts, removing Pacemaker there keeps the ocf:pacemaker agents."""
 
 
 def findings_for_standfast(facts: NodeFacts) -> list[Report]:
@@ -118,7 +120,7 @@ def _totem_keys(config: ClusterConfig) -> dict[str, str]:
 
 
 def _failure_timeout_findings(facts: NodeFacts) -> Iterator[Report]:
-    """Compare the silence after which each stack declares a node down."""
+    """Report how soon Standfast declares a silent node down, compared with Corosync."""
     config = facts.config
     if config.own.engine != "embedded":
         yield notice("migrate.times", "Corosync stays, and declares a silent node down as before")
@@ -223,7 +225,7 @@ def _agent_faults(facts: NodeFacts, primitive: Element) -> Iterator[Report]:
 def _address_faults(resource_id: str, primitive: Element) -> Iterator[Report]:
     parameters = parameters_of(primitive)
     if "ip" not in parameters:
-        # Skip the check: `ip` must be in a parameter set that is included by reference, which only the scheduler resolves.
+        # Without `ip`, the parameters presumably come from an id-ref, which only the scheduler resolves. Skip the check.
         return
     try:
         ipaddr2_parameters.parse(tuple(parameters.items()))
@@ -234,8 +236,10 @@ def _address_faults(resource_id: str, primitive: Element) -> Iterator[Report]:
 
 
 def _sbd_findings(facts: NodeFacts) -> Iterator[Report]:
-    """Report how SBD could reset a host during the migration. Diskless SBD blocks the move, because the last node of the old
-    cluster loses quorum. SBD with disks only gets a warning.
+    """Report the risk that SBD resets a host during the migration.
+
+    Diskless SBD blocks the migration, because the last node of the old cluster would lose quorum and be reset. SBD with disks
+    only causes a warning.
     """
     is_diskless = facts.sbd is not None and not facts.sbd.devices
     if is_diskless or watchdog_timeout_s(facts.cib, SbdSettings()):

@@ -10,7 +10,7 @@ from standfast.base.fencing_configuration import FenceDevice, Pairs
 from standfast.fencing.fencing_devices import WATCHDOG_AGENT, host_list, is_host_in_list
 
 WATCHDOG_DEVICE_ID = "watchdog"
-"""The id of the watchdog device in fencing levels. A FENCE_WATCHDOG resource must have this id too."""
+"""The id by which fencing levels refer to watchdog fencing. A resource that uses the FENCE_WATCHDOG agent must have this id."""
 WATCHDOG_RESET_ATTRIBUTE = "watchdog-reset-s"
 """The node attribute that says how many seconds the node's watchdog takes to reset it.
 

@@ -1,4 +1,4 @@
-"""Sets up lab clusters on each of the three engines: their files, their daemons, and a test client on every host.
+"""Sets up lab clusters with the embedded, Corosync or etcd engine: files, daemons, and a test client on every host.
 
 COROSYNC_CONF and CRM describe the sample cluster of two hosts and one failover IP. The demo, the benchmark and the live tests
 all use it.
@@ -122,9 +122,7 @@ def own_section(engine: str, etcd_address: str, ttl_s: int = ETCD_TTL_S) -> str:
 
 
 def start_daemons(engine: str, host: Host, log: Path) -> None:
-    """Start the daemons that the engine needs on a node in addition to Standfast. Only the Corosync engine needs such a
-    daemon.
-    """
+    """Start corosync on the host if the engine is Corosync. The other engines need no extra daemon on a node."""
     if engine == "corosync":
         host.type("mkdir -p /var/lib/corosync /var/log/corosync; chmod 1777 /dev/shm")
         host.start(["/usr/sbin/corosync", "-f"], log)
@@ -160,7 +158,7 @@ def _addresses(host: Host) -> str:
 
 @dataclass(slots=True)
 class Life:
-    """The record of one connection of a test client to its engine: the timestamped `events` and the payloads `sent`."""
+    """Records what a test client received (`events`, with timestamps) and `sent` during one connection to its engine."""
 
     node: NodeId
     events: list[tuple[int, ClientEvent]] = field(default_factory=list)
@@ -184,7 +182,7 @@ class Life:
 
     @property
     def confirmed_until_us(self) -> int:
-        """Return the latest time until which the client's membership was confirmed."""
+        """Return when the client's membership lease ends according to the engine's confirmations, or 0 if none has come."""
         return max((e.until_us for _, e in self.events if isinstance(e, MembershipConfirmed)), default=0)
 
     def delivered(self) -> list[bytes]:
@@ -192,9 +190,9 @@ class Life:
         return [e.payload for _, e in self.events if isinstance(e, Delivered)]
 
     def places(self, view: ViewId) -> dict[int, tuple[object, ...]]:
-        """Return what the client received in `view`, by sequence number.
+        """Return the broadcasts that the client received in `view`, keyed by sequence number.
 
-        Each value is (sender, payload) for a message, or (node,) for the notice that a node's client is absent.
+        A message has the value (sender, payload). The announcement that a node's client is absent has the value (node,).
         """
         found: dict[int, tuple[object, ...]] = {}
         for _, event in self.events:
@@ -286,7 +284,7 @@ class Client:
 class EngineCluster:
     """A lab cluster with an engine and a test client on each node. Use it as a context manager.
 
-    The factory `begin` creates the event record for each new connection of a client to its engine.
+    Whenever a test client connects to its engine, `begin` creates the object that records that connection's events.
     """
 
     def __init__(self, engine: str, count: int = 3, links: int = 1, begin: Callable[[NodeId], Life] = Life) -> None:
@@ -329,7 +327,10 @@ class EngineCluster:
         return self.clients[name]
 
     def restart_engine(self, name: str) -> None:
-        """Start the host's embedded engine, which exits when its client leaves. Do nothing for other engines."""
+        """Start the embedded engine on the host, or do nothing if the cluster uses another engine.
+
+        The embedded engine exits when its test client leaves the cluster, so a new client needs a new engine.
+        """
         if self.engine == "embedded":
             self.lab.hosts[name].start(["standfast", "engine"], self.log(name))
 

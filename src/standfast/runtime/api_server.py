@@ -1,4 +1,7 @@
-"""The server side of the local API (api/api_protocol.py): JSON lines over a Unix socket. The caller handles the verbs."""
+"""The server side of the local API (api/api_protocol.py), which exchanges JSON lines over a Unix socket.
+
+This module only receives requests and sends replies. A callback carries out each request.
+"""
 
 from __future__ import annotations
 
@@ -71,14 +74,14 @@ class Caller:
 
 
 class JsonLineServer:
-    """A Unix socket server that calls `handle(caller, request)` for each JSON line and `closed(caller)` on disconnect.
+    """A Unix socket server that calls `handle(caller, request)` for each JSON line and `on_closed(caller)` on disconnect.
 
     If `may_watch` is given, members of MONITORING_UNIX_GROUP can connect to a second, read-only socket, `NAME-watch.sock`.
     That socket accepts only the requests for which `may_watch` returns True, and its replies are filtered
     (api/monitoring_view.py).
 
-    Replies are sent with `send`. A client is disconnected if more than UNSENT_BYTES_MAX of replies are unread, or if it sends
-    a line that exceeds REQUEST_BYTES_MAX or is not a JSON object.
+    Replies are sent with `send`. A client is disconnected if it leaves more than UNSENT_BYTES_MAX of replies unread. It is
+    also disconnected if it sends a line that exceeds REQUEST_BYTES_MAX or is not a JSON object.
     """
 
     def __init__(
@@ -116,7 +119,7 @@ class JsonLineServer:
             os.unlink(path)
         self._servers.append(await asyncio.start_unix_server(serve, path, limit=REQUEST_BYTES_MAX))
         if group is not None:
-            with contextlib.suppress(OSError):  # The group may be unmapped in a user namespace. Then only root can connect.
+            with contextlib.suppress(OSError):  # In a user namespace, the group may not exist. Then only root can connect.
                 os.chown(path, -1, group)
         os.chmod(path, self._mode)
 
@@ -197,7 +200,10 @@ def failure(request: Json, *reports: Report, exit_code: int = 1) -> Json:
 
 
 def _peer_credentials(connection_id: int, writer: asyncio.StreamWriter, group: int | None) -> tuple[Caller, tuple[int, ...]]:
-    """Return the peer's credentials, without looking up names, and the ids of its groups."""
+    """Return the connected client's process, user and group ids as a `Caller`, and the ids of all its groups.
+
+    The user name is preset to "root". For other users, `_with_user_and_group_names` replaces it.
+    """
     sock: socket.socket = writer.get_extra_info("socket")
     raw = sock.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _UCRED_STRUCT.size)
     pid, uid, gid = _UCRED_STRUCT.unpack(raw)
@@ -209,8 +215,9 @@ def _peer_credentials(connection_id: int, writer: asyncio.StreamWriter, group: i
 
 
 async def _with_user_and_group_names(caller: Caller, gids: tuple[int, ...]) -> Caller:
-    """Return `caller` with its user and group names. The lookup may query a directory service, so it runs in a thread with a
-    timeout.
+    """Return a copy of `caller` with its user and group names filled in.
+
+    The lookup may block on a directory service such as LDAP, so it runs in a thread with a timeout.
     """
     names: tuple[str, tuple[str, ...]] = (str(caller.uid), ())
     # Go on without the names if the lookup times out or no thread can be started.

@@ -80,10 +80,10 @@ def _orderings_after_start_of(cluster: Cluster, rsc: Resource) -> Iterator[Order
 
 
 def _would_blocking_stop_address(cluster: Cluster, address: Resource, orderings: list[Ordering]) -> bool:
-    """Return True if blocking the resources that start after the suspended failover IP `address` would stop the IP too.
+    """Return True if blocking the resources that depend on the suspended failover IP `address` would stop the IP too.
 
-    A suspended IP is recorded as started, but is not up. Blocking stops it, for example, if it is colocated with a blocked
-    resource. The stop would end the suspension, and the cluster would start and stop the IP in a loop.
+    A suspended IP is recorded as started, but is temporarily off its interface. The IP would be stopped, for example, if it is
+    colocated with a blocked resource. That stop would lift the block, so the cluster would start and stop the IP in a loop.
     """
     blocked: set[Resource] = set()
     pending = [ordering.then_rsc for ordering in orderings]

@@ -64,9 +64,10 @@ def _run_command_line(arguments: list[str]) -> int:
 
 
 def _print_completions(arguments: Sequence[str]) -> int:
-    """Print completions for `--compgen POINT LINE`, which crmsh's bash completion file calls if a host still has it.
+    """Print the bash completions for `crm --compgen POINT LINE`.
 
-    For a word that contains colons, bash expects only the part after the last colon.
+    The completion script of crmsh, which may still be installed on a host, makes this call. For a word that contains colons,
+    bash expects only the part after the last colon.
     """
     from standfast.shell.completion import complete_command_line
 
@@ -184,7 +185,10 @@ def _create_session(option_values: dict[str, str], preferences: Preferences, *, 
 
 
 def _run_command_from_arguments(session: Session, words: list[str]) -> int | None:
-    """Run the command given on the command line and return its exit code. Return None if the words only enter a level."""
+    """Run the command given on the command line, and return its exit code.
+
+    Return None if the arguments only name a shell level, as in `crm configure`, so that further commands must be read.
+    """
     left = session.enter_named_levels(words, is_told=False)
     del session.stack[1:]
     is_good = session.run_words(words)

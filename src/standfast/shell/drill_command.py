@@ -69,7 +69,7 @@ POLL_INTERVAL_S = 0.2
 IDLE_TIMEOUT_S = 30.0
 """How long a drill waits for the cluster to become idle before it refuses to start."""
 PING_S, CONNECT_S = 0.01, 0.05
-"""The intervals between two pings and between two TCP connection attempts of a probe."""
+"""The seconds between two pings, and between two TCP connection attempts, that measure a service's downtime."""
 CONNECT_TIMEOUT_S = 0.2
 PROBE_RESULTS_MAX = 100_000
 PROBE_TARGETS_MAX = 8
@@ -101,8 +101,9 @@ def drill(session: CommandContext, arguments: Sequence[str], usage: str) -> bool
 
 
 def _top_level_resource_ids(session: CommandContext, names: Sequence[str]) -> list[str]:
-    """Return the ids of the top-level resources that contain the named ones. Raise Refused (exit code 105) for an unknown
-    name.
+    """Return the id of the outermost group, clone or bundle of each named resource, or its own id if it has none.
+
+    Raise Refused (exit code 105) for an unknown name.
     """
     configuration = session.cluster.configuration()
     return list(dict.fromkeys(outermost_container(require_resource(configuration, name)).get("id", "") for name in names))
@@ -140,8 +141,8 @@ def _reasons_not_to_start(session: CommandContext, snapshot: ClusterSnapshot) ->
         found.append("the cluster is still starting or stopping something")
     if found:
         return found
-    # Predict the effect of each single failure, such as the loss of one host.
-    # Leave out the nodes' tests of whether they could take over services, because failed tests were handled above.
+    # Predict what the loss of each host would do, because a drill must not start if such a loss would cause harm.
+    # The prediction ignores the nodes' readiness test results, because failed tests were handled above.
     proof = analyse_current_single_faults(session, uses_evidence=False)
     unknown = [f"there was no time to rehearse the loss of {name}" for kind, name in proof.left_out if kind == HOST]
     return [loss.sentence() for loss in proof.harmful_faults(HOST)] + unknown
@@ -168,10 +169,10 @@ def _test_readiness_and_plan(
 
 
 def _untested_edit_obstacles(snapshot: ClusterSnapshot, trips: Sequence[ServiceRoundTrip]) -> list[str]:
-    """Return the reasons not to start the failover drill that come from edited configuration files of services.
+    """Return a reason to refuse the drill for each service configuration file that has an unvalidated edit.
 
-    If a service's file was edited after the service started, and no test has checked the edit, the file may be broken.
-    The drill could then stop the service, and fail to start it again on its original node.
+    A file that was edited after its service started may be broken, unless the resource agent has validated it since. The drill
+    could then stop the service, and fail to start it again on its original node.
     """
     evidence = TakeoverEvidence(snapshot.question)
     touched = {name for trip in trips for name in trip.interrupted}
@@ -267,7 +268,10 @@ def _run_drill(session: CommandContext, services: Sequence[str], probes: Sequenc
 def _advance_drill(
     session: CommandContext, machine: Drill, client: ServiceProber, signals: deque[int]
 ) -> Iterator[MoveFinished | DrillFinished]:
-    """Poll the cluster once, pass the result to the drill's state machine, and apply the constraints that it requests."""
+    """Run one step of the failover drill, and yield the results of a move or of the drill if either has finished.
+
+    A step polls the cluster, passes its state to the drill's state machine, and makes the changes that the machine requests.
+    """
     client.set_targets(machine.probes)
     while signals:
         _print_progress(session, "Going back. Interrupt once more to leave the services where they are.")
@@ -297,10 +301,10 @@ def _apply_constraint_change(session: CommandContext, root: etree._Element, chan
 
 
 def _store_drill_results_on_nodes(session: CommandContext, verdicts: Mapping[tuple[str, str], str]) -> None:
-    """Record the drill's results in node attributes, which `crm doctor` and the failure predictions read.
+    """Record in node attributes which services failed on the nodes to which the drill moved them.
 
-    If a service failed on the node to which the drill moved it, set an attribute on that node. If the service worked there,
-    delete the attribute.
+    If a service worked on its target node, delete the attribute for that service there. `crm doctor` and the failure
+    predictions read these attributes.
     """
     try:
         root = session.cluster.cib()
@@ -395,7 +399,7 @@ def _make_ping_probe(address: str, stack: contextlib.ExitStack) -> Callable[[], 
     line = stack.enter_context(socket.socket(family, socket.SOCK_RAW | socket.SOCK_NONBLOCK, protocol))
     request, reply = (8, 0) if is_v4 else (128, 129)
     name = os.urandom(4)
-    # This checksum matters only for IPv4. For IPv6, the kernel fills in its own.
+    # Compute the ICMP checksum. Only IPv4 needs it, because the kernel computes the checksum for IPv6.
     checksum = -(sum(struct.unpack("!HH", name)) + (request << 8)) % 0xFFFF
 
     def ask() -> bool:
@@ -485,7 +489,7 @@ def _show_report(session: CommandContext, report: Json, *, is_json: bool) -> boo
         lines.append(
             f"The longest pause between two probes was {format_duration(pause_ms)}: a shorter outage may have been missed."
         )
-    # The history may have truncated this report, in which case its entry for the skipped services is not a dict.
+    # The event history truncates large reports, so in a stored report `left_out` may no longer be a dict.
     lines += _skipped_lines(report["left_out"]) if isinstance(report["left_out"], dict) else []
     session.output.write("\n".join([*lines, f"The {describe_drill_result(report)}."]))
     return True
@@ -538,9 +542,8 @@ def _clean_up_crashed_drill(session: CommandContext, root: etree._Element, expir
 def _run_weekly_drill_if_due(session: CommandContext) -> bool:
     """Run the weekly failover drill if it is due, or clean up after a drill that crashed.
 
-    The cluster manager on the coordinator (DC) starts this command. Each caller first tries to advance the `drill-next` date
-    in the CIB.
-    Only the caller that succeeds runs the drill, so it never runs twice.
+    The cluster manager on the coordinator (DC) calls this through `crm drill --due`. To ensure that a drill never runs twice,
+    only the process that succeeds in advancing the `drill-next` date in the CIB runs it.
     """
     root, now_s = session.cluster.cib(), int(session.now_s())
     report = _new_report(session, session.cluster.status())

@@ -133,9 +133,8 @@ def _load_certificate(path: str) -> tuple[ssl.SSLContext | None, str]:
 class _LoginSocket:
     """The Unix socket on which a local user obtains a login ticket for the web interface.
 
-    To prove their access to the cluster, users send an open connection to the cluster manager through this socket
-    (client/web_page.py).
-    The socket can therefore be open to every local user: someone without access has no such connection to send.
+    A user proves access to the cluster by passing the file descriptor of an open connection to the cluster manager
+    (client/web_page.py). A user without access cannot open such a connection, so this socket can be open to every local user.
     """
 
     def __init__(self, logins: Logins[LoggedInUser], answer: dict[str, str]) -> None:

@@ -93,7 +93,7 @@ def test_equal_documents_produce_no_patchset() -> None:
         ('<x id="1"/><x id="1" a="b"/>', '<x id="1" a="b"/><x id="1"/>'),
     ],
 )
-def test_elements_with_ambiguous_paths_are_replaced_as_a_whole(old: str, new: str) -> None:
+def test_patchset_is_correct_for_elements_with_missing_duplicate_or_unusual_ids(old: str, new: str) -> None:
     before, after = cib_of("", 1, old), cib_of("", 2, new)
     patchset = make_patchset(before, after)
     assert patchset is not None

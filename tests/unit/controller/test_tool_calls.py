@@ -408,7 +408,7 @@ def test_c_client_falls_back_to_the_python_tools_when_the_manager_hangs(caller: 
 
 
 @pytest.mark.slow
-def test_isolated_host_refuses_transient_attributes_for_another_node_except_from_agents(
+def test_on_an_isolated_host_only_agents_may_set_another_nodes_transient_attributes(
     client: Path, managers: tuple[Manager, Manager]
 ) -> None:
     """The other node would overwrite the attribute when it rejoins. Agents may still set one, to mark a replica as gone."""

@@ -33,7 +33,7 @@ USUAL = 'policy drop; ct state established,related accept; iifname "lo" accept; 
         ("iifname vmap { eth0 : goto ssh }; accept", True),
     ],
 )
-def test_port_is_closed_only_if_no_client_gets_through(rules: str, is_closed: bool) -> None:
+def test_port_counts_as_closed_only_if_the_nftables_rules_block_every_client(rules: str, is_closed: bool) -> None:
     ruleset = f"""table inet f {{
         set open {{ type inet_service; elements = {{ 80 }}; }}
         chain web {{ tcp dport 80 accept; }}

@@ -16,7 +16,7 @@ MS = 1_000
 A, B, C = NodeId(1), NodeId(2), NodeId(3)
 
 
-def test_manager_that_reattaches_in_time_clears_its_deadline() -> None:
+def test_engine_cancels_the_absence_timeout_when_its_manager_reconnects_in_time() -> None:
     c = ManagerLiveness(EngineTimeouts())
     c.on_event(0, ManagerEvent.ATTACHED)
     assert not c.on_event(100, ManagerEvent.LOST)
@@ -47,7 +47,7 @@ def test_engine_waits_longer_for_a_deliberately_restarted_manager_than_for_a_cra
     assert c.deadline_us == 17_000 * MS
 
 
-def test_hung_manager_is_absent_until_it_answers() -> None:
+def test_hung_manager_is_declared_absent_until_it_answers_again() -> None:
     c = ManagerLiveness(EngineTimeouts())
     c.on_event(0, ManagerEvent.ATTACHED)
     c.on_event(0, ManagerEvent.CONFIRMATION_SENT)
@@ -103,7 +103,7 @@ def test_engine_resuming_after_a_pause_waits_until_every_peer_has_answered() -> 
     assert stall.on_probe_reply(B)
 
 
-def test_engine_resuming_after_a_pause_waits_the_minimum_timeout_even_if_its_peer_is_lost() -> None:
+def test_resumed_engine_waits_the_minimum_timeout_even_if_its_peer_is_reported_lost() -> None:
     stall = StallRecovery(EngineTimeouts())
     stall.begin_waiting_for_peers(0, 500 * MS, [B])
     assert not stall.on_peers_lost(5 * MS, [B]), "it may have waited in the socket all the time"
@@ -125,7 +125,7 @@ def test_vm_pause_with_stopped_clock_is_detected_from_a_peers_heartbeat() -> Non
     assert stall.detect_vm_pause_us(610 * MS, beat(100 * MS, held_us=11_510 * MS)) == 0, "who has heard nothing since shows both"
 
 
-def test_heartbeat_echo_from_before_a_reboot_is_not_mistaken_for_a_pause() -> None:
+def test_ack_of_a_heartbeat_sent_before_a_reboot_is_not_mistaken_for_a_vm_pause() -> None:
     stall = StallRecovery(EngineTimeouts())
     stall.on_heartbeat_sent(40_000 * MS)
     assert stall.detect_vm_pause_us(40_100 * MS, beat(280_000 * MS, held_us=60_000 * MS)) == 0, "that boot had lasted longer"
@@ -172,14 +172,14 @@ def test_membership_lease_in_a_three_node_cluster_needs_heartbeat_acks_from_enou
     assert evidence.lease_start_us(900, dict(zip((A, B, C), votes, strict=True)), needed) == since_us
 
 
-def test_long_membership_lease_is_still_confirmed_to_the_manager_every_second() -> None:
+def test_engine_confirms_membership_every_second_even_if_the_lease_is_long() -> None:
     """The SBD watcher (sbd/watcher.py) resets its host if confirmations are less frequent."""
     evidence = HeartbeatAckTracker(A, (A, B), shown_us=60_000 * MS)
     assert evidence.extends_lease_enough(1_000 * MS, 61_000 * MS, 60_000 * MS, is_last=False)
     assert not evidence.extends_lease_enough(900 * MS, 60_900 * MS, 60_000 * MS, is_last=False)
 
 
-def test_manager_that_misses_its_start_deadline_is_absent_but_may_attach_later() -> None:
+def test_manager_that_connects_too_late_is_declared_absent_but_still_accepted() -> None:
     client = ManagerLiveness(EngineTimeouts())
     client.start_attach_deadline(0)
     client.check()

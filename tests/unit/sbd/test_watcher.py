@@ -99,7 +99,7 @@ def test_sbd_watcher_never_resets_a_healthy_host(rules: WatcherSettings) -> None
     assert host.told == []
 
 
-def test_shorter_membership_lease_does_not_reset_the_host() -> None:
+def test_shortening_the_membership_lease_at_runtime_does_not_reset_the_host() -> None:
     """standfast.lease_ms was lowered, and the engines were started again one after the other."""
     host = Host(DISKLESS)
     host.confirmation_us = 20 * S
@@ -117,7 +117,7 @@ def test_long_token_timeout_delays_the_watchdog_reset_of_a_host_that_lost_member
     assert 30 < host.run(100) <= 30 + DISKLESS.msgwait_s
 
 
-def test_quorum_loss_resets_the_host_despite_the_grace_period_of_a_long_token() -> None:
+def test_quorum_loss_resets_the_host_within_msgwait_even_with_a_long_token_timeout() -> None:
     host = Host(DISKLESS)
     host.grace_us = 30 * S
     host.run(20)
@@ -213,7 +213,9 @@ def lose(what: str, value: bool) -> Callable[[Host], None]:
         (lose("is_fenced", True), "the cluster fences this host"),
     ],
 )
-def test_diskless_host_is_reset_when_the_cluster_stops_confirming_it(loss: Callable[[Host], None], said: str) -> None:
+def test_diskless_host_is_reset_when_its_cluster_membership_is_no_longer_confirmed(
+    loss: Callable[[Host], None], said: str
+) -> None:
     host = Host(DISKLESS)
     host.run(20)
     loss(host)
@@ -241,7 +243,7 @@ def test_diskless_host_is_not_reset_after_a_clean_cluster_stop() -> None:
     assert host.run(300) == 0
 
 
-def test_host_without_membership_is_reset_despite_a_readable_disk_if_the_cluster_has_priority() -> None:
+def test_with_sbd_option_z_losing_membership_resets_the_host_despite_a_readable_disk() -> None:
     host = Host(replace(ONE, cluster_decides_first=True))
     host.run(20)
     host.is_confirmed = False
@@ -302,7 +304,7 @@ def test_clean_shutdown_disarms_the_watchdog(event: watcher.Event) -> None:
     assert host.watcher.step(host.now_us, TimerFired()) == ()
 
 
-def test_disk_read_validity_falls_back_to_sbds_rule_if_msgwait_is_too_short() -> None:
+def test_time_a_disk_read_stays_valid_follows_msgwait_unless_msgwait_is_too_short() -> None:
     assert WatcherSettings(watchdog_s=5, msgwait_s=10).disk_read_validity_us == 4 * S
     assert WatcherSettings(watchdog_s=15, msgwait_s=30).disk_read_validity_us == 14 * S
     assert WatcherSettings(watchdog_s=5, msgwait_s=5).disk_read_validity_us == 4 * S

@@ -74,7 +74,7 @@ def test_configuration_change_ends_the_waiting_period_of_a_rejoined_node() -> No
     assert moves(text.replace('epoch="7"', 'epoch="8"', 1)) == [("ip", "Move")]
 
 
-def test_recently_rejoined_node_keeps_its_resources_and_takes_those_with_no_other_node() -> None:
+def test_just_rejoined_node_keeps_its_resources_and_gets_those_that_can_run_nowhere_else() -> None:
     assert moves(cib(DUMMY.format("ip"), running={"ip": "node1"})) == []
     assert moves(cib(DUMMY.format("ip"), running={"ip": ""}, gone="node2")) == [("ip", "Start")]
     only_here = '<rsc_location id="n" rsc="ip" node="node2" score="-INFINITY"/>'

@@ -97,7 +97,7 @@ def test_untrace_restores_the_configuration_from_before_trace() -> None:
     assert "ha-vip was not traced" in err
 
 
-def test_untrace_leaves_no_empty_operations() -> None:
+def test_untrace_removes_the_operation_that_trace_added() -> None:
     shell = configured()
     assert shell.run("configure", "primitive", "plain", "ocf:pacemaker:Dummy")[0]
     assert shell.run("resource", "trace", "plain", "start")[0]
@@ -425,7 +425,7 @@ def test_cluster_upgrade_table_widens_for_long_names_and_releases(monkeypatch: p
     ]
 
 
-def test_cluster_upgrade_reports_refused_nodes_and_completion(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_cluster_upgrade_reports_a_node_too_old_to_join_and_a_finished_upgrade(monkeypatch: pytest.MonkeyPatch) -> None:
     peers = [{"node": 1, "member": True, "level": 2}, {"node": 2, "member": False, "level": 1}]
     answer = releases(("one", 1, "0.2.0", 2), ("two", 2, "", 0), level=2)
     good, out = upgrade(monkeypatch, answer, {"level": 2, "peers": peers})
@@ -438,7 +438,9 @@ def test_cluster_upgrade_reports_refused_nodes_and_completion(monkeypatch: pytes
     assert last == f"the cluster speaks level {NEWEST_PROTOCOL_LEVEL}, the newest that this release knows"
 
 
-def test_corosync_set_changes_only_this_host_with_an_external_engine(conf: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_corosync_set_changes_only_the_local_file_when_the_engine_is_corosync(
+    conf: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(other_nodes, "is_engine_running", lambda: True)
     monkeypatch.setattr(other_nodes, "replace_corosync_conf_on_members", lambda *_: pytest.fail("it would not be carried out"))
     conf.write_text(CONF + "standfast {\n\tengine: corosync\n}\n")

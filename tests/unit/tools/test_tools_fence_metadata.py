@@ -32,7 +32,7 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 @pytest.mark.parametrize("name", [*AGENTS, "fence_missing", "other"])
-def test_fast_and_normal_paths_print_the_same_fence_agent_metadata(
+def test_show_metadata_of_a_fence_agent_is_the_same_with_and_without_the_fast_path(
     folder: Path, name: str, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
 ) -> None:
     told = []

@@ -61,6 +61,8 @@ def test_query_xml_of_a_cloned_resource_prints_its_primitive(capsys: pytest.Capt
 
 
 @pytest.mark.parametrize(("name", "first"), [("c", "Started: [ n1 n2 ]\n"), ("g", "a\t(ocf:pacemaker:Dummy):\t Started n1\n")])
-def test_query_xml_prints_the_members_state_before_the_xml(name: str, first: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_query_xml_of_a_group_or_clone_prints_the_status_of_its_members_first(
+    name: str, first: str, capsys: pytest.CaptureFixture[str]
+) -> None:
     assert main(["-q", "-r", name]) == 0
     assert capsys.readouterr().out.startswith(first)

@@ -34,40 +34,46 @@ It covers running the scheduler and stopping a service that stops quickly.
 """
 
 STEP_DOWN_MARGIN_HEARTBEATS = 5
-"""An isolated node leaves the membership by itself after the minimum peer timeout plus at least this many heartbeats.
+"""The minimum extra time, in heartbeat intervals, that an isolated node waits before it leaves the membership by itself.
 
-The margin lets the failure detector act first in the normal case.
+It is added to the shortest timeout for a silent peer, so that the failure detector normally acts first.
 """
 
 FENCING_SILENCE_US_MIN = 3_500 * US_PER_MS
-"""A node must be silent for at least this long before it is fenced, because most nodes that are silent for one second are back
-a second later.
+"""The minimum time that a node must be silent before it is fenced.
+
+Fencing sooner would hit healthy nodes, because most nodes that are silent for one second are back a second later.
 """
 
 REJOIN_FENCING_DELAY_US_MAX = 11_500 * US_PER_MS
-"""How much longer fencing may be postponed for a lost node that is heard again but has not rejoined yet.
+"""The longest extra delay of fencing for a lost node whose packets arrive again, but which has not rejoined yet.
 
-A node that is able to rejoin does so within 10 s.
+The delay gives the node time to rejoin, which takes at most 10 s if it can rejoin at all.
 """
 
 SUSPECT_PING_INTERVAL_US_MAX = 45 * US_PER_MS
-"""The upper limit of `EngineTimeouts.ping_interval_us`. With the defaults, a ping accompanies every second probe."""
+"""The upper limit of the interval between ICMP pings to a peer that has stopped sending heartbeats.
+
+With the default timeouts, one ping is sent for every two of the engine's own probe packets.
+"""
 
 STALL_THRESHOLD_US = 20 * US_PER_MS
-"""A timer that is this late always shows that this process was stalled. A short `token` lowers the threshold."""
+"""If a timer fires at least this late, the engine concludes that its own process was stalled.
+
+The threshold in use (`compensated_stall_us_min`) is lower if corosync.conf sets a short `token` timeout.
+"""
 
 TIMER_JITTER_US_MAX = 2 * US_PER_MS
 """How late a timer can fire in a process that is not stalled. The event loop rounds each wait up to a whole millisecond."""
 
 ACK_AGE_HEARTBEATS_MAX = 2
-"""How old the newest acknowledged heartbeat of this node can be on a healthy network, in heartbeat intervals."""
+"""On a healthy network, the last heartbeat that a peer has acknowledged was sent at most this many heartbeat intervals ago."""
 
 CONFIRMATIONS_PER_LEASE = 5
-"""How often a node renews its membership lease within one lease duration.
+"""How many times a node renews its membership lease within one lease duration.
 
-With the defaults, that is at every third heartbeat. Just before a renewal, 1.25 s of the lease are left: the lease minus three
-heartbeat intervals, and minus one more for the heartbeat in flight. That is enough to survive a pause of one second and
-recover from it (ADR 0018).
+The value leaves enough of the lease to survive a pause of one second and recover from it (ADR 0018). With the defaults, the
+lease is renewed at every third heartbeat, and one more heartbeat is in flight. At least 1.25 s are thus always left.
 """
 
 
@@ -110,16 +116,18 @@ class EngineTimeouts:
     promised_ms: int = 0
     has_old_peers: bool = False
     has_early_takeover: bool = False
-    """True if the ARP probes for a peer's failover IPs run within the peer's timeout, instead of after it."""
+    """True if this node checks by ARP whether a silent peer's failover IPs are free before the peer is declared down.
+
+    Otherwise the check begins only afterwards, and the takeover takes longer.
+    """
 
     bound_us_max: int = field(init=False)
-    """The upper limit of the timeout for a silent peer: `token_ms`, or the timeout's lower limit if that is higher."""
+    """The longest timeout for a silent peer that corosync.conf allows: `token_ms`, or `bound_us_min` if that is higher."""
 
     learned_us_max: int = field(init=False)
-    """The upper limit of the timeout for a silent peer, which grows automatically when stalls are observed.
+    """The highest value to which the failure detector may raise its timeout for a silent peer after it has seen hosts stall.
 
-    The limit is the `token` setting of corosync.conf. It is lower if this node's membership lease (`lease_ms`) would expire
-    first.
+    This is the `token` setting of corosync.conf, or less if this node's membership lease (`lease_ms`) would expire first.
     """
 
     frozen_us_max: int = field(init=False)
@@ -132,20 +140,19 @@ class EngineTimeouts:
     """
 
     bound_us_min: int = field(init=False)
-    """The lower limit of the timeout for a silent peer, which adapts to observed stalls.
+    """The shortest silence after which a peer is declared down. The actual timeout can be higher after hosts have stalled.
 
-    If corosync.conf says how much silence must be tolerated (`promised_ms`), that is the limit. Otherwise the limit equals
-    `listen_us`.
+    It is `promised_ms` if corosync.conf says how much silence must be tolerated, and `listen_us` otherwise.
     """
 
     listen_us: int = field(init=False)
-    """How long a node listens for peers before it acts alone, after it has started or was paused.
+    """How long a node that has just started or resumed from a pause waits to hear from its peers before it acts alone.
 
-    Configuring a long `token` does not lengthen this time.
+    A long `token` timeout in corosync.conf does not lengthen this time.
     """
 
     noticeable_stall_us: int = field(init=False)
-    """The shortest stall of this process that may have made a peer declare this node down."""
+    """If this process stalls for at least this long, a peer may have declared this node down in the meantime."""
 
     suspect_us: int = field(init=False)
     """A peer becomes suspect after this much silence. It is at most half the minimum timeout, which leaves time to probe."""
@@ -154,23 +161,23 @@ class EngineTimeouts:
     """The interval between heartbeats. It is at most two thirds of `suspect_us`, so that slight delays raise no suspicion."""
 
     probe_us: int = field(init=False)
-    """The interval between probes to a suspect peer. It grows with the minimum timeout, up to the heartbeat interval.
+    """The interval between probe packets to a peer whose heartbeats are overdue.
 
-    The interval grows because a paused host answers every queued probe when it resumes. A slow host with too many probes to
-    answer would time out again.
+    A paused host answers every queued probe when it resumes, and too many of them could make a slow host time out again. So
+    the interval is longer if the timeout for a silent peer is longer, but it never exceeds the heartbeat interval.
     """
 
     ping_interval_us: int = field(init=False)
-    """The shortest interval between ICMP pings to a suspect peer, which show whether its host is still up.
+    """The minimum interval between ICMP pings that check whether a silent peer's host is still up.
 
-    It is less than two probe intervals, so that each suspicion has several pings, however short the timeout is.
+    It is shorter than two probe intervals, so that several pings are sent before even the shortest timeout expires.
     """
 
     compensated_stall_us_min: int = field(init=False)
-    """The shortest stall of this process that is subtracted from the silence of its peers.
+    """If this process stalls for at least this long, the stall does not count towards the timeouts of its peers.
 
-    It shrinks with the timeout. Otherwise a few short stalls of both hosts could use up the whole timeout, and the first host
-    to resume would declare the other one down.
+    The threshold is lower if the timeout is short. Otherwise a few brief stalls of both hosts could use up the whole timeout,
+    and the first host to resume would declare the other one down.
     """
 
     lease_us: int = field(init=False)
@@ -180,10 +187,10 @@ class EngineTimeouts:
     """
 
     grace_us: int = field(init=False)
-    """How much longer than by default a silent node is tolerated, because corosync.conf sets a long `token` timeout.
+    """The extra time that a silent node is tolerated when corosync.conf sets a `token` timeout above the default.
 
-    Three limits grow by this much: the membership lease, the lifetime of a failover IP in the kernel, and the time for which
-    SBD keeps feeding the watchdog.
+    It is added to the membership lease, to the lifetime of a failover IP in the kernel, and to the time for which SBD keeps
+    feeding the watchdog.
     """
 
     step_down_us: int = field(init=False)
@@ -205,9 +212,7 @@ class EngineTimeouts:
     """
 
     frozen_takeover_us: int = field(init=False)
-    """The wait before a lost node's services start elsewhere if its host still answers pings. It replaces `takeover_us` in
-    that case.
-    """
+    """How long the cluster waits before it starts a lost node's services elsewhere, if that node's host still answers pings."""
 
     fencing_us: int = field(init=False)
     """A missing node may be fenced once it has been silent for this long."""
@@ -256,9 +261,9 @@ class EngineTimeouts:
             0, self.bound_us_max - DEFAULT_TOKEN_MS * US_PER_MS, self.bound_us_min - DEFAULT_FAILURE_TIMEOUT_FLOOR_MS * US_PER_MS
         )
         if self.has_old_peers:
-            # A peer on an older release assumes the configured lease and the default lifetime of a failover IP.
-            # So add no extra time to the lease.
-            # A silent peer is then declared down before this node's own failover IPs expire.
+            # Do not lengthen the membership lease while a peer runs an older release.
+            # Such a peer assumes the configured lease and the default lifetime of a failover IP.
+            # This node then declares a silent peer down before its own failover IPs expire.
             grace_us = 0
         configured_us = self.lease_ms * US_PER_MS
         lease_us = max(configured_us, self.bound_us_min + self.ack_age_us)
@@ -291,7 +296,7 @@ class EngineTimeouts:
 
     @property
     def ack_age_us(self) -> int:
-        """Return how old this node's newest acknowledged heartbeat can be while the peer and the network are healthy."""
+        """Return the longest time since this node sent its last acknowledged heartbeat that is normal on a healthy network."""
         return ACK_AGE_HEARTBEATS_MAX * self.heartbeat_us
 
     def adjusted_for_peer_releases(self, *, has_old_peers: bool) -> EngineTimeouts:
@@ -329,9 +334,11 @@ def timeouts_from_config(config: ClusterConfig) -> EngineTimeouts:
 class EngineConfig:
     """All settings of the embedded engine. The constructor raises Refused if they are inconsistent.
 
-    `nodes` includes the local node. `mtu_bytes` is the largest UDP payload. `transport`, `cmap` and `host_name` are only
-    displayed (EngineStatus); `host_name` is used if the file has no name for this node. Simulations lower `newest_level` to
-    imitate an older release.
+    - `nodes` includes the local node.
+    - `mtu_bytes` is the largest UDP payload.
+    - `transport`, `cmap` and `host_name` are used only for display (EngineStatus).
+    - `host_name` is shown if corosync.conf has no name for this node.
+    - `newest_level` is the newest protocol version that this node supports. Simulations lower it to imitate an older release.
     """
 
     cluster_name: str
@@ -380,7 +387,7 @@ class EngineConfig:
 
 
 class NodelistIndex:
-    """Lookup tables built from the nodelist: votes, display names, sorted peer ids, and the owner of each (link, address)."""
+    """Lookup tables built from the nodelist: each node's votes and name, the sorted peer ids, and the peer at each address."""
 
     def __init__(self, config: EngineConfig) -> None:
         self.votes: dict[NodeId, int] = {node.id: node.votes for node in config.nodes}

@@ -37,7 +37,7 @@ from standfast.engine.packet_format import (
 )
 
 ENTRIES_PER_ACK = 16
-"""A member acknowledges after receiving this many message segments, even if the message is not complete yet."""
+"""A member sends an acknowledgement at least once per this many received segments, even in the middle of a long message."""
 
 RESEND_BATCH_ENTRIES_MAX = 24
 """The most message segments that are retransmitted to one member in one batch."""
@@ -45,9 +45,10 @@ RESEND_BATCH_ENTRIES_MAX = 24
 RETRANSMIT_TIMEOUT_US_MIN = 20 * US_PER_MS
 RETRANSMIT_TIMEOUT_US_MAX = 500 * US_PER_MS
 RETRIES_BEFORE_BACKOFF = 3
-"""This many retransmissions in a row use the base timeout, as TCP does for thin streams. Each further one doubles the timeout.
+"""The number of consecutive retransmissions that use the base timeout. After them, the timeout doubles each time.
 
-Random loss is far more common here than congestion, and a doubled timeout would delay a takeover for no reason.
+Random packet loss is far more common here than congestion, so backing off at once would only delay a takeover. TCP does the
+same for low-traffic connections ("thin streams").
 """
 RESEND_PAUSE_US = 5 * US_PER_MS
 PROGRESS_REPEAT_DURATION_US = 2_000 * US_PER_MS
@@ -75,7 +76,7 @@ class TotalOrderBroadcast:
 
     def __init__(self, local: NodeId, segment_bytes: int) -> None:
         self._local = local
-        self.absent: dict[NodeId, None] = {}  # ordered set of the members whose manager is absent
+        self.absent: dict[NodeId, None] = {}  # The members whose cluster manager process was reported absent (an ordered set).
         self.outbox = Outbox(segment_bytes)
         self._log = _OrderedEntryLog(NO_VIEW)
         self._members: tuple[NodeId, ...] = ()
@@ -100,9 +101,9 @@ class TotalOrderBroadcast:
 
     @property
     def is_recovery_complete(self) -> bool:
-        """Return True if this node has caught up during a view change.
+        """Return True if this node has delivered all the messages of the old view during a view change.
 
-        The members agree on the last message of the old view, and this node must deliver all messages up to that one.
+        The members agree on which message is the old view's last, so that all of them deliver the same messages.
         """
         return self._cut is not None and self._log.held >= self._cut
 
@@ -194,7 +195,7 @@ class TotalOrderBroadcast:
                     output.send_encoded(member, written)
                 self._add_and_deliver(output, entry)
             if not self._sequencer.acked:
-                # This node is the only member, so every member already has the segments.
+                # This node is the only member, so the segments are stable (received by all members) without any Ack.
                 self._mark_stable(output, self._log.held)
         self._arm_retry_timer(now_us)
 
@@ -242,8 +243,9 @@ class TotalOrderBroadcast:
             self._send_fetch(now_us, output)
 
     def _add_and_deliver(self, output: StepOutput, entry: Entry) -> bool:
-        """Add a numbered message segment to the log, and deliver the messages that it completes. Return True if there were
-        any.
+        """Add a numbered message segment to the log, and deliver the messages that it completes.
+
+        Return True if at least one message was delivered.
         """
         completed = False
         for each in self._log.add(entry) or ():
@@ -335,9 +337,10 @@ class TotalOrderBroadcast:
         self._base_us = min(max(4 * rtt_us, RETRANSMIT_TIMEOUT_US_MIN), RETRANSMIT_TIMEOUT_US_MAX)
 
     def progress_record_for_heartbeat(self, now_us: int) -> Progress | None:
-        """Return a notice of how many message segments all members have, to send with a heartbeat, or None if none is needed.
+        """Return the Progress record that the coordinator attaches to a heartbeat, or None if none is needed.
 
-        Members do not acknowledge this notice, so the coordinator repeats it for PROGRESS_REPEAT_DURATION_US.
+        The record says up to which sequence number all members have received the message segments. Members do not acknowledge
+        it, so the coordinator repeats it for PROGRESS_REPEAT_DURATION_US in case it is lost.
         """
         if self._sequencer is None or self._frozen or now_us >= self._remind_until_us:
             return None
@@ -393,9 +396,11 @@ class TotalOrderBroadcast:
 
 
 class _OrderedEntryLog:
-    """One member's log of the numbered message segments (entries) of a view. It sorts them and reassembles the messages.
+    """Puts the numbered message segments (entries) that a member receives in one view in order, and reassembles the messages.
 
-    `held` is the number of the last entry received without a gap, and `stable` that of the last one that all members have.
+    `held` is the highest sequence number up to which this member has every entry. `stable` is the highest one up to which all
+    members have every entry.
+
     Invariants: every entry up to `held` has been delivered exactly once. `entries` contains `stable + 1` to `held`, and never
     `held + 1`.
     """
@@ -408,7 +413,7 @@ class _OrderedEntryLog:
         self.seq_stable = 0
         self.entries: dict[int, Entry] = {}
         self._parts: dict[NodeId, bytearray] = {}
-        self.seq = 0  # The number of the last message delivered to the manager. Operator commands are not counted.
+        self.seq = 0  # The count of complete messages in this view, not including operator commands.
         self._marks: deque[tuple[int, int]] = deque()
 
     def add(self, entry: Entry) -> list[Entry] | None:
@@ -445,7 +450,7 @@ class _OrderedEntryLog:
     def mark_stable(self, stable_seq: int) -> bool:
         """Discard the log entries up to number `stable_seq`, because all members have received them.
 
-        Return True if these entries complete at least one more message, which can then be reported to the manager as stable.
+        Return True if all members now have at least one more complete message than before.
         """
         stable_seq = min(stable_seq, self.held)
         for seq in range(self.stable + 1, stable_seq + 1):
@@ -457,8 +462,9 @@ class _OrderedEntryLog:
         return self.seq_stable > before
 
     def truncate(self) -> None:
-        """Discard the log entries after the first gap. Otherwise filling the gap during a view change could deliver more
-        entries than the members agreed on.
+        """Discard the entries that arrived out of order and are still waiting for a missing earlier entry.
+
+        Otherwise filling that gap during a view change could deliver more entries than the members agreed on.
         """
         self.entries = {seq: entry for seq, entry in self.entries.items() if seq <= self.held}
         self.highest = self.held
@@ -505,8 +511,9 @@ class _Sequencer:
         self._waiting: dict[NodeId, dict[int, Submit]] = {node: {} for node in members}
 
     def enqueue(self, sender: NodeId, submit: Submit) -> None:
-        """Queue a submitted segment for ordering. Drop duplicates, and segments beyond the window, which the sender will
-        retry.
+        """Queue a message segment from `sender` until it gets its sequence number.
+
+        Drop a duplicate. Also drop a segment that is more than SEGMENTS_IN_FLIGHT_MAX ahead, which the sender will retransmit.
         """
         placed = self._placed[sender]
         if placed < submit.number <= placed + SEGMENTS_IN_FLIGHT_MAX:
@@ -538,7 +545,10 @@ class _Sequencer:
         return True
 
     def may_resend(self, now_us: int, seq: int, pause_us: int) -> bool:
-        """Return True, and record a retransmission, unless entry `seq` was already retransmitted within `pause_us`."""
+        """Return True if entry `seq` may be retransmitted now, and if so, record the time.
+
+        Two retransmissions of the same entry must be at least `pause_us` apart.
+        """
         if now_us - self.resent_us.get(seq, -pause_us) < pause_us:
             return False
         self.resent_us[seq] = now_us

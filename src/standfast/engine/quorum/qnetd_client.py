@@ -151,9 +151,9 @@ class QnetdClient:
     """
 
     def __init__(self, identity: ClientIdentity, server: str, hold_ms: int) -> None:
-        """Create the client. `server` is how messages refer to the qnetd server.
+        """Create the client. `server` is the name of the qnetd server to use in log messages.
 
-        `hold_ms` is how long a lone node keeps the vote after the server has stopped answering.
+        `hold_ms` is how long a node that has lost its peer keeps the qnetd vote after the server has stopped answering.
         """
         self._identity = identity
         self._server = server
@@ -183,10 +183,9 @@ class QnetdClient:
         self._until_us = 0
         self._from_us = 0
         self._is_vote_provisional = False
-        """True while this node has won the vote but must not use it yet, because the other node may still hold an earlier
-        vote.
+        """True while the qnetd server votes for this node, but the other node may still be using a vote that it got earlier.
 
-        The wait ends when the server answers a request that was sent after the earlier vote must have expired.
+        This node must not use its vote until the server answers a request that was sent after that earlier vote has expired.
         """
 
         self._logged_outcome = ""
@@ -270,7 +269,7 @@ class QnetdClient:
         self._view = event.view
         self._is_alone = True
         self._free_us = event.free_us
-        # The node that holds a failover IP is preferred in a tie, unless the operator has configured a tie-breaker.
+        # A node that holds a failover IP should win the qnetd vote, unless the operator has chosen another tie-breaker.
         is_serving = event.is_serving and self._identity.tie_breaker == LOWEST_NODE_TIE_BREAKER
         self._serves_until_us = (event.free_us or 0) if is_serving else 0
         self._is_first = self._peer_never_had_vote(event.free_us)
@@ -284,13 +283,16 @@ class QnetdClient:
             self._out.append(ThirdVoteAnswer(0, 0, f"{self._server} does not answer: {self._fault or 'no connection yet'}"))
 
     def _peer_never_had_vote(self, peer_lease_end_us: int | None) -> bool:
-        """Return True if the other node, now lost, cannot have received the qnetd vote since both nodes last formed a view.
+        """Return True if the lost peer cannot have had the qnetd vote since both nodes last formed a view.
 
-        Once the server knows that both nodes are in one view, it does not vote for the other node alone. But the other node
-        may already have left by the time the server learned of that view. That can be ruled out if the view then lasted for
-        two more membership leases, because this node would have noticed the loss sooner.
+        The server does not vote for the peer alone once it knows that both nodes are in one view. The risk is that the peer
+        had already left that view when the server learned of it. That is ruled out in each of these cases:
 
-        `peer_lease_end_us` is when the other node's membership lease ends, or None if that is unknown.
+        - This node was already connected to the server when the view formed.
+        - The server acknowledged the view within PEER_LOSS_DETECTION_US_MIN of its formation.
+        - The view then lasted twice the rest of the peer's lease, and this node would have noticed a loss sooner.
+
+        `peer_lease_end_us` is when the peer's membership lease ends, or None if that is unknown.
         """
         if self._view_acked_us is None or peer_lease_end_us is None:
             return False
@@ -358,9 +360,9 @@ class QnetdClient:
 
     @property
     def _vote_expiry_us(self) -> int:
-        """Return when this node's qnetd vote would expire, or 0 if that time has passed.
+        """Return when a qnetd vote for this node expires unless it is renewed, or 0 if that time has passed.
 
-        A vote lasts for `hold_ms` from the sending of the last request that the server has answered.
+        A vote is valid for `hold_ms`, counted from when this node sent the last request that the server has answered.
         """
         answered_us = None if self._session is None else self._session.answered_us
         until_us = 0 if answered_us is None else answered_us + self._hold_us
@@ -369,10 +371,10 @@ class QnetdClient:
         return 0
 
     def _renew_vote(self) -> None:
-        """Acquire or extend this node's vote after the server has answered a request without withdrawing the vote.
+        """Acquire or extend this node's qnetd vote after a reply from the server, if the server votes for this node.
 
-        A newly acquired vote takes effect only when the other node can no longer be running resources. There is no such wait
-        if this node's vote from an earlier connection is still valid, because the other node cannot have taken over meanwhile.
+        A new vote takes effect only once the other node can no longer be running resources. A vote that is still valid is
+        extended without that wait, even after a reconnect, because the other node cannot have taken over meanwhile.
         """
         assert self._session is not None
         if self._is_alone and self._last_vote is Vote.ACK and self._vote_expiry_us:
@@ -381,7 +383,7 @@ class QnetdClient:
             self._until_us = max(self._until_us, self._vote_expiry_us)
             if (self._session.answered_us or 0) >= self._from_us:
                 self._is_vote_provisional = False
-            # A vote that was won but must not be used yet (a provisional one) is reported with an empty period of validity.
+            # While this node must not use its vote yet, report the vote as expiring no later than it takes effect.
             until_us = min(self._until_us, self._from_us) if self._is_vote_provisional else self._until_us
             self._out.append(
                 ThirdVoteAnswer(until_us, self._from_us, f"{self._server} votes for this node", is_first=self._is_first)
@@ -411,11 +413,11 @@ class QnetdClient:
     # ---- the connection ----------------------------------------------------------------------------------------------
 
     def _on_disconnect(self, reason: str, remedy: str = "") -> None:
-        """Handle a lost connection to corosync-qnetd and schedule a retry.
+        """Handle a lost connection to corosync-qnetd, and schedule a reconnect.
 
-        A vote that this node holds stays valid until it expires. The other node may get the vote while this node is
-        disconnected. A vote from a later connection therefore takes effect only after the other node's membership and possible
-        vote have expired.
+        If this node holds the qnetd vote, the vote stays valid until it expires. While this node is disconnected, the server
+        may give the vote to the other node. So if this node wins a new vote after reconnecting, it must first wait until the
+        other node's vote and membership lease have expired.
         """
         self._session = None
         self._is_opening = False

@@ -31,7 +31,7 @@ BUS_PATH = "/run/dbus/system_bus_socket"
 
 BUS_CONNECT_TIMEOUT_S = 10.0
 POLL_S_MIN, POLL_S_MAX = 0.1, 1.0
-"""The backoff range for polling a unit in a transitional state, and for repeating a request that got no reply."""
+"""The shortest and longest pause before asking systemd again, if a unit is still starting or stopping or no reply came."""
 JOB_CHECK_INTERVAL_S = 5.0
 """How often to check that a systemd job still exists, in case its JobRemoved signal was lost."""
 
@@ -45,7 +45,7 @@ _SYSTEMD_UNREACHABLE_ERRORS = (
     "",
     *(f"org.freedesktop.DBus.Error.{name}" for name in ("NoReply", "Disconnected", "ServiceUnknown", "NameHasNoOwner")),
 )
-"""The D-Bus errors that mean that systemd is not connected to the bus. "" means that the bus itself is down."""
+"""The D-Bus error names that mean that systemd cannot be reached. The empty name stands for a lost connection to the bus."""
 _ACCESS_DENIED_ERRORS = ("org.freedesktop.DBus.Error.AccessDenied", "org.freedesktop.DBus.Error.InteractiveAuthorizationRequired")
 
 
@@ -300,8 +300,8 @@ class SystemdUnits:
     async def _was_start_skipped(self, bus: Bus, unit: str) -> bool:
         """Return True if systemd skipped the unit's start because of an unmet `Condition...=` setting.
 
-        systemd reports a skipped start as successful, so this method checks whether the unit is inactive and has a failed
-        condition. Note that a unit which ran, ended and was then unloaded by systemd shows a failed condition too.
+        systemd reports a skipped start as successful, so check whether the unit is inactive and its ConditionResult is false.
+        The result is also True for a unit that started, exited at once, and was then unloaded by systemd.
         """
         (path,) = await bus.call(new_method_call(_SYSTEMD_MANAGER, "LoadUnit", "s", (unit,)))
         properties = DBusAddress(str(path), "org.freedesktop.systemd1", "org.freedesktop.DBus.Properties")
@@ -336,7 +336,7 @@ class SystemdUnits:
     async def _ensure_connected(self) -> Bus:
         """Return the D-Bus connection, and reconnect first if necessary. Raises OSError, TimeoutError or BusError."""
         async with self._connecting:
-            # Reconnect if there is no D-Bus connection, or if it ended during its setup, which no callback reports.
+            # `has_ended` catches a D-Bus connection that was lost during its setup, before it was stored in `self._bus`.
             if self._bus is None or self._bus.has_ended:
                 async with asyncio.timeout(BUS_CONNECT_TIMEOUT_S):
                     bus = await Bus.open(self._bus_path)
@@ -381,7 +381,7 @@ class SystemdUnits:
         """Make systemd reload its configuration if a drop-in file has changed. Raises BusError."""
         if not self._has_to_reload:
             return
-        self._has_to_reload = False  # Clear the flag first: a change during the call needs another reload.
+        self._has_to_reload = False  # Clear the flag first: a drop-in that changes meanwhile needs another reload.
         try:
             await bus.call(new_method_call(_SYSTEMD_MANAGER, "Reload"))
         except BusError:
@@ -389,7 +389,10 @@ class SystemdUnits:
             raise
 
     def _rewrite_drop_in_files(self) -> None:
-        """Rewrite the drop-in files of the units that an earlier release or Pacemaker has started."""
+        """Bring the systemd drop-in files of all cluster-controlled units up to date.
+
+        The files may have been written by Pacemaker or by an earlier Standfast release.
+        """
         for unit in cluster_controlled_units(self._override_dir):
             with contextlib.suppress(OSError):
                 self._has_to_reload |= write_drop_in(self._override_dir, unit)

@@ -79,8 +79,9 @@ class KeeperConnection:
         self._line: HangDetectingWriter | None = None
 
     async def serve(self, on_connected: Callable[[], None], on_answer: Callable[[Answer], None]) -> None:
-        """Keep the connection up until cancelled. Call `on_connected` after each connect, and `on_answer` for each message from
-        the keeper.
+        """Stay connected to the address keeper until cancelled, reconnecting as needed.
+
+        Call `on_connected` after each connect, and `on_answer` for each message from the keeper.
         """
         start_at_s = time.monotonic() + KEEPER_START_DELAY_S
         while True:
@@ -124,8 +125,9 @@ HELD_ADDRESSES_BYTES_MAX = 1 << 20
 class HeldAddressesFile:
     """The file `holdings.json`, which lists the failover IPs that this node holds.
 
-    A restarted address keeper process reads the file and takes over these IPs before their lifetimes in the kernel end. The
-    file is in /run because a reboot removes the IPs too. An unreadable file counts as empty.
+    The kernel removes a failover IP unless the address keeper process renews it in time. After a restart, the keeper reads
+    this file to learn which IPs to renew. The file is in /run because a reboot removes the IPs too. An unreadable file counts
+    as empty.
     """
 
     def __init__(self, run_dir: Path) -> None:
@@ -140,16 +142,14 @@ class HeldAddressesFile:
             return ()
 
     def record_address(self, resource: str, parameters: Parameters | None) -> None:
-        """Record that this node holds `resource` with these parameters. If `parameters` is None, remove the resource from the
-        file.
-        """
+        """Record in the file that this node holds the failover IP `resource`, or remove the record if `parameters` is None."""
         if parameters is None:
             self._held.pop(resource, None)
         else:
             self._held[resource] = parameters
         aside = self._path.with_suffix(".new")
         # The file is in /run, which is in memory, so no fsync is needed.
-        # A failed write only means that a restarted manager has to start the failover IP again.
+        # If the write fails, the only harm is that the failover IP must be started again after the address keeper restarts.
         with contextlib.suppress(OSError):
             aside.write_bytes(msgspec.json.encode(tuple(self._held.items())))
             aside.rename(self._path)

@@ -30,7 +30,8 @@ from standfast.runtime.readiness.readiness_settings import ReadinessSettings
 FIRST_TESTS_DELAY_S = 50.0
 """The delay between the manager's start and the first readiness tests.
 
-It is short enough for the tests to finish before the first simulation of failures, which uses their results.
+The background analysis that predicts the effect of failures uses the test results. This delay lets the tests finish before
+that analysis first runs.
 """
 TEST_INTERVAL_S_MAX = 480.0
 """The longest time between two runs of the readiness tests.
@@ -38,8 +39,9 @@ TEST_INTERVAL_S_MAX = 480.0
 It is chosen so that a change on the host is noticed within ten minutes, including the time to test and evaluate it.
 """
 REQUEST_CHECK_DELAY_S = 0.3
-"""After a CIB change, wait this long before checking the CIB for requests to run the readiness tests, so that a burst of
-changes causes only one check.
+"""The delay between a CIB change and the check whether a user has requested readiness tests.
+
+With this delay, a burst of changes causes only one check.
 """
 COMMAND = (sys.executable, "-m", "standfast.runtime.readiness.run_tests")
 _TEST_REQUESTS_XPATH = f"status/node_state/transient_attributes/instance_attributes/nvpair[@name='{READINESS_REQUEST_ATTRIBUTE}']"
@@ -57,8 +59,8 @@ class ReadinessTestJob:
     The callback `cib` returns the current CIB, or None while the node is not in sync.
 
     Normally, the tests have a CPU time budget, and run only after the cluster has been quiet for a while. A user can request a
-    run by setting a node attribute to a new value. A requested run ignores both rules, and waits only for a running transition
-    to end.
+    run by setting a node attribute to a new value. A requested run ignores the budget and the quiet period, and waits only for
+    a running transition to end.
     """
 
     def __init__(
@@ -81,8 +83,9 @@ class ReadinessTestJob:
         self._answering: frozenset[str] = frozenset()
 
     def on_step(self, effects: Iterable[NodeEffect]) -> None:
-        """Pass the cluster events among the effects of one step of the manager to the test schedule. Cancel running tests if
-        the cluster has become busy.
+        """Update the schedule of the readiness tests from the cluster events that the manager has just emitted.
+
+        Cancel running tests if the cluster has become busy.
         """
         for effect in effects:
             if isinstance(effect, Answer) and effect.connection == INTERNAL_CONNECTION_ID:

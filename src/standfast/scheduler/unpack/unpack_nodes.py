@@ -65,7 +65,10 @@ def add_node(cluster: Cluster, node_id: str, name: str, kind: str) -> Node:
 
 
 def read_node_attributes(cluster: Cluster, owner: etree._Element | None, node: Node, overwrite: bool) -> None:
-    """Set a node's built-in attributes and add those in `owner`. With `overwrite`, they replace existing values."""
+    """Set a node's built-in attributes (such as `#uname`), and add the attributes defined in the XML element `owner`.
+
+    With `overwrite`, those from `owner` replace the values that the node already has.
+    """
     attrs = node.attrs
     attrs["#uname"], attrs["#id"] = node.name, node.id
     if cluster.dc is None and node.id.lower() == (cluster.root.get("dc-uuid") or "").lower():
@@ -152,7 +155,10 @@ def connection_xml(
 
 
 def unpack_remote_nodes(cluster: Cluster, section: etree._Element | None) -> list[etree._Element]:
-    """Create the remote and guest nodes that resources define, and return the guests' implicit connections for unpacking."""
+    """Create the remote and guest nodes that the configured resources define.
+
+    Return the generated <primitive> elements of the guest nodes' connection resources, which the caller must unpack.
+    """
     implied: list[etree._Element] = []
     for element in () if section is None else section.iterchildren():
         if is_remote_connection(element):
@@ -171,7 +177,10 @@ def _ensure_node(cluster: Cluster, name: str | None) -> None:
 
 
 def _unpack_guest_node(cluster: Cluster, element: etree._Element, implied_connections: list[etree._Element]) -> None:
-    """If the resource has a remote-node meta-attribute, create its guest node and connection. Rules and id-refs are ignored."""
+    """Create a guest node and its connection resource if the resource `element` has a `remote-node` meta-attribute.
+
+    Rules and id-refs among the meta-attributes are ignored.
+    """
     values = {pair.get("name"): pair.get("value") or "" for pair in element.iterfind("meta_attributes/nvpair")}
     if name := values.get("remote-node"):
         address, port, migrate = (values.get(f"remote-{option}") for option in ("addr", "port", "allow-migrate"))
@@ -196,7 +205,10 @@ def link_to_container_resource(cluster: Cluster, rsc: Resource) -> None:
 
 
 def _is_or_contains_resource(rsc: Resource, other: Resource) -> bool:
-    """Return True if `other` is `rsc` or is nested inside it at any depth. This check prevents container cycles."""
+    """Return True if `other` is `rsc`, or runs inside the VM or container `rsc` at any depth.
+
+    The caller uses this to keep `container` meta-attributes from forming a cycle.
+    """
     seen: Resource | None = other
     while seen is not None:
         if seen is rsc:
@@ -221,8 +233,9 @@ def link_connection_to_remote_node(cluster: Cluster, rsc: Resource) -> None:
 
 
 def determine_remote_node_online(node: Node) -> None:
-    """Set a Pacemaker Remote node's online, shutdown and reset flags from the state of its connection and of its VM or
-    container.
+    """Decide whether a Pacemaker Remote node is online, is shutting down, or must be reset, and set its flags.
+
+    The decision follows from the state of the node's connection resource and, for a guest node, of its VM or container.
     """
     connection = node.remote
     if connection is None:
@@ -279,7 +292,8 @@ def read_remote_state(cluster: Cluster, node: Node, state: etree._Element) -> No
 def can_unpack_remote_history(cluster: Cluster, node: Node) -> bool:
     """Return True if the operation history of a Pacemaker Remote node can be unpacked now.
 
-    That requires its connection, and the VM or container of a guest node, to be known to be up.
+    The node's connection resource must be known to be started, and for a guest node its VM or container too. With
+    shutdown-lock, a node that is not a guest does not need a started connection.
     """
     connection = node.remote
     if connection is None:
@@ -290,7 +304,7 @@ def can_unpack_remote_history(cluster: Cluster, node: Node) -> bool:
 
 
 def unmanage_if_remote_unsupported(cluster: Cluster, rsc: Resource) -> None:
-    """Make a remote connection or bundle unmanaged, for a cluster in which some member does not support Pacemaker Remote.
+    """Make a remote connection or bundle unmanaged, and report that a cluster member's release is too old to support it.
 
     If the resource stayed managed, a failed attempt to connect would get a healthy remote node fenced.
     """

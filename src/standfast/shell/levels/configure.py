@@ -142,7 +142,7 @@ class ConfigureLevel(Level):
             raise usage_error(f"{keyword} NAME=VALUE..., or {keyword} NAME to see its value", "Expected an option")
         if keyword in PROPERTY_SET_KEYWORDS and self._is_option_query(keyword, call.words):
             return all(self._show_option(keyword, name) for name in call.words)
-        # Drop comments from typed statements, as crmsh does. The cluster does not store comments.
+        # Drop the comments of a statement that the user typed, as crmsh does, because the cluster does not store them.
         definition = replace(parse(statement, providers), comments=())
         definition = self._without_missing_members(definition)
         output = self.output
@@ -163,9 +163,7 @@ class ConfigureLevel(Level):
         return True
 
     def _without_missing_members(self, definition: Definition) -> Definition:
-        """With --force, return the group or tag definition without the members that do not exist. Otherwise return it
-        unchanged.
-        """
+        """Drop nonexistent members from a group or tag definition if --force is set, and return the definition."""
         if self.is_forced:
             definition, notices = editing.without_missing_members(self.edit.now, definition)
             self.output.print_reports(notices)
@@ -179,7 +177,11 @@ class ConfigureLevel(Level):
         )
 
     def _configured_option(self, keyword: str, name: str) -> str | None:
-        """Return an option's value under any of its names, or None. The set with the default id takes precedence."""
+        """Return the value of a cluster property or a resource or operation default, or None if it is not set.
+
+        The option is also looked up under its alternative names. If several sets define it, the one with the default id (such
+        as `cib-bootstrap-options`) wins.
+        """
         sets = [item for item in self.edit.now.objects() if item.keyword == keyword]
         sets.sort(key=lambda item: item.ident != DEFAULT_ID_BY_KEYWORD[keyword])
         for each in names_of_option(name):
@@ -390,7 +392,10 @@ class ConfigureLevel(Level):
         return True
 
     def _selected_objects(self, words: Sequence[str]) -> tuple[Sequence[ConfigObject], str, bool]:
-        """Return the objects that `[xml] [ID...]` selects, their text with unmasked values, and whether that text is XML."""
+        """Select the configuration objects that the arguments `[xml] [ID...]` name.
+
+        Return the objects, their text (with secret values visible), and whether that text is XML.
+        """
         now, is_xml = self.edit.now, bool(words) and words[0] == "xml"
         objects = configuration_text.select(now, words[is_xml:], self.edit.changed_ids)
         text = (
@@ -538,7 +543,7 @@ class ConfigureLevel(Level):
         return True
 
     def discard_pending_state(self) -> None:
-        """Discard the uncommitted changes, so that a failed command such as `crm configure delete x` has no effect."""
+        """Discard the uncommitted changes, so that a `crm configure` command that failed has no partial effect."""
         self.session.edit = None
 
     def _commit(self, *, is_forced: bool, was_planned: bool = False) -> bool:

@@ -169,8 +169,9 @@ def _migration_check_findings(source: Stack, config: ClusterConfig) -> list[Repo
 
 
 def findings_text(findings: Sequence[Report]) -> str:
-    """Return the findings grouped under one heading for each severity. The most serious come last, so that they stay on the
-    screen.
+    """Format the findings of the migration check under one heading per severity.
+
+    The most serious come last, so that they stay on the screen.
     """
     lines = []
     for severity, heading in _HEADING_BY_SEVERITY.items():
@@ -221,7 +222,7 @@ def _package_paths(options: Options) -> list[str]:
 
 
 def _take_migration_lock() -> None:
-    """Take the lock that allows one move at a time on this host. It is released when this process exits."""
+    """Take the lock that prevents two migrations from running on this host at once. It is released when this process exits."""
     descriptor = os.open(LOCK_FILE, os.O_WRONLY | os.O_CREAT, 0o600)
     try:
         fcntl.lockf(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
