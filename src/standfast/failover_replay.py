@@ -67,16 +67,18 @@ def _cluster_of(conf: str, root: etree._Element) -> RehearsedCluster:
     return rehearsed_cluster(config, root, quorum_settings(config.quorum))
 
 
-def _with_changed_timing(conf: str, root: etree._Element, resource: str, name: str, time_ms: int) -> tuple[str, etree._Element]:
-    """Return corosync.conf and the CIB with the setting `name` changed to `time_ms`. `name` is one of:
+def _with_changed_timing(
+    conf: str, root: etree._Element, resource: str, setting: str, time_ms: int
+) -> tuple[str, etree._Element]:
+    """Return corosync.conf and the CIB with `setting` changed to `time_ms`. `setting` is one of:
 
     - "token", which sets `totem.token`, the upper limit of the failure detector's timeout;
     - "timeout", which sets both the upper and the lower limit;
     - "monitor", which sets the monitor interval of `resource`.
     """
-    if name != "monitor":
+    if setting != "monitor":
         conf = set_value(conf, "totem.token", str(time_ms))
-        return set_value(conf, "standfast.silence_floor_ms", str(time_ms)) if name == "timeout" else conf, root
+        return set_value(conf, "standfast.silence_floor_ms", str(time_ms)) if setting == "timeout" else conf, root
     copy = deepcopy(root)
     primitives = [each for each in copy.iterfind("configuration/resources//primitive") if each.get("id") == resource]
     monitors = [op for each in primitives for op in each.iterfind("operations/op[@name='monitor']")]

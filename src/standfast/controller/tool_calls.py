@@ -58,9 +58,9 @@ _PLAIN_XML_ID_PATTERN = re.compile(r"[\w.-]+", re.ASCII)
 """Matches the XML ids that need no escaping. Calls that involve other ids are left to the Python tools."""
 
 
-def _option_spellings(**keys: str) -> dict[str, str]:
+def _option_spellings(**spellings_by_option: str) -> dict[str, str]:
     spellings = {}
-    for key, names in keys.items():
+    for key, names in spellings_by_option.items():
         for name in names.split():
             spellings[name] = key
     return spellings

@@ -164,17 +164,20 @@ def quorum_policy(status: Mapping[str, Any]) -> str:
     return str(dict(status["situation"]["options"]).get("no-quorum-policy", ""))
 
 
-def fault_reports(engine: Engine, nodes: Mapping[str, str], policy: str = "") -> tuple[Report, ...]:
+def fault_reports(engine: Engine, node_names_by_id: Mapping[str, str], no_quorum_policy: str = "") -> tuple[Report, ...]:
     """Return a report for each network fault that the cluster engine has found, up to NETWORK_FAULTS_SHOWN_MAX.
 
-    `nodes` maps node ids to names, and `policy` is the value of no-quorum-policy.
+    `node_names_by_id` maps node ids to names, and `no_quorum_policy` is the value of no-quorum-policy.
     """
     faults = engine_network_faults(engine)
-    names = {_peer_name_in_engine_messages(peer): nodes.get(str(peer["node"]), "") for peer in (engine or {}).get("peers", ())}
+    names = {
+        _peer_name_in_engine_messages(peer): node_names_by_id.get(str(peer["node"]), "")
+        for peer in (engine or {}).get("peers", ())
+    }
     known = {called: name for called, name in names.items() if called and name and name != called}
     shown = [_report_with_node_names(each, known) for each in faults[:NETWORK_FAULTS_SHOWN_MAX]]
     # Reword the report of lost quorum, because the engine's text assumes that services stop without quorum.
-    if policy == "ignore":
+    if no_quorum_policy == "ignore":
         # Starting the missing nodes does not help if one runs too old a release, so keep the engine's remedy then.
         is_too_old = any(each["code"] == "links.old-release" for each in faults)
         remedy = "to have a spare node again, start the missing ones"

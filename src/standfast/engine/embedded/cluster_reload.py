@@ -256,9 +256,9 @@ class ConfigReloadProtocol:
             opened.draft = event.draft
         self._broadcast_reload_answer(now_us, opened, found)
 
-    def _broadcast_reload_answer(self, now_us: int, reload: _PendingReload, text: str) -> None:
+    def _broadcast_reload_answer(self, now_us: int, reload: _PendingReload, refusal: str) -> None:
         try:
-            self._broadcast(now_us, _encode_text_message(_ANSWER, reload.number, text))
+            self._broadcast(now_us, _encode_text_message(_ANSWER, reload.number, refusal))
         except QueueFull:
             # The answer could not be sent because the send queue is full, so the requester's reload will time out.
             reload.draft = None
@@ -303,7 +303,7 @@ _RELOAD_IN_PROGRESS_ERROR = error(
 
 
 def _describe_differing_settings(
-    requester_digests: tuple[tuple[str, int], ...], local_digests: tuple[tuple[str, int], ...], asker: str
+    requester_digests: tuple[tuple[str, int], ...], local_digests: tuple[tuple[str, int], ...], requester_name: str
 ) -> str:
     """Return a sentence that lists the settings in which two corosync.conf files differ, or "" if they agree.
 
@@ -319,7 +319,7 @@ def _describe_differing_settings(
     more = ""
     if len(names) > 8:
         more = f" and {len(names) - 8} more"
-    return f"its corosync.conf differs from that of {asker} in {', '.join(names[:8])}{more}"
+    return f"its corosync.conf differs from that of {requester_name} in {', '.join(names[:8])}{more}"
 
 
 def _encode_reload_request(reload_id: int, digests: tuple[tuple[str, int], ...], text: str | None, confirm_s: int) -> bytes:
@@ -608,19 +608,19 @@ class CorosyncConfVersions:
     def _send_version(self, node: NodeId, *, asks: bool = False, wants_file: bool = False) -> None:
         self._output.send_encoded(node, write_record(FileVersionNotice(self.local_version, self._is_quorate, asks, wants_file)))
 
-    def _on_file_transfer(self, sender: NodeId, newer: FileTransfer) -> None:
-        if not self._is_peer_file_newer(newer) or self._was_changed_in_current_view(newer.version, sender):
+    def _on_file_transfer(self, sender: NodeId, transfer: FileTransfer) -> None:
+        if not self._is_peer_file_newer(transfer) or self._was_changed_in_current_view(transfer.version, sender):
             return
         # If the peer's corosync.conf equals the local one, adopt only its version number, which needs no restart.
         # Do not adopt the number while the local text still awaits the operator's confirmation.
         # A rollback would then leave the old text with the new version number.
-        if newer.text == self.config.text == self._committed_text:
-            self._adopt_version(newer.version, (sender,))
+        if transfer.text == self.config.text == self._committed_text:
+            self._adopt_version(transfer.version, (sender,))
             return
         (name,) = peer_display_names(self.config, (sender,))
         what = f"corosync.conf was changed while this host was offline: now using the file from {name}"
         self._output.request_engine_exit(
-            notice("config.caught-up", what, "the previous file is kept as corosync.conf.replaced"), newer
+            notice("config.caught-up", what, "the previous file is kept as corosync.conf.replaced"), transfer
         )
 
     def check(self) -> None:

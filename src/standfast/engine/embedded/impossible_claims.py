@@ -174,12 +174,12 @@ def _wrong_coordinator_error(record_kind: str, view: ViewId, sender: Incarnation
     return ""
 
 
-def _entry_number_error(old: ViewId, last_seq: int, membership: Membership, local_seq: int) -> str:
+def _entry_number_error(old_view: ViewId, claimed_seq: int, membership: Membership, local_seq: int) -> str:
     """Return an error text if a peer claims a message sequence number that it cannot have reached, and "" otherwise.
 
-    The peer claims `last_seq` in the view `old`, and this node has reached `local_seq`. Flow control keeps a correct member of
-    the same view at most OUT_OF_ORDER_DISTANCE_MAX messages ahead.
+    The peer claims `claimed_seq` in the view `old_view`, and this node has reached `local_seq`. Flow control keeps a
+    correct member of the same view at most OUT_OF_ORDER_DISTANCE_MAX messages ahead.
     """
-    if old == membership.view and last_seq > local_seq + OUT_OF_ORDER_DISTANCE_MAX:
-        return f"entry {last_seq} of view {old.seq}.{old.coordinator}, which has about {local_seq}"
+    if old_view == membership.view and claimed_seq > local_seq + OUT_OF_ORDER_DISTANCE_MAX:
+        return f"entry {claimed_seq} of view {old_view.seq}.{old_view.coordinator}, which has about {local_seq}"
     return ""

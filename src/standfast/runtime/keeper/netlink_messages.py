@@ -336,10 +336,12 @@ def _address_header_and_attributes(ip: str, prefix: int, interface_index: int) -
     return _IFADDRMSG.pack(family, prefix, 0, 0, interface_index), [(_IFA_LOCAL, packed), (_IFA_ADDRESS, packed)]
 
 
-def _build_request(kind: int, flags: int, sequence: int, fixed: bytes, attributes: Sequence[tuple[int, bytes]] = ()) -> bytes:
-    """Build a netlink request from the type-specific header `fixed` and the attributes."""
-    body = fixed + pack_attributes(attributes)
-    return _NLMSGHDR.pack(_NLMSGHDR.size + len(body), kind, _REQUEST | flags, sequence, 0) + body
+def _build_request(
+    message_type: int, flags: int, sequence: int, family_header: bytes, attributes: Sequence[tuple[int, bytes]] = ()
+) -> bytes:
+    """Build a netlink request from the type-specific header `family_header` and the attributes."""
+    body = family_header + pack_attributes(attributes)
+    return _NLMSGHDR.pack(_NLMSGHDR.size + len(body), message_type, _REQUEST | flags, sequence, 0) + body
 
 
 def pack_attributes(attributes: Sequence[tuple[int, bytes]]) -> bytes:

@@ -222,15 +222,16 @@ TOKEN_BYTES_MAX = 4096
 DATAGRAM_BYTES_MAX = 65_535
 
 
-def join_cluster(session: CommandContext, file: str, member: str = "", *, is_replacing: bool) -> bool:
+def join_cluster(session: CommandContext, token_file: str, member: str = "", *, is_replacing: bool) -> bool:
     """Join a cluster using an invitation token.
 
-    The token is fetched from `member` over ssh if that is given. Otherwise it is read from `file`, standard input or a prompt.
+    The token is fetched from `member` over ssh if that is given. Otherwise it is read from `token_file`, standard input
+    or a prompt.
     """
     known = _interrupted_join_addresses()
     if not known:
         refuse_if_already_in_a_cluster()
-    token = read_token(_fetch_token(member) if member else _read_token_text(file))
+    token = read_token(_fetch_token(member) if member else _read_token_text(token_file))
     if known and not any(host in known for host, _ in token.addresses):
         refuse_if_already_in_a_cluster()
     if is_setup_unfinished():

@@ -360,12 +360,12 @@ def change_sbd_disks(session: CommandContext, hosts: ClusterHostNames, values: M
 
 
 def update_settings_files(
-    hosts: ClusterHostNames, values: Callable[[Mapping[str, str]], Mapping[str, str]], undo: ExitStack
+    hosts: ClusterHostNames, compute_new_values: Callable[[Mapping[str, str]], Mapping[str, str]], undo: ExitStack
 ) -> None:
     """Change some variables in the SBD settings file of each host. Raise Refused on failure.
 
-    The function `values` receives a file's current variables, and returns those to set. All other lines are kept, because they
-    may differ between hosts.
+    The function `compute_new_values` receives a file's current variables, and returns those to set. All other lines are kept,
+    because they may differ between hosts.
     """
     found = run_on_hosts(hosts, READ_SETTINGS_SCRIPT)
     raise_if_any_host_failed(found, "sbd's file cannot be read on all hosts")
@@ -373,7 +373,7 @@ def update_settings_files(
     for done in found:
         path, _, before = done.out.decode(errors="surrogateescape").partition("\n")
         after = before
-        for name, value in values(read_environment(before)).items():
+        for name, value in compute_new_values(read_environment(before)).items():
             after = set_variable(after, name, value)
         host = ClusterHostNames((done.node,), hosts.local)
         undo.callback(run_on_hosts, host, f"printf %s {shlex.quote(before)} >{path}")
@@ -381,7 +381,7 @@ def update_settings_files(
     raise_if_any_host_failed(written, "sbd's file cannot be written on all hosts")
 
 
-def add_sbd_device_and_options(configuration: Configuration, msgwait_s: int, names: Sequence[str]) -> None:
+def add_sbd_device_and_options(configuration: Configuration, msgwait_s: int, node_names: Sequence[str]) -> None:
     """Add the SBD fence device if there is none, and set the related cluster options.
 
     After a network split, the nodes of a two-node cluster could fence each other at once. To prevent that, the fencing of one
@@ -390,10 +390,10 @@ def add_sbd_device_and_options(configuration: Configuration, msgwait_s: int, nam
     if not sbd_fence_devices(configuration.root):
         resources = configuration.section("resources")
         primitive = etree.SubElement(resources, "primitive", {"id": SBD_FENCE_DEVICE_ID, "class": "stonith", "type": SBD_AGENT})
-        if len(names) <= 2:
+        if len(node_names) <= 2:
             own = etree.SubElement(primitive, "instance_attributes", id=f"{SBD_FENCE_DEVICE_ID}-instance_attributes")
             ident = f"{SBD_FENCE_DEVICE_ID}-instance_attributes-pcmk_delay_base"
-            pair = {"id": ident, "name": "pcmk_delay_base", "value": f"{names[0]}:{FENCE_RACE_DELAY_S}s"}
+            pair = {"id": ident, "name": "pcmk_delay_base", "value": f"{node_names[0]}:{FENCE_RACE_DELAY_S}s"}
             etree.SubElement(own, "nvpair", pair)
         operations = etree.SubElement(primitive, "operations")
         etree.SubElement(
