@@ -181,11 +181,11 @@ class ConnectionExchange:
         """Stop sharing the address's connections. The other members keep their lists for the next holder."""
         self._own.pop(ip, None)
 
-    def on_connections_scanned(self, found: Mapping[str, Set[bytes]]) -> None:
+    def on_connections_scanned(self, connections_by_ip: Mapping[str, Set[bytes]]) -> None:
         """Record the connections that are open now, by failover IP."""
         room = SHARED_CONNECTIONS_MAX
         for ip, own in self._own.items():
-            scanned = found.get(ip, frozenset())
+            scanned = connections_by_ip.get(ip, frozenset())
             own.lasting = frozenset(islice(scanned & own.scanned, room))
             own.scanned = scanned
             room -= len(own.lasting)
@@ -274,5 +274,5 @@ def _take_update(ip: str, own: _LocalConnectionList) -> ListUpdate:
     return ListUpdate(ip, own.next_serial - 1, b"".join(opened), b"".join(closed))
 
 
-def _split_connections(connections: bytes, size: int) -> Iterable[bytes]:
-    return (connections[at : at + size] for at in range(0, len(connections), size))
+def _split_connections(connections: bytes, connection_bytes: int) -> Iterable[bytes]:
+    return (connections[at : at + connection_bytes] for at in range(0, len(connections), connection_bytes))

@@ -198,8 +198,8 @@ def _run_command_from_arguments(session: Session, words: list[str]) -> int | Non
     return 0 if shows_all else None
 
 
-def _run_command_file(session: Session, words: list[str], name: str, *, is_strict: bool) -> int:
-    """Enter the shell level that `words` names, run the commands in the file `name`, and return the exit code.
+def _run_command_file(session: Session, words: list[str], file_name: str, *, is_strict: bool) -> int:
+    """Enter the shell level that `words` names, run the commands in the file `file_name`, and return the exit code.
 
     If `is_strict` is set, stop at the first command that fails.
     """
@@ -209,7 +209,7 @@ def _run_command_file(session: Session, words: list[str], name: str, *, is_stric
         session.output.say(error("shell.usage", f"-f takes no command: {' '.join(left)}", "", "crm [-f FILE] [LEVEL]"))
         return 64
     run = run_commands_until_failure if is_strict else run_commands_in_text
-    return _exit_code(session, run(session, read_commands(name, session.output), source_name(name)))
+    return _exit_code(session, run(session, read_commands(file_name, session.output), source_name(file_name)))
 
 
 def _exit_code(session: Session, succeeded: bool) -> int:

@@ -266,19 +266,21 @@ def _run_drill(session: CommandContext, services: Sequence[str], probes: Sequenc
 
 
 def _advance_drill(
-    session: CommandContext, machine: Drill, client: ServiceProber, signals: deque[int]
+    session: CommandContext, drill_state: Drill, prober: ServiceProber, signals: deque[int]
 ) -> Iterator[MoveFinished | DrillFinished]:
     """Run one step of the failover drill, and yield the results of a move or of the drill if either has finished.
 
     A step polls the cluster, passes its state to the drill's state machine, and makes the changes that the machine requests.
     """
-    client.set_targets(machine.probes)
+    prober.set_targets(drill_state.probes)
     while signals:
         _print_progress(session, "Going back. Interrupt once more to leave the services where they are.")
-        machine.step(time.monotonic(), drills.DrillInterrupted(f"it was interrupted ({signal.Signals(signals.popleft()).name})"))
+        drill_state.step(
+            time.monotonic(), drills.DrillInterrupted(f"it was interrupted ({signal.Signals(signals.popleft()).name})")
+        )
     try:
         seen, _ = _poll_cluster(session, 1.0)
-        for effect in machine.step(time.monotonic(), seen._replace(asked=client.take_results())):
+        for effect in drill_state.step(time.monotonic(), seen._replace(asked=prober.take_results())):
             if isinstance(effect, ReplaceDrillConstraints):
                 _apply_constraint_change(session, seen.question.root, effect)
             elif isinstance(effect, CleanUpFailures):
@@ -289,7 +291,7 @@ def _advance_drill(
     except Refused as refused:
         # EXIT_OLD_VERSION only means that another client changed the CIB first. The next poll retries the change.
         if refused.exit_code != EXIT_OLD_VERSION:
-            effects = machine.step(time.monotonic(), drills.ManagerRequestFailed(refused.reports[0].as_one_line()))
+            effects = drill_state.step(time.monotonic(), drills.ManagerRequestFailed(refused.reports[0].as_one_line()))
             yield from (effect for effect in effects if isinstance(effect, DrillFinished))
 
 
@@ -374,7 +376,7 @@ class ServiceProber:
     def close(self) -> None:
         self.set_targets(())
 
-    def _probe_loop(self, probe: str, end: threading.Event) -> None:
+    def _probe_loop(self, probe: str, stop_event: threading.Event) -> None:
         is_ping = probe.startswith(PING)
         # Give this thread the main thread's raised priority, so that a busy host does not delay the probes.
         with contextlib.suppress(OSError):
@@ -382,10 +384,10 @@ class ServiceProber:
         # If the probe's socket cannot be opened, this thread ends and records no replies.
         with contextlib.suppress(OSError, ValueError), contextlib.ExitStack() as stack:
             ask = _make_ping_probe(probe.removeprefix(PING), stack) if is_ping else lambda: _accepts_connection(probe)
-            while not end.is_set():
+            while not stop_event.is_set():
                 asked_s = time.monotonic()
                 self._results.append(ProbeTimes(probe, asked_s, time.monotonic() if ask() else None))
-                end.wait(asked_s + (PING_S if is_ping else CONNECT_S) - time.monotonic())
+                stop_event.wait(asked_s + (PING_S if is_ping else CONNECT_S) - time.monotonic())
 
 
 def _make_ping_probe(address: str, stack: contextlib.ExitStack) -> Callable[[], bool]:

@@ -173,13 +173,13 @@ class _LoginSocket:
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    async def _log_in(self, user: socket.socket) -> None:
-        with user:
-            user.settimeout(0)
+    async def _log_in(self, user_socket: socket.socket) -> None:
+        with user_socket:
+            user_socket.settimeout(0)
             try:
-                await asyncio.wait_for(_wait_until_readable(user), LOGIN_TIMEOUT_S)
-                wanted, connections = receive_connections(user)
-                access = await LoggedInUser.from_sockets(await asyncio.to_thread(_peer_user_name, user), connections)
+                await asyncio.wait_for(_wait_until_readable(user_socket), LOGIN_TIMEOUT_S)
+                wanted, connections = receive_connections(user_socket)
+                access = await LoggedInUser.from_sockets(await asyncio.to_thread(_peer_user_name, user_socket), connections)
                 answer: dict[str, object] = {**self._answer}
                 if wanted == web_page.TICKET:
                     answer["ticket"] = self._logins.issue_ticket(time.monotonic(), access)
@@ -189,7 +189,7 @@ class _LoginSocket:
             except (OSError, ValueError, TimeoutError, Refused) as fault:
                 answer = {"why": str(fault)}
             with suppress(OSError):  # Ignore a client that has disconnected: the login ticket issued for it expires unused.
-                user.send(json.dumps(answer).encode())
+                user_socket.send(json.dumps(answer).encode())
 
 
 async def _wait_until_readable(connection: socket.socket) -> None:

@@ -260,17 +260,17 @@ class TotalOrderBroadcast:
                 self._deliver(output, each, payload)
         return completed
 
-    def _deliver(self, output: StepOutput, last: Entry, payload: bytes) -> None:
+    def _deliver(self, output: StepOutput, last_entry: Entry, payload: bytes) -> None:
         view = self._log.view
         seq = self._log.seq
-        if last.kind is EntryKind.DATA:
-            self.absent.pop(last.sender, None)
-            output.notify_client(Delivered(view, seq, last.sender, payload))
-        elif last.kind is EntryKind.ABSENT:
-            self.absent[last.sender] = None
-            output.notify_client(ClientAbsent(view, seq, last.sender))
+        if last_entry.kind is EntryKind.DATA:
+            self.absent.pop(last_entry.sender, None)
+            output.notify_client(Delivered(view, seq, last_entry.sender, payload))
+        elif last_entry.kind is EntryKind.ABSENT:
+            self.absent[last_entry.sender] = None
+            output.notify_client(ClientAbsent(view, seq, last_entry.sender))
         else:
-            self._commands.append((last.sender, payload))
+            self._commands.append((last_entry.sender, payload))
 
     def _send_ack(self, output: StepOutput) -> None:
         self._since_ack = 0
@@ -323,9 +323,9 @@ class TotalOrderBroadcast:
         if self._log.mark_stable(stable_seq):
             output.notify_client(Stable(self._log.view, self._log.seq_stable))
 
-    def _resend(self, now_us: int, output: StepOutput, member: NodeId, first: int, last: int) -> None:
+    def _resend(self, now_us: int, output: StepOutput, member: NodeId, first_seq: int, last_seq: int) -> None:
         assert self._sequencer is not None
-        for seq in range(first, last + 1):
+        for seq in range(first_seq, last_seq + 1):
             entry = self._log.entries.get(seq)
             if entry is not None and self._sequencer.may_resend(now_us, seq, RESEND_PAUSE_US):
                 output.send(member, entry)

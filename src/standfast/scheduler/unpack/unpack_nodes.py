@@ -262,14 +262,14 @@ def determine_remote_node_online(node: Node) -> None:
         node.remote_reset = True
 
 
-def read_remote_state(cluster: Cluster, node: Node, state: etree._Element) -> None:
+def read_remote_state(cluster: Cluster, node: Node, node_state: etree._Element) -> None:
     """Read a Pacemaker Remote node's attributes and its standby, maintenance and shutdown modes from its `node_state`."""
-    node.remote_maintenance = parse_int_or(state.get("node_in_maintenance"), 0) > 0
+    node.remote_maintenance = parse_int_or(node_state.get("node_in_maintenance"), 0) > 0
     if not node.remote_reset:
         node.unclean = False
         node.seen = True
 
-    read_node_attributes(cluster, state.find("transient_attributes"), node, overwrite=True)
+    read_node_attributes(cluster, node_state.find("transient_attributes"), node, overwrite=True)
     if node.attrs.get("shutdown") not in (None, "0"):
         node.shutdown = True
     if is_true(node.attrs.get("standby")):
