@@ -148,6 +148,7 @@ POWER_ON_EXIT_CODE = 0
 POWER_OFF_EXIT_CODE = 2
 """The exit code with which a fence agent's `status` action reports that the target is off (FenceAgentAPI)."""
 REASON_CHARS_MAX = 300
+_AGENT_ACTION_BY_HOST_CHECK = {"dynamic-list": "list", "status": "status"}
 
 
 class FencingJobStage(Enum):
@@ -179,6 +180,7 @@ class _ActiveJob:
 
     - `run` is the id of the job's current agent process, or 0, and `limit_us` is that process's deadline.
     - `wake_us` is when the current delay or other wait ends.
+    - `check_action` is the agent action that checks whether the device can fence the target: `list`, `status`, or "" if none.
     - `listed` is the target's port as the device spells it, because some agents are case-sensitive.
     - `last_failure` says why the previous attempt failed. It becomes the job's result if the cluster refuses a retry.
     """
@@ -193,6 +195,7 @@ class _ActiveJob:
     proofs: int = 0
     stage_began_us: int = 0
     action: str = ""
+    check_action: str = ""
     listed: str = ""
     last_failure: str = ""
     killed: bool = False
@@ -330,10 +333,9 @@ class FencingJobRunner:
                 check = "dynamic-list"
             elif "status" in able.actions:
                 check = "status"
-        if check == "dynamic-list":
-            self._launch_agent(active_job, FencingJobStage.CHECK, "list")
-        elif check == "status":
-            self._launch_agent(active_job, FencingJobStage.CHECK, "status")
+        active_job.check_action = _AGENT_ACTION_BY_HOST_CHECK.get(check, "")
+        if active_job.check_action:
+            self._launch_agent(active_job, FencingJobStage.CHECK, active_job.check_action)
         else:
             self._start_fencing_delay(active_job)
 
@@ -434,12 +436,8 @@ class FencingJobRunner:
         self._check_device_can_fence(active_job)
 
     def _on_can_fence_result(self, active_job: _ActiveJob, event: AgentExited) -> None:
-        is_list = (
-            "list" in self._agent_capabilities(active_job).actions
-            and dict(active_job.job.parameters).get("pcmk_host_check", "") != "status"
-        )
         names: tuple[str, ...] = ()
-        if is_list:
+        if active_job.check_action == "list":
             names = fencing_devices.host_list(event.stdout.decode(errors="replace")) if event.rc == 0 else ()
             wanted = target_port_name(active_job.job).lower()
             active_job.listed = next((name for name in names if name.lower() == wanted), "")
@@ -516,7 +514,7 @@ class FencingJobRunner:
         within = (self._now_us - active_job.stage_began_us) // 1000
         questions = {
             FencingJobStage.ABILITIES: "its meta-data",
-            FencingJobStage.CHECK: "its host list",
+            FencingJobStage.CHECK: "its host list" if active_job.check_action == "list" else "its status",
             FencingJobStage.PROOF: "its status",
         }
         doing = questions.get(stage, active_job.action)

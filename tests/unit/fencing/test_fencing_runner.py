@@ -300,3 +300,29 @@ def test_job_is_cancelled_with_the_reason_if_permission_to_fence_is_denied_at_fi
     bench.feed(FencingDenied("j1", "the view changed before it began"))
     assert bench.asked == ["metadata"]
     assert bench.ran == [FencingJobResult("j1", ok=False, reason="the view changed before it began", recalled=True)]
+
+
+@pytest.mark.parametrize(
+    ("check", "actions", "listed", "can_fence"),
+    [
+        ("Status", ("off", "list", "status"), (0, b""), True),
+        ("dynamic-list", ("off",), (0, b"n1\n"), True),
+        ("dynamic-list", ("off",), (0, b"other\n"), False),
+        ("dynamic-list", ("off",), (2, b""), False),
+    ],
+)
+def test_host_check_result_is_read_according_to_the_action_that_ran(
+    check: str, actions: tuple[str, ...], listed: tuple[int, bytes], can_fence: bool
+) -> None:
+    bench = Bench(*actions, list=listed, status=(2, b""))
+    bench.feed(RunFencingJob(job(pcmk_host_check=check)))
+    assert [result.ok for result in bench.ran] == [can_fence]
+    assert ("off" in bench.asked) == can_fence
+
+
+@pytest.mark.parametrize(("check", "question"), [("status", "its status"), ("dynamic-list", "its host list")])
+def test_host_check_timeout_names_the_action_that_ran(check: str, question: str) -> None:
+    bench = Bench("off", "list", "status", list=None, status=None)
+    bench.feed(RunFencingJob(job(pcmk_host_check=check)))
+    bench.run()
+    assert question in bench.ran[0].reason
