@@ -143,6 +143,8 @@ def detach_floating_ips(
 
     if not todo:
         return [], troubles
+    # An outage can end the round before the replies arrive. The next round must then read the floating IPs again.
+    was_due = floating_state.is_due
     floating_state.is_due = True
     cluster = _cluster_name_for_description(desired.cluster)
     marked = [
@@ -151,7 +153,7 @@ def detach_floating_ips(
     ]
     batch = tuple(_floating_ip_update_request(item, None, description) for item, description in marked)
     answers = yield batch
-    floating_state.is_due = False
+    floating_state.is_due = was_due
     done: list[Report] = []
     for (floating, ip, node, port), request, reply in zip(todo, batch, answers, strict=True):
         if classify_response(request, reply) is ResponseVerdict.DONE:

@@ -299,3 +299,26 @@ def test_status_and_doctor_report_attached_and_detached_floating_ips() -> None:
     floating.update(port_id=rig.nodes["b"], fixed_ip_address="172.16.0.12", description="web")
     found = diagnose_cloud(desired, query_cloud_state(Worker(rig.cloud), desired, is_deep=True), (5405,))
     assert "openstack.floating-ip" in [finding.report.code for finding in found]
+
+
+def test_floating_ip_with_a_lost_detach_reply_is_reattached_even_if_a_second_address_moves_meanwhile() -> None:
+    rig, first = attached()
+    other_address = "172.16.0.101"
+
+    def want_holders(first_holder: str, second_holder: str) -> None:
+        addresses = DesiredAddress(VIP, "ha-vip", holder=first_holder), DesiredAddress(other_address, "ip2", holder=second_holder)
+        rig.want(*addresses, mode=AddressAllowMode.EXCLUSIVE)
+
+    want_holders("a", "a")
+    rig.run(25)
+    second = rig.cloud.add_floating_ip("203.0.113.8", rig.nodes["a"], other_address)
+    lose_answers(rig, 1)
+    want_holders("b", "a")
+    for _ in range(200):
+        if first["port_id"] is None:
+            break
+        rig.run(0.05)
+    assert first["port_id"] is None
+    want_holders("b", "b")
+    rig.run(15)
+    assert (first["port_id"], second["port_id"]) == (rig.nodes["b"], rig.nodes["b"])
