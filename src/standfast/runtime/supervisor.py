@@ -276,7 +276,7 @@ class Supervisor:
                 self._signal_all(signal.SIGTERM)
             return 0.2
         due = [c.start_at_s - time.monotonic() for c in self._children if not c.pid and not c.ended]
-        return max(0.0, *due) if due else 60.0
+        return max(0.0, min(due)) if due else 60.0
 
 
 def _run_child(child: Child, supervisor_pid: int) -> int:

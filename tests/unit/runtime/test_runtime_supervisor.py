@@ -16,7 +16,7 @@ import pytest
 from standfast.engine.engine_contract import Attach
 from standfast.engine.engine_protocols import FrameBuffer, decode_request
 from standfast.runtime.manager.engine_connection import attach_while_manager_loads
-from standfast.runtime.supervisor import has_restart_marker
+from standfast.runtime.supervisor import Child, Supervisor, has_restart_marker
 
 PROGRAM = """
 import os, signal, sys, time
@@ -262,3 +262,12 @@ def test_daemon_outlives_its_supervisor_until_the_next_daemon_replaces_it(tmp_pa
                 stranger.until("engine False")
                 assert is_alive(latter), "it has a supervisor"
         assert gone(latter), "nobody has taken its place"
+
+
+@pytest.mark.parametrize(("restart_times_s", "timeout_s"), [((110.0, 100.5), 0.5), ((110.0, 99.0), 0.0)])
+def test_supervisor_waits_only_until_the_earliest_pending_restart(
+    monkeypatch: pytest.MonkeyPatch, restart_times_s: tuple[float, ...], timeout_s: float
+) -> None:
+    children = [Child(f"child{number}", lambda: 0, start_at_s=at_s) for number, at_s in enumerate(restart_times_s)]
+    monkeypatch.setattr(time, "monotonic", lambda: 100.0)
+    assert Supervisor(children, lambda _report: None)._wait_timeout_s() == timeout_s
