@@ -10,7 +10,9 @@ The holder writes its role into the lock file.
 from __future__ import annotations
 
 import contextlib
+import errno
 import fcntl
+import os
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -49,14 +51,27 @@ def hold_node_lock(run_dir: Path, role: str = NODE) -> Iterator[None]:
 def is_node_running(run_dir: Path) -> bool:
     """Return True if `standfast node` or `standfast remote` is running on this host, that is, holds the lock file.
 
-    The test also works while the node is still waiting for its IP address and answers no requests.
+    The test also works while the node is still waiting for its IP address and answers no requests. It never takes the lock,
+    because a node that starts at that moment would be refused. Raise Refused if the lock file cannot be read.
     """
+    path = run_dir / _LOCK_FILE
     try:
-        with (run_dir / _LOCK_FILE).open("r+") as file:
-            fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        with path.open("rb") as file:
+            return _is_locked_by_another_process(file.fileno())
     except FileNotFoundError:
         return False
-    except OSError:
+    except OSError as fault:
+        remedy = "run this as root" if isinstance(fault, PermissionError) else ""
+        what = "cannot tell whether a node is running on this host"
+        raise Refused(error("node.lock-file", what, f"{path}: {fault.strerror}", remedy)) from None
+
+
+def _is_locked_by_another_process(descriptor: int) -> bool:
+    try:
+        os.lockf(descriptor, os.F_TEST, 0)
+    except OSError as fault:
+        if fault.errno not in (errno.EACCES, errno.EAGAIN):  # lockf(3) reports a held lock with either code.
+            raise
         return True
     return False
 
