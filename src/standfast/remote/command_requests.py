@@ -10,7 +10,7 @@ Pacemaker's `attrd`, which would otherwise overwrite them in the CIB.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Callable, Generator, Iterator, Sequence
 from dataclasses import field
 
 from lxml import etree
@@ -95,7 +95,7 @@ def _apply_cib_change(request: Json) -> Part:
     if request.get("base_version"):
         raise _unsupported_on_remote_error("a remote node cannot make a change that depends on a version of the CIB")
     cib = yield from _fetch_cib()
-    values = [value for operation in operations for value in _transient_attribute_changes(operation, cib)]
+    values = _attribute_changes_for_attrd(operations, cib)
     if values:
         yield from _set_attributes_via_attrd(values)
     elif len(operations) > 1:
@@ -138,17 +138,51 @@ def _fill_in_node_type_and_name(content: Element, cib: Cib) -> None:
             node.set("uname", node.get("id", ""))
 
 
-def _transient_attribute_changes(operation: Json, cib: Cib) -> Iterator[Value]:
-    """Yield the transient node attributes that a CIB operation sets or deletes."""
-    is_removed = operation.get("kind") == "delete"
-    if operation.get("xpath"):
-        found = element_lookup.find_by_xpath(cib.root, str(operation["xpath"]))
-    else:
-        found = [parse_xml(str(operation["xml"]).encode(), "input")] if operation.get("xml") else []
-    for pair in (pair for top in found for pair in top.iter("nvpair")):
-        state = next(pair.iterancestors("node_state"), None)
-        if state is not None and next(pair.iterancestors("transient_attributes"), None) is not None:
-            yield state.get("uname", ""), pair.get("name", ""), None if is_removed else pair.get("value", "")
+def _attribute_changes_for_attrd(operations: Sequence[Json], cib: Cib) -> list[Value]:
+    """Return the transient node attributes that the CIB operations set or delete.
+
+    Return an empty list if an operation also changes anything else, because `attrd` could apply only a part of the change.
+    """
+    values: list[Value] = []
+    for operation in operations:
+        changes = _deleted_attributes(operation, cib) if operation.get("kind") == "delete" else _assigned_attributes(operation)
+        if changes is None:
+            return []
+        values += changes
+    return values
+
+
+def _deleted_attributes(operation: Json, cib: Cib) -> list[Value] | None:
+    """Return the transient attributes that a delete operation removes, or None if it may remove anything else."""
+    if not operation.get("xpath"):
+        return None
+    found = element_lookup.find_by_xpath(cib.root, str(operation["xpath"]))
+    if len(found) > 1 and not operation.get("multiple"):
+        return None  # The CIB daemon decides what an ambiguous XPath deletes.
+    if not all(map(_node_of_transient_element, found)):
+        return None
+    return [(_node_of_transient_element(pair), pair.get("name", ""), None) for top in found for pair in top.iter("nvpair")]
+
+
+def _assigned_attributes(operation: Json) -> list[Value] | None:
+    """Return the transient attributes that an operation sets, or None if it may change anything else."""
+    if operation.get("kind") not in ("create", "modify") or operation.get("xpath") or not operation.get("xml"):
+        return None
+    content = parse_xml(str(operation["xml"]).encode(), "input")
+    if any(set(state.keys()) - {"id", "uname"} for state in content.iter("node_state")):
+        return None
+    leaves = [element for element in content.iter(etree.Element) if not len(element)]
+    if not all(leaf.tag == "nvpair" and _node_of_transient_element(leaf) for leaf in leaves):
+        return None
+    return [(_node_of_transient_element(pair), pair.get("name", ""), pair.get("value", "")) for pair in leaves]
+
+
+def _node_of_transient_element(element: Element) -> str:
+    """Return the name of the node whose `<transient_attributes>` is or contains `element`, or "" if there is no such node."""
+    if element.tag != "transient_attributes" and next(element.iterancestors("transient_attributes"), None) is None:
+        return ""
+    state = next(element.iterancestors("node_state"), None)
+    return "" if state is None else state.get("uname", "")
 
 
 def _set_attributes_via_attrd(values: list[Value]) -> Part:

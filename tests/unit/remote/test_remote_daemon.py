@@ -25,6 +25,7 @@ from standfast.remote.client_requests import (
     Terminate,
     ToClient,
 )
+from standfast.remote.command_requests import serve_api_request
 from standfast.remote.remote_daemon import RemoteDaemon
 from standfast.remote.remote_session import (
     DaemonPingAnswered,
@@ -297,6 +298,54 @@ def test_attribute_change_on_a_remote_node_is_forwarded_as_an_attrd_updater_call
     assert type_command(host, member, verb="cib.apply", operations=[change])["ok"]
     words = [request["words"] for request in host.take(dict) if "words" in request]
     assert words == [["attrd_updater", "-n", "ping", "-N", "far", "-U", "7"]]
+
+
+PING_XML = (
+    '<transient_attributes id="far"><instance_attributes id="status-far">'
+    '<nvpair id="status-far-ping" name="ping" value="7"/></instance_attributes></transient_attributes>'
+)
+
+
+def status_change(content: str, attributes: str = "") -> dict[str, str]:
+    return {"kind": "modify", "scope": "status", "xml": f'<node_state id="far" uname="far"{attributes}>{content}</node_state>'}
+
+
+def test_remote_node_refuses_a_change_of_both_an_attribute_and_the_operation_history() -> None:
+    host = Host()
+    operations = [status_change('<lrm id="far"/>'), status_change(PING_XML)]
+    reply = type_command(host, Member(host, 1), verb="cib.apply", operations=operations)
+    assert not reply["ok"]
+    assert reply["reports"][0]["remedy"] == "run it on a member of the cluster"
+    assert {request["verb"] for request in host.take(dict)} == {"cib.query"}
+
+
+def test_remote_node_sends_several_attribute_changes_to_attrd() -> None:
+    operations = [{"kind": "delete", "xpath": "//nvpair[@name='ping']"}, status_change(PING_XML)]
+    request = serve_api_request({"verb": "cib.apply", "operations": operations}, lambda _cib: {})
+    next(request)
+    first = request.send(etree.fromstring(f'<cib-reply cib_rc="0"><cib_calldata>{CIB_TEXT}</cib_calldata></cib-reply>'))
+    second = request.send(etree.Element("ack"))
+    sent = [(each.message.get("attr_name"), each.message.get("attr_value")) for each in (first, second)]
+    assert sent == [("ping", None), ("ping", "7")]
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        {"kind": "replace", "xml": CIB_TEXT},
+        {"kind": "delete", "xpath": "//node_state[@uname='far']"},
+        {"kind": "modify", "xpath": "//nvpair[@name='ping']", "xml": '<nvpair value="8"/>'},
+        status_change(f'{PING_XML}<lrm id="far"/>'),
+        status_change(PING_XML, ' expected="down"'),
+    ],
+    ids=["replace-cib", "delete-node-state", "modify-by-xpath", "history", "node-state"],
+)
+def test_remote_node_forwards_a_whole_cib_change_that_does_more_than_set_attributes(change: dict[str, str]) -> None:
+    host = Host()
+    assert type_command(host, Member(host, 1), verb="cib.apply", operations=[change])["ok"]
+    (forwarded,) = [request for request in host.take(dict) if request["verb"] != "cib.query"]
+    assert forwarded["verb"] == "cib.apply"
+    assert [operation["kind"] for operation in forwarded["operations"]] == [change["kind"]]
 
 
 def test_command_exits_with_code_102_if_the_remote_node_has_no_cluster_connection() -> None:
