@@ -63,18 +63,19 @@ def _compile_init(cls: type, fields: tuple[Field, ...], *, frozen: bool) -> Meth
     names: dict[str, Any] = {"_nobody": _NO_ARGUMENT}
     arguments, lines = ["self"], []
     for field in fields:
-        name = value = field.name
+        name = argument = value = field.name
         if field.default is not dataclasses.MISSING:
             names[f"_default_{name}"] = field.default
-            arguments.append(f"{name}=_default_{name}")
+            argument = f"{name}=_default_{name}"
+            value = name if field.init else f"_default_{name}"
         elif field.default_factory is not dataclasses.MISSING:
             names[f"_new_{name}"] = field.default_factory
-            arguments.append(f"{name}=_nobody")
-            value = f"_new_{name}() if {name} is _nobody else {name}"
-        elif field.init:
-            arguments.append(name)
-        else:  # A field with init=False and no default is left for __post_init__ to set.
+            argument = f"{name}=_nobody"
+            value = f"_new_{name}() if {name} is _nobody else {name}" if field.init else f"_new_{name}()"
+        elif not field.init:  # A field with init=False and no default is left for __post_init__ to set.
             continue
+        if field.init:
+            arguments.append(argument)
         names[f"_set_{name}"] = getattr(cls, name).__set__
         lines.append(f"_set_{name}(self, {value})" if frozen else f"self.{name} = {value}")
 

@@ -130,3 +130,18 @@ class Kept:
 
     node: str
     numbers: tuple[int, ...]
+
+
+@pytest.mark.parametrize("frozen", [False, True])
+@pytest.mark.parametrize("dataclass", [ours, theirs], ids=["standfast", "standard"])
+def test_field_with_init_false_gets_its_default_and_is_no_argument(dataclass: Callable[..., Any], frozen: bool) -> None:
+    @dataclass(slots=True, frozen=frozen)
+    class Tally:
+        count: int = dataclasses.field(default=3, init=False)
+        names: list[str] = dataclasses.field(default_factory=list, init=False)
+        title: str = ""
+
+    made: Any = Tally
+    assert list(inspect.signature(made).parameters) == ["title"]
+    assert dataclasses.astuple(made("votes")) == (3, [], "votes")
+    assert made().names is not made().names
