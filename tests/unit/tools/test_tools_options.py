@@ -84,6 +84,7 @@ def options_in(text: str) -> set[str]:
         ("cibadmin", "--qu", "query"),
         ("crm_resource", "--res=web", "resource"),
         ("crm_resource", "--forc", "force"),
+        ("crm_resource", "--list-a", "all-operations"),
         ("crm_attribute", "--li=reboot", "lifetime"),
         ("crm_mon", "--show-d", "detail"),
     ],
@@ -105,3 +106,16 @@ def test_option_abbreviation_that_matches_several_long_standing_options_is_refus
 )
 def test_crm_report_depth_argument_is_not_taken_as_the_report_name(words: list[str], rest: list[str]) -> None:
     assert words_for_crm_report(words) == rest
+
+
+@pytest.mark.parametrize(
+    "tool",
+    [
+        *("cibadmin", "crm_attribute", "crm_failcount", "crm_mon", "crm_node"),
+        *("crm_resource", "crm_standby", "crmadmin", "stonith_admin"),
+    ],
+)
+def test_each_option_listed_for_the_first_release_exists(tool: str) -> None:
+    command = import_module(f"standfast.tools.pacemaker.{tool}").COMMAND
+    assert command.first
+    assert set(command.first.split()) - {name for option in command.options() for name in option.names} == set()
