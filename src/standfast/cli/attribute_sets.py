@@ -103,8 +103,10 @@ def find(manager: Manager, location: AttributeSetLocation, attribute_filter: Att
 def _compile_pattern(pattern: str) -> Pattern[str]:
     import re
 
+    from standfast.base.posix_regex import compile_posix_regex
+
     try:
-        return re.compile(pattern)
+        return compile_posix_regex(pattern)
     except re.error as bad:
         raise refusal("attribute.pattern", f"{pattern!r} is not a pattern", str(bad), exit_code=EXIT_USAGE) from None
 

@@ -29,6 +29,7 @@ from standfast.base.agent_names import (
 from standfast.base.cib_values import is_true
 from standfast.base.durations import parse_ms
 from standfast.base.fencing_configuration import FenceDevice
+from standfast.base.posix_regex import compile_posix_regex
 from standfast.base.primitive_settings import agent_of, fencing_devices, uses_builtin_ipaddr2
 from standfast.base.primitive_settings import parameters_of as device_parameters_of
 from standfast.base.quoting import quoted
@@ -427,7 +428,7 @@ def _check_constraint(context: CheckContext, item: ConfigObject) -> Iterator[Rep
 
     if item.element.get("rsc-pattern") is not None:
         try:
-            re.compile((item.element.get("rsc-pattern") or "").lstrip("!"))
+            compile_posix_regex((item.element.get("rsc-pattern") or "").removeprefix("!"))
         except re.error as fault:
             what = f"{item.ident}: {item.element.get('rsc-pattern')!r} may not be a valid regular expression"
             yield warning("crm.bad-pattern", what, str(fault))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 
 from standfast.base.fencing_configuration import FenceDevice, FenceLevel, FencingConfiguration
+from standfast.base.posix_regex import compile_posix_regex
 from standfast.fencing.fencing_devices import WATCHDOG_AGENT, usable_devices
 
 FENCING_ALTERNATIVES_MAX = 64
@@ -69,6 +70,6 @@ def _level_matches_target(level: FenceLevel, target: str, attributes: dict[str, 
     if level.kind == "target-attribute":
         return attributes.get(level.key) == level.value
     try:
-        return len(level.key) <= PATTERN_CHARS_MAX and re.search(level.key, target, re.IGNORECASE) is not None
+        return len(level.key) <= PATTERN_CHARS_MAX and compile_posix_regex(level.key, re.IGNORECASE).search(target) is not None
     except re.error:
         return False

@@ -7,6 +7,7 @@ import re
 from lxml import etree
 
 from standfast.base.cib_values import parse_score
+from standfast.base.posix_regex import compile_posix_regex
 from standfast.scheduler.actions.operation_settings import rsc_params
 from standfast.scheduler.cluster_model import Cluster, Location, Node, Resource
 from standfast.scheduler.cluster_options import INVALID_SCORE_MESSAGE, Role
@@ -55,8 +56,8 @@ def _unpack_simple_location(cluster: Cluster, constraint: etree._Element) -> Non
 
     invert = pattern.startswith("!")
     try:
-        compiled = re.compile(_translate_posix_regex(pattern[1:] if invert else pattern))
-    except (re.error, OverflowError, RecursionError):
+        compiled = compile_posix_regex(pattern[1:] if invert else pattern)
+    except re.error:
         report_ignored_constraint(cluster, constraint, f"rsc-pattern has invalid value '{pattern}'")
         return
 
@@ -65,12 +66,6 @@ def _unpack_simple_location(cluster: Cluster, constraint: etree._Element) -> Non
         if (match is None) == invert:
             groups = () if match is None else (match.group(0), *match.groups(""))
             _add_location_for_resource(cluster, constraint, rsc, None, None, groups)
-
-
-def _translate_posix_regex(pattern: str) -> str:
-    """Translate the common POSIX character classes in a regular expression to Python syntax."""
-    classes = {"alpha": "a-zA-Z", "digit": "0-9", "alnum": "a-zA-Z0-9", "upper": "A-Z", "lower": "a-z", "space": r"\s"}
-    return re.sub(r"\[:(\w+):\]", lambda m: classes.get(m.group(1), ""), pattern)
 
 
 def _parse_location_role(text: str | None) -> Role | None:

@@ -11,6 +11,7 @@ from lxml import etree
 from standfast.base.cib_values import is_true
 from standfast.base.dataclass import dataclass
 from standfast.base.durations import parse_ms
+from standfast.base.posix_regex import compile_posix_regex
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, error
 from standfast.crm_language.configuration import Configuration, outermost_container, referenced_resource_ids
@@ -74,7 +75,7 @@ def _format_location(element: etree._Element, name: str) -> Iterator[str]:
 def _matches_rsc_pattern(pattern: str, name: str) -> bool:
     """Return True if the `rsc-pattern` matches the name. A leading `!` negates it, and an invalid pattern never matches."""
     try:
-        matches = re.search(pattern.removeprefix("!"), name) is not None
+        matches = compile_posix_regex(pattern.removeprefix("!")).search(name) is not None
     except re.error:
         return False
     return matches is not pattern.startswith("!")

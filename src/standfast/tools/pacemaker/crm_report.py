@@ -27,6 +27,7 @@ from pathlib import Path
 
 from standfast import __version__
 from standfast.base.exit_codes import EXIT_USAGE, refusal
+from standfast.base.posix_regex import compile_posix_regex
 from standfast.base.quoting import quoted, quoted_words
 from standfast.base.releases import PACEMAKER_VERSION
 from standfast.base.report import Refused, error, warning
@@ -145,7 +146,7 @@ def _extra_files(options: Options) -> list[str]:
 def _compile_patterns(patterns: Sequence[str], option_name: str) -> re.Pattern[str]:
     """Compile the patterns into one case-insensitive regex that matches any of them. Raise Refused if one is invalid."""
     try:
-        return re.compile("|".join(patterns), re.IGNORECASE)
+        return compile_posix_regex("|".join(patterns), re.IGNORECASE)
     except re.error as fault:
         what = f"{patterns[-1]!r} is not a regular expression"
         raise refusal("report.pattern", what, str(fault), f"{option_name} 'passw.*'", exit_code=EXIT_USAGE) from None
