@@ -14,7 +14,7 @@ SOURCE = ROOT / "src" / "standfast"
 FOLDERS = ("src", "tests", "packaging", "docs")
 OTHERS = {
     "DevTools", "JavaScript", "MessagePack",
-    "EnvironmentFile", "InitVar", "IntFlag", "MutationObserver", "RestartKillSignal", "RestartSec",
+    "EnvironmentFile", "EtherType", "InitVar", "IntFlag", "MutationObserver", "RestartKillSignal", "RestartSec",
     "RestrictAddressFamilies",
     "SysRq", "TigerBeetle", "TimeoutStopSec", "ValidationError", "api/etcdserverpb", "neutron/api/api_common.py",
     "nova/virt/netutils.py", "room/file.py", *dir(builtins),

@@ -224,8 +224,6 @@ def _logical_lines(text: str) -> Iterator[_LogicalLine]:
 def _tokenize_statement(logical_line: _LogicalLine, source: str, comments: tuple[str, ...]) -> Statement:
     first = logical_line.text.split(None, 1)[0]
     tokens = [Token(first, *logical_line.position(0))] if first.lower() == "xml" else list(_iter_tokens(logical_line, source))
-    if not tokens:
-        refuse(source, *logical_line.position(0), "an empty word cannot start a statement")
     return Statement(tuple(tokens), logical_line.text, source, logical_line.position(len(logical_line.text)), comments)
 
 

@@ -11,9 +11,10 @@ One conformance suite tests these guarantees for every provider:
 * `Stable(seq)` means that every member of the view has received all messages of that view up to `seq`.
 * With a quorum device (third_vote.py), the device confirms the membership of a lone node. That confirmation may arrive
   before the view without the peer.
-* `MembershipConfirmed(until_us)` means that no view without this node can be agreed before that time, provided that the
-  members' clocks run correctly during the lease. The time is CLOCK_MONOTONIC, which all processes of a host share. A node
-  that is paused, or that the others stop acknowledging, gets no confirmation. Its client must stop acting at `until_us`.
+* `MembershipConfirmed(until_us)` lets the client act as a member until that time, and the client must stop acting then. The
+  time is CLOCK_MONOTONIC, which all processes of a host share. A node that is paused, or that the others stop acknowledging,
+  gets no confirmation. `ConfirmedBy` says how early a view without this node can be agreed, provided that the members' clocks
+  run correctly: not before `until_us` with LEASED, and at most one lease duration earlier with ACKNOWLEDGED.
 
 The types show what a provider cannot guarantee: `View.transitional` is None if the provider has no transitional views.
 `EngineGuarantees` lists the differences between providers. The module docstrings of membership_lease.py, corosync_engine.py and

@@ -15,7 +15,7 @@ device has begun is never interrupted, and an administrator's request is never c
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection
 from dataclasses import field
 
 from standfast.base.dataclass import dataclass
@@ -459,7 +459,7 @@ class AssignedJobs:
         while len(self._jobs) > JOBS_MAX:
             del self._jobs[next(iter(self._jobs))]
 
-    def on_node_reported_jobs(self, node: str, jobs: Iterable[Job]) -> None:
+    def on_node_reported_jobs(self, node: str, jobs: Collection[Job]) -> None:
         """Replace the jobs recorded for `node` with those that the node itself reports. A restarted manager reports none."""
         for job in jobs:
             self.on_assigned(node, job)

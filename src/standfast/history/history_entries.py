@@ -18,8 +18,7 @@ releases.
 | begun | release, id: the node's id, which other nodes use until they know its name |
 | ended | reason |
 | drill-move | drill, service, with [service], from, to, arrived, took_ms, probes [{probe, silent_ms?, answers, pause_ms}] |
-| drill | drill, result, reason, began_s, ended_s, seen_from, moved, longest_ms?, away {service: node}, left_out {service: why}
-|
+| drill | drill, result, reason, began_s, ended_s, seen_from, moved, longest_ms?, away {service: node}, left_out {service: why} |
 
 `on` names the remote node on which the event happened. Such an entry is recorded by the member that holds its connection.
 """

@@ -2,15 +2,20 @@
 
     crm configure alert patroni /usr/sbin/standfast-alert-patroni attributes config=/etc/patroni/config.yml resource=ha-vip
 
-Patroni waits for its `ttl` (30 s), because the lost leader might still be written to. Where the cluster knows that it cannot be,
-this gives the leader key back in the lost host's name, as Patroni itself does at a clean stop:
+Patroni normally waits for its `ttl` (30 s), because clients might still write to the lost leader. If the cluster knows that
+they cannot, this agent releases the leader key on behalf of the lost host, as Patroni does at a clean stop. There are two cases:
 
-* after the host was fenced, at once, unless a device of the cluster takes disks only;
-* with `resource`, also where fencing is off, once the host's kernel has dropped that address. ONLY WHERE ALL WRITERS USE IT, and
-  where a lost host has no quorum: three votes or more, or a quorum device.
+* The host was fenced. The key is released at once, unless one of the cluster's fence devices only cuts off disk access.
+* Fencing is off, and `resource` is set. The key is released after the failover IP has expired on the lost host. A lost host
+  must lose quorum, so the cluster needs at least three votes or a quorum device.
 
-Patroni's members are called as the cluster's nodes are. The user hacluster must be able to read `config`. `patroni` names the
-command where it is not /usr/bin/patroni.
+Attributes:
+
+    config     Patroni's configuration file (/etc/patroni/config.yml). The user hacluster must be able to read it.
+    resource   The id of a failover IP. Set it ONLY IF ALL CLIENTS THAT WRITE use this address.
+    patroni    The path of the patroni command (/usr/bin/patroni).
+
+Each Patroni member must have the same name as its cluster node.
 """
 
 from __future__ import annotations

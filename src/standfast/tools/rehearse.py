@@ -139,7 +139,9 @@ def _analyse_single_failures(corosync_conf_path: str) -> dict[str, Any]:
     try:
         last = {} if sys.stdin.isatty() else dict(json.loads(sys.stdin.read() or "{}"))
     except (ValueError, TypeError):
-        raise Refused(error("rehearse.usage", "stdin does not contain an earlier proof"), exit_code=EXIT_DATA) from None
+        raise Refused(
+            error("rehearse.usage", "stdin must be empty or contain the output of an earlier run"), exit_code=EXIT_DATA
+        ) from None
     with Connection("manager") as manager:  # The two calls below only read, and do not delay the cluster's scheduler.
         xml, fencings = manager.call("cib.query")["xml"], manager.call("fence.history")["records"]
     now_s = int(time.time())
