@@ -1,6 +1,6 @@
-"""A chart of some lines, both axes logarithmic, as SVG: enough for a bench, nothing more.
+"""Draw a simple SVG line chart with logarithmic axes, for the benchmarks.
 
-Owns: scales, ticks, the text of the file. Does not own: what is drawn.
+Owns: scales, ticks and the SVG text. Does not own: the data.
 """
 
 from __future__ import annotations
@@ -13,12 +13,12 @@ from standfast.base.dataclass import dataclass
 WIDTH, HEIGHT = 760, 460
 LEFT, RIGHT, TOP, BOTTOM = 70, 250, 40, 50
 COLOURS = ("#0072b2", "#009e73", "#56b4e9", "#e69f00", "#d55e00")
-"""Distinct to the colour-blind too (Okabe and Ito)."""
+"""A palette that colour-blind readers can also tell apart (Okabe and Ito)."""
 
 
 @dataclass(frozen=True, slots=True)
 class Line:
-    """A name, and points (x, y) in rising order, all above 0."""
+    """One data series. The (x, y) points are in ascending order, and all values are positive."""
 
     title: str
     points: tuple[tuple[float, float], ...]
@@ -26,7 +26,7 @@ class Line:
 
 @dataclass(frozen=True, slots=True)
 class _Scale:
-    """Powers of ten between `low` and `high` onto pixels `start` .. `end`."""
+    """A logarithmic axis that maps the values 10**`low` to 10**`high` onto the pixels `start` to `end`."""
 
     low: int
     high: int
@@ -39,7 +39,7 @@ class _Scale:
 
 
 def chart(title: str, x_title: str, y_title: str, lines: tuple[Line, ...]) -> str:
-    """The SVG document."""
+    """Return the chart as an SVG document."""
     points = [point for line in lines for point in line.points]
     assert points, "nothing to draw"
     across = _scale([x for x, _ in points], LEFT, WIDTH - RIGHT)

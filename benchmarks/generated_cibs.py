@@ -1,8 +1,10 @@
-"""Made-up clusters of any size for measurements: settled CIBs, as a cluster of groups and clones at rest writes them.
+"""Generate CIBs of any size for the benchmarks.
 
-Four-member groups spread over the nodes, four interleaved clones on every node, a fencing device, stickiness 100. At rest means
-that the scheduler has nothing to do (a test holds that); `lose` is what happens to such a CIB when a node dies, `failed_monitor`
-what is written when a resource fails, `refreshed` and `noted` what is written though nothing happened.
+Each cluster has four-member groups spread over the nodes, four interleaved clones on every node, a fencing device and a
+stickiness of 100. The cluster is settled, which means that the scheduler has nothing to do. A test checks this.
+
+`lose` simulates the death of a node, and `failed_monitor` the failure of a resource. `refreshed` and `noted` produce status
+updates that require no action.
 """
 
 from __future__ import annotations
@@ -13,17 +15,17 @@ from lxml import etree
 
 MEMBERS, CLONES = 4, 4
 SINCE_S = 1_781_000_000
-"""When everything that ran was started, an epoch second."""
+"""The start time of all running resources, in seconds since the epoch."""
 
 DIGEST, DIGEST_EVERY_10_S = "f2317cad3d54cec5d7d7aa7d0bf35cf8", "4811cef7f7f94e3a35a70be7916cb2fd"
-"""Of no parameters at all, and of an operation repeated every 10 s with the usual timeout."""
+"""Operation digests for no parameters, and for an operation that recurs every 10 s with the default timeout."""
 
 DUMMY = 'class="ocf" provider="pacemaker" type="Dummy"'
 FENCE = 'class="stonith" type="fence_dummy"'
 
 
 def settled(nodes: int, primitives: int) -> etree._Element:
-    """A <cib> of `nodes` nodes and `primitives` primitives (CLONES + 1, and a multiple of BENCHMARK_CLUSTER_SIZES)."""
+    """Return the <cib> of a settled cluster. `primitives` must be CLONES + 1 plus a multiple of MEMBERS."""
     groups, rest = divmod(primitives - CLONES - 1, MEMBERS)
     assert nodes > 0
     assert groups >= 0 == rest, f"{primitives} primitives are not {CLONES} clones, a fencing device and groups of {MEMBERS}"
@@ -42,7 +44,7 @@ def settled(nodes: int, primitives: int) -> etree._Element:
 
 
 def lose(cib: etree._Element, name: str) -> None:
-    """The node called `name` is lost without an orderly leave."""
+    """Mark the node `name` as lost without a clean shutdown."""
     for state in cib.iterfind("status/node_state"):
         if state.get("uname") == name:
             state.set("in_ccm", "false")
@@ -50,7 +52,7 @@ def lose(cib: etree._Element, name: str) -> None:
 
 
 def failed_monitor(nodes: int, group: int) -> str:
-    """The state that the node writes where the second member of a group runs, whose monitor has found it stopped."""
+    """Return the <node_state> update for a monitor that found the group's second member stopped."""
     n, name, call = group % nodes, f"g{group}-1", 1_000_000
     key = f"{call}:2:0:00000000-0000-0000-0000-000000000001"
     return (
@@ -67,7 +69,7 @@ def failed_monitor(nodes: int, group: int) -> str:
 
 
 def refreshed(nodes: int, group: int) -> str:
-    """The state that the node writes where a group's second member runs, whose monitor says again what it said before."""
+    """Return the <node_state> update for a monitor of the group's second member that repeats its previous result."""
     n, name = group % nodes, f"g{group}-1"
     entry = f'<lrm_rsc_op id="{name}_monitor_10000" exec-time="{group + 6}"/>'
     histories = f'<lrm_resources><lrm_resource id="{name}">{entry}</lrm_resource></lrm_resources>'
@@ -75,7 +77,7 @@ def refreshed(nodes: int, group: int) -> str:
 
 
 def noted(node: int, value: int) -> str:
-    """The state in which a node has an attribute that nobody looks at."""
+    """Return the <node_state> update that sets a node attribute which no rule uses."""
     pair = f'<nvpair id="noted-{node}" name="noted" value="{value}"/>'
     attributes = f'<instance_attributes id="status-{node}">{pair}</instance_attributes>'
     return f'<node_state id="{node}"><transient_attributes id="{node}">{attributes}</transient_attributes></node_state>'

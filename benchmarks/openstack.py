@@ -40,7 +40,7 @@ TICK_S = 0.5
 
 @dataclass(slots=True)
 class Row:
-    """One number. `goal` is what the median must not exceed, None where there is none."""
+    """One row of the result table. The median must not exceed `goal`, unless that is None."""
 
     key: str
     title: str
@@ -50,17 +50,17 @@ class Row:
 
     @property
     def median(self) -> float | None:
-        """None where nothing was measured."""
+        """Return the median, or None if nothing was measured."""
         return statistics.median(self.values) if self.values else None
 
     @property
     def is_missed(self) -> bool:
-        """Whether the goal is not reached; a row without values misses nothing."""
+        """Return True if the median exceeds the goal. A row without values never misses its goal."""
         return self.goal is not None and self.median is not None and self.median > self.goal
 
 
 def rows() -> dict[str, Row]:
-    """The table, empty."""
+    """Return the rows of the result table by key, still without values."""
     found = (
         Row("cold", "two nodes allowed from cold (crm openstack allow)", "s", 1.0),
         Row("cold_cpu", "  of that, the command's own CPU", "s"),
@@ -81,7 +81,7 @@ def rows() -> dict[str, Row]:
 
 
 class Bench:
-    """One run on fresh hosts."""
+    """One run of the benchmark on fresh hosts."""
 
     def __init__(self, rig: Rig, project: Project, table: dict[str, Row]) -> None:
         self._rig = rig
@@ -90,7 +90,7 @@ class Bench:
         self._hosts = list(rig.lab.hosts.values())
 
     def run(self, runs: int, *, is_cold_only: bool = False) -> None:
-        """Everything, in order; or what is done from cold, and by hand, alone."""
+        """Take all measurements. With `is_cold_only`, only compare `crm openstack allow` with the manual commands."""
         self._tell("two servers, two hosts")
         self._project.boot()
         self._project.enrol()
@@ -147,7 +147,10 @@ class Bench:
         self._note("manual_cpu", cpu_s)
 
     def _warm(self) -> None:
-        """Looks are ten seconds apart, so requests that come close together belong to one."""
+        """Count the HTTP requests in each periodic check of a healthy cluster.
+
+        Checks are ten seconds apart, so requests that arrive close together belong to the same check.
+        """
         self._tell("a healthy cluster")
         time.sleep(QUIET_S)
         until_s, before = time.monotonic() + WATCH_S, len(self._project.relay.requests)
@@ -192,7 +195,7 @@ class Bench:
         )
 
     def _forget(self) -> None:
-        """As if Standfast had never been here."""
+        """Reset the cloud to its state before Standfast changed anything."""
         self._project.forget_vips()
         for name in self._rig.lab.hosts:
             self._project.overwrite_pairs(name)
@@ -202,7 +205,7 @@ class Bench:
 
 
 def timed(work: Callable[[], object]) -> tuple[float, float]:
-    """Wall and CPU seconds of what is run as children."""
+    """Call `work`, and return the elapsed seconds and the CPU seconds of its child processes."""
     before, start_s = resource.getrusage(resource.RUSAGE_CHILDREN), time.monotonic()
     work()
     seconds, after = time.monotonic() - start_s, resource.getrusage(resource.RUSAGE_CHILDREN)
@@ -210,7 +213,7 @@ def timed(work: Callable[[], object]) -> tuple[float, float]:
 
 
 def shown(row: Row) -> tuple[str, str, str]:
-    """Median, range and goal, for people."""
+    """Format the median, range and goal of a row for the table."""
 
     def text(value: float) -> str:
         return f"{value:.2f} s" if row.unit == "s" else f"{value:g}"
@@ -222,7 +225,7 @@ def shown(row: Row) -> tuple[str, str, str]:
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Run it."""
+    """Run the benchmark and print the results. Return 1 if a goal is missed."""
     parser = argparse.ArgumentParser(prog="bench openstack", description=(__doc__ or "").partition("\n")[0])
     parser.add_argument("--runs", type=int, default=RUNS, help="how often the first and the third are repeated")
     parser.add_argument("--cold-only", action="store_true", help="the first comparison alone")

@@ -40,7 +40,7 @@ FARM = "farm"
 NETWORK = "172.16.1.{}"
 GOAL_NOTICED_S = 3.0
 GOAL_TIMES = 2.0
-"""What a member may take with remote hosts, against one without."""
+"""With remote hosts, a member must use less than this multiple of the CPU time and memory that it uses without them."""
 START_S = 600.0
 SETTLE_S, WATCHED_S = 30.0, 60.0
 KEY_PATH = "/etc/pacemaker/authkey"
@@ -56,14 +56,14 @@ location services-there services rule -inf: #kind ne remote
 
 @dataclass(frozen=True, slots=True)
 class Member:
-    """What one member took while nothing happened: per cent of one core, and MiB (PSS)."""
+    """The resource usage of one idle cluster member: `cpu` in per cent of one core, `memory` in MiB (PSS)."""
 
     cpu: float
     memory: float
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Measure, print, and say by the exit code whether the goals are met."""
+    """Run the benchmark and print the results. Return 1 if a goal is missed."""
     words = list(sys.argv[1:] if argv is None else argv)
     options = _options(words)
     enter_user_namespace([sys.executable, "-m", "benchmarks.remote_hosts", *words])
@@ -93,7 +93,7 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 def measure(count: int, losses: int, *, is_real: bool) -> tuple[list[Member], list[Member], list[float]]:
-    """The members of both clusters, and how long each loss of a host took to be noticed."""
+    """Return the members' resource usage without and with remote hosts, and the seconds needed to detect each lost host."""
     with contextlib.ExitStack() as ends:
         plain = ends.enter_context(_started(()))
         rich = ends.enter_context(_started(tuple(f"far{place}" for place in range(count)) if is_real else (FARM,)))
@@ -133,7 +133,7 @@ def _started(others: tuple[str, ...]) -> Iterator[Lab]:
 
 
 def _start_stand_ins(lab: Lab, count: int) -> list[str]:
-    """One process for all; returns their addresses."""
+    """Start one process that simulates all remote hosts, and return their addresses."""
     farm, addresses = lab.others[FARM], [NETWORK.format(place + 1) for place in range(count)]
     farm.run(["ip", "-batch", "-"], stdin="".join(f"addr add {address}/32 dev eth0\n" for address in addresses))
     for host in lab.hosts.values():
@@ -147,7 +147,7 @@ def _start_stand_ins(lab: Lab, count: int) -> list[str]:
 
 
 def _start_real(lab: Lab) -> list[str]:
-    """A daemon on each host. Raises RuntimeError where there is none."""
+    """Start pacemaker-remoted on each remote host, and return their addresses. Raise RuntimeError if it is unavailable."""
     daemon = remote_hosts.unpacked(lab.folder)
     if daemon is None:
         raise RuntimeError("there is no pacemaker-remoted: apt-get download pacemaker-remote gives none")
@@ -176,7 +176,7 @@ def _running(lab: Lab) -> int:
 
 
 def _lose(lab: Lab, place: int) -> float:
-    """A host is cut off: how long until the members hear that its connection has failed."""
+    """Cut off a remote host, and return the seconds until the cluster reports that its connection has failed."""
     with Connection("manager", run_dir=f"/proc/{_first(lab).pid}/root/run/standfast") as manager:
         events = manager.stream("events")
         next(events)

@@ -47,7 +47,11 @@ KINDS = {
 
 @dataclass(slots=True)
 class Row:
-    """One input. `goals` are in seconds, by kind; `values` what was measured. `change`: what happens, if no node dies."""
+    """One benchmark input with its results.
+
+    `goals` (in seconds) and `values` are keyed by the kind of measurement. `change` names the event to measure. If it is
+    empty, the event is the loss of a node.
+    """
 
     title: str
     nodes: int
@@ -57,26 +61,25 @@ class Row:
     values: dict[str, list[Took]] = field(default_factory=dict)
 
     def add(self, kind: str, took: Took) -> None:
-        """One measurement."""
         self.values.setdefault(kind, []).append(took)
 
     def median(self, kind: str, clock: str) -> float | None:
-        """The median in seconds; None if it was not measured."""
+        """Return the median in seconds, or None if this kind was not measured."""
         found = self.values.get(kind, [])
         return statistics.median(getattr(took, f"{clock}_s") for took in found) if found else None
 
     def ratio(self, kind: str, clock: str) -> float | None:
-        """How many times longer Pacemaker takes; None if either was not measured."""
+        """Return how many times longer Pacemaker takes, or None if either time was not measured."""
         own, theirs = self.median(kind, clock), self.median("pacemaker", clock)
         return None if own is None or theirs is None or kind == "pacemaker" else theirs / max(own, 1e-6)
 
     def missed(self, clock: str) -> list[str]:
-        """The kinds whose median is over the goal."""
+        """Return the kinds of measurement whose median exceeds the goal."""
         return [kind for kind, goal in self.goals.items() if (found := self.median(kind, clock)) is not None and found > goal]
 
 
 def rows() -> list[Row]:
-    """The inputs, small ones first."""
+    """Return the benchmark inputs, smallest first."""
     return [
         Row("3 nodes, 41 primitives, one node dead", 3, 41, {"event": 0.040}),
         Row("8 nodes, 201 primitives", 8, 201, {"event": 0.18}),
@@ -93,7 +96,7 @@ def rows() -> list[Row]:
 
 
 def what_happens(row: Row, at: int) -> Change:
-    """The change of a row, about the resource or node of this number."""
+    """Return the CIB change that the row measures. `at` is the number of the affected group or node."""
     match row.change:
         case "refreshed":
             return written(refreshed(row.nodes, at))
@@ -113,7 +116,7 @@ def what_happens(row: Row, at: int) -> Change:
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Measure, print, and say by the exit code whether the goals are met."""
+    """Run the benchmark and print the results. Return 1 if a goal is missed."""
     options = _options(list(sys.argv[1:] if argv is None else argv))
     suite = _suite_cases(options.suite, options.every)
     if not suite:
@@ -131,7 +134,7 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 def measure(suite: list[Path], sizes: list[Row], runs: int) -> list[Row]:
-    """Everything, one kind after the other within each run, so that what else this machine does hits all alike."""
+    """Take all measurements. The kinds alternate within each run, so that other load on the machine affects them equally."""
     manager = Manager(fork_scheduler_process(None))
     table: list[Row] = []
     with tempfile.TemporaryDirectory() as folder:
@@ -153,7 +156,7 @@ def _suite_row(manager: Manager, folder: Path, suite: list[Path]) -> Row:
 
 
 def _size(manager: Manager, folder: Path, row: Row, runs: int) -> Row:
-    """A node dies, again and again: told as a change, foreseen, and as a file."""
+    """Measure the loss of a node `runs` times: as a CIB change, with a plan prepared in advance, and from a CIB file."""
     root, victim, other = settled(row.nodes, row.primitives), f"node{row.nodes}", f"node{row.nodes - 1}"
     dead = settled(row.nodes, row.primitives)
     lose(dead, victim)
@@ -164,7 +167,7 @@ def _size(manager: Manager, folder: Path, row: Row, runs: int) -> Row:
         row.add("whole", manager.meet(root))
         row.add("event", manager.change(victim, lost=True))
         manager.change(victim, lost=False)
-        manager.foresee(other)  # not the same one: what was prepared is kept, and found again
+        manager.foresee(other)  # Use another node, because a prepared plan is cached for later runs.
         row.add("ready", manager.change(other, lost=True))
         _processes(row, path, folder)
     _tell(f"{row.title}: done")
@@ -172,7 +175,7 @@ def _size(manager: Manager, folder: Path, row: Row, runs: int) -> Row:
 
 
 def _small(manager: Manager, folder: Path, row: Row, runs: int) -> Row:
-    """Something small happens, each time in a cluster where nothing else does: told as a change, and as a file."""
+    """Measure the row's change `runs` times, each time on a settled cluster. One failed monitor is also measured from a file."""
     root = settled(row.nodes, row.primitives)
     cib = Cib(settled(row.nodes, row.primitives))
     apply(cib, what_happens(row, 0))
@@ -181,7 +184,7 @@ def _small(manager: Manager, folder: Path, row: Row, runs: int) -> Row:
     for at in range(runs):
         row.add("whole", manager.meet(root))
         row.add("event", manager.follow(what_happens(row, at)))
-        if row.change == "failed":  # a file is read and decided as a whole, whatever is in it
+        if row.change == "failed":  # One kind of change is enough: a file is always scheduled from scratch.
             _processes(row, path, folder)
     _tell(f"{row.title}: done")
     return row
@@ -197,7 +200,7 @@ def _processes(row: Row, path: Path, folder: Path) -> None:
 
 
 def as_json(table: list[Row], runs: int, clock: str) -> dict[str, Any]:
-    """The document for machines: medians and all values, in seconds."""
+    """Return the results for `--json`: the medians and all values, in seconds."""
     return {
         "bench": "scheduler",
         "version": __version__,
@@ -226,7 +229,7 @@ def as_json(table: list[Row], runs: int, clock: str) -> dict[str, Any]:
 
 
 def picture(table: list[Row], clock: str) -> str:
-    """Cost against size, as SVG: size is how many histories there are (primitives times nodes)."""
+    """Return an SVG chart of scheduling time against cluster size. The size is the number of primitives times nodes."""
     sized = [row for row in table if row.nodes and not row.change]
     lines = []
     for kind, title in KINDS.items():
@@ -255,7 +258,7 @@ def _print_table(table: list[Row], clock: str) -> None:
 
 
 def _cell(row: Row, kind: str, clock: str) -> str:
-    """A median, and how many times longer Pacemaker takes."""
+    """Format a median, followed by how many times longer Pacemaker takes."""
     ratio = row.ratio(kind, clock)
     return _shown(row.median(kind, clock)) + ("" if ratio is None else f" ({ratio:.1f})")
 

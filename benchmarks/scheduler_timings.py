@@ -1,7 +1,8 @@
-"""How long decisions take: the running manager's scheduler, our crm_simulate, Pacemaker's, on the same inputs in one run.
+"""Time the running manager's scheduler, our crm_simulate and Pacemaker's crm_simulate on the same inputs.
 
-Owns: the inputs, and one measurement of each kind. Does not own: how often, goals, tables (benchmarks/scheduler.py). Seconds
-throughout, of a wall clock and of a processor: the first is what somebody waits, the second does not see other work.
+Owns: the inputs, and a single measurement of each kind. Does not own: repetitions, goals and tables (benchmarks/scheduler.py).
+
+All times are in seconds. Wall-clock time is how long a user waits. CPU time is not affected by other load on the machine.
 """
 
 from __future__ import annotations
@@ -31,28 +32,29 @@ PACEMAKER = ("/usr/sbin/crm_simulate", "/usr/bin/crm_simulate")
 
 @dataclass(frozen=True, slots=True)
 class Took:
-    """Seconds of the wall clock and of a processor."""
+    """The wall-clock time and CPU time of one measurement."""
 
     wall_s: float
     cpu_s: float
 
 
 def pacemaker() -> str | None:
-    """Pacemaker's crm_simulate, if it is installed."""
+    """Return the path of Pacemaker's crm_simulate, or None if it is not installed."""
     return next((path for path in PACEMAKER if Path(path).exists()), None)
 
 
 def ours() -> str | None:
-    """Our crm_simulate, beside the Python that runs this."""
+    """Return the path of our crm_simulate, which is in the same directory as the running Python."""
     return shutil.which("crm_simulate", path=str(Path(sys.executable).parent))
 
 
 def command(program: str, cib: Path, compiled: Path) -> Took:
-    """One whole process that plans a file; what Python compiled is kept in `compiled`, as for an installed package."""
+    """Time one crm_simulate process on a CIB file. Bytecode is cached in `compiled`, as it is for an installed package."""
     environment = {name: value for name, value in os.environ.items() if name != "PYTHONDONTWRITEBYTECODE"}
     environment["PYTHONPYCACHEPREFIX"] = str(compiled)
     before, start_s = resource.getrusage(resource.RUSAGE_CHILDREN), time.monotonic()
-    # -R decides only; -S would carry the plan out too, on a copy. To refuse an input is work as well: any exit code will do.
+    # -R only computes the plan, whereas -S would also execute it on a copy.
+    # Any exit code is accepted, because rejecting an input also takes time.
     words = [program, "-R", "-x", str(cib)]
     nothing = subprocess.DEVNULL
     subprocess.run(words, env=environment, stdout=nothing, stderr=nothing, check=False, timeout=ANSWER_S_MAX)
@@ -61,7 +63,10 @@ def command(program: str, cib: Path, compiled: Path) -> Took:
 
 
 class Manager:
-    """The manager's end of a scheduler's process (runtime/manager/scheduler_process.py), and the document that both have."""
+    """A stand-in for the manager that drives a scheduler process (runtime/manager/scheduler_process.py).
+
+    Both sides keep a copy of the same CIB.
+    """
 
     def __init__(self, planner: SchedulerConnection) -> None:
         self._planner = planner
@@ -69,36 +74,36 @@ class Manager:
         self._number = 0
 
     def end(self) -> None:
-        """Close the line, so that the process ends, and wait for it."""
+        """Close the connection, which makes the scheduler process exit, and wait for the exit."""
         self._planner.line.close()
         os.waitpid(self._planner.pid, 0)
 
     def meet(self, root: etree._Element) -> Took:
-        """A document that the scheduler has not seen: sent, read, planned, answered."""
+        """Send the scheduler a CIB that it has not seen before, and time the plan."""
         data = etree.tostring(root)
         return self._take((Document(data),), Cib(etree.fromstring(data)))
 
     def plan(self, xml: bytes) -> Took:
-        """A document of somebody else's: sent, read, planned, answered, forgotten."""
+        """Time the plan for a one-off CIB, which does not replace the scheduler's current CIB."""
         return self._take((), self._cib, xml)
 
     def change(self, node: str, *, lost: bool) -> Took:
-        """One event in a document that it follows: a node is lost, or back; planned, answered."""
+        """Mark a node as lost or as online again in the current CIB, and time the plan."""
         return self.follow(_presence(self._cib, node, lost=lost))
 
     def follow(self, change: Change) -> Took:
-        """One change of a document that it follows; planned, answered."""
+        """Apply one change to the current CIB, and time the plan."""
         outcome = apply(self._cib, change)
         return self._take((Follow(outcome.before, outcome.after, encode_change(change)),), self._cib)
 
     def foresee(self, node: str) -> None:
-        """Let it prepare for the loss of a node, as an idle manager does."""
+        """Make the scheduler prepare a plan for the loss of a node, as an idle manager does."""
         change = encode_change(_presence(self._cib, node, lost=True))
         used_s = self._cpu_s(with_children=True)
         self._planner.line.sendall(encode_frame(PreparePlans((change,))))
         end_s = time.monotonic() + FORESEEN_S_MAX
         while self._cpu_s(with_children=True) <= used_s and time.monotonic() < end_s:
-            time.sleep(0.02)  # the child's time is counted when it has ended
+            time.sleep(0.02)  # A child's CPU time is counted only after it has exited.
         time.sleep(0.1)
 
     def _take(self, news: tuple[ForScheduler, ...], cib: Cib, xml: bytes | None = None) -> Took:
@@ -116,14 +121,17 @@ class Manager:
         return Took(wall_s, cpu_s)
 
     def _rest(self) -> None:
-        """Wait until it has tidied up, as it does in a manager before the next question; that is no part of the next one."""
+        """Wait until the scheduler has finished its cleanup, so that the cleanup does not count towards the next measurement.
+
+        In a real manager, the cleanup also happens before the next request.
+        """
         used_s, end_s = -1.0, time.monotonic() + TIDY_S_MAX
         while (now_s := self._cpu_s()) > used_s and time.monotonic() < end_s:
             used_s = now_s
             time.sleep(0.1)
 
     def _cpu_s(self, *, with_children: bool = False) -> float:
-        """Processor time of the scheduler's process, of its children that have ended too."""
+        """Return the CPU time of the scheduler process. With `with_children`, return that of its exited children instead."""
         fields = Path(f"/proc/{self._planner.pid}/stat").read_text().rpartition(")")[2].split()
         ticks = sum(int(field) for field in (fields[13:15] if with_children else fields[11:13]))
         if with_children:
@@ -132,13 +140,13 @@ class Manager:
 
 
 def written(*states: str, scope: str = "status") -> Change:
-    """The change that writes this into nodes' states, or into another section."""
+    """Return a CIB change that merges the XML fragments into the section `scope`."""
     operations = tuple(Operation(OpKind.MODIFY, scope, xml=xml, allow_create=True) for xml in states)
     return Change(operations, Origin("root", "bench", "node1", int(time.time())))
 
 
 def _presence(cib: Cib, node: str, *, lost: bool) -> Change:
-    """What the coordinator writes down about a node that is lost, or back."""
+    """Return the CIB change that the coordinator writes when a node is lost or comes back."""
     state = next(state for state in cib.root.iterfind("status/node_state") if state.get("uname") == node)
     words = 'in_ccm="false" crmd="offline"' if lost else 'in_ccm="true" crmd="online"'
     return written(f'<node_state id="{state.get("id")}" {words}/>')

@@ -1,5 +1,7 @@
-"""Many remote hosts in one process, for ./run bench remote: each has an address, and answers as pacemaker-remoted does. Nothing
-runs there but the protocol: what a member of the cluster spends is to be measured, not what agents take.
+"""Simulate many remote hosts in one process, for `./run bench remote`.
+
+Each host has its own address and answers like pacemaker-remoted. No agents run, because the benchmark measures only the load on
+the cluster members.
 
     python -m benchmarks.stand_in_remote_hosts ADDRESS...
 """
@@ -36,7 +38,7 @@ def main(argv: list[str]) -> None:
 
 
 class _StandIn:
-    """One host: an address, and what answers there."""
+    """One simulated remote host that listens on its own address."""
 
     def __init__(
         self,

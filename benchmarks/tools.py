@@ -28,12 +28,12 @@ from standfast.lab.namespaces import enter_user_namespace
 
 GOAL_MS = 20.0
 RUNS, CALLS = 10, 5
-"""Turns, and calls of each kind in a turn."""
+"""The number of turns for each cluster, and how often each command is called in a turn."""
 CLOCKS = ("cpu_ms", "wall_ms")
 SERVED_S = 90.0
 NODE = NAMES[0]
 AGENT = {"OCF_RESOURCE_INSTANCE": "ha-vip", "OCF_RESKEY_CRM_meta_on_node": NODE, "HOME": "/root", "LANG": "C.UTF-8"}
-"""What both stacks tell an agent about itself."""
+"""The environment that both stacks give a resource agent."""
 FORMS = (
     f"crm_attribute -N {NODE} -l reboot -n bench -v 1",
     f"crm_attribute -N {NODE} -l reboot -n bench -G -q",
@@ -61,7 +61,7 @@ print(json.dumps(took))
 
 @dataclass(frozen=True, slots=True)
 class Call:
-    """One call: processor time and time that passed."""
+    """The CPU time and wall-clock time of one call of a tool."""
 
     stack: str
     form: str
@@ -70,7 +70,7 @@ class Call:
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Measure, print, and say by the exit code whether the goal is met."""
+    """Run the benchmark and print the results. Return 1 if the goal is missed."""
     words = list(sys.argv[1:] if argv is None else argv)
     options = _options(words)
     enter_user_namespace([sys.executable, "-m", "benchmarks.tools", *words])
@@ -88,7 +88,7 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 def measure(kinds: list[type[Stack]], runs: int) -> list[Call]:
-    """Both clusters run side by side, and take turns."""
+    """Start one cluster for each stack, and time the tools on them in turns."""
     with contextlib.ExitStack() as ends:
         stacks = []
         for kind in kinds:
@@ -103,12 +103,12 @@ def measure(kinds: list[type[Stack]], runs: int) -> list[Call]:
         for run in range(runs + 1):
             for stack in stacks:
                 took = _turn(stack.name, stack.lab.hosts[NODE])
-                calls += took if run else []  # the first fills caches, of files and of compiled Python
+                calls += took if run else []  # The first turn only warms the file and bytecode caches.
         return calls
 
 
 def _turn(stack: str, host: Host) -> list[Call]:
-    """Raises RuntimeError when a call fails: a failure's time says nothing."""
+    """Time one turn of calls on a host. Raise RuntimeError if a call fails, because its time would be meaningless."""
     done = host.run([sys.executable, "-Sc", _CALLS, json.dumps(FORMS), str(CALLS)], env={**AGENT, "PATH": host.path})
     took = json.loads(done.stdout)
     if wrong := sorted({form for form, _, _, status in took if status}):
@@ -117,12 +117,12 @@ def _turn(stack: str, host: Host) -> list[Call]:
 
 
 def median(calls: Sequence[Call], stack: str, form: str, clock: str) -> float:
-    """Of one stack and form, in ms."""
+    """Return the median time of the command `form` on one stack, in milliseconds."""
     return float(statistics.median(getattr(call, clock) for call in calls if (call.stack, call.form) == (stack, form)))
 
 
 def as_json(calls: Sequence[Call], runs: int) -> dict[str, object]:
-    """The document for machines: medians in ms."""
+    """Return the results for `--json`: the medians in milliseconds."""
     stacks = sorted({call.stack for call in calls})
     return {
         "bench": "tools",

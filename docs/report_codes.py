@@ -1,5 +1,6 @@
-"""What the daemons report, by code, as the source writes it out: for the site (site/build.py) and for standfast-messages(7)
-(packaging/manual_pages.py).
+"""Extract the daemons' reports and their codes from the source code.
+
+The result is used for the documentation site (site/build.py) and for standfast-messages(7) (packaging/manual_pages.py).
 """
 
 from __future__ import annotations
@@ -33,10 +34,10 @@ ROOMS = (
     "runtime",
     "supervisor",
 )
-"""Rooms whose reports a daemon logs or answers; those of crm and the tools stand in front of who typed."""
+"""Code prefixes of the reports that a daemon logs or returns. Reports of crm and the tools go straight to the user."""
 
 UNKNOWN = {"no_such_resource": unknown_names.RESOURCE, "no_such_node": unknown_names.NODE}
-"""Functions that make a report of their own, and its text."""
+"""Helper functions that build a report themselves, each with the text of its report."""
 
 Names = dict[str, str]
 
@@ -48,7 +49,7 @@ because they already say where the problem is and how to fix it."""
 
 @dataclass(frozen=True, slots=True)
 class Line:
-    """One way in which a code is used: severity, what it says and what it advises, "…" for what varies."""
+    """One use of a report code: its severity, message and remedy. "…" stands for the parts that vary."""
 
     severity: str
     what: str
@@ -57,7 +58,7 @@ class Line:
 
 @cache
 def codes() -> dict[str, list[Line]]:
-    """Every report code that the source writes out, with its lines, in the order of the files."""
+    """Return every report code in the source with its uses, in file order."""
     found: dict[str, list[Line]] = {}
     for path in sorted(SOURCE.rglob("*.py")):
         _collect(ast.parse(path.read_text()), {}, found)
@@ -67,7 +68,7 @@ def codes() -> dict[str, list[Line]]:
 
 
 def _collect(node: ast.AST, names: Names, found: dict[str, list[Line]]) -> None:
-    """Walk down; `names` are the texts that local variables were given on the way."""
+    """Add the reports under a syntax tree node to `found`. `names` holds the strings assigned to local variables so far."""
     if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
         names = {}
     if isinstance(node, ast.Assign) and len(node.targets) == 1:
@@ -103,7 +104,7 @@ def _report(call: ast.Call, names: Names) -> tuple[str, Line] | None:
 
 
 def _text(node: ast.expr, names: Names) -> str:
-    """What a text says as far as the source tells."""
+    """Return the text of a string expression, with "…" for the parts that are known only at run time."""
     match node:
         case ast.Constant(value):
             return str(value)
@@ -124,7 +125,7 @@ def _plain(template: str) -> str:
 
 
 def messages() -> Iterator[tuple[str, Line]]:
-    """The codes of the daemons in order, with all that is said under each."""
+    """Yield the daemons' report codes in sorted order, each with all its uses merged into one line."""
     for code, lines in sorted(codes().items()):
         if code.partition(".")[0] in ROOMS:
             yield (
@@ -138,7 +139,7 @@ def messages() -> Iterator[tuple[str, Line]]:
 
 
 def site_page() -> str:
-    """All of them as a page of the site."""
+    """Return the Markdown page that lists the daemons' reports."""
     rows = (f"| `{code}` | {line.severity} | {_cell(line.what)} | {_cell(line.remedy)} |" for code, line in messages())
     return "\n".join(
         [

@@ -1,6 +1,7 @@
-"""The tables of the documentation that are made from the code. `python docs/tables.py` writes them into their pages.
+"""Generate tables for the documentation from the code. `python docs/tables.py` writes them into their pages.
 
-A page marks their place: `<!-- table: NAME -->` ... `<!-- /table -->`. tests/unit/test_docs.py fails when a table is out of step.
+A page marks a table's place with `<!-- table: NAME -->` and `<!-- /table -->`. tests/unit/test_docs.py fails if a table is out
+of date.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ DOCS = Path(__file__).resolve().parent
 PLACE = re.compile(r"(<!-- table: (\S+) -->\n).*?(<!-- /table -->)", re.S)
 
 OWN_SECTIONS = ("quorum.device.openstack", "standfast", "standfast.etcd")
-"""What Corosync does not have."""
+"""The sections of corosync.conf that only Standfast has."""
 
 OPTIONS_LEFT_OUT: tuple[tuple[str, tuple[str, ...], str], ...] = (
     (
@@ -35,7 +36,10 @@ OPTIONS_LEFT_OUT: tuple[tuple[str, tuple[str, ...], str], ...] = (
     ("pacemakerd", ("--pid-file",), "no effect: the manager writes no pid file"),
     ("corosync-cmapctl", ("-d", "-D", "-p", "-C", "-t", "-T"), "refused: keys are changed in corosync.conf"),
 )
-"""Options of the originals that do nothing here: tool, options, what happens and why. Accepted ones say so in `--help`."""
+"""Options of the original tools that Standfast ignores or refuses, as (tool, options, behaviour and reason).
+
+Options that are accepted but ignored also say so in `--help`.
+"""
 
 
 def _cell(text: str) -> str:
@@ -43,7 +47,7 @@ def _cell(text: str) -> str:
 
 
 def values_of(key: KeyDefinition) -> str:
-    """What a key can be set to."""
+    """Describe the values that a key accepts."""
     if key.on_off:
         return "yes, no"
     if key.choices:
@@ -54,7 +58,10 @@ def values_of(key: KeyDefinition) -> str:
 
 
 def keys_of(section: str) -> Iterator[tuple[list[str], KeyDefinition]]:
-    """The keys of a section; those that mean the same stand together. Parts of `logging` also take its keys."""
+    """Yield the keys of a section, grouping the names that have the same definition.
+
+    Subsections of `logging` omit the keys that they share with `logging` itself.
+    """
     alike: dict[KeyDefinition, list[str]] = {}
     for name, key in SECTIONS[section].items():
         if not (section.startswith("logging.") and name in LOG_TARGET):
@@ -64,7 +71,7 @@ def keys_of(section: str) -> Iterator[tuple[list[str], KeyDefinition]]:
 
 
 def own_table() -> Iterator[str]:
-    """Keys that Corosync does not have."""
+    """Yield the table of keys that Corosync does not have."""
     yield "| key | values | default | |"
     yield "|---|---|---|---|"
     for section in OWN_SECTIONS:
@@ -74,7 +81,7 @@ def own_table() -> Iterator[str]:
 
 
 def without_effect(use: KeySupportLevel) -> dict[str, list[str]]:
-    """The keys and sections of this kind, by what is said of them."""
+    """Return the names of the keys and sections with the support level `use`, grouped by their note."""
     found: dict[str, list[str]] = {}
     for section in SECTIONS:
         for names, key in keys_of(section):
@@ -87,7 +94,7 @@ def without_effect(use: KeySupportLevel) -> dict[str, list[str]]:
 
 
 def idle_table() -> Iterator[str]:
-    """Keys of Corosync 3 without effect."""
+    """Yield the table of Corosync 3 keys that have no effect."""
     yield "| key | |"
     yield "|---|---|"
     for note, names in without_effect(KeySupportLevel.IDLE).items():
@@ -95,7 +102,7 @@ def idle_table() -> Iterator[str]:
 
 
 def options_table() -> Iterator[str]:
-    """Options of the originals that do nothing here."""
+    """Yield the table of the original tools' options that Standfast ignores or refuses."""
     yield "| tool | options | |"
     yield "|---|---|---|"
     for tool, options, why in sorted(OPTIONS_LEFT_OUT):
@@ -122,7 +129,7 @@ ALERTS = {
 
 
 def alerts_table() -> Iterator[str]:
-    """What is worth an alert, as the log says it."""
+    """Yield the table of log messages that are worth an alert."""
     yield "| message | meaning | code |"
     yield "|---|---|---|"
     for code, meaning in ALERTS.items():
@@ -140,7 +147,7 @@ TABLES: dict[str, Callable[[], Iterator[str]]] = {
 
 
 def filled(page: str) -> str:
-    """The page with its tables as they should be."""
+    """Return the text of a page with its tables regenerated."""
 
     def fill(place: re.Match[str]) -> str:
         return place[1] + "\n".join(TABLES[place[2]]()) + "\n" + place[3]

@@ -1,8 +1,8 @@
 """Write manual pages into a folder: `PYTHONPATH=docs python packaging/manual_pages.py FOLDER COMMAND...`.
 
-The page of a command (section 8) is made from the text that `--help` prints; that of crm also from the tables of its commands.
-corosync.conf(5) is made from the table of its keys, standfast-messages(7) from the reports that the source writes out. So a page
-cannot tell of what is not there.
+All pages are generated from the code, so they cannot describe a feature that does not exist. A command's page (section 8)
+comes from its `--help` text. The page of crm also uses crm's command tables. corosync.conf(5) comes from the table of keys,
+and standfast-messages(7) from the reports in the source.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ SUMMARIES = {
 
 
 def page(name: str) -> str:
-    """The whole page of a command."""
+    """Return the manual page of a command."""
     summary = SUMMARIES.get(name) or (import_command_module(name).__doc__ or "").partition("\n")[0].partition(": ")[2].partition(
         ". "
     )[0].strip(' ".')
@@ -53,7 +53,7 @@ def page(name: str) -> str:
 
 
 def messages_page() -> str:
-    """Every report of the daemons by its code."""
+    """Return standfast-messages(7), which lists the daemons' reports by code."""
     head = heading("standfast-messages", 7, "what the daemons report, by code")
     about = f".SH DESCRIPTION\n{plain(report_codes.INTRODUCTION)}\nAn arrow marks what to do.\n.SH REPORTS\n"
     return (
@@ -62,13 +62,13 @@ def messages_page() -> str:
 
 
 def message(code: str, line: report_codes.Line) -> str:
-    """One code, what is said under it, and in a line of its own what to do."""
+    """Return the entry for one report code: its message, then its remedy on a separate line."""
     texts = [plain(text) for text in (line.what, line.remedy and f"-> {line.remedy}") if text]
     return f".TP\n.B {plain(code)}\n({line.severity}) " + "\n.br\n".join(texts) + "\n"
 
 
 def configuration_page() -> str:
-    """Every key of corosync.conf."""
+    """Return corosync.conf(5), which lists every key."""
     head = heading("corosync.conf", 5, "the configuration of the cluster layer")
     sections = "".join(
         listed(f"{section} {{ }}", [(", ".join(names), meaning(key)) for names, key in found])
@@ -85,20 +85,20 @@ def configuration_page() -> str:
 
 
 def meaning(key: KeyDefinition) -> str:
-    """What a key sets, and to what it can be set."""
+    """Describe a key's purpose, allowed values and default."""
     default = f"; default: {key.default}" if key.default else ""
     return f"{key.note} ({tables.values_of(key)}{default})"
 
 
 def heading(name: str, section: int, summary: str) -> str:
-    """What every page begins with."""
+    """Return the title and the NAME section of a page."""
     volume = {5: "File Formats", 7: "Miscellaneous", 8: "System Administration"}[section]
     title = f'.TH "{name.upper()}" {section} "" "Standfast {__version__}" "{volume}"'
     return f"{title}\n.ad l\n.nh\n.SH NAME\n{plain(name)} \\- {plain(summary)}\n"
 
 
 def level_section(name: str) -> str:
-    """The commands of one level of crm; those of the first are offered on every level and named once."""
+    """Return the section for one level of crm. Commands that every level offers are listed only for the top level."""
     session = Session(Output(is_interactive=False))
     everywhere = session.level("").table.values()
     entries = [entry for entry in session.level(name).table.values() if not name or entry not in everywhere]
@@ -107,22 +107,22 @@ def level_section(name: str) -> str:
 
 
 def literal(title: str, text: str) -> str:
-    """A section that is shown as it stands."""
+    """Return a section of preformatted text."""
     return f".SH {title}\n.nf\n{plain(text.expandtabs().strip(chr(10)))}\n.fi\n"
 
 
 def listed(title: str, entries: list[tuple[str, str]] | tuple[tuple[str, str], ...]) -> str:
-    """A section of terms, each with a sentence below."""
+    """Return a section that lists terms, each with its description below it."""
     return f".SH {title}\n" + "".join(f".TP\n.B {plain(term)}\n{plain(text)}\n" for term, text in entries)
 
 
 def plain(text: str) -> str:
-    """Text that roff prints unchanged (groff_char(7): hyphens, and dots or quotes that begin a line, are its own)."""
+    """Escape text for roff. Backslashes, hyphens, and a dot or quote at the start of a line are special (groff_char(7))."""
     return re.sub(r"^([.'])", r"\\&\1", text.replace("\\", "\\e").replace("-", "\\-"), flags=re.MULTILINE)
 
 
 def main(folder: Path, names: list[str]) -> None:
-    """Write the pages of these commands, of the configuration and of the reports."""
+    """Write the pages of the named commands, corosync.conf(5) and standfast-messages(7)."""
     folder.mkdir(parents=True, exist_ok=True)
     for name in names:
         (folder / f"{name}.8").write_text(page(name))

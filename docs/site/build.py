@@ -1,7 +1,8 @@
-"""`./run docs`: the README and the pages of docs/ as HTML with a search, in build/docs/html.
+"""`./run docs`: build the README and docs/ into a searchable HTML site in build/docs/html.
 
-The pages are copied to where they lie in the repository, beside each file that they link to, so that the same links hold on the
-site, in an editor and where the repository is browsed. One more is made from the source: the reports of the daemons by code.
+The pages and the files that they link to are copied with the same layout as in the repository. The same links therefore work
+on the site, in an editor and in a repository browser. One more page, which lists the daemons' reports by code, is generated
+from the source.
 """
 
 from __future__ import annotations
@@ -50,20 +51,20 @@ REASONS = "docs/adr"
 
 
 def pages() -> list[str]:
-    """Every page of the site that the repository has."""
+    """Return the paths of all pages of the site, except the generated one."""
     reasons = [f"{REASONS}/{path.name}" for path in sorted((ROOT / REASONS).glob("*.md"))]
     return list(dict.fromkeys([START, *(page for part in MENU.values() for page in part if page != MESSAGES), *reasons]))
 
 
 def linked(page: str) -> set[Path]:
-    """The files of the repository that a page links to."""
+    """Return the files in the repository that a page links to."""
     targets = (match[1] for match in LINK.finditer((ROOT / page).read_text()) if "://" not in match[1])
     paths = {((ROOT / page).parent / target).resolve() for target in targets}
     return {path for path in paths if path.is_file() and path.is_relative_to(ROOT)}
 
 
 def contents(caption: str, listed: list[str]) -> str:
-    """A part of the menu, as MyST writes it: seen beside the page, not in it."""
+    """Return a MyST toctree for one section of the menu. It is shown in the sidebar, not in the page."""
     return "\n".join(["\n```{toctree}", ":hidden:", *([f":caption: {caption}"] if caption else []), "", *listed, "```\n"])
 
 
@@ -83,7 +84,7 @@ def lay_out(folder: Path) -> None:
 
 
 def main() -> int:
-    """Lay out, and let Sphinx make the site; a link that leads nowhere ends it."""
+    """Copy the pages and build the site with Sphinx. A broken link fails the build."""
     built = ROOT / "build" / "docs"
     lay_out(built / "pages")
     command = [

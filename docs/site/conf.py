@@ -1,4 +1,4 @@
-"""Sphinx' settings for the site that `./run docs` makes (build.py lays out what it reads)."""
+"""Sphinx settings for the site that `./run docs` builds. build.py prepares the source directory."""
 
 project = "Standfast"
 extensions = ["myst_parser", "sphinx_copybutton"]
