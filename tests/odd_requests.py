@@ -1,4 +1,4 @@
-"""Seeded odd requests for the local APIs: a valid request for each verb, with some of its values replaced."""
+"""Generates malformed requests for the local APIs from a seed. Each is a valid request with some of its values replaced."""
 
 from __future__ import annotations
 

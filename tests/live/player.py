@@ -1,4 +1,4 @@
-"""`standfast play` as a test types it."""
+"""Runs the commands of `standfast play` for tests."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ START_S = 60.0
 
 
 class Player:
-    """A cluster to play with, in a folder of the test's own."""
+    """A running `standfast play` cluster of two nodes, with its files in the test's own folder."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder

@@ -1,6 +1,7 @@
-"""Podman on the hosts of the lab, and an image with Pacemaker's remote daemon: no registry, and nothing is installed.
+"""Provides Podman on the lab hosts, and a container image with pacemaker-remoted.
 
-Debian's packages are fetched and unpacked. The image holds this machine's daemon with its libraries, and busybox.
+No registry is used and nothing is installed: Debian's packages are only downloaded and unpacked. The image contains this
+machine's pacemaker-remoted, its libraries, and busybox.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ export CONTAINERS_CONF=/run/podman/containers.conf CONTAINERS_STORAGE_CONF=/run/
 mkdir -p $HOME $XDG_RUNTIME_DIR $TMPDIR
 exec {root}/usr/bin/podman "$@"
 """
-# What the agent for docker reads is spelled as docker has it. `podman-docker` does not do so.
+# The docker resource agent expects Docker's capitalization of "No such container", which `podman-docker` lacks.
 DOCKER = """#!/bin/sh
 [ "$1" = inspect ] || exec /usr/sbin/podman "$@"
 said=$(/usr/sbin/podman "$@" 2>&1) && { echo "$said"; exit 0; }
@@ -65,11 +66,11 @@ done"""
 
 
 def unpack_podman(folder: Path) -> Path | None:
-    """Podman's files, below a folder of their own; None where apt gives none."""
+    """Unpack Podman's packages below `folder` and return their root. Return None if apt cannot download them."""
     root = folder / "podman"
     if not unpack(root, PACKAGES):
         return None
-    for name in ("iptables", "ip6tables"):  # what the packages' scripts would make
+    for name in ("iptables", "ip6tables"):  # normally created by the packages' install scripts
         (root / "usr/sbin" / name).symlink_to("xtables-nft-multi")
     (root / "crun.sh").write_text(CRUN.format(root=root))
     (root / "crun.sh").chmod(0o755)
@@ -77,7 +78,7 @@ def unpack_podman(folder: Path) -> Path | None:
 
 
 def make_image(root: Path, daemon: Path) -> Path:
-    """A tar of what the container holds."""
+    """Build the container's root file system, and return the path of its tar archive."""
     image = root / "image"
     for name in (
         "usr/sbin",
@@ -113,12 +114,12 @@ def make_image(root: Path, daemon: Path) -> Path:
 
 
 def set_up(host: Host, root: Path, image: Path) -> None:
-    """`podman` and `docker` as commands of the host, with the image."""
+    """Provide the commands `podman` and `docker` on the host, and import the image."""
     host.run(["sh", "-c", OWN_FOLDERS])
     host.write("/usr/local/bin/docker", DOCKER.encode(), 0o755)
     host.write("/usr/sbin/podman", PODMAN.format(root=root).encode(), 0o755)
     host.write("/run/podman/containers.conf", CONTAINERS.format(root=root).encode())
     host.write("/run/podman/storage.conf", STORAGE.encode())
     host.write("/etc/containers/policy.json", b'{"default":[{"type":"insecureAcceptAnything"}]}')
-    host.type("umount -l /sys/fs/cgroup/unified", check=False)  # crun refuses a mixture of both versions
+    host.type("umount -l /sys/fs/cgroup/unified", check=False)  # crun refuses a mixture of cgroup v1 and v2
     host.type(f"mkdir -p /var/log/pacemaker/bundles; podman import {image} {IMAGE}")

@@ -34,7 +34,7 @@ MOUNT = (
 
 
 class Switch:
-    """The power switch: a thread that does what the agent wrote down."""
+    """A simulated power switch. Its thread kills and disconnects each host for which the fence agent writes a request file."""
 
     def __init__(self, rig: Rig, folder: Path) -> None:
         self.rig, self.folder = rig, folder

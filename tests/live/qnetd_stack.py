@@ -1,6 +1,6 @@
-"""Standfast with a real corosync-qnetd on a third host, set up as its own tools set it up.
+"""Standfast with a real corosync-qnetd on a third host, set up with the tools that come with corosync-qnetd.
 
-Owns: the certificates' way between the hosts, the server's process. Does not own: what is measured.
+This module distributes the certificates and controls the server process. It measures nothing.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ _DEVICE = """\
 
 
 class WithQnetd(Standfast):
-    """The server encrypts, as it does by default."""
+    """Standfast with corosync-qnetd as its quorum device. The server uses TLS, which is its default."""
 
     title = "Standfast with corosync-qnetd"
     others = (SERVER,)
@@ -41,18 +41,18 @@ class WithQnetd(Standfast):
 
     @classmethod
     def missing(cls) -> str:
-        """Debian's packages of both sides."""
+        """Name the missing commands of the qnetd server and client, or return "" if both are installed."""
         commands = ("corosync-qnetd", "corosync-qdevice-net-certutil")
         lacking = [command for command in commands if shutil.which(command, path="/usr/sbin:/usr/bin") is None]
         return f"{' and '.join(lacking)} (packages corosync-qnetd, corosync-qdevice)" if lacking else ""
 
     @property
     def server(self) -> Host:
-        """The third host."""
+        """The host that runs corosync-qnetd."""
         return self.lab.others[SERVER]
 
     def prepare(self) -> None:
-        """The usual files with the device in them, certificates, and the server."""
+        """Add the quorum device to corosync.conf, create the certificates, and start the server."""
         super().prepare()
         device = _DEVICE.format(host=self.server.address, tls=self.tls)
         text = engine_clusters.COROSYNC_CONF.replace("  provider: corosync_votequorum\n", device)
@@ -64,7 +64,7 @@ class WithQnetd(Standfast):
         self.start_server()
 
     def _certify(self) -> None:
-        """What the help of corosync-qdevice-net-certutil says, without SSH."""
+        """Create and distribute the certificates as the help of corosync-qdevice-net-certutil describes, but without SSH."""
         one, *more = self.lab.hosts.values()
         for host in (one, *more):
             _copy(self.server, f"{_SERVER_DB}/qnetd-cacert.crt", host, "/run/ca.crt")
@@ -81,12 +81,12 @@ class WithQnetd(Standfast):
     # ---- the server --------------------------------------------------------------------------------------------------
 
     def start_server(self) -> subprocess.Popen[bytes]:
-        """In the foreground, as its unit runs it."""
+        """Start corosync-qnetd in the foreground, as its systemd unit does."""
         mode = "off" if self.tls == "off" else "on"
         return self.server.start(["corosync-qnetd", "-f", "-s", mode], self.log(self.server))
 
     def stop_server(self) -> None:
-        """`systemctl stop corosync-qnetd`, with less patience than systemd's; returns when it has ended."""
+        """Stop corosync-qnetd as `systemctl stop` does, but with a shorter timeout. Return when it has exited."""
         self.signal_server(signal.SIGTERM)
         with contextlib.suppress(TimeoutError):
             wait_until("the server has ended", lambda: not self.server.named("corosync-qnetd"), 2)
@@ -94,7 +94,6 @@ class WithQnetd(Standfast):
         wait_until("the server has ended", lambda: not self.server.named("corosync-qnetd"), 10)
 
     def signal_server(self, sign: signal.Signals) -> None:
-        """To its process."""
         self.server.signal_all(sign, "corosync-qnetd")
 
 

@@ -1,6 +1,7 @@
-"""A host of the lab that runs Debian's pacemaker-remoted, and nothing of ours.
+"""A lab host that runs Debian's pacemaker-remoted, and no part of Standfast.
 
-The package can't be installed beside pacemaker, which other tests start: it is fetched, and unpacked among the files of the lab.
+The package cannot be installed together with pacemaker, which other tests need. It is therefore downloaded and unpacked into
+the lab's folder.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from standfast.lab.lab_network import Host, Lab
 
 NAME = "far"
 KEY_PATH = "/etc/pacemaker/authkey"
-KEY_BYTES = 4096  # as Pacemaker's documentation makes it
+KEY_BYTES = 4096  # the size in Pacemaker's documentation
 _PACKAGE = "pacemaker-remote"
 _START = """\
 mountpoint -q /dev/shm && mount -t tmpfs tmpfs /dev/shm
@@ -27,18 +28,18 @@ exec "$0"
 
 
 class WithRemoteHost(Standfast):
-    """Two nodes, and a host beside them that has the same key."""
+    """Two cluster nodes and a remote host, which all have the same authkey."""
 
     others = (NAME,)
 
     def prepare(self) -> None:
-        """The key, too."""
+        """Prepare the nodes, and write the authkey to all hosts."""
         super().prepare()
         share_key(self.lab)
 
 
 def share_key(lab: Lab, group: str = "root") -> None:
-    """The same on all hosts, readable by root and a group: Pacemaker's daemons run as a user of their own."""
+    """Write one new authkey to all hosts. `group` may read it, because Pacemaker's daemons run as their own user."""
     key = os.urandom(KEY_BYTES)
     for host in (*lab.hosts.values(), *lab.others.values()):
         host.write(KEY_PATH, key, 0o640)
@@ -46,9 +47,10 @@ def share_key(lab: Lab, group: str = "root") -> None:
 
 
 def unpacked(folder: Path) -> Path | None:
-    """The daemon: this machine's, or fetched by apt into `folder`; None if there is neither.
+    """Return the path of pacemaker-remoted, or None if it is unavailable.
 
-    The fetched daemon needs the libraries and the user that Debian's `pacemaker` brings, so it is fetched only beside that.
+    If the daemon is not installed, download it with apt into `folder`. That requires Debian's `pacemaker`, which provides the
+    daemon's libraries and user.
     """
     installed = shutil.which("pacemaker-remoted", path="/usr/sbin:/usr/local/sbin")
     if installed is not None:
@@ -64,7 +66,7 @@ def unpacked(folder: Path) -> Path | None:
 
 
 def start_daemon(lab: Lab, daemon: Path, name: str = NAME) -> Host:
-    """Start it as systemd does."""
+    """Start pacemaker-remoted on the host `name` as systemd would, and return that host."""
     far = lab.others[name]
     far.start(["sh", "-c", _START, str(daemon)], lab.folder / f"{name}.out")
     return far

@@ -1,10 +1,10 @@
-"""A disk that several hosts can write, the devices that keep it whole, and the judge of what was written.
+"""A simulated shared disk, the fence devices that protect it, and a check of its contents for corruption.
 
-The service on the disk reads the last number once, as a file system does when it is mounted, and writes one line after the other.
-Two sessions that write at the same time, or a number that is there twice, are what fencing has to prevent.
+The service reads the last number on the disk once, as a file system reads its state when it is mounted. It then appends
+numbered lines. Fencing must prevent two sessions from writing at the same time, and any number from appearing twice.
 
-The agents tell what they are asked; a thread of this test is the hardware: it kills a host and pulls its cable, starts it again,
-or takes and gives its access to the disk.
+The fence agents only write request files. A thread of the test acts as the hardware. It kills and disconnects a host, boots it
+again, or revokes and grants its access to the disk.
 """
 
 from __future__ import annotations
@@ -93,7 +93,7 @@ MOUNT = (
 
 
 class Line(NamedTuple):
-    """What one write left on the disk."""
+    """The record that one write left on the disk."""
 
     at_s: float
     host: str
@@ -102,7 +102,7 @@ class Line(NamedTuple):
 
 
 class Throw(NamedTuple):
-    """What a device did to a host, and which host had asked for it."""
+    """An action that a fence device performed on `target` at the request of the host `by`."""
 
     at_s: float
     device: str
@@ -113,14 +113,18 @@ class Throw(NamedTuple):
 
 @dataclass
 class Verdict:
-    """`two_writers` are writes of a session after a later one had begun, `lost` lines that were written over."""
+    """The corruption found on the disk.
+
+    `two_writers` lists the writes of a session after a later session had begun. `lost` lists the writes that reused a number,
+    which stands for overwritten data.
+    """
 
     two_writers: list[Line] = field(default_factory=list)
     lost: list[Line] = field(default_factory=list)
 
 
 def judge(lines: list[Line]) -> Verdict:
-    """What is wrong with a disk."""
+    """Check the disk's lines for overlapping sessions and duplicate numbers."""
     verdict, begun, written = Verdict(), [], set()
     for line in lines:
         if line.session not in begun:
@@ -134,7 +138,7 @@ def judge(lines: list[Line]) -> Verdict:
 
 
 class SharedDisk:
-    """The disk, its devices, and the hardware behind them. Use as a context manager."""
+    """The disk, its fence devices, and the thread that simulates their hardware. Use as a context manager."""
 
     def __init__(self, lab: Lab, stack: Stack, agent: str, boot_s: float = 3.0) -> None:
         self.lab, self.stack, self.agent, self.boot_s = lab, stack, agent, boot_s
@@ -164,30 +168,30 @@ class SharedDisk:
             start.cancel()
             start.join()
 
-    # ---- what is asked ---------------------------------------------------------------------------------------------
+    # ---- for the tests ---------------------------------------------------------------------------------------------
 
     def lines(self, since_s: float = 0.0) -> list[Line]:
-        """What was written since then, in the order of the disk."""
+        """Return the lines written since `since_s`, in their order on the disk."""
         disk = self.folder / "disk"
         words = [line.split() for line in disk.read_text().splitlines()] if disk.exists() else []
         return [Line(float(w[0]), w[1], w[2], int(w[3])) for w in words if len(w) == 4 and float(w[0]) >= since_s]
 
     def writer(self) -> str:
-        """The host that has written within the last second."""
+        """Return the host that wrote last, or "" if no host has written within the last second."""
         last = self.lines(time.time() - 1.0)[-1:]
         return last[0].host if last else ""
 
     def wait_for_writer(self, within_s: float, *, not_on: str = "") -> str:
-        """Wait until somebody writes; returns who."""
+        """Wait until a host other than `not_on` writes to the disk, and return its name."""
         wait_until(f"the disk is written by another than {not_on!r}", lambda: self.writer() not in ("", not_on), within_s, 0.1)
         return self.writer()
 
     def shot(self, since_s: float = 0.0) -> list[str]:
-        """Whom the devices have cut off since then."""
+        """Return the hosts that were fenced since `since_s`."""
         return [throw.target for throw in self.thrown if throw.action != "on" and throw.at_s >= since_s]
 
     def mode(self, agent: str, mode: str = "") -> None:
-        """How a device behaves from now on: down | slow SECONDS | lies."""
+        """Set how a fence device misbehaves: "down", "slow SECONDS" or "lies". With "" it works normally."""
         (self.folder / f"{agent}.mode").write_text(mode)
 
     # ---- the hardware ----------------------------------------------------------------------------------------------
@@ -220,14 +224,14 @@ class SharedDisk:
             self._starts[-1].start()
 
     def power_off(self, name: str) -> None:
-        """Everything on the host is gone at once, its link too."""
+        """Cut the host's link and kill all its processes."""
         self.lab.cut(name)
-        for _ in range(5):  # what was just being started is in no earlier list
+        for _ in range(5):  # one pass misses processes that are just starting
             self.lab.hosts[name].signal_all(signal.SIGKILL)
             time.sleep(0.01)
 
     def power_on(self, name: str) -> None:
-        """The host starts."""
+        """Reconnect the host and boot it."""
         (self.folder / f"fence_power.{name}.off").unlink(missing_ok=True)
         host = self.lab.hosts[name]
         host.run(["rm", "-f", "/run/disk.open", "/run/disk.pid"])
@@ -251,7 +255,10 @@ primitive device-2 stonith:{agent} params folder={folder} pcmk_host_list=test-no
 
 @contextlib.contextmanager
 def shared_disk(count: int, agent: str, stack: type[Stack] | None = None) -> Iterator[SharedDisk]:
-    """So many hosts with a service on the disk, fenced as docs/fencing.md says: two hosts with a delay for one of them."""
+    """Start `count` hosts with a service that writes to the shared disk, and yield the disk.
+
+    Fencing is configured as in docs/fencing.md. With two hosts, the fencing of one of them is delayed.
+    """
     names = [f"test-node-{number}" for number in range(1, count + 1)]
     with Lab(names) as lab:
         made = (stack or {2: Standfast, 3: ThreeHosts}[count])(lab)

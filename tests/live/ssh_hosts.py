@@ -25,7 +25,7 @@ exit $(cat $call/code)
 
 
 def answer(lab: Lab, call: Path) -> None:
-    """Type on the other host what the script was asked for."""
+    """Run the command that the fake `ssh` requested on its target host, and write the result into the folder `call`."""
     (call / "asked").unlink()
     host = lab.hosts[(call / "host").read_text()]
     environment = {"PATH": host.path, "HOME": "/root", "LANG": "C.UTF-8"}
@@ -39,7 +39,7 @@ def answer(lab: Lab, call: Path) -> None:
 
 @contextmanager
 def reachable_by_ssh(lab: Lab) -> Iterator[None]:
-    """Every host reaches the others."""
+    """Provide a fake `ssh` script in the lab's folder, and serve its requests until the context ends."""
     (lab.folder / "ssh").write_text(SSH.format(folder=lab.folder))
     (lab.folder / "ssh").chmod(0o755)
     ended = threading.Event()

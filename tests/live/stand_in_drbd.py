@@ -1,10 +1,15 @@
-"""drbdadm and drbdsetup for a kernel without DRBD's module: what ocf:linbit:drbd and crm-fence-peer.9.sh ask of them.
+"""A fake drbdadm and drbdsetup for a kernel without the DRBD module. It covers what ocf:linbit:drbd and crm-fence-peer.9.sh
+use.
 
-The resource r0 of two hosts, without any data: who is Primary, who hears the other, and who wrote while he was alone. As with
-`fencing resource-and-stonith` (drbd.conf(5)) a Primary that loses the other does not write before its fence-peer handler has
-succeeded, and who gets what he missed calls the handler after-resync-target. Two who both wrote alone are a split brain, and stay
-apart. The state of both kernels is a file beside this one, seen by both hosts. They hear each other while ping does, and notice
-it when somebody asks.
+It models the resource r0 on two hosts, without any data. It tracks which host is Primary, whether the hosts are connected, and
+which host wrote while disconnected.
+
+As with `fencing resource-and-stonith` (drbd.conf(5)), a Primary that loses its peer does not write until its fence-peer
+handler has succeeded. A host that receives the writes it missed calls the after-resync-target handler. If both hosts wrote
+while disconnected, that is a split brain, and they do not reconnect.
+
+The state of both kernels is in a file next to this script, which both hosts see. The hosts are connected while ping succeeds.
+They notice a change only when a command reads the state.
 """
 
 from __future__ import annotations
@@ -24,14 +29,14 @@ DEVICE = Path("/run/drbd0")
 REFUSED, NO_GOOD_DATA = 11, 17
 """Exit codes of drbdadm when the kernel refuses a change of state."""
 FENCED = (4, 5, 7)
-"""The handler's exit codes after which the peer counts as outdated."""
+"""Exit codes of the fence-peer handler that mean that the peer is outdated."""
 QUIET: dict[str, Any] = {"stdin": subprocess.DEVNULL, "stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
 Kernel = dict[str, Any]
 
 
 @contextlib.contextmanager
 def kernels() -> Iterator[tuple[Kernel, Kernel]]:
-    """This host's and the other's, after what has happened to the link between them."""
+    """Yield the DRBD state of this host and of its peer, updated for the current state of the link. Save both afterwards."""
     with (FOLDER / "drbd.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         both = json.loads((FOLDER / "drbd.json").read_text())
@@ -44,7 +49,7 @@ def kernels() -> Iterator[tuple[Kernel, Kernel]]:
 
 
 def meet(mine: Kernel, other: Kernel) -> None:
-    """Connect, or notice that the other is gone."""
+    """Connect to the peer if possible. Start the handler that a resync or the loss of the peer triggers."""
     could = mine["up"] and other["up"] and not mine["split_brain"] and not other["split_brain"] and hears(other["name"])
     if could and mine["wrote_alone"] and other["wrote_alone"]:
         mine["split_brain"] = other["split_brain"] = True
@@ -60,17 +65,17 @@ def meet(mine: Kernel, other: Kernel) -> None:
 
 
 def hears(name: str) -> bool:
-    """Whether the network carries anything between the hosts."""
+    """Return True if the host `name` answers a ping."""
     return subprocess.run(["ping", "-qc1", "-W1", name], capture_output=True, check=False).returncode == 0
 
 
 def begin(which: str) -> None:
-    """The kernel goes on while a handler runs."""
+    """Start the handler `which` in the background, because the real kernel continues while a handler runs."""
     subprocess.Popen([sys.executable, "-SE", __file__, which], start_new_session=True, **QUIET)
 
 
 def status() -> list[str]:
-    """`drbdsetup events2 --now`."""
+    """Return the output of `drbdsetup events2 --now`."""
     with kernels() as (mine, other):
         if not mine["up"]:
             return ["exists -"]
@@ -88,7 +93,7 @@ def status() -> list[str]:
 
 
 def handler(which: str) -> int:
-    """What drbd.conf names for fence-peer and unfence-peer."""
+    """Run the script that drbd.conf names for fence-peer or unfence-peer, and return its exit code."""
     with kernels() as (mine, other):
         ids = {f"DRBD_NODE_ID_{kernel['id']}": kernel["name"] for kernel in (mine, other)}
         good = sum(1 << kernel["id"] for kernel in (mine, other) if kernel is mine or mine["connected"])
@@ -106,7 +111,10 @@ def handler(which: str) -> int:
 
 
 def primary() -> int:
-    """Never beside another Primary, and alone only when the handler has fenced the peer."""
+    """Promote this host, and return the exit code of drbdadm.
+
+    Refuse if the connected peer is Primary. A disconnected host is promoted only after the handler has fenced the peer.
+    """
     with kernels() as (mine, other):
         if mine["connected"] and other["role"] == "Primary":
             print("State change failed: (-1) Multiple primaries not allowed by config", file=sys.stderr)
@@ -121,20 +129,20 @@ def primary() -> int:
 
 
 def fence() -> bool:
-    """Whether this host may write alone."""
+    """Run the fence-peer handler, and return True if this host may now write without its peer."""
     if fenced := handler("crm-fence-peer") in FENCED:
         change(wrote_alone=True)
     return fenced
 
 
 def change(**values: object) -> None:
-    """Set something of this host's kernel."""
+    """Update fields of this host's DRBD state."""
     with kernels() as (mine, _):
         mine.update(values)
 
 
 def main(words: list[str]) -> int:
-    """What was typed, by either name."""
+    """Run a command line of drbdadm or drbdsetup, and return its exit code."""
     verb = next((word for word in words if word in VERBS), "")
     if "--version" in words:
         print("DRBDADM_VERSION_CODE=0x091600\nDRBD_KERNEL_VERSION_CODE=0x090200")
@@ -159,7 +167,7 @@ def main(words: list[str]) -> int:
         return handler("crm-unfence-peer")
     elif verb == "outdate":
         change(disk="Outdated")
-    elif verb == "connect":  # --discard-my-data: the person's word after a split brain
+    elif verb == "connect":  # with --discard-my-data, an administrator resolves a split brain
         change(split_brain=False, wrote_alone=False)
     return 0
 
@@ -168,7 +176,7 @@ VERBS = {
     *("sh-dev", "events2", "new-minor", "primary", "secondary", "down", "outdate", "connect"),
     *("fence-peer", "unfence-peer", "after-resync-target"),
 }
-"""The others change nothing here: adjust, check-resize, wait-connect-resource..."""
+"""The verbs that this fake implements. All others, such as adjust, check-resize and wait-connect-resource, do nothing."""
 
 if __name__ == "__main__":
     sys.exit(main(sys.argv[1:]))

@@ -1,4 +1,4 @@
-"""Debian's packages for the hosts of the lab: fetched and unpacked, for on this machine they would be in the way of others."""
+"""Downloads and unpacks Debian packages for the lab hosts. Installing them on this machine would conflict with other packages."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pathlib import Path
 
 
 def unpack(root: Path, packages: Iterable[str]) -> bool:
-    """Their files, below the new folder `root`; False where apt gives none."""
+    """Unpack the packages into the new folder `root`. Return False if apt cannot download them."""
     root.mkdir()
     done = subprocess.run(["apt-get", "download", *packages], cwd=root, check=False, capture_output=True, timeout=120)
     if done.returncode:

@@ -36,9 +36,10 @@ _KEY = ec.generate_private_key(ec.SECP256R1())
 
 @dataclass(frozen=True)
 class Service:
-    """A resource with its files and its `setup` on both hosts. `request` has curl's arguments, or "" if it has no clients.
+    """A resource, with the files and the `setup` command that it needs on both hosts.
 
-    In `crm` and in a case's `drift`, SHARED stands for a folder that all hosts see. The client runs in that folder.
+    `request` holds the arguments for curl, or "" if the service has no clients. In `crm` and in a case's `drift`, SHARED
+    stands for a folder that all hosts see. The client runs in that folder.
     """
 
     name: str
@@ -50,7 +51,9 @@ class Service:
 
 @dataclass(frozen=True)
 class Case:
-    """`drift` is typed on the standby. The verdict or `crm doctor` must then say `cause` about the service."""
+    """One way to break a service. After the command `drift` has run on the standby, the verdict or `crm doctor` must report
+    `cause`.
+    """
 
     service: Service
     drift: str = "true"

@@ -1,4 +1,6 @@
-"""Two hosts whose agents and configuration files can differ, for tests that read the verdict and then really lose a host."""
+"""Two hosts whose agents and configuration files can differ. Tests read the predicted failover result, and then really fail a
+host.
+"""
 
 from __future__ import annotations
 
@@ -82,7 +84,7 @@ def doctor_causes(host: Host) -> dict[str, str]:
 
 
 def cut_power(lab: Lab, host: Host) -> None:
-    """Take the host's switch ports down before its processes end, so that none of them can say goodbye."""
+    """Simulate a power cut. The switch ports go down first, so that no dying process can notify its peers."""
     pids = host.processes()
     ports = [f"p{link or ''}-{host.name}" for link in range(1 + len(host.further))]
     lab.switch.run(["ip", "-batch", "-"], stdin="".join(f"link set {port} down\n" for port in ports))
@@ -93,7 +95,7 @@ def cut_power(lab: Lab, host: Host) -> None:
 
 
 class VerdictCluster:
-    """`one` is the holder of every resource, and `two` is the standby."""
+    """A cluster of two hosts: `one` runs every resource, and `two` is the standby."""
 
     def __init__(self, lab: Lab) -> None:
         self.lab = lab
@@ -120,7 +122,10 @@ class VerdictCluster:
         return forecast(self.two)
 
     def run_everything_on_standby_once(self) -> None:
-        """Give the verdict its evidence. This is quicker than a drill, which moves one service at a time."""
+        """Run every resource on the standby once, which the verdict needs as evidence.
+
+        This is quicker than a drill, which moves one service at a time.
+        """
         wait = "crm_resource --wait --timeout 50s"
         self.one.type(f"crm node standby {ONE}; {wait}")
         self.one.type(f"crm node online {ONE}; {wait}")

@@ -1,6 +1,7 @@
-"""Watchers on hosts of the lab: a FIFO is the watchdog, and nothing can reset this machine.
+"""Runs Standfast's or the original sbd watcher on lab hosts, without any risk of resetting this machine.
 
-Ours has a reset that does nothing. Neither has the right to reboot, and both find other files where SysRq would be.
+A FIFO replaces the watchdog device, and the reset in Standfast's watcher is disabled. Neither watcher has the capability to
+reboot, and plain files are mounted over the SysRq files.
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ done
 
 
 class FifoWatchdog:
-    """What a host's watchdog hears, and when."""
+    """A fake watchdog device that records when it is fed and whether it was disarmed."""
 
     def __init__(self, path: Path) -> None:
         os.mkfifo(path)
@@ -58,15 +59,15 @@ class FifoWatchdog:
             elif data:
                 self.fed_s.append(time.monotonic())
             else:
-                time.sleep(0.05)  # nobody has it open
+                time.sleep(0.05)  # no writer has the FIFO open
 
     def longest_gap_s(self) -> float:
-        """Up to now."""
+        """Return the longest time without feeding, including the time since the last one."""
         times = [*self.fed_s, time.monotonic()]
         return max(later - earlier for earlier, later in itertools.pairwise(times))
 
     def close(self) -> None:
-        """Listen no more."""
+        """Stop the reader thread and close the FIFO."""
         os.write(self._end, b".")
         self._thread.join()
         for each in (self._reader, self._ends, self._end):
@@ -74,7 +75,7 @@ class FifoWatchdog:
 
 
 class Watched:
-    """A host with a watcher. `command` starts it in the background, with options of `sbd`."""
+    """A host with an sbd watcher and a fake watchdog. `is_theirs` selects the original sbd instead of Standfast's."""
 
     def __init__(self, host: Host, folder: Path, node: str, *, is_theirs: bool = False) -> None:
         self.host = host
@@ -87,7 +88,7 @@ class Watched:
         self._pid_file = f"/run/{node}.pid"
 
     def watch(self, disk: Path | str, options: str = "") -> str:
-        """Returns when the watchdog is armed, with what was printed."""
+        """Start the watcher in the background with these `sbd` options. Return its output when the watchdog is armed."""
         self.host.run(["sh", "-c", _COVER])
         devices = f"-d {disk}" if disk else ""
         return self.host.type(
@@ -95,12 +96,12 @@ class Watched:
         )
 
     def is_up(self) -> bool:
-        """Whether the watcher runs: where it has ended without being told to, the host is down."""
+        """Return True if the watcher runs. A watcher that exited on its own stands for a host that was reset."""
         pid = self.host.type(f"cat {self._pid_file} 2>/dev/null", check=False).split()
         return bool(pid) and self.host.run(["sh", "-c", f"kill -0 {pid[0]}"], check=False).returncode == 0
 
     def down_after_s(self, since_s: float, patience_s: float) -> float:
-        """How long after that the watcher reset the host; infinite when it did not."""
+        """Return how many seconds after `since_s` the watcher reset the host, or infinity if it did not within `patience_s`."""
         while time.monotonic() < since_s + patience_s:
             if not self.is_up():
                 return time.monotonic() - since_s
@@ -110,7 +111,7 @@ class Watched:
 
 @contextlib.contextmanager
 def loop_device(file: Path) -> Iterator[str]:
-    """A block device; "" where this machine makes none."""
+    """Yield the path of a loop device for `file`, or "" if this machine cannot create one."""
     made = subprocess.run(["losetup", "-f", "--show", file], check=False, capture_output=True, text=True)
     device = made.stdout.strip()
     try:

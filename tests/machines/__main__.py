@@ -1,4 +1,4 @@
-"""Virtual machines to try something on by hand: `./run machines`, see README.md."""
+"""`./run machines`: virtual machines for manual experiments. See README.md."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ In another terminal, with the line that `up` prints:
 
 
 def packages() -> list[Path]:
-    """Of this checkout."""
+    """Return the Debian packages that were built from this checkout."""
     return sorted(Path("dist").glob("*.deb"))
 
 
 def up(number: int, software: list[str]) -> None:
-    """Until it is interrupted."""
+    """Boot `number` machines, and keep them running until this process is interrupted."""
     if why := missing():
         raise SystemExit(f"machines: {why}")
     with Machines(number, packages(), software) as machines:
@@ -37,7 +37,9 @@ def up(number: int, software: list[str]) -> None:
 
 
 def watch(folder: Path, address: str) -> None:
-    """A line when who answers changes, and for each gap."""
+    """Print a line whenever the client's view changes: who holds the address, who runs the service, or whether pings are
+    answered.
+    """
     with ClientView(folder, address) as view:
         before, begun_s = "", time.monotonic()
         while True:
@@ -51,7 +53,6 @@ def watch(folder: Path, address: str) -> None:
 
 
 def main(words: list[str]) -> int:
-    """The command."""
     verb, *rest = words or ["help"]
     if verb == "up":
         up(int(rest[0]) if rest else 2, rest[1:])

@@ -1,13 +1,14 @@
-"""What a client at the switch of the machines sees: does an address answer, who says that he has it, and who runs the service
-that must not run twice.
+"""Watches the virtual machines as a client on their switch.
+
+It records whether an address answers pings, which hosts answer ARP for it, and which hosts run a service that must not run twice.
 
     with ClientView(machines.folder, "172.16.0.100") as view:
         since_s = time.monotonic()
         ...
-        view.longest_gap_s(since_s)         # without an answer
-        view.holders.together_s(since_s)    # two hosts answered for it
+        view.longest_gap_s(since_s)         # longest time without a ping reply
+        view.holders.together_s(since_s)    # how long two hosts answered for the address
 
-The service (LIFE, a systemd unit) tells the client ten times a second on which host it lives, so that each life is seen.
+The service (LIFE, a systemd unit) sends its host name to the client ten times a second, so that every instance is seen.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ ExecStart=/bin/bash -c 'exec 3<>/dev/udp/{CLIENT}/{LIFE_PORT}; while :; do echo 
 ASKED_EVERY_S = 0.02
 ARP_EVERY_S = 0.05
 SILENT_S = 0.5
-"""Who has not been heard for so long has let go, or has ended."""
+"""A host or process that is silent for this long counts as having released the address, or as having exited."""
 _REQUEST = struct.Struct("!BBHHH")
 _ARP = struct.Struct("!HHBBH6s4s6s4s")
 _CLONE_NEWNET = 0x40000000
@@ -46,12 +47,12 @@ T = TypeVar("T")
 
 @dataclass
 class Spans:
-    """From when until when each of several was heard."""
+    """The time spans during which each sender was heard."""
 
     of: dict[str, list[list[float]]] = field(default_factory=dict)
 
     def heard(self, who: str, now_s: float) -> None:
-        """He has just been."""
+        """Record that `who` was heard at `now_s`."""
         spans = self.of.setdefault(who, [])
         if spans and now_s - spans[-1][1] < SILENT_S:
             spans[-1][1] = now_s
@@ -59,12 +60,12 @@ class Spans:
             spans.append([now_s, now_s])
 
     def since(self, since_s: float) -> dict[str, list[tuple[float, float]]]:
-        """Those that were heard after that."""
+        """Return each sender's spans after `since_s`. A span that began earlier is cut off at `since_s`."""
         cut = {who: [(max(begin, since_s), end) for begin, end in spans if end > since_s] for who, spans in self.of.items()}
         return {who: spans for who, spans in cut.items() if spans}
 
     def together_s(self, since_s: float) -> float:
-        """How long at least two were heard at once."""
+        """Return for how many seconds after `since_s` at least two senders were heard at once."""
         edges = [edge for spans in self.since(since_s).values() for begin, end in spans for edge in ((begin, 1), (end, -1))]
         total_s, count, before_s = 0.0, 0, 0.0
         for at_s, change in sorted(edges):
@@ -73,16 +74,16 @@ class Spans:
         return total_s
 
     def now(self) -> list[str]:
-        """Who is heard."""
+        """Return the senders that were heard within the last SILENT_S."""
         return [who for who, spans in self.of.items() if time.monotonic() - spans[-1][1] < SILENT_S]
 
 
 class ClientView:
-    """It looks all the time, from a thread of its own."""
+    """Watches an address and the service from the client's network namespace, in a background thread."""
 
     def __init__(self, folder: Path, address: str) -> None:
         self.holders, self.lives = Spans(), Spans()
-        """By the name of the host; lives with the id of the process, too."""
+        """`holders` is keyed by host name. `lives`, the instances of the service, is keyed by host name and process id."""
         self._address = address
         self._answers = [time.monotonic()]
         self._ends = threading.Event()
@@ -100,7 +101,7 @@ class ClientView:
             each.close()
 
     def longest_gap_s(self, since_s: float) -> float:
-        """The longest time without an answer, of which at least the end is after that; one that lasts counts."""
+        """Return the longest time without a ping reply, among the gaps that end after `since_s`. An ongoing gap counts too."""
         times = [*self._answers, time.monotonic()]
         return max(later - earlier for earlier, later in itertools.pairwise(times) if later > since_s)
 
@@ -144,7 +145,10 @@ def _sockets() -> tuple[socket.socket, socket.socket, socket.socket]:
 
 
 def _there(pid: int, make: Callable[[], T]) -> T:
-    """What is made in the network namespace of that process: sockets stay where they were made, a thread may go."""
+    """Call `make` in the network namespace of process `pid`, and return its result.
+
+    Only a temporary thread enters the namespace. A socket stays in the namespace in which it was created.
+    """
     made: list[T] = []
 
     def go() -> None:
@@ -161,7 +165,7 @@ def _there(pid: int, make: Callable[[], T]) -> T:
 
 
 def _send(ping: socket.socket, packet: bytes, address: str) -> None:
-    with contextlib.suppress(OSError):  # nobody has it
+    with contextlib.suppress(OSError):  # no host has the address
         ping.sendto(packet, (address, 0))
 
 

@@ -1,4 +1,4 @@
-"""A cluster on virtual machines, made as the README has it: packages installed by apt, `crm cluster init --vip`, `join`."""
+"""A cluster on virtual machines, set up as the README describes: `apt install`, `crm cluster init --vip`, `crm cluster join`."""
 
 from __future__ import annotations
 
@@ -27,14 +27,14 @@ crm corosync set totem.token 4000
 crm corosync set standfast.silence_floor_ms 3000
 crm resource param ha-vip set lease 8
 """
-"""An emulated host is slow, and stands still for a second now and then. docs/configuration.md, "Hosts that stall"."""
+"""Longer timeouts for emulated hosts, which sometimes stall for a second. See docs/configuration.md, "Hosts that stall"."""
 
 SETTLED_S = 600.0
-"""Emulated hosts are slow, and a host may have to boot."""
+"""How long to wait for the cluster to settle. Emulated hosts are slow, and a host may have to boot."""
 
 
 def wait_until(what: str, is_so: Callable[[], object]) -> None:
-    """Seldom, because each question costs an emulated host a second."""
+    """Wait until `is_so` returns a true value. Poll slowly, because each query costs an emulated host a second."""
     end_s = time.monotonic() + SETTLED_S
     while not is_so():
         if time.monotonic() > end_s:
@@ -47,7 +47,7 @@ def are_online(hosts: Machines, asked: Machine) -> bool:
 
 
 def make_cluster(hosts: Machines) -> None:
-    """As the README has it."""
+    """Create the cluster with the commands of the README."""
     first, *others = hosts.all()
     said = first.run(f"crm cluster init --vip {ADDRESS}/24 -y")
     for host in others:
@@ -58,13 +58,13 @@ def make_cluster(hosts: Machines) -> None:
 def be_patient(hosts: Machines) -> None:
     if not machines.is_accelerated():
         hosts[1].run(f"set -e; {PATIENT}")
-        for host in hosts.all():  # for lease_ms
+        for host in hosts.all():  # a new lease_ms needs a restart
             host.run("systemctl restart standfast-engine")
             wait_until("all hosts are online", partial(are_online, hosts, host))
 
 
 def add_service(hosts: Machines) -> None:
-    """Beside the address, one that must not run twice."""
+    """Add a service that is colocated with the address and must never run twice."""
     for host in hosts.all():
         host.run("cat > /etc/systemd/system/life.service; systemctl daemon-reload", stdin=LIFE.encode())
     hosts[1].run("crm configure load update -", stdin=SERVICE.encode())
@@ -72,18 +72,18 @@ def add_service(hosts: Machines) -> None:
 
 
 class Cluster:
-    """Hosts with the address and the service, and what a client sees of both."""
+    """The hosts that run the address and the service, and a client's view of both."""
 
     def __init__(self, hosts: Machines) -> None:
         self.hosts = hosts
         self.view = ClientView(hosts.folder, ADDRESS)
 
     def other(self, host: Machine) -> Machine:
-        """The other host, or one of the others."""
+        """Return any host except `host`."""
         return next(each for each in self.hosts.all() if each is not host)
 
     def settle(self) -> Machine:
-        """All hosts online, one holder, one life: the holder."""
+        """Wait until all hosts are online and exactly one has the address and the service. Return that host."""
         end_s = time.monotonic() + SETTLED_S
         while not (holders := self._settled()):
             if time.monotonic() > end_s:
@@ -93,7 +93,7 @@ class Cluster:
         return next(host for host in self.hosts.all() if host.name == holders[0])
 
     def prepared_for(self, fault: Fault) -> Machine:
-        """The holder, once the hosts are set up as the fault needs them."""
+        """Run the fault's preparation on every host, and return the host that then holds the address."""
         if fault.before:
             for host in self.hosts.all():
                 self.settle()
@@ -101,7 +101,7 @@ class Cluster:
         return self.settle()
 
     def report(self, since_s: float) -> str:
-        """What the client saw since then: who was the holder, who ran the service, and for how long two did."""
+        """Describe which hosts held the address and ran the service since `since_s`, and for how long two did so at once."""
         lines = []
         for what, seen in (("answered for it", self.view.holders), ("ran the service", self.view.lives)):
             spans = [(begin - since_s, end - since_s, who) for who, of in seen.since(since_s).items() for begin, end in of]
@@ -117,7 +117,10 @@ class Cluster:
 
 @pytest.fixture(scope="module")
 def cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
-    """One for all tests of a file: after a fault the next one comes, as in life. The file may name HOSTS and SOFTWARE."""
+    """Yield one cluster for all tests of a file, so that faults follow each other as in production.
+
+    The test file may set HOSTS and SOFTWARE.
+    """
     if why := machines.missing():
         pytest.skip(why)
     number, software = getattr(request.module, "HOSTS", 2), getattr(request.module, "SOFTWARE", ())
@@ -128,7 +131,7 @@ def cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
 
 
 def pytest_exception_interact(node: pytest.Item | pytest.Collector, report: pytest.TestReport) -> None:
-    """The machines end with the tests, so a failure comes with the end of their logs."""
+    """Attach the end of each host's journal to a failure report, because the machines are gone after the tests."""
     given = getattr(node, "funcargs", {})
     hosts = given["cluster"].hosts.all() if "cluster" in given else given["pair"][1].all() if "pair" in given else []
     for host in hosts:
@@ -138,7 +141,7 @@ def pytest_exception_interact(node: pytest.Item | pytest.Collector, report: pyte
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Without the packages there is nothing to test: `./run test --machines` builds them."""
+    """Skip these tests if the packages are missing. `./run test --machines` builds them."""
     for item in items:
         if Path(__file__).parent in item.path.parents and not PACKAGES:
             item.add_marker(pytest.mark.skip(reason="needs the packages that ./run test --machines builds"))

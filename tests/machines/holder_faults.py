@@ -1,4 +1,4 @@
-"""What goes wrong with the host that holds the address: the rows of "Fault by fault" in docs/failover-ip.md."""
+"""Faults of the host that holds the address. They are the rows of "Fault by fault" in docs/failover-ip.md."""
 
 from __future__ import annotations
 
@@ -9,29 +9,44 @@ from dataclasses import dataclass
 from tests.machines.machines import Machine
 
 SOFTWARE = ("postgresql", "mariadb-server", "network-manager", "sbd")
-"""One Debian for all tests that play these faults. `sbd` is not configured: it must not keep a cluster from starting."""
+"""Debian packages of the one image that all these fault tests share. An unconfigured `sbd` must not prevent the cluster's
+start.
+"""
 BOTH_AFTER_A_PAUSE_S = 4.15
-"""The rest of a confirmation and a lease, which a machine whose clock stood still may use up if it hears no other node."""
+"""How long two hosts may answer for the address after a pause.
+
+The clock of a paused machine stops. If it hears no other node after resuming, it may use up the rest of its last confirmation
+and of its lease.
+"""
 BOTH_AFTER_A_CUT_S = 0.5
-"""Each host of a pair may start the address while they are apart. An emulated holder may miss the other's 80 ms of probes."""
+"""How long two hosts may answer for the address after a network cut.
+
+Each of two hosts may start the address during the partition. An emulated holder may miss the other host's 80 ms of probes.
+"""
 Step = Callable[[Machine, Machine], object]
-"""Done to the holder, given with the other host."""
+"""An action on the holder of the address. The second argument is the other host."""
 
 
 @dataclass(frozen=True)
 class Fault:
-    """`moves`: whether the address has to move; None if it may. `both_s`: for how long two hosts may answer for it."""
+    """A fault, and what it may do to the address.
+
+    `moves` is True if the address must move, False if it must stay, and None if both are allowed. `both_s` is how long two
+    hosts may answer for the address.
+    """
 
     name: str
     happens: Step
     moves: bool | None
     both_s: float = 0.0
     before: Step | None = None
-    """Done to each host first."""
+    """A preparation that runs on each host before the fault."""
 
 
 def typed(*lines: str) -> Step:
-    """On the holder, one after the other. OTHER is the name of the other host, and OWN the holder's own address."""
+    """Return a step that runs shell commands on the holder. OTHER stands for the other host's name, OWN for the holder's own
+    address.
+    """
 
     def happens(holder: Machine, other: Machine) -> None:
         for line in lines:
@@ -41,7 +56,7 @@ def typed(*lines: str) -> Step:
 
 
 def pause(seconds: float) -> Step:
-    """By the hypervisor, as for a snapshot or a migration: the host's clocks stand still, too."""
+    """Return a step in which the hypervisor pauses the holder, as for a snapshot or a migration. The holder's clocks stop too."""
 
     def happens(holder: Machine, _: Machine) -> None:
         holder.qmp("stop")
@@ -52,7 +67,7 @@ def pause(seconds: float) -> Step:
 
 
 def restore_a_snapshot(holder: Machine, _: Machine) -> None:
-    """The host runs on for a while after a snapshot with its memory, and is then set back to it."""
+    """Take a snapshot that includes the memory, let the host run for a while, and then restore the snapshot."""
     holder.snapshot("savevm")
     time.sleep(20)
     holder.snapshot("loadvm")
@@ -74,12 +89,12 @@ def boots(cause: Callable[[Machine], object]) -> Step:
 
 
 def crash(host: Machine) -> None:
-    """The kernel panics in a second, and stays so until a watchdog resets the machine."""
+    """Make the kernel panic in one second. The machine then hangs until a watchdog resets it."""
     host.run("(sleep 1; echo c > /proc/sysrq-trigger) >/dev/null 2>&1 &")
 
 
 def upgrade(holder: Machine, other: Machine) -> None:
-    """dpkg takes the same steps for a package of the same version as for a newer one, and restarts the same units."""
+    """Simulate an upgrade by reinstalling the packages. dpkg takes the same steps and restarts the same units for both."""
     for host in (other, holder):
         host.run("DEBIAN_FRONTEND=noninteractive apt-get -qq install --reinstall /root/packages/*.deb", patience_s=1500)
 
@@ -120,7 +135,8 @@ OF_STANDFAST = (
     ),
     Fault("all processes frozen", typed(_FROZEN), moves=True),
     *(Fault(f"kill -9 of {name}", typed(f"pkill -KILL -x {name}"), moves=False) for name in ("sf-engine", "sf-keeper")),
-    Fault("kill -9 of sf-manager", typed("pkill -KILL -x sf-manager"), moves=None),  # emulated, its start may take over 5 s
+    # under emulation, its restart may take over 5 s
+    Fault("kill -9 of sf-manager", typed("pkill -KILL -x sf-manager"), moves=None),
     Fault("engine hangs", typed("pkill -STOP -x sf-engine; sleep 10; pkill -CONT -x sf-engine || true"), moves=True),
     Fault("manager hangs", typed("pkill -STOP -x sf-manager; sleep 40; pkill -CONT -x sf-manager || true"), moves=True),
     Fault("disk full", typed("fallocate -l 9G /filler; sleep 15; rm /filler"), moves=False),

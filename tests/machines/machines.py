@@ -1,14 +1,14 @@
-"""Hosts that are virtual machines: a kernel, systemd, power and clocks of their own, at one switch.
+"""Virtual machines on one switch, each with its own kernel, systemd, power supply and clocks.
 
     with Machines(3, packages) as machines:
-        machines[1].run("ip -brief address")    # as root, over a network of its own
-        machines[1].qmp("stop")                 # what a hypervisor does; machines[1].qmp("cont")
-        machines[1].qmp("system_reset")         # the power is gone, and back
+        machines[1].run("ip -brief address")    # as root, over a separate management network
+        machines[1].qmp("stop")                 # pause it; resume with machines[1].qmp("cont")
+        machines[1].qmp("system_reset")         # like a power cycle
         machines[1].power_off()
 
-They run in QEMU, with the processor's help or without. The hosts are test-node-1 (172.16.0.10), test-node-2, ...; at their switch
-is also CLIENT, which is the network namespace that `enter` leads to. Namespace and hosts end with the process that made them,
-however that ends. Needs root, and what `missing` names.
+They run in QEMU, with or without KVM. The hosts are test-node-1 (172.16.0.10), test-node-2, and so on. CLIENT is on the same
+switch, in the network namespace that `enter` uses. The namespace and the hosts end with the process that created them, even if
+that process is killed. This module needs root, and the programs in NEEDED.
 """
 
 from __future__ import annotations
@@ -35,15 +35,15 @@ SWITCH = "lan"
 NEEDED = ("qemu-system-x86_64", "qemu-img", "mmdebstrap", "ssh", "ip", "nsenter", "unshare", "setpriv", "mke2fs")
 MEMORY_MIB = 1024
 BELOW = 5
-"""How much lower than normal the machines' priority is (nice): they compute a lot where the processor does not help them."""
+"""The nice value of the QEMU processes, which use a lot of CPU time without hardware virtualization."""
 BOOT_S = 600.0
 SYSTEM_KEPT_S = 30 * 24 * 3600
 DISK_KEPT_S = 24 * 3600
-"""What no run has used for so long is removed: a Debian, and a disk with packages that were installed there."""
+"""How long unused cache entries are kept: a Debian base system, and a disk with the packages installed."""
 
 
 def missing() -> str:
-    """Why there can be no machines here, "" where there can."""
+    """Return why virtual machines cannot run here, or "" if they can."""
     if os.geteuid() != 0:
         return "machines need root"
     absent = [name for name in NEEDED if not shutil.which(name, path=f"{os.environ['PATH']}:/usr/sbin:/sbin")]
@@ -51,10 +51,10 @@ def missing() -> str:
 
 
 class Machines:
-    """`number` hosts with these packages, installed by apt, and `software`, which are packages of Debian's mirrors.
+    """`number` virtual machines with the files `packages` installed by apt, and with `software` from Debian's mirrors.
 
-    `prepare` are steps that come after the boot. What each leads to is kept, and loaded whenever the same is asked for: so these
-    hosts go on from there within seconds.
+    The steps in `prepare` run after the boot. The machines' state after each step is cached. A later run with the same steps
+    resumes from that state within seconds.
     """
 
     def __init__(
@@ -90,7 +90,7 @@ class Machines:
             raise
 
     def load(self) -> None:
-        """All hosts are as they were after the last step of `prepare`, whatever has become of them."""
+        """Restore all hosts to their state after the last step of `prepare`."""
         for machine in self.all():
             machine.power_off()
             machine.power_on(self._state / f"{machine.number}.disk", self._state / f"{machine.number}.memory")
@@ -110,7 +110,10 @@ class Machines:
             machine.wait()
 
     def _save(self, state: Path) -> None:
-        """They stand still at once, so that none misses another; then they are off."""
+        """Save the disk and memory of all machines to `state`, and power them off.
+
+        All machines are paused first, so that none sees another one disappear.
+        """
         new = state.with_suffix(".new")
         shutil.rmtree(new, ignore_errors=True)
         new.mkdir()
@@ -140,7 +143,7 @@ class Machines:
         return list(self._all.values())
 
     def _namespace(self) -> None:
-        """It lasts as long as the process that this leaves in it."""
+        """Create the network namespace with the switch. A sleeping child process keeps the namespace alive."""
         steps = [
             "link set lo up",
             f"link add {SWITCH} address {_MAC}ff type bridge",
@@ -160,7 +163,7 @@ class Machines:
 
 
 class Machine:
-    """One of them. It is found by the folder of its `Machines`, from other processes, too."""
+    """One virtual machine. Other processes can reach it too, through the folder of its `Machines`."""
 
     def __init__(self, number: int, folder: Path) -> None:
         self.number, self.name, self.address = number, f"test-node-{number}", f"172.16.0.{number}0"
@@ -169,11 +172,17 @@ class Machine:
         self._is_new = False
 
     def path(self, what: str) -> Path:
-        """disk, console (what its kernel said), qmp, ssh, output (QEMU's own)."""
+        """Return the path of one of the machine's files: disk, console (kernel messages), qmp, ssh, or output (QEMU's
+        messages).
+        """
         return self._folder / f"{self.number}.{what}"
 
     def power_on(self, disk: Path | None = None, memory: Path | None = None) -> None:
-        """Start to boot; `wait` until it has. A new one begins with a `disk`; with its `memory`, too, it goes on at `cont`."""
+        """Start QEMU without waiting for the boot. Call `wait` for that.
+
+        A new machine needs a base image in `disk`. If `memory` is given too, the machine resumes from that state at the QMP
+        command `cont`.
+        """
         if disk is not None:
             form = "qcow2" if memory else "raw"
             subprocess.run(["qemu-img", "create", "-q", "-f", "qcow2", "-F", form, "-b", disk, self.path("disk")], check=True)
@@ -225,7 +234,7 @@ class Machine:
             time.sleep(0.05)
 
     def plug_in(self, disk: Path) -> None:
-        """A disk that other hosts may have, too: /dev/vdb. It is gone with the power."""
+        """Attach a disk as /dev/vdb, which other hosts may share. Powering off detaches it."""
         self.qmp(
             "blockdev-add",
             **{"driver": "raw", "node-name": "shared", "file": {"driver": "file", "filename": str(disk), "locking": "off"}},
@@ -239,17 +248,17 @@ class Machine:
         self._hang_up()
 
     def _hang_up(self) -> None:
-        """The shared SSH connection would wait for a machine that has forgotten it."""
+        """Close the shared SSH connection. Otherwise it would hang, because the machine no longer knows it."""
         subprocess.run(self.shell("-O", "exit"), stdin=subprocess.DEVNULL, capture_output=True, check=False)
 
     def power_off(self) -> None:
-        """At once, without a word to it."""
+        """Kill QEMU without shutting the guest down."""
         if self._process is not None:
             _end(self._process)
             self._process = None
 
     def wait(self, patience_s: float = BOOT_S) -> None:
-        """Until it has booted."""
+        """Wait until the machine has booted. Give a new machine its host name and address."""
         end_s = time.monotonic() + patience_s
         while not self._is_up():
             if time.monotonic() > end_s:
@@ -260,7 +269,7 @@ class Machine:
             self._is_new = False
 
     def wait_for_boot(self, before: str) -> None:
-        """Until it has booted anew; `before` is its `boot_id` of before."""
+        """Wait until the machine has rebooted. `before` is its previous `boot_id`."""
         end_s = time.monotonic() + BOOT_S
         while self.boot_id() in ("", before):
             if time.monotonic() > end_s:
@@ -269,7 +278,7 @@ class Machine:
         self.wait()
 
     def boot_id(self) -> str:
-        """Another one after each boot, "" while it can't be asked."""
+        """Return the kernel's boot id, which changes with each boot, or "" if the machine is unreachable."""
         try:
             return self.run("cat /proc/sys/kernel/random/boot_id", check=False, patience_s=15).strip()
         except subprocess.TimeoutExpired:
@@ -277,7 +286,7 @@ class Machine:
             return ""
 
     def run(self, command: str, *, check: bool = True, stdin: bytes = b"", patience_s: float = 600.0) -> str:
-        """What a shell of root's printed there. Raises RuntimeError when it fails."""
+        """Run a shell command as root and return its output. With `check`, raise RuntimeError if it fails."""
         done = subprocess.run(self.shell(command), input=stdin, capture_output=True, timeout=patience_s, check=False)
         if check and done.returncode:
             raise RuntimeError(
@@ -286,7 +295,7 @@ class Machine:
         return done.stdout.decode(errors="replace")
 
     def shell(self, *command: str) -> list[str]:
-        """What runs a command there, or a shell."""
+        """Return the ssh command line that runs `command` on the machine, or an interactive shell if there is no command."""
         options = {
             "StrictHostKeyChecking": "no", "UserKnownHostsFile": "/dev/null", "ConnectTimeout": 60, "ServerAliveInterval": 10,
             "ControlMaster": "auto", "ControlPath": self.path("ssh"), "ControlPersist": 600,
@@ -296,11 +305,11 @@ class Machine:
         return enter(self._folder, "ssh", "-q", "-i", str(self._system / "key"), *words, "-p", port, "root@127.0.0.1", *command)
 
     def put(self, file: Path, path: str) -> None:
-        """Copy a file there."""
+        """Copy a local file to `path` on the machine."""
         self.run(f"cat > {path}", stdin=file.read_bytes())
 
     def qmp(self, command: str, **arguments: object) -> Any:
-        """Ask QEMU for something, as its documentation of QMP has it."""
+        """Send a command of the QEMU Machine Protocol (QMP), and return its result."""
         with socket.socket(socket.AF_UNIX) as connection:
             connection.connect(str(self.path("qmp")))
             lines = connection.makefile("rw")
@@ -309,7 +318,7 @@ class Machine:
             for request in ({"execute": "qmp_capabilities"}, {"execute": command, "arguments": arguments}):
                 lines.write(json.dumps(request) + "\n")
                 lines.flush()
-                while not answer.keys() & {"return", "error"}:  # events come between
+                while not answer.keys() & {"return", "error"}:  # skip asynchronous events
                     answer = json.loads(lines.readline())
                 if "error" in answer:
                     raise RuntimeError(f"{self.name}: {command}: {answer['error']}")
@@ -323,12 +332,12 @@ class Machine:
 
 
 def host_of(mac: str) -> str:
-    """The name of the machine with this address at the switch; of another one, the address."""
+    """Return the name of the machine with this MAC address, or the address itself if it is not a machine's."""
     return f"test-node-{int(mac[-2:], 16)}" if mac.startswith(_MAC) else mac
 
 
 def enter(folder: Path, *command: str) -> list[str]:
-    """The command, where the switch and the client are."""
+    """Return a command line that runs `command` in the network namespace of the switch and the client."""
     return ["nsenter", "-t", (folder / "namespace").read_text(), "-n", *command]
 
 
@@ -337,8 +346,11 @@ _QUICKER = (
     "mitigations=off nokaslr audit=0 apparmor=0 tsc=reliable no_timer_check rcupdate.rcu_expedited=1 random.trust_cpu=on"
     " norandmaps init_on_alloc=0 transparent_hugepage=never clearcpuid=rep_good"
 )
-"""Less to emulate. Above all, QEMU translates a program anew for each address at which it is loaded, and `rep` byte by byte:
-with the second line, a small program starts in 20 ms instead of 100."""
+"""Kernel options that speed up emulation.
+
+QEMU translates a program again for each address at which it is loaded, and emulates `rep` byte by byte. With the options on
+the second line, a small program starts in 20 ms instead of 100.
+"""
 _ENDING_WITH_US = ("setpriv", "--pdeathsig", "KILL")
 _OWN_SETTINGS = """hostname {name}; echo {name} > /etc/hostname
 printf '%s\\n' 'auto eth1' 'iface eth1 inet static' ' address {address}/24' > /etc/network/interfaces.d/lan
@@ -351,12 +363,12 @@ def _end(process: subprocess.Popen[bytes]) -> None:
 
 
 def is_accelerated() -> bool:
-    """Whether the processor runs other kernels: /dev/kvm alone may be there without that."""
+    """Return True if hardware virtualization is usable. /dev/kvm can exist even if the CPU does not support it."""
     return os.access("/dev/kvm", os.R_OK | os.W_OK) and re.search(r"\b(vmx|svm)\b", Path("/proc/cpuinfo").read_text()) is not None
 
 
 def disk_with(packages: Sequence[Path], software: Sequence[str]) -> tuple[Path, Path]:
-    """The folder of a Debian with that software, and a disk on which the packages are installed, too. Both are kept."""
+    """Return the folder of a Debian system with `software`, and a disk image that also has `packages`. Both are cached."""
     cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "standfast" / "machines"
     script = HERE / "make_image"
     system = cache / _digest([script.read_bytes(), " ".join(software).encode()])

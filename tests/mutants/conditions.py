@@ -40,7 +40,7 @@ SAFETY_CORE = {
 
 @dataclass(frozen=True)
 class Condition:
-    """One condition of a source file. `name` identifies it without a line number, so it outlasts edits elsewhere in the file."""
+    """One condition of a source file. `name` contains no line number, so edits elsewhere in the file do not change it."""
 
     file: str
     name: str

@@ -26,7 +26,7 @@ observed: set[tuple[str, bool]] = set()
 
 
 def evaluate(name: str, value: object) -> bool:
-    """Return what the condition `name` counts as, now that it has evaluated to `value`."""
+    """Return the forced value if the condition `name` is the mutated one. Otherwise record and return the truth of `value`."""
     if name == FORCED_NAME:
         return FORCED_VALUE == "True"
     observed.add((name, bool(value)))

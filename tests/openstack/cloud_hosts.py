@@ -10,7 +10,10 @@ from standfast.lab.port_relay import Relay
 
 
 def prepare(host: Host, mac: str, relay: Relay, clouds: str = "") -> None:
-    """The host's card gets the port's MAC, and the host its credentials (`clouds`: another clouds.yaml)."""
+    """Give the host the MAC address of its Neutron port, credentials, and a relay to the APIs.
+
+    `clouds` is the text of a clouds.yaml to use instead of the lab's.
+    """
     host.type(f"ip link set eth0 address {mac}")
     text = clouds.encode() or Path(os.environ["OS_CLIENT_CONFIG_FILE"]).read_bytes()
     host.write("/etc/openstack/clouds.yaml", text, 0o600)

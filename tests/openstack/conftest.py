@@ -1,5 +1,7 @@
-"""The real Keystone, Neutron and Nova of `./run test --openstack`; without them these tests are skipped. Tests that run side by
-side (pytest-xdist) have projects of their own."""
+"""Fixtures for the real Keystone, Neutron and Nova that `./run test --openstack` starts.
+
+Without these services the tests are skipped. Each pytest-xdist worker uses its own OpenStack project.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +15,7 @@ import pytest
 from tests.openstack.os_lab import OpenStackLab, OwnNetwork
 
 LONG = ("cluster", "concurrent", "faults", "fence_cluster", "identity", "third", "tutorial")
-"""Files whose tests bring up hosts."""
+"""The test files that are slow because they start lab hosts."""
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
@@ -22,7 +24,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
         for item in ours:
             item.add_marker(pytest.mark.skip(reason="needs the services that ./run test --openstack brings up"))
     elif len(ours) == len(items):
-        # pytest-xdist begins with two for each process: a long one and a short one, so that all end at about one time.
+        # pytest-xdist first gives each worker two tests, so alternate long and short ones to balance the workers.
         long = [item for item in items if item.path.stem.removeprefix("test_openstack_") in LONG]
         short = [item for item in items if item not in long]
         items[:] = [item for both in zip_longest(long, short) for item in both if item is not None]
@@ -30,7 +32,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 @pytest.fixture(scope="session", autouse=True)
 def project() -> None:
-    """The credentials of this process's own project."""
+    """Select the credentials of this pytest-xdist worker's own project."""
     number = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
     if "OPENSTACK_PYTHON" in os.environ and number:
         first = Path(os.environ["OS_CLIENT_CONFIG_FILE"])
@@ -39,7 +41,7 @@ def project() -> None:
 
 @pytest.fixture
 def cloud() -> Iterator[OpenStackLab]:
-    """The cloud, with two servers whose ports allow nothing, and no port of ours."""
+    """Yield the cloud with its two servers. Their ports have no allowed address pairs, and Standfast has no ports yet."""
     with OpenStackLab() as made:
         made.clean()
         yield made
@@ -48,6 +50,6 @@ def cloud() -> Iterator[OpenStackLab]:
 
 @pytest.fixture
 def own_network() -> Iterator[OpenStackLab]:
-    """Two ports that no other test sees."""
+    """Yield a private network with two ports, which no other test sees."""
     with OwnNetwork() as made:
         yield made

@@ -1,4 +1,4 @@
-"""A proxy in front of one service that misbehaves on demand. Every request that arrives is counted, answered or not."""
+"""A proxy that injects faults in front of one OpenStack service. It records every request, even if it does not answer."""
 
 from __future__ import annotations
 
@@ -20,15 +20,19 @@ REBOOTING = "rebooting_hard"
 WRITES = ("PUT", "POST", "DELETE")
 STATUS = {"401": 401, "403": 403, "404": 404, "409": 409, "412": 412, "429": 429, "503": 503}
 HEADERS = ("content-type", "x-subject-token")
-"""Of answers, those that clients need; the second one is Keystone's token."""
+"""The response headers that clients need. The second one carries Keystone's token."""
 ON_WRITES = ("reset", "403", "404", "409", "412")
-"""Faults that mean something for a write; reads pass."""
+"""Faults that affect only writes. Reads are forwarded as usual."""
 
 
 class FaultyApi:
-    """Listens on a port of its own (`port`) for the service at `behind`. `fault` is away, slow, html, stale, reset, certificate,
-    dead (a Nova whose hypervisor is gone: the task of an order never ends, and meanwhile only reboots are accepted) or of STATUS;
-    "" for none. `tls` are the files of a good certificate and of an expired one, each with its key."""
+    """A proxy that listens on `port` and forwards to the service on the port `behind`.
+
+    `fault` is away, slow, html, stale, reset, certificate, dead, a key of STATUS, or "" for none. The fault dead simulates a
+    Nova whose hypervisor is gone: a server action never finishes, and meanwhile only reboots are accepted.
+
+    `tls` holds the files of a valid and of an expired certificate, each with its key.
+    """
 
     def __init__(self, behind: int, tls: tuple[Path, Path] | None = None) -> None:
         self.behind = behind
@@ -40,7 +44,7 @@ class FaultyApi:
         self.requests: list[tuple[float, str, str]] = []
         """(when, method, path) of all requests."""
         self.old: list[Any] | None = None
-        """All ports as they were: what a reader that lags behind goes on saying in the fault `stale`."""
+        """The outdated list of ports that the fault `stale` keeps returning, as a lagging database replica would."""
         api = self
 
         class Handler(BaseHTTPRequestHandler):
@@ -77,15 +81,15 @@ class FaultyApi:
         self._server.server_close()
 
     def break_down(self, fault: str, old: list[Any] | None = None) -> None:
-        """From now on. `old` is what `stale` shows; as it is at the first read, where it is not given."""
+        """Inject `fault` from now on. `old` is the port list for the fault `stale`, by default the list at the first read."""
         self.hits, self.fault, self.old, self.is_busy = 0, fault, old, False
-        if fault == "certificate":  # who is connected has seen the one of before
+        if fault == "certificate":  # connected clients have already accepted the valid certificate
             for line in list(self._open):
                 with contextlib.suppress(OSError):
                     line.shutdown(socket.SHUT_RDWR)
 
     def connected(self, line: Any, peer: Any, go_on: Any) -> None:
-        """A client is there: shake hands, where there is a certificate to show."""
+        """Serve a new connection, after a TLS handshake if the proxy has certificates."""
         if self._contexts:
             is_expired = self.fault == "certificate"
             try:
@@ -121,7 +125,7 @@ class FaultyApi:
             return answer(
                 asked, 200, [("Content-Type", "application/json")], json.dumps({"ports": self._as_it_was(asked)}).encode()
             )
-        if fault == "dead" and asked.command == "POST":  # as the real one does (check_instance_state)
+        if fault == "dead" and asked.command == "POST":  # like the real Nova (check_instance_state)
             is_accepted, self.is_busy = not self.is_busy or b"reboot" in body, True
             if is_accepted:
                 return answer(asked, 202, [], b"")
@@ -134,7 +138,7 @@ class FaultyApi:
                 shown["server"] |= {"status": "ACTIVE", "OS-EXT-STS:task_state": REBOOTING}
             found = (found[0], found[1], json.dumps(shown).encode())
         if fault == "reset":
-            return hang_up(asked)  # the write has taken effect, and nobody is told
+            return hang_up(asked)  # the write has taken effect, but the client gets no response
         return answer(asked, *found)
 
     def _as_it_was(self, asked: BaseHTTPRequestHandler) -> list[Any]:
@@ -156,7 +160,7 @@ class FaultyApi:
 
 
 def fits(port: dict[str, Any], name: str, values: list[str]) -> bool:
-    """Neutron's filters, as far as they are used."""
+    """Return True if the port matches a Neutron query filter. Only the filters in use are implemented."""
     if name in ("fixed_ips", "allowed_address_pairs"):
         return bool({item["ip_address"] for item in port[name]} & {value.removeprefix("ip_address=") for value in values})
     return port[name] in values

@@ -1,4 +1,6 @@
-"""The services as the tests use them: calls in this process, counted on the wire, and what the administrator's own tool does."""
+"""Access to the OpenStack services for tests: API calls from this process, whose HTTP requests are recorded, and the
+`openstack` CLI.
+"""
 
 from __future__ import annotations
 
@@ -23,11 +25,11 @@ ADDRESSES = ("172.16.0.11", "172.16.0.12")
 VIP = "172.16.0.100"
 PATIENCE_S, LOOK_S = 240.0, 0.5
 TIMEOUT_MS = 60_000
-"""Of the tests' own calls. Standfast itself waits for 10 s, and tries again."""
+"""The timeout of the tests' own API calls. Standfast itself waits for 10 s, and then retries."""
 
 
 class Session:
-    """One set of credentials. `wire` counts all HTTP requests, those for the token included."""
+    """An API client with one set of credentials. `wire` records all HTTP requests, including those for a token."""
 
     def __init__(self, cloud: str) -> None:
         self.cloud = CloudApiClient(cloud)
@@ -71,7 +73,7 @@ class Session:
 
 
 class OpenStackLab:
-    """`with OpenStackLab() as lab:`"""
+    """The lab's project with its two servers, accessed as the project's owner. Use as a context manager."""
 
     def __init__(self) -> None:
         self.owner = Session("lab-owner")
@@ -84,7 +86,7 @@ class OpenStackLab:
         pass
 
     def ports(self) -> dict[str, Port]:
-        """The nodes' ports by the servers' names."""
+        """Return the nodes' ports by server name."""
         if not self._servers:
             self._servers = dict(neutron_api.parse_servers(self.owner.call(neutron_api.list_servers(NODES))))
         found = neutron_api.parse_ports(self.owner.call(neutron_api.list_ports("device_id", list(self._servers))))
@@ -95,13 +97,13 @@ class OpenStackLab:
         return found[0] if found else None
 
     def vips(self) -> list[Port]:
-        """The ports that Standfast made in the nodes' network."""
+        """Return the ports that Standfast created in the nodes' network."""
         networks = {port.network for port in self.ports().values()}
         found = neutron_api.parse_ports(self.owner.call(neutron_api.list_ports("device_owner", [neutron_api.VIP_DEVICE_OWNER])))
         return [port for port in found if port.network in networks]
 
     def set_pairs(self, port: Port, *ips: str) -> None:
-        """Somebody else writes the whole list, without If-Match, as Terraform and the CLI do."""
+        """Overwrite the port's allowed address pairs without If-Match, as Terraform and the CLI do."""
         body = {"port": {"allowed_address_pairs": [{"ip_address": ip} for ip in ips]}}
         self.owner.call(HttpRequest(Service.NETWORK, "PUT", f"/v2.0/ports/{port.id}", body=body))
 
@@ -120,7 +122,7 @@ class OpenStackLab:
 
 
 class OwnNetwork(OpenStackLab):
-    """Two ports in a network of their own, of nobody's servers: tests on it and on the servers do not meet."""
+    """A private network with two ports that belong to no server. Its tests do not interfere with tests that use the servers."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -137,9 +139,9 @@ class OwnNetwork(OpenStackLab):
 
     def __exit__(self, *_: object) -> None:
         found = neutron_api.parse_ports(self.owner.call(neutron_api.list_ports("network_id", [self._network])))
-        for port in (port for port in found if not port.owner.startswith("network:")):  # those go with the network
+        for port in (port for port in found if not port.owner.startswith("network:")):  # Neutron deletes these with the network
             (reply,) = self.owner.ask((neutron_api.delete_port(port),))
-            assert reply.status in (204, 404), reply  # 404: a cluster's last call was still on its way
+            assert reply.status in (204, 404), reply  # 404: a cluster's last call was still in flight
         self.owner.call(HttpRequest(Service.NETWORK, "DELETE", f"/v2.0/networks/{self._network}"))
 
     def ports(self) -> dict[str, Port]:
@@ -152,7 +154,7 @@ class OwnNetwork(OpenStackLab):
 
 
 def go(session: Session, desired: DesiredState, memory: CloudCache | None = None, *, is_thorough: bool = True) -> RoundOutcome:
-    """One round."""
+    """Run one reconciliation round, and return its outcome."""
     return run_request_generator(
         session,
         ReconcileRound(desired, memory if memory is not None else CloudCache(), is_thorough=is_thorough).request_batches(),
@@ -160,13 +162,15 @@ def go(session: Session, desired: DesiredState, memory: CloudCache | None = None
 
 
 def until(what: str, condition: Any) -> float:
-    """Wait for what happens on a machine that may be busy with other things, and give the seconds that it took. The services
-    are asked for it: not too often."""
+    """Wait until `condition` holds, and return the seconds that this took.
+
+    The timeout is long because the machine may be busy. Polling is slow because each poll queries the services.
+    """
     return wait_until(what, condition, PATIENCE_S, LOOK_S)
 
 
 def cli(*words: str) -> float:
-    """Seconds that the openstack command takes."""
+    """Run the `openstack` command, and return how many seconds it took."""
     start_s = time.monotonic()
     subprocess.run([os.environ["OPENSTACK"], *words], check=True, capture_output=True, timeout=PATIENCE_S)
     return time.monotonic() - start_s

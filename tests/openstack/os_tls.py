@@ -1,4 +1,4 @@
-"""Certificates for 127.0.0.1 of an authority of our own: one that is good, one that has expired."""
+"""Creates a test CA, and a valid and an expired certificate for 127.0.0.1."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ HOST = "127.0.0.1"
 
 
 def certificates(folder: Path) -> tuple[Path, tuple[Path, Path]]:
-    """(the authority's, (good, expired)); the last two have their keys with them."""
+    """Write the certificates, and return their paths as (CA, (valid, expired)). The last two files include the private key."""
     authority, key = ec.generate_private_key(ec.SECP256R1()), ec.generate_private_key(ec.SECP256R1())
     secret = key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
     ca, good, expired = folder / "ca.pem", folder / "good.pem", folder / "expired.pem"
@@ -27,7 +27,7 @@ def certificates(folder: Path) -> tuple[Path, tuple[Path, Path]]:
 
 
 def signed(name: str, key: ec.EllipticCurvePrivateKey, authority: ec.EllipticCurvePrivateKey, left: datetime.timedelta) -> bytes:
-    """A certificate that ends `left` from now."""
+    """Return a certificate in PEM format that expires at the current time plus `left`."""
     now = datetime.datetime.now(datetime.UTC)
     made = x509.CertificateBuilder().subject_name(_called(name)).issuer_name(_called("lab")).public_key(key.public_key())
     made = made.serial_number(x509.random_serial_number()).not_valid_before(now - 2 * DAY).not_valid_after(now + left)

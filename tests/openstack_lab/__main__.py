@@ -1,10 +1,10 @@
-"""Run a command with a small real OpenStack at hand: `python -m tests.openstack_lab COMMAND...`, from the root of the checkout.
+"""Run a command with a small real OpenStack: `python -m tests.openstack_lab COMMAND...`, from the root of the checkout.
 
-Keystone, Neutron, Nova and Placement of 2026.2 on 127.0.0.1, without root, message broker or agents. Nova's hypervisor is its own
-fake one, the image service a stub: there are APIs, and no data plane. Two servers exist, `node-a` and `node-b`. The services end
-with the command, and each run begins with the same resources.
+Keystone, Neutron, Nova and Placement 2026.2 run on 127.0.0.1, without root, a message broker or agents. Nova uses its fake
+hypervisor, and the image service is a stub, so there are APIs but no data plane. Two servers exist, `node-a` and `node-b`. The
+services end with the command, and each run begins with the same resources.
 
-The command finds in its environment
+The command gets these environment variables:
 OS_CLIENT_CONFIG_FILE  the credentials, of the clouds lab-owner, lab-admin, lab-reader and lab-other
 OS_CLOUD               lab-owner
 OPENSTACK              the `openstack` command
@@ -12,14 +12,14 @@ OPENSTACK_PYTHON       the services' Python
 OPENSTACK_BASE_PORT    the first of five ports: Keystone, Neutron, Nova, Placement, images
 OPENSTACK_OVN          the folder with the sockets of OVN's databases; empty without OVN
 
-It may be given
+These optional variables configure the lab:
 OPENSTACK_LAB          the folder that is kept between runs (~/.cache/standfast/openstack): 460 MB of packages, databases, and the
                        last run's logs. Several runs may share it
-OPENSTACK_BASE_PORT    the first free ones from 25000 on
-OPENSTACK_PROJECTS     1: so many projects have such servers, for tests that run side by side (clouds-1.yaml, ...)
+OPENSTACK_BASE_PORT    the first port to use (default: the first free range from 25000 on)
+OPENSTACK_PROJECTS     how many projects get the two servers (default: 1), for parallel tests (clouds-1.yaml, ...)
 OPENSTACK_DRIVER       ovn: Neutron runs ML2/OVN, with Debian's northd (ovn.py)
 
-Exit code: the command's; 77 where the packages could not be installed, 1 where the services do not come up.
+The exit code is the command's. It is 77 if the packages could not be installed, and 1 if the services do not start.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ HERE = Path(__file__).parent
 REQUIREMENTS = HERE / "requirements.txt"
 EXIT_FAILED, EXIT_USAGE, EXIT_SKIPPED = 1, 64, 77
 KEPT_S = 30 * 24 * 3600
-"""What no run has used for so long is removed: it belongs to older versions of these files."""
+"""How long unused folders in the cache are kept. They belong to older versions of the lab."""
 
 
 def main(command: Sequence[str]) -> int:
@@ -77,9 +77,9 @@ def main(command: Sequence[str]) -> int:
 
 
 def install(venv: Path) -> str:
-    """Empty when all is there; else what pip said last."""
+    """Install OpenStack into `venv` if necessary. Return "" on success, otherwise the last line of pip's error output."""
     stamp = venv / "installed"
-    if stamp.exists() and (venv / "bin" / "python").exists():  # the Python that it was made with may be gone
+    if stamp.exists() and (venv / "bin" / "python").exists():  # the venv's base Python may have been removed
         os.utime(venv)
         return ""
     say(f"installing OpenStack into {venv} (once: 130 MB)")
@@ -100,16 +100,16 @@ def install(venv: Path) -> str:
 
 
 def remove_unused(folder: Path) -> None:
-    """Installations, databases and logs of older versions of these files."""
+    """Remove the installations, databases and logs that no run has used for KEPT_S."""
     for path in folder.glob("*-*"):
         if time.time() - path.stat().st_mtime > KEPT_S:
             shutil.rmtree(path)
 
 
 def run(command: Sequence[str], environment: dict[str, str]) -> int:
-    """The command decides what an interruption means to it; here its end is waited for."""
+    """Run the command and return its exit code. After SIGINT or SIGTERM, keep waiting until the command exits."""
     child = subprocess.Popen(command, env=os.environ | environment)
-    signal.signal(signal.SIGINT, lambda *_: None)  # the terminal sends it to both
+    signal.signal(signal.SIGINT, lambda *_: None)  # the terminal sends SIGINT to the child too
     signal.signal(signal.SIGTERM, lambda *_: child.terminate())
     return child.wait()
 

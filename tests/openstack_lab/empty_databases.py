@@ -1,11 +1,12 @@
-"""Make the empty databases of one service: `python empty_databases.py keystone|neutron|nova`, in the services' environment.
+"""Create the empty databases of one service. Run `python empty_databases.py keystone|neutron|nova` in the services'
+environment.
 
-Calls what the *-manage commands call, each of which takes seconds to start. OPENSTACK_LAB_RUN names the folder of etc/ and
-databases/.
+This script calls the functions behind the *-manage commands directly, because each command takes seconds to start.
+OPENSTACK_LAB_RUN names the folder that contains etc/ and databases/.
 """
 
 # mypy: disable-error-code="import-not-found, import-untyped"
-# (what it imports is in the services' own environment)
+# The imported packages exist only in the services' virtual environment.
 from __future__ import annotations
 
 import os
@@ -19,7 +20,7 @@ ETC, DATABASES = RUN / "etc", RUN / "databases"
 
 
 def keystone() -> None:
-    """With the user and the project `admin`, the usual roles, and itself in the catalogue."""
+    """Create Keystone's database with the user and project `admin`, the default roles, and Keystone's own catalogue entry."""
     import keystone.server
     from keystone.cmd.bootstrap import Bootstrapper
     from keystone.common import sql
@@ -37,7 +38,7 @@ def keystone() -> None:
 
 
 def neutron() -> None:
-    """From the models: the migrations alter constraints, which SQLite cannot."""
+    """Create Neutron's database from its models. Its migrations alter constraints, which SQLite does not support."""
     from neutron.db.migration.models import head
     from neutron_lib.db import model_base
     from sqlalchemy import create_engine
@@ -47,7 +48,7 @@ def neutron() -> None:
 
 
 def nova() -> None:
-    """With one cell, and the one for servers that no host took."""
+    """Create Nova's databases with one cell, plus cell0 for servers that could not be scheduled."""
     from nova import monkey_patch
 
     monkey_patch.patch(backend="threading")
@@ -74,11 +75,11 @@ def nova() -> None:
 
 def main() -> None:
     service = sys.argv[1]
-    sys.argv = [f"{service}-manage"]  # the services parse it, too
+    sys.argv = [f"{service}-manage"]  # the services parse sys.argv too
     {"keystone": keystone, "neutron": neutron, "nova": nova}[service]()
     for path in DATABASES.glob(f"{service}*.sqlite"):
         with sqlite3.connect(path) as database:
-            database.execute("PRAGMA journal_mode=WAL")  # who reads does not wait for who writes
+            database.execute("PRAGMA journal_mode=WAL")  # readers do not wait for writers
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""What a small OpenStack has before anybody works with it: users, a catalogue, networks, and two servers in each project."""
+"""Creates the initial resources of the OpenStack lab: users, the service catalogue, networks, and two servers in each project."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ import openstack
 PASSWORD = "of no worth"  # the services listen on loopback only
 IMAGE_ID = "11111111-1111-4111-8111-111111111111"
 ACTIVE_S = 300
-"""On a busy machine."""
+"""How long a new server may take to become active. The value allows for a busy machine."""
 SERVERS = {"node-a": "172.16.0.11", "node-b": "172.16.0.12"}
 PROJECT = "cluster"
 USERS = {"services": ("services", ("admin", "service")), "other": ("other", ("member",))}
-"""name: (project, its roles there)"""
+"""Maps a user name to its project and its roles in that project."""
 MEMBERS = {"owner": ("member",), "reader": ("reader",)}
 """Users of each project that has servers, and their roles."""
 CATALOGUE = {
@@ -23,23 +23,23 @@ CATALOGUE = {
     "placement": ("placement", ""),
     "image": ("image", "/v2"),
 }
-"""service type: (name of its port, path)"""
+"""Maps a service type to the name of its TCP port and its URL path."""
 
 
 def own_name(name: str, number: int) -> str:
-    """What a project, or a user of it, is called in the project `number`; the first one is 0."""
+    """Return the name of a project or user for the project `number`. Project 0 has no suffix."""
     return f"{name}-{number}" if number else name
 
 
 def clouds_of(number: int, text: str) -> str:
-    """clouds.yaml (`text` is that of the first project) for another one."""
+    """Return the clouds.yaml for the project `number`. `text` is the clouds.yaml of project 0."""
     for user in MEMBERS:
         text = text.replace(f"username: {user}\n", f"username: {own_name(user, number)}\n")
     return text.replace(f"project_name: {PROJECT}\n", f"project_name: {own_name(PROJECT, number)}\n")
 
 
 def make_users_and_catalogue(ports: Mapping[str, int], projects: int) -> None:
-    """`ports`: where each service listens."""
+    """Create the projects, users and catalogue entries. `ports` maps each service to its TCP port."""
     identity = openstack.connect("lab-admin").identity
     users = {
         own_name(user, number): (own_name(PROJECT, number), granted)
@@ -55,7 +55,7 @@ def make_users_and_catalogue(ports: Mapping[str, int], projects: int) -> None:
 
 
 def make_networks_and_servers(projects: int) -> None:
-    """An external network for floating IPs, a flavor, and what each project has."""
+    """Create an external network for floating IPs, a flavor, and each project's network and servers."""
     admin = openstack.connect("lab-admin")
     _make_rules_of_default_groups(admin)
     external = admin.network.create_network(name="ext", is_router_external=True)
@@ -66,8 +66,11 @@ def make_networks_and_servers(projects: int) -> None:
 
 
 def ask_each_service(projects: int) -> None:
-    """A service's first answer takes seconds, on a busy machine more than those who ask wait for. And Keystone writes down who is
-    there for the first time in a day, which SQLite refuses while somebody else writes."""
+    """Warm up the services by logging in as each user and sending a first request.
+
+    A service's first response takes seconds, and exceeds the clients' timeouts on a busy machine. Keystone also records each
+    user's first login of the day, and SQLite refuses that write during another one.
+    """
     admin = openstack.connect("lab-admin")
     openstack.connect("lab-other").authorize()
     for number in range(projects):
@@ -92,8 +95,10 @@ def _make_users(identity: Any, users: Mapping[str, tuple[str, tuple[str, ...]]])
 
 
 def _make_rules_of_default_groups(admin: Any) -> None:
-    """As Neutron's migrations leave them: all may leave, and what members of the group send gets in. A project's first network
-    brings its group."""
+    """Create the rules for default security groups, as Neutron's migrations would.
+
+    They allow all egress, and ingress from members of the same group. A project gets its default group with its first network.
+    """
     for version in ("IPv4", "IPv6"):
         given = {"ether_type": version, "used_in_default_sg": True, "used_in_non_default_sg": False}
         admin.network.create_default_security_group_rule(direction="egress", **given | {"used_in_non_default_sg": True})
@@ -101,7 +106,7 @@ def _make_rules_of_default_groups(admin: Any) -> None:
 
 
 def _make_servers(owner: Any) -> None:
-    """The project's own network behind a router, and a server for each of IPC_SERVER_NAMES."""
+    """Create the project's network, its router, and a server for each entry of SERVERS."""
     external, flavor = owner.network.find_network("ext"), owner.compute.find_flavor("lab")
     lan = owner.network.create_network(name="lan")
     subnet = owner.network.create_subnet(network_id=lan.id, ip_version=4, cidr="172.16.0.0/24", is_dhcp_enabled=False)

@@ -1,18 +1,18 @@
-"""The services of the lab, as their own projects' WSGI applications in threaded HTTP servers on loopback.
+"""Runs the upstream WSGI applications of the OpenStack services in threaded HTTP servers on loopback.
 
     python openstack_services.py keystone|neutron PORT
     python openstack_services.py nova PORT PLACEMENT-PORT IMAGE-PORT
 
 Runs in the services' virtual environment, with OPENSTACK_LAB_RUN naming the folder that holds etc/ and databases/. All of
-Nova (API, conductor, scheduler, a host whose hypervisor is Nova's own fake one) and Placement are one process: messages go by
-`fake://`, which stays in a process.
+Nova (API, conductor, scheduler, and a compute host with the fake hypervisor) and Placement share one process, because the
+`fake://` message transport works only within a process.
 
 Neutron and Nova also answer below a prefix (/networking, /compute), as they do if a cloud has one web server for all services.
-Below /pike, Nova has no later microversion than that release.
+Below /pike, Nova offers only the microversions of the Pike release.
 """
 
 # mypy: disable-error-code="import-not-found, import-untyped"
-# (what it imports is in the services' own environment)
+# The imported packages exist only in the services' virtual environment.
 from __future__ import annotations
 
 import contextlib
@@ -32,7 +32,7 @@ PIKE = "2.53"
 
 
 def serve(application: Any, port: int, by_prefix: dict[str, Any] | None = None) -> None:
-    """Until the process ends."""
+    """Serve a WSGI application on `port` until the process exits. `by_prefix` maps URL prefixes to further applications."""
     from werkzeug import serving
     from werkzeug.middleware.dispatcher import DispatcherMiddleware
 
@@ -49,9 +49,12 @@ def serve(application: Any, port: int, by_prefix: dict[str, Any] | None = None) 
 
 
 def let_writers_wait() -> None:
-    """SQLite refuses at once, whatever the timeout, a transaction that has read and wants to write when another has written
-    between (SQLITE_BUSY_SNAPSHOT), and oslo.db begins all of them as readers. So one that may write takes the lock when it
-    begins, where SQLite does wait. What is refused all the same is a deadlock to the services, which try again."""
+    """Patch oslo.db so that concurrent writers wait for SQLite's lock instead of failing.
+
+    oslo.db begins every transaction as a reader. If another transaction writes before this one does, SQLite fails at once with
+    SQLITE_BUSY_SNAPSHOT, whatever the timeout. So a transaction that may write takes the lock when it begins, where SQLite
+    does wait. Remaining lock errors are raised as deadlocks, which the services retry.
+    """
     import sqlalchemy
     from oslo_db.exception import DBDeadlock
     from oslo_db.sqlalchemy import enginefacade, exc_filters
@@ -81,8 +84,11 @@ def let_writers_wait() -> None:
 
 
 def keep_ovn_events_from_writing() -> None:
-    """A request holds SQLite's only lock while it waits for the thread that talks to OVN. That thread would write a heartbeat
-    now and then, and both would stand still for half a minute. Neutron's periodic task writes the same heartbeat."""
+    """Prevent Neutron's OVN thread from writing heartbeats to the database.
+
+    A request holds SQLite's only write lock while it waits for that thread. If the thread wrote a heartbeat then, both would
+    stall for half a minute. Neutron's periodic task writes the same heartbeat anyway.
+    """
     from neutron.common.ovn.hash_ring_manager import HashRingManager
     from oslo_utils import timeutils
 
@@ -99,19 +105,19 @@ def keystone(port: int) -> None:
 
 
 def neutron(port: int) -> None:
-    os.environ |= {"OS_NEUTRON_CONFIG_DIR": str(ETC), "ASGI_WORKERS": "1"}  # ML2/OVN shares its events among so many
+    os.environ |= {"OS_NEUTRON_CONFIG_DIR": str(ETC), "ASGI_WORKERS": "1"}  # ML2/OVN divides its events among this many workers
     let_writers_wait()
     from neutron.wsgi.api import application
     from sqlalchemy.orm import configure_mappers
 
     keep_ovn_events_from_writing()
-    configure_mappers()  # else a list of ports, as the very first request, fails: its model lacks what others add to it
+    configure_mappers()  # otherwise listing ports fails if it is the first request, because the port model is still incomplete
     serve(application, port, {"/networking": application})
 
 
 def nova(port: int, placement_port: int, image_port: int) -> None:
     os.environ |= {"OS_PLACEMENT_CONFIG_DIR": str(ETC), "OS_NOVA_CONFIG_DIR": str(ETC)}
-    files = [f"{sys.prefix}/etc/nova/api-paste.ini", str(ETC / "nova.conf")]  # the first has the application
+    files = [f"{sys.prefix}/etc/nova/api-paste.ini", str(ETC / "nova.conf")]  # api-paste.ini defines the WSGI application
     os.environ["OS_NOVA_CONFIG_FILES"] = ";".join(files)
     from nova import monkey_patch
 
@@ -139,7 +145,10 @@ def nova(port: int, placement_port: int, image_port: int) -> None:
 
 
 def as_pike(application: Any) -> Any:
-    """Nova itself refuses what is above its highest microversion, and answers as it did then for those below."""
+    """Wrap Nova's application so that its highest microversion is that of the Pike release.
+
+    Nova itself then refuses later microversions, and answers earlier ones as Pike did.
+    """
     from nova.api.openstack import api_version_request
 
     request, newest = threading.local(), api_version_request.max_api_version()
@@ -156,7 +165,7 @@ def as_pike(application: Any) -> Any:
 
 
 def recall_guests(driver: Any) -> None:
-    """The fake hypervisor keeps its guests in memory; the database has them from before."""
+    """Restore the fake hypervisor's guests from the saved database, because it keeps them only in memory."""
     from nova import context, objects
     from nova.virt import fake
 
@@ -165,7 +174,7 @@ def recall_guests(driver: Any) -> None:
 
 
 def images(environ: dict[str, Any], start_response: Callable[..., object]) -> list[bytes]:
-    """As much of an image service as Nova, Heat and Terraform ask before they build a server: one image."""
+    """Serve a stub image API with one image. That is all that Nova, Heat and Terraform need to build a server."""
     image = {
         "id": IMAGE_ID,
         "name": "lab-image",
@@ -189,13 +198,13 @@ def images(environ: dict[str, Any], start_response: Callable[..., object]) -> li
 
 def main() -> None:
     name, *ports = sys.argv[1:]
-    sys.argv = [f"{name}-api"]  # the services parse it, too
+    sys.argv = [f"{name}-api"]  # the services parse sys.argv too
     start: dict[str, Callable[..., None]] = {"keystone": keystone, "neutron": neutron, "nova": nova}
     try:
         start[name](*map(int, ports))
     except BaseException:  # noqa: BLE001 - whatever it was, the process ends
         traceback.print_exc()
-        os._exit(1)  # threads of a service that is half started would keep the process
+        os._exit(1)  # the threads of a half-started service would keep the process alive
 
 
 if __name__ == "__main__":

@@ -16,7 +16,7 @@ from standfast.lab.namespaces import Space, ending_with_parent
 
 START_S = 120
 UNDERLAY_MTU = "1600"
-"""Room for Geneve's header."""
+"""The MTU of the network that carries the tunnels. It leaves room for the Geneve header."""
 
 
 class _Daemons:
@@ -45,7 +45,7 @@ class _Daemons:
             self._running.append(subprocess.Popen(command, env=self._environment, stdin=subprocess.DEVNULL, stderr=log))
 
     def _serve(self, name: str, schema: str) -> str:
-        """Start the server of a database, which is made unless its file exists; gives its address."""
+        """Start an ovsdb-server and return its address. Create the database file first if it is missing."""
         file, socket = self.folder / f"{name}.db", self.folder / f"{name}.sock"
         if not file.exists():
             self.run("ovsdb-tool", "create", str(file), f"/usr/share/{schema}.ovsschema")
@@ -58,7 +58,7 @@ class Central(_Daemons):
     """The northbound and southbound databases, and northd between them."""
 
     def start(self, saved: Path | None = None) -> None:
-        """`saved` is a northbound database to begin with."""
+        """Start the databases and northd. `saved` is a northbound database to start from."""
         if saved is not None:
             shutil.copy(saved, self.folder / "nb.db")
         north, south = self._serve("nb", "ovn/ovn-nb"), self._serve("sb", "ovn/ovn-sb")
@@ -70,13 +70,15 @@ class Central(_Daemons):
         return self.run("ovn-nbctl", f"--db=unix:{self.folder}/nb.sock", "--wait=sb", *words)
 
     def trace(self, switch: str, packet: str) -> str:
-        """What would become of a packet, in the words of ovn-trace(8)."""
+        """Return the output of ovn-trace(8) for a packet."""
         return self.run("ovn-trace", f"--db=unix:{self.folder}/sb.sock", "--minimal", switch, packet)
 
 
 class Hypervisor(_Daemons):
-    """Stands between one guest and the lab's switch, which carries the tunnels then. So `Lab.silence` cuts off the hypervisor,
-    and the guest keeps its link to the virtual switch."""
+    """An OVN hypervisor between one guest and the lab's switch, which then carries the tunnels.
+
+    `Lab.silence` therefore cuts off the hypervisor, while the guest keeps its link to the virtual switch.
+    """
 
     def __init__(self, lab: Lab, guest: Space) -> None:
         super().__init__(lab.folder / f"ovs-{guest.name}")
@@ -85,13 +87,16 @@ class Hypervisor(_Daemons):
         self._space = Space(f"under-{guest.name}", host=False)
 
     def start(self, central: Path, address: str, port: str) -> None:
-        """`central` is the folder of OVN's databases, `address` the end of the tunnels, `port` the id of the guest's port."""
+        """Start Open vSwitch and ovn-controller, and plug in the guest.
+
+        `central` is the folder of OVN's databases, `address` is the tunnel endpoint, and `port` is the id of the guest's port.
+        """
         wire, switch, space = f"p-{self._guest.name}"[:15], self._lab.switch, self._space
         switch.run(["ip", "link", "set", wire, "netns", str(space.pid)])
         uplink = ["peer", "name", "uplink", "mtu", UNDERLAY_MTU, "netns", str(space.pid)]
         switch.run(["ip", "link", "add", wire, "mtu", UNDERLAY_MTU, "type", "veth", *uplink])
         switch.run(["ip", "link", "set", wire, "master", "br0", "up"])
-        self._guest.run(["ethtool", "-K", "eth0", "tx", "off"])  # in user space nobody fills in checksums later
+        self._guest.run(["ethtool", "-K", "eth0", "tx", "off"])  # the userspace datapath does not fill in checksums
 
         database = self._serve("db", "openvswitch/vswitch")
         settings = {

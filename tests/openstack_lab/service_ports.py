@@ -1,4 +1,4 @@
-"""Where the services listen on loopback: ports that nobody else has, and that no other lab is about to take."""
+"""Chooses the loopback ports of the services. They must be free, and not reserved by another lab that is starting."""
 
 from __future__ import annotations
 
@@ -11,14 +11,20 @@ from pathlib import Path
 
 NAMES = ("keystone", "neutron", "nova", "placement", "image")
 FIRST, LAST, STEP = 25000, 32000, 10
-"""Below the ports that Linux gives to those who connect (32768 and up): one who asks whether a service is there yet may get the
-very port that he asks, and reaches himself."""
+"""The port range to search, below Linux's ephemeral ports (32768 and up).
+
+In the ephemeral range, a client that polls a starting service could get the service's port as its source port, and connect to
+itself.
+"""
 BASE_FILE = "base-port"
 
 
 @contextlib.contextmanager
 def claimed(base: int) -> Iterator[dict[str, int]]:
-    """The ports by service, from `base` on; 0 for the first free ones. Raises RuntimeError."""
+    """Reserve consecutive ports from `base` on, and yield them by service name.
+
+    If `base` is 0, use the first free range. Raise RuntimeError if the ports are in use.
+    """
     for first in (base,) if base else range(FIRST, LAST, STEP):
         ports = {name: first + number for number, name in enumerate(NAMES)}
         with socket.socket() as claim:  # never listens: it tells other labs that these ports are taken
@@ -45,7 +51,7 @@ def _is_free(port: int) -> bool:
 
 
 def lead_catalogue_to(ports: Mapping[str, int], databases: Path) -> None:
-    """Keystone's catalogue names the ports of the run that the databases were saved from."""
+    """Rewrite the endpoints in Keystone's catalogue to `ports`. The saved database has the ports of the run that saved it."""
     old = int((databases / BASE_FILE).read_text())
     now = {str(old + number): str(ports[name]) for number, name in enumerate(NAMES)}
     with contextlib.closing(sqlite3.connect(databases / "keystone.sqlite")) as catalogue, catalogue:

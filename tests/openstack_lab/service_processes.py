@@ -1,4 +1,6 @@
-"""The processes of the services: configured anew, with the databases as they were after the first start; killed at the end."""
+"""Starts and kills the OpenStack service processes. Each run gets a new configuration, and a copy of the first run's
+databases.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +24,7 @@ from tests.openstack_lab.ovn import Central
 
 HERE = Path(__file__).parent
 START_S = 600.0
-"""On a busy machine; an idle one takes 10 s."""
+"""How long a service may take to start on a busy machine. On an idle machine it takes 10 s."""
 LOG_LINES = 15
 AHEAD = -10
 CREDENTIALS = """\
@@ -33,11 +35,14 @@ password = $password
 project_name = services
 user_domain_id = default
 project_domain_id = default"""
-"""Of the services among themselves."""
+"""The credentials that the services use to call each other."""
 
 
 class Services:
-    """`folder` holds: run-PORT/ (this run's files and logs), saved-*/ (databases with the first resources in them)."""
+    """The service processes of one run.
+
+    In `folder`, run-PORT/ holds this run's files and logs, and saved-*/ holds databases with the initial resources.
+    """
 
     def __init__(self, folder: Path, venv: Path, ports: dict[str, int], projects: int, *, is_ovn: bool) -> None:
         self._ports, self._projects = ports, projects
@@ -49,7 +54,7 @@ class Services:
         self._running: dict[str, subprocess.Popen[bytes]] = {}
 
     def start(self) -> None:
-        """Returns when every service answers. Raises RuntimeError, TimeoutError."""
+        """Start the services and wait until each one answers. Raise RuntimeError or TimeoutError on failure."""
         self._configure()
         if self._ovn is not None:
             self._ovn.start(self._saved / "nb.db" if self._saved.exists() else None)
@@ -66,7 +71,7 @@ class Services:
             self._start_for_the_first_time()
 
     def stop(self) -> None:
-        """They are killed: their databases are not used again."""
+        """Kill the services. A clean shutdown is unnecessary, because their databases are not used again."""
         for process in self._running.values():
             process.kill()
             process.wait()
@@ -75,7 +80,7 @@ class Services:
             self._ovn.close()
 
     def environment(self) -> dict[str, str]:
-        """What tells a command of the cloud."""
+        """Return the environment variables that a command needs to use this cloud."""
         return {
             "OS_CLIENT_CONFIG_FILE": str(self._run / "etc" / "clouds.yaml"),
             "OS_CLOUD": "lab-owner",
@@ -85,7 +90,7 @@ class Services:
             "OPENSTACK_OVN": "" if self._ovn is None else str(self._ovn.folder),
             "NO_PROXY": "127.0.0.1",
             "no_proxy": "127.0.0.1",
-            "PYTHONDONTWRITEBYTECODE": "",  # pip compiled nothing: each call of `openstack` would take twice as long
+            "PYTHONDONTWRITEBYTECODE": "",  # pip compiled nothing, and without bytecode `openstack` takes twice as long
         }
 
     def _start_for_the_first_time(self) -> None:
@@ -135,7 +140,7 @@ class Services:
         self._running[name] = self._python("openstack_services.py", name, *(str(self._ports[port]) for port in ports))
 
     def _python(self, script: str, name: str, *arguments: str) -> subprocess.Popen[bytes]:
-        """With nothing of the caller's own cloud or proxies in its environment."""
+        """Start a script with the services' Python, without the caller's cloud and proxy variables."""
         ours = {
             key: value
             for key, value in os.environ.items()
@@ -187,8 +192,11 @@ class Services:
 
 
 def _go_ahead(pid: int) -> None:
-    """A cloud's services do not wait for a processor because its guests are busy. Where the kernel shares the processors among
-    sessions (autogroup, see sched(7)), it is the session's value that counts. Needs root; without it they are slower."""
+    """Raise a service's CPU priority, because busy guests do not slow down the services of a real cloud.
+
+    With autogroup scheduling (see sched(7)), the session's nice value counts, so set that too. This needs root. Without root,
+    the services are only slower.
+    """
     with contextlib.suppress(OSError):
         os.setpriority(os.PRIO_PROCESS, pid, AHEAD)
     with contextlib.suppress(OSError):

@@ -1,4 +1,4 @@
-"""Lab hosts that boot a Debian system with its own systemd, and the player of a test's steps."""
+"""Lab hosts that boot a Debian system with its own systemd, and the function that runs a test's steps."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.packages.systems import BUILD, PACKAGING, say
 UP_S = 90.0
 PROBE_INTERVAL_S = 0.005
 COMMAND_S_MAX = 900
-"""A migration waits for the other nodes for 600 s."""
+"""The timeout of one command. It must exceed the 600 s that a migration waits for the other nodes."""
 
 PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
 NOT_COMPARED = (
@@ -44,7 +44,8 @@ def documented(page: str, command: str) -> str:
 class SystemdHost(Host):
     """A host that packaging/host_with_systemd has booted."""
 
-    def __init__(self, name: str, address: str, system: Path) -> None:  # the namespaces are systemd's, not our own
+    # no super().__init__(): the booted systemd has the namespaces
+    def __init__(self, name: str, address: str, system: Path) -> None:
         self.name, self.address, self.path = name, address, PATH
         self.further, self.daemons, self.responder = [], [], None
         self.root = BUILD / "hosts" / f"{name}-{os.getpid()}"  # Several parts can run at the same time.
@@ -62,7 +63,7 @@ class SystemdHost(Host):
         self.run(["ip", "link", "set", "lo", "up"])
 
     def do(self, verb: str, *words: str) -> str:
-        """A verb of host_with_systemd. Raises RuntimeError with what it printed."""
+        """Run a subcommand of host_with_systemd, and return its output. Raise RuntimeError with the output if it fails."""
         done = subprocess.run(
             [PACKAGING / "host_with_systemd", verb, self.root, *words], check=False, capture_output=True, text=True
         )
@@ -92,7 +93,7 @@ class SystemdHost(Host):
         return done.stdout
 
     def install(self, folder: Path) -> None:
-        """apt-get install, or upgrade to, the packages of a folder."""
+        """Install or upgrade to the packages in `folder` with apt-get."""
         shutil.rmtree(self.root / "root/packages", ignore_errors=True)
         (self.root / "root/packages").mkdir()
         for deb in folder.glob("*.deb"):
@@ -101,7 +102,7 @@ class SystemdHost(Host):
         self.do("apt", "install", "-y", "--no-install-recommends", *debs)
 
     def files(self) -> set[str]:
-        """All that is on its disk, but for logs and what apt and dpkg keep."""
+        """Return all paths on the host's disk, except those in NOT_COMPARED, such as logs and the state of apt and dpkg."""
         found = set()
         for folder, folders, files in os.walk(self.root):
             inside = Path(folder).relative_to(self.root)
@@ -110,7 +111,7 @@ class SystemdHost(Host):
         return found
 
     def silence_systemd(self, for_s: float) -> None:
-        """Its systemd answers nobody for a while, as on a slow machine that installs packages."""
+        """Freeze the host's systemd for `for_s` seconds, as happens on a slow machine that installs packages."""
         os.kill(self.pid, signal.SIGSTOP)
         try:
             time.sleep(for_s)
@@ -118,12 +119,12 @@ class SystemdHost(Host):
             os.kill(self.pid, signal.SIGCONT)
 
     def folders_without_source(self) -> list[str]:
-        """Where of an earlier version's Python only what was compiled is left."""
+        """Return the folders of an earlier version in which only `__pycache__` is left."""
         walk = os.walk(self.root / "usr/lib/standfast")
         return [folder for folder, folders, files in walk if folders == ["__pycache__"] and not files]
 
     def close(self) -> None:
-        """Power off, and forget its disk."""
+        """Power the host off and delete its disk."""
         if self.responder is not None:
             self.responder.kill()
             self.responder.wait()
@@ -143,7 +144,7 @@ def install_on_all(hosts: Sequence[SystemdHost], folder: Path) -> None:
 
 
 class SystemdLab(Lab):
-    """Such hosts at one switch, with a client."""
+    """A lab of systemd hosts and a client on one switch."""
 
     def __init__(self, names: list[str], system: Path, others: tuple[str, ...] = ()) -> None:
         """Each host boots a copy of `system`."""
@@ -152,7 +153,7 @@ class SystemdLab(Lab):
         self.nodes = [host for host in self.hosts.values() if isinstance(host, SystemdHost)]
 
     def probe(self, vip: str = VIP) -> Probe:
-        """Return a probe that asks every PROBE_INTERVAL_S. These labs run for minutes, and several at a time."""
+        """Return a probe that polls only every PROBE_INTERVAL_S, because these labs run for minutes and several run at once."""
         super().probe(vip).close()
         self._watchers[-1] = slower = Probe(self.client, vip, PROBE_INTERVAL_S)
         return slower
@@ -165,7 +166,7 @@ class SystemdLab(Lab):
 
 
 def play(steps: tuple[Callable[[], str], ...]) -> int:
-    """Carry the steps out, a line for each; how many failed. After one that could not be carried to its end there is no other."""
+    """Run the steps, print a line for each, and return how many failed. A step that raises an error ends the run."""
     failed = 0
     for step in steps:
         begun_s, is_done = time.monotonic(), False

@@ -1,7 +1,9 @@
-"""Neutron binds no port without an agent on its host, and Nova builds no server then. This ML2 driver binds them all."""
+"""An ML2 driver that binds every port. Otherwise Neutron needs an agent on the host to bind a port, and Nova cannot build a
+server.
+"""
 
 # mypy: disable-error-code="import-not-found, import-untyped"
-# (what it imports is in the services' own environment)
+# The imported packages exist only in the services' virtual environment.
 from __future__ import annotations
 
 from typing import Any
@@ -12,7 +14,7 @@ from neutron_lib.plugins.ml2 import api
 
 
 class BindEveryPort(api.MechanismDriver):  # type: ignore[misc]
-    """Found by its entry point, in the folder beside it."""
+    """Neutron finds this driver through the entry point in the folder next to this file."""
 
     def initialize(self) -> None:
         pass
