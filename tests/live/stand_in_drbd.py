@@ -1,5 +1,4 @@
-"""A fake drbdadm and drbdsetup for a kernel without the DRBD module. It covers what ocf:linbit:drbd and crm-fence-peer.9.sh
-use.
+"""A fake drbdadm and drbdsetup for a kernel without the DRBD module, as far as ocf:linbit:drbd and crm-fence-peer.9.sh need.
 
 It models the resource r0 on two hosts, without any data. It tracks which host is Primary, whether the hosts are connected, and
 which host wrote while disconnected.

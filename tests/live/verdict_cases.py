@@ -51,9 +51,7 @@ class Service:
 
 @dataclass(frozen=True)
 class Case:
-    """One way to break a service. After the command `drift` has run on the standby, the verdict or `crm doctor` must report
-    `cause`.
-    """
+    """One way to break a service. After `drift` has run on the standby, the verdict or `crm doctor` must report `cause`."""
 
     service: Service
     drift: str = "true"

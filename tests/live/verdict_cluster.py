@@ -1,6 +1,4 @@
-"""Two hosts whose agents and configuration files can differ. Tests read the predicted failover result, and then really fail a
-host.
-"""
+"""Two hosts whose agents and files can differ. Tests read the predicted failover result, and then really fail a host."""
 
 from __future__ import annotations
 

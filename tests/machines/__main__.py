@@ -37,9 +37,7 @@ def up(number: int, software: list[str]) -> None:
 
 
 def watch(folder: Path, address: str) -> None:
-    """Print a line whenever the client's view changes: who holds the address, who runs the service, or whether pings are
-    answered.
-    """
+    """Print a line whenever the address or the service changes hosts, and whenever ping replies stop or resume."""
     with ClientView(folder, address) as view:
         before, begun_s = "", time.monotonic()
         while True:

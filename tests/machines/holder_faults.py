@@ -9,9 +9,7 @@ from dataclasses import dataclass
 from tests.machines.machines import Machine
 
 SOFTWARE = ("postgresql", "mariadb-server", "network-manager", "sbd")
-"""Debian packages of the one image that all these fault tests share. An unconfigured `sbd` must not prevent the cluster's
-start.
-"""
+"""Debian packages of the image for these fault tests. An unconfigured `sbd` must not prevent the cluster's start."""
 BOTH_AFTER_A_PAUSE_S = 4.15
 """How long two hosts may answer for the address after a pause.
 
@@ -44,9 +42,7 @@ class Fault:
 
 
 def typed(*lines: str) -> Step:
-    """Return a step that runs shell commands on the holder. OTHER stands for the other host's name, OWN for the holder's own
-    address.
-    """
+    """Return a step that runs shell commands on the holder. OTHER is the other host's name, OWN the holder's address."""
 
     def happens(holder: Machine, other: Machine) -> None:
         for line in lines:

@@ -172,16 +172,13 @@ class Machine:
         self._is_new = False
 
     def path(self, what: str) -> Path:
-        """Return the path of one of the machine's files: disk, console (kernel messages), qmp, ssh, or output (QEMU's
-        messages).
-        """
+        """Return the path of a machine file: disk, console (kernel messages), qmp, ssh, or output (QEMU's messages)."""
         return self._folder / f"{self.number}.{what}"
 
     def power_on(self, disk: Path | None = None, memory: Path | None = None) -> None:
         """Start QEMU without waiting for the boot. Call `wait` for that.
 
-        A new machine needs a base image in `disk`. If `memory` is given too, the machine resumes from that state at the QMP
-        command `cont`.
+        A new machine needs a base image in `disk`. With `memory` too, it resumes from that state at the QMP command `cont`.
         """
         if disk is not None:
             form = "qcow2" if memory else "raw"

@@ -1,5 +1,4 @@
-"""Create the empty databases of one service. Run `python empty_databases.py keystone|neutron|nova` in the services'
-environment.
+"""Create a service's empty databases. Run `python empty_databases.py keystone|neutron|nova` in the services' venv.
 
 This script calls the functions behind the *-manage commands directly, because each command takes seconds to start.
 OPENSTACK_LAB_RUN names the folder that contains etc/ and databases/.

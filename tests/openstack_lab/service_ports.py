@@ -13,8 +13,7 @@ NAMES = ("keystone", "neutron", "nova", "placement", "image")
 FIRST, LAST, STEP = 25000, 32000, 10
 """The port range to search, below Linux's ephemeral ports (32768 and up).
 
-In the ephemeral range, a client that polls a starting service could get the service's port as its source port, and connect to
-itself.
+A client that polls a starting service on an ephemeral port could get that same source port, and connect to itself.
 """
 BASE_FILE = "base-port"
 

@@ -1,6 +1,4 @@
-"""An ML2 driver that binds every port. Otherwise Neutron needs an agent on the host to bind a port, and Nova cannot build a
-server.
-"""
+"""An ML2 driver that binds every port. Without an agent, Neutron would bind none, and Nova could not build a server."""
 
 # mypy: disable-error-code="import-not-found, import-untyped"
 # The imported packages exist only in the services' virtual environment.
