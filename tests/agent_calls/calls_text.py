@@ -1,24 +1,30 @@
-"""The calls that a noting agent wrote down, and their text: of each call only what differs from the one before it."""
+"""Parse the calls that noting_agent.sh logged, and convert them to and from a compact text format.
+
+For each call, the format lists only the variables that differ from the previous call.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
 Call = tuple[str, Mapping[str, str]]
-"""The operation, and the environment: all OCF_* variables."""
+"""One call of an agent: the operation and all OCF_* environment variables."""
 
 _META = "OCF_RESKEY_CRM_meta_"
-"""Written as "~"."""
+"""The text format abbreviates this prefix to "~"."""
 
 _LISTS = f"{_META}notify_"
-"""What a notification tells; "-~notify_*" when all of it is gone."""
+"""The prefix of the notification variables. The text format has "-~notify_*" when all of them disappear."""
 
 Calls = dict[str, list[Call]]
-"""By "NODE RESOURCE", in the order in which they came."""
+"""Calls in chronological order, keyed by "NODE RESOURCE"."""
 
 
 def noted(text: str) -> Iterator[tuple[str, dict[str, str]]]:
-    """What the agent wrote: of each call the operation, and its environment with what else it saw (".umask")."""
+    """Parse the agent's log, and yield the operation and environment of each call.
+
+    The environment also holds properties of the process, under names that start with a dot, such as ".umask".
+    """
     operation, values = "", dict[str, str]()
     for line in text.splitlines():
         if line.startswith("= "):
@@ -33,17 +39,20 @@ def noted(text: str) -> Iterator[tuple[str, dict[str, str]]]:
 
 
 def seen(values: Mapping[str, str]) -> Mapping[str, str]:
-    """What each call of a history compares."""
+    """Return the OCF_* variables, which are compared for every call."""
     return {name: value for name, value in values.items() if name.startswith("OCF_")}
 
 
 def surroundings(values: Mapping[str, str]) -> Mapping[str, str]:
-    """What is the same in all calls, and compared once: variables that agents read, and the process itself."""
+    """Return the values that are the same in all calls, and are therefore compared only once.
+
+    These are the process properties and the other variables that agents read.
+    """
     return {name: value for name, value in values.items() if name.startswith((".", "HA_", "PCMK_")) or name == "LC_ALL"}
 
 
 def written(calls: Calls) -> Iterator[str]:
-    """The lines of a history."""
+    """Yield the lines that represent the calls in the text format."""
     for place in sorted(calls):
         before: Mapping[str, str] = {}
         for operation, values in calls[place]:
@@ -58,7 +67,7 @@ def written(calls: Calls) -> Iterator[str]:
 
 
 def read(lines: list[str]) -> Calls:
-    """The opposite of `written`."""
+    """Parse the lines that `written` produces."""
     calls: Calls = {}
     values: dict[str, str] = {}
     place = ""

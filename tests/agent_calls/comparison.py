@@ -1,4 +1,4 @@
-"""Compares what agents hear from Standfast with what they heard from Pacemaker (recorded_calls.txt)."""
+"""Compare Standfast's calls of agents with Pacemaker's, which are recorded in recorded_calls.txt."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ OTHERWISE = {
     " the next plan's monitor can come before the notification",
     "the other host comes back during a promotion": "with Pacemaker the agent never hears how its promotion ended; here it does",
 }
-"""Histories in which agents hear something else from Standfast, and why."""
+"""The histories in which Standfast deliberately calls agents differently from Pacemaker, each with the reason."""
 
 _LOG = "the log of the cluster, which is another"
 _UNREAD = "none of Debian's agents reads it"
@@ -41,24 +41,26 @@ SEEN_OTHERWISE = {
     "PCMK_service": _UNREAD,
     "PCMK_watchdog": _UNREAD,
 }
-"""What else an agent sees otherwise, and why."""
+"""The variables and process properties that deliberately differ from Pacemaker's, each with the reason."""
 
 
 def plain(call: Call) -> Call:
-    """Without what Pacemaker leaves to chance."""
+    """Normalize the values of a call that are arbitrary in Pacemaker."""
     operation, values = call
     kept = dict(values)
     name = "OCF_RESKEY_CRM_meta_notify_available_uname"
-    if name in kept:  # in the order of a hash table
+    if name in kept:  # Pacemaker lists the nodes in hash table order.
         kept[name] = " ".join(sorted(kept[name].split()))
     if "OCF_RESKEY_CRM_meta_on_node_uuid" in kept:
-        kept["OCF_RESKEY_CRM_meta_on_node_uuid"] = "id"  # as corosync.conf has it
+        kept["OCF_RESKEY_CRM_meta_on_node_uuid"] = "id"  # The node id depends on corosync.conf.
     return operation, kept
 
 
 def comparable(calls: Calls) -> Calls:
-    """Monitors that repeat count as one, until the next operation that changes the service: how many there were, and between
-    which notifications, is a matter of time."""
+    """Normalize the calls, and keep only one of the identical monitors between two operations that change the service.
+
+    The number of monitors, and their position among the notifications, depend on timing.
+    """
     found: Calls = {}
     for place, of_resource in calls.items():
         kept: list[Call] = []
@@ -76,13 +78,13 @@ def comparable(calls: Calls) -> Calls:
 
 @cache
 def recorded() -> dict[str, Calls]:
-    """By history."""
+    """Return Pacemaker's recorded calls, keyed by the name of the history."""
     parts = RECORDED.read_text().split("\n== ")[1:]
     return {part.partition("\n")[0]: read(part.splitlines()[1:]) for part in parts}
 
 
 def write_recorded(found: dict[str, Calls]) -> None:
-    """Replace these histories, and keep the others."""
+    """Replace the recordings of the histories in `found`, and keep the others."""
     everything = (recorded() if RECORDED.exists() else {}) | {name: comparable(calls) for name, calls in found.items()}
     recorded.cache_clear()
     text = "".join(f"\n== {name}\n" + "".join(f"{line}\n" for line in written(calls)) for name, calls in everything.items())
@@ -90,7 +92,7 @@ def write_recorded(found: dict[str, Calls]) -> None:
 
 
 def differences(name: str, calls: Calls) -> Iterator[str]:
-    """Lines of a diff, from what Pacemaker does to what we do."""
+    """Yield the lines of a diff from Pacemaker's recorded calls to Standfast's `calls`."""
     if name == SURROUNDINGS.name:
         theirs, ours = (one["each"][0][1] for one in (recorded()[name], calls))
         other = [one for one in theirs if one not in SEEN_OTHERWISE and ours.get(one) != theirs[one]]

@@ -1,7 +1,8 @@
-"""What happens to services in clusters of two hosts, n1 and n2. Each history is played on Pacemaker and on Standfast, and an
-agent that notes its calls must not be able to tell them apart.
+"""Scenarios ("histories") for services in a cluster of two hosts, n1 and n2.
 
-A history is a configuration and steps. A command is typed on n1; after each step the cluster comes to rest.
+Each history is played on Pacemaker and on Standfast. An agent that logs its calls (noting_agent.sh) must see no difference.
+
+A history consists of a configuration and steps. Commands are run on n1. After each step, the cluster is given time to settle.
 """
 
 from __future__ import annotations
@@ -9,15 +10,18 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 AGENT = "Stateful"
-"""Whose place the noting agent takes: ocf:heartbeat:Stateful."""
+"""The test agent is installed in place of ocf:heartbeat:Stateful."""
 
 ONCE = 600
-"""Seconds between monitors that run once: a recorded history does not depend on how long it took."""
+"""A monitor interval in seconds, so long that the monitor runs only once. A recording then does not depend on timing."""
 
 
 @dataclass(frozen=True)
 class Order:
-    """What the noting agent does in its next `times` calls of an operation: run a command, take so long, end with `code`."""
+    """An instruction for the test agent's next `times` calls of an operation.
+
+    The agent runs `command`, sleeps for `seconds` and exits with `code`.
+    """
 
     resource: str
     operation: str
@@ -29,28 +33,28 @@ class Order:
 
     @property
     def line(self) -> str:
-        """As the agent reads it."""
+        """Return the instruction in the format that the agent reads."""
         code = "-" if self.code is None else self.code
         return f"{code} {self.seconds:g} {self.times} {self.command}"
 
 
 @dataclass(frozen=True)
 class Cut:
-    """The cable of n2 is pulled, or plugged in again."""
+    """A step that disconnects n2 from the network, or reconnects it if `healed` is True."""
 
     healed: bool = False
 
 
 @dataclass(frozen=True)
 class Wait:
-    """Time passes."""
+    """A step that only lets time pass."""
 
     seconds: float
 
 
 @dataclass(frozen=True)
 class Meanwhile:
-    """A command whose end is not awaited: the next step comes while it is at work."""
+    """A step that runs a command without waiting for the cluster to settle, so that the next step overlaps with its effects."""
 
     line: str
 
@@ -60,7 +64,7 @@ Step = str | Order | Cut | Wait | Meanwhile
 
 @dataclass(frozen=True)
 class History:
-    """See the module. `orders` hold from the first start on."""
+    """A configuration and the steps to play on it. The agent gets `orders` before the resources first start."""
 
     name: str
     resources: str
@@ -73,7 +77,7 @@ class History:
 
 
 def pairs(kind: str, owner: str, values: dict[str, str]) -> str:
-    """A set of attributes."""
+    """Return the XML of an attribute set, or "" if there are no values."""
     if not values:
         return ""
     inner = "".join(f'<nvpair id="{owner}-{kind}-{n}" name="{n}" value="{v}"/>' for n, v in values.items())
@@ -81,14 +85,14 @@ def pairs(kind: str, owner: str, values: dict[str, str]) -> str:
 
 
 def operation(owner: str, text: str) -> str:
-    """`monitor 600 role=Promoted on-fail=block`."""
+    """Return the XML of an operation that is written like `monitor 600 role=Promoted on-fail=block`."""
     name, interval, *rest = text.split()
     given = "".join(f' {word.partition("=")[0]}="{word.partition("=")[2]}"' for word in rest)
     return f'<op id="{owner}-{name}-{interval}" name="{name}" interval="{interval}s"{given}/>'
 
 
 def primitive(name: str, *operations: str, meta: dict[str, str] | None = None, **parameters: str) -> str:
-    """A service of the noting agent, by default with one monitor."""
+    """Return the XML of a primitive that uses the test agent. By default it has one monitor."""
     operations = operations or (f"monitor {ONCE}",)
     inner = pairs("instance_attributes", name, parameters) + pairs("meta_attributes", name, meta or {})
     inner += f"<operations>{''.join(operation(name, text) for text in operations)}</operations>"
@@ -96,17 +100,17 @@ def primitive(name: str, *operations: str, meta: dict[str, str] | None = None, *
 
 
 def group(name: str, *members: str, **meta: str) -> str:
-    """Members in their order."""
+    """Return the XML of a group."""
     return f'<group id="{name}">{pairs("meta_attributes", name, _named(meta))}{"".join(members)}</group>'
 
 
 def clone(name: str, inner: str, **meta: str) -> str:
-    """Instances of a primitive or a group; `notify="true"` and the like."""
+    """Return the XML of a clone of a primitive or group. `meta` holds meta-attributes such as `notify="true"`."""
     return f'<clone id="{name}">{pairs("meta_attributes", name, _named(meta))}{inner}</clone>'
 
 
 def database(*more: str, **meta: str) -> str:
-    """A promotable service with notifications, as databases are configured."""
+    """Return the XML of a promotable clone with notifications, which is how databases are configured."""
     operations = (f"monitor {ONCE} role=Promoted", f"monitor {ONCE + 1} role=Unpromoted", *more)
     return clone("ms", primitive("db", *operations), promotable="true", notify="true", **meta)
 
@@ -116,7 +120,7 @@ def _named(meta: dict[str, str]) -> dict[str, str]:
 
 
 def prefers(resource: str, node: str, score: str = "100") -> str:
-    """A location."""
+    """Return the XML of a location constraint."""
     return f'<rsc_location id="{resource}-{node}" rsc="{resource}" node="{node}" score="{score}"/>'
 
 
@@ -126,42 +130,42 @@ PROMOTED_ON_N1 = (
     '<rsc_location id="second" rsc="ms"><rule id="second-r" role="Promoted" score="50">'
     '<expression id="second-e" attribute="#uname" operation="eq" value="n2"/></rule></rsc_location>'
 )
-"""Where a database is promoted, whose agent writes no score."""
+"""Constraints that prefer n1 for the promoted role. They are needed because the test agent sets no promotion score."""
 
 ON_N1 = prefers("r", "n1")
 R = primitive("r")
 AFTER_A = '<rsc_order id="after" first="a" then="b"/><rsc_colocation id="with" rsc="b" with-rsc="a" score="INFINITY"/>' + prefers(
     "a", "n1"
 )
-"""b needs a."""
+"""Constraints that start b after a and on the same node, preferably n1."""
 
 
 def standby(node: str, value: str = "on") -> str:
-    """As `crm node standby` writes it."""
+    """Return a command that sets the same attribute as `crm node standby`."""
     return f"crm_attribute -N {node} -l forever -n standby -v {value}"
 
 
 def option(name: str, value: str) -> str:
-    """A property of the cluster."""
+    """Return the command that sets a cluster property."""
     return f"crm_attribute -t crm_config -n {name} -v {value}"
 
 
 def meta(resource: str, name: str, value: str) -> str:
-    """A meta-attribute."""
+    """Return the command that sets a resource's meta-attribute."""
     return f"crm_resource -r {resource} --meta -p {name} -v {value}"
 
 
 def parameter(resource: str, name: str, value: str) -> str:
-    """A parameter."""
+    """Return the command that sets a resource's parameter."""
     return f"crm_resource -r {resource} -p {name} -v {value}"
 
 
 NOTE = "crm_attribute -N n1 -l reboot -n note -v {}"
-"""What an agent writes while it works: it voids the plan."""
+"""A command for the agent to run during an operation. It changes a node attribute, which aborts the transition."""
 
 
 def add(scope: str, xml: str) -> str:
-    """An element more."""
+    """Return the command that adds an XML element to a section of the CIB."""
     return f"cibadmin -M -c -o {scope} -X '{xml}'"
 
 
@@ -169,20 +173,20 @@ def add(scope: str, xml: str) -> str:
 
 
 def _failing(on_fail: str) -> History:
-    """A monitor that fails once."""
+    """Return a history in which a monitor fails once."""
     text = f"monitor 1 on-fail={on_fail}"
     steps = (Order("r", "monitor", 1), Wait(2))
     return History(f"a monitor fails, on-fail={on_fail}", primitive("r", text), steps, ON_N1)
 
 
 def _voided(operation: str, *steps: Step) -> History:
-    """The agent voids the plan in the middle of an operation."""
+    """Return a history in which the agent aborts the transition in the middle of `operation`."""
     orders = tuple(Order("db", operation, seconds=0.7, command=NOTE.format(node), node=node) for node in ("n1", "n2"))
     return History(f"the plan is void during {operation}", database(), steps, PROMOTED_ON_N1, orders)
 
 
 def _deaf(name: str, *steps: Step) -> History:
-    """Every notification fails, each time: a server that is dead can't do what it is told."""
+    """Return a history in which every notification fails, as it does if the database server is dead."""
     told = [f"{when}-notify-{what}" for when in ("pre", "post") for what in ("start", "promote", "demote", "stop")]
     fails = tuple(Order("db", each, 1, times=99, node=node) for each in told for node in ("n1", "n2"))
     operations = ("monitor 1 role=Promoted", "monitor 601 role=Unpromoted")
@@ -218,7 +222,7 @@ HISTORIES = (
         ('cibadmin -M -X \'<op id="r-monitor-600" interval="500s"/>\'',),
         ON_N1,
     ),
-    # who decides
+    # maintenance mode and unmanaged resources
     History(
         "maintenance",
         R,
@@ -439,7 +443,7 @@ HISTORIES = (
         (option("maintenance-mode", "true"), option("maintenance-mode", "false")),
         PROMOTED_ON_N1,
     ),
-    # plans that are void meanwhile
+    # transitions that are aborted during an operation
     *(_voided(one) for one in ("monitor", "start", "post-notify-start", "pre-notify-promote", "promote", "post-notify-promote")),
     *(
         _voided(one, standby("n1"))
@@ -462,4 +466,4 @@ HISTORIES = (
 )
 
 SURROUNDINGS = History("what else an agent sees", "")
-"""Under this name stands what is the same in each call."""
+"""A pseudo-history. Its name labels the recording of the values that are the same in every call."""

@@ -1,7 +1,7 @@
-"""Plays the histories on living hosts, with either stack.
+"""Play the histories on live hosts, with Pacemaker or Standfast.
 
-python -m tests.agent_calls.live_player pacemaker [PART OF A NAME]    records recorded_calls.txt anew
-python -m tests.agent_calls.live_player standfast [PART OF A NAME]    compares with it
+python -m tests.agent_calls.live_player pacemaker [PART OF A NAME]    rewrites recorded_calls.txt
+python -m tests.agent_calls.live_player standfast [PART OF A NAME]    compares with recorded_calls.txt
 """
 
 from __future__ import annotations
@@ -25,17 +25,17 @@ from tests.agent_calls.histories import AGENT, HISTORIES, SURROUNDINGS, Cut, His
 NAMES = ("n1", "n2")
 NOTES = "/run/noting"
 CLUSTERS = 4
-"""How many play at a time."""
+"""The number of clusters that play histories in parallel."""
 
 QUIET_S = 1.2
 SETTLED_S = 60.0
 ONLINE_S = 120.0
 _CLEAN = ("env", "-i", "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "LANG=C.UTF-8")
-"""What systemd gives to a service."""
+"""A command prefix that gives the minimal environment of a systemd service."""
 
 
 class CleanPacemaker(Pacemaker):
-    """Its agents inherit nothing from who runs this."""
+    """Pacemaker started with a clean environment, so that its agents inherit no variables from the test."""
 
     def boot_host(self, host: Host) -> None:
         host.start([*_CLEAN, "sh", "-c", "corosync; sleep 0.5; exec pacemakerd"], self.log(host))
@@ -45,14 +45,14 @@ STACKS = {"pacemaker": CleanPacemaker, "standfast": Standfast}
 
 
 class LivePlayer:
-    """One cluster, which plays one history after the other."""
+    """One live cluster that plays histories one after another."""
 
     def __init__(self, lab: Lab, stack: str) -> None:
         self.lab = lab
         self.surroundings: Mapping[str, str] = {}
         self.stack = STACKS[stack](lab)
         self.stack.prepare()
-        self.stack.boot_host(lab.hosts["n1"])  # first, for instances are numbered in the order of the nodes' states in the CIB
+        self.stack.boot_host(lab.hosts["n1"])  # Boot n1 first: clone instances are numbered in the order of the node states.
         wait_until("n1 coordinates", lambda: "Current DC: n1" in self.type("crm_mon -1"), ONLINE_S, 0.3)
         self.stack.boot_host(lab.hosts["n2"])
         wait_until("both hosts are online", self.stack.is_settled, ONLINE_S, 0.3)
@@ -60,13 +60,13 @@ class LivePlayer:
         for host in lab.hosts.values():
             host.write(f"{NOTES}/agent", agent, 0o755)
             host.run(["mount", "--bind", f"{NOTES}/agent", f"/usr/lib/ocf/resource.d/heartbeat/{AGENT}"])
-        unhurried = ("load-threshold", "100000%")  # else Pacemaker orders one operation after the other on a busy machine
+        unhurried = ("load-threshold", "100000%")  # Otherwise Pacemaker serializes operations on a busy machine.
         for name, value in (("stonith-enabled", "false"), ("no-quorum-policy", "ignore"), unhurried):
             self.type(f"crm_attribute -t crm_config -n {name} -v {value}")
         self.settle()
 
     def play(self, history: History) -> Calls:
-        """All that the agents have heard."""
+        """Play one history, and return all calls that the agents received."""
         for order in history.orders:
             self.take(order)
         parts = f"<constraints>{history.constraints}</constraints><resources>{history.resources}</resources>"
@@ -79,7 +79,7 @@ class LivePlayer:
         return calls
 
     def take(self, step: Step) -> None:
-        """One step, and rest."""
+        """Perform one step. Then wait for the cluster to settle, except after an `Order` or a `Meanwhile`."""
         match step:
             case Order():
                 for name, host in self.lab.hosts.items():
@@ -87,7 +87,7 @@ class LivePlayer:
                         host.write(f"{NOTES}/order", f"{step.line}\n".encode())
                         host.run(
                             ["mv", f"{NOTES}/order", f"{NOTES}/orders.{step.resource}.{step.operation}"]
-                        )  # whole, or not yet
+                        )  # Rename, so that the agent never reads a partial file.
                 return
             case Wait(seconds):
                 time.sleep(seconds)
@@ -107,11 +107,11 @@ class LivePlayer:
         self.settle()
 
     def type(self, line: str) -> str:
-        """On n1."""
+        """Run a shell command on n1, and return its output."""
         return self.lab.hosts["n1"].type(line, check=False)
 
     def settle(self) -> None:
-        """Until nothing is under way, and no agent was called for a while."""
+        """Wait until no action is pending and the agents have had no calls except monitors for QUIET_S."""
         end_s = time.monotonic() + SETTLED_S
         time.sleep(0.3)
         while time.monotonic() < end_s:
@@ -122,12 +122,12 @@ class LivePlayer:
                 return
 
     def count(self) -> list[tuple[str, ...]]:
-        """What the agents have heard but for monitors, which repeat."""
+        """Count the agent calls on each host by operation. Monitors are left out because they recur."""
         script = f"grep -h '^= ' {NOTES}/calls.* | grep -v monitor | sort | uniq -c"
         return [tuple(host.type(script, check=False).splitlines()) for host in self.lab.hosts.values()]
 
     def calls(self) -> Calls:
-        """By host and resource."""
+        """Return the logged agent calls, keyed by host and resource."""
         found: Calls = {}
         for name, host in self.lab.hosts.items():
             for file in host.type(f"cd {NOTES}; ls calls.*", check=False).split():
@@ -138,7 +138,7 @@ class LivePlayer:
         return found
 
     def clear(self) -> None:
-        """As if nothing had been."""
+        """Reset the cluster and the agent's files for the next history."""
         for host in self.lab.hosts.values():
             host.type(f"rm -f {NOTES}/orders.*")
         self.type("crm_resource -C")
@@ -162,7 +162,7 @@ class LivePlayer:
 
 
 def play(stack: str, histories: Sequence[History], clusters: int = CLUSTERS) -> Iterator[tuple[History, Calls]]:
-    """Each history with its calls, as they end."""
+    """Play the histories on parallel clusters, and yield each history with its calls as soon as it ends."""
     waiting: queue.SimpleQueue[History] = queue.SimpleQueue()
     for history in histories:
         waiting.put(history)
@@ -176,7 +176,7 @@ def play(stack: str, histories: Sequence[History], clusters: int = CLUSTERS) -> 
                     while True:
                         history = waiting.get_nowait()
                         done.put((history, player.play(history)))
-                if player.surroundings:  # else the other clusters were faster, and nothing was left to play
+                if player.surroundings:  # Empty if the other clusters took all the histories.
                     done.put((SURROUNDINGS, {"each": [("call", player.surroundings)]}))
         except (OSError, RuntimeError, subprocess.SubprocessError) as failed:
             done.put(failed)
@@ -196,7 +196,7 @@ def play(stack: str, histories: Sequence[History], clusters: int = CLUSTERS) -> 
             else:
                 yield one
     finally:
-        with contextlib.suppress(queue.Empty):  # who asked may have heard enough
+        with contextlib.suppress(queue.Empty):  # The caller may have stopped iterating early.
             while True:
                 waiting.get_nowait()
         for thread in threads:
@@ -204,7 +204,7 @@ def play(stack: str, histories: Sequence[History], clusters: int = CLUSTERS) -> 
 
 
 def main(stack: str, part: str = "") -> int:
-    """See the module."""
+    """Play the histories whose name contains `part`. Record Pacemaker's calls, or compare Standfast's with the recording."""
     chosen = [history for history in HISTORIES if part in history.name]
     found = {}
     for history, calls in play(stack, chosen):

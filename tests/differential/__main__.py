@@ -34,7 +34,7 @@ def _judge(seed: int) -> tuple[int, Verdict]:
     for second in _workers_oracles[1:]:
         verdict = confirm(root, verdict, second)
     if verdict.agrees:
-        # The answers are large, and nobody will look at them.
+        # Drop the answers: they are large, and only needed to show a difference.
         verdict = replace(verdict, ours=None, theirs=None)
     return seed, verdict
 
@@ -59,7 +59,7 @@ def _save(seed: int, root: etree._Element, verdict: Verdict, oracle: Oracle, dir
 
 
 def main() -> int:
-    """Exit status 0: every cluster agreed or differed by a listed change."""
+    """Run the comparison. Return 0 if both schedulers agreed on every cluster, apart from the changes in known.py."""
     parser = argparse.ArgumentParser(prog="./run test --differential", description=__doc__)
     parser.add_argument("clusters", type=int)
     parser.add_argument("--seed", type=int, default=0, help="the first cluster's seed (each next one has the next number)")

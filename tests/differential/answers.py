@@ -1,7 +1,7 @@
-"""What a scheduler answers about one CIB, in a form that two of them can be compared in; and how to ask each of the two.
+"""Run our scheduler or Pacemaker's (the "oracle") on a CIB, and bring the answers into a comparable form.
 
-White space, the numbering of actions and the names that changed between Pacemaker 2.1 and 3.0 (`*_allocate_slot`, the header
-of the graph) are normalised away. Line order counts in everything that people read (status, summary, execution), not in scores.
+White space and action numbers are normalised. So are the names that changed between Pacemaker 2.1 and 3.0 (`*_allocate_slot`,
+the header of the graph). Line order matters in the parts that people read (status, summary, execution), but not in scores.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ _HEADS = {
     "Executing Cluster Transition:": "execution",
     "Revised Cluster Status:": "revised",
 }
-SECONDS = 0.5  # of CPU, usual is 0.03: 2.1.5 runs for ever on two inputs in a hundred
+SECONDS = 0.5  # CPU time limit. A run usually takes 0.03 s, but Pacemaker 2.1.5 never ends on 2% of the inputs.
 SCHEMA = Path(__file__).with_name("schema")
 INVALID = "An invalid transition was produced"
 _FAILED = "failed: "
@@ -41,26 +41,29 @@ _OLD_FUNCTIONS = re.compile(r"^pcmk__(native|primitive|group|clone|bundle)_(?:al
 
 
 class OracleFailed(Exception):
-    """The oracle gave no answer (it refused the input, crashed, or took too long); the text says which."""
+    """The oracle refused the input, crashed or took too long. The message says which."""
 
 
 @dataclass(frozen=True)
 class Answer:
-    """Each part as a list of lines; `graph` has one line per action, sorted, with its attributes and what it waits for."""
+    """A scheduler's output, as a list of lines for each part.
+
+    The part `graph` is sorted. It has one line per action, with the action's attributes and the actions that it waits for.
+    """
 
     parts: dict[str, list[str]]
 
     def differing(self, other: Answer) -> list[str]:
-        """The parts in which two answers differ."""
+        """Return the names of the parts in which the two answers differ."""
         return [part for part in PARTS if self.parts[part] != other.parts[part]]
 
     def text(self) -> str:
-        """As kept in a file: `== part` and its lines."""
+        """Serialize the answer for a file: a `== part` line for each part, followed by that part's lines."""
         return "".join(f"== {part}\n" + "".join(f"{line}\n" for line in self.parts[part]) for part in PARTS)
 
     @classmethod
     def parse(cls, text: str) -> Answer:
-        """The reverse of `text`."""
+        """Parse the output of `text`."""
         parts: dict[str, list[str]] = {part: [] for part in PARTS}
         current = PARTS[0]
         for line in text.splitlines():
@@ -76,7 +79,7 @@ def _bare(line: str) -> str:
 
 
 def _score(line: str) -> str:
-    """One score line by its 3.x function name."""
+    """Normalise a score line, using the function names of Pacemaker 3."""
 
     def renamed(match: re.Match[str]) -> str:
         return f"pcmk__{'primitive' if match[1] == 'native' else match[1]}_assign:"
@@ -85,7 +88,7 @@ def _score(line: str) -> str:
 
 
 def sectioned(text: list[str]) -> dict[str, list[str]]:
-    """The text of `crm_simulate -S` by section; what is said before the first section is part of the status."""
+    """Split the output of `crm_simulate -S` into sections. Lines before the first section belong to the status."""
     parts: dict[str, list[str]] = {part: [] for part in PARTS}
     current = "status"
     for line in text:
@@ -99,7 +102,7 @@ def sectioned(text: list[str]) -> dict[str, list[str]]:
 
 
 def ask_ours(root: etree._Element) -> Answer:
-    """Our answer, in this process."""
+    """Run our scheduler in this process, and return its answer."""
     plan, lines = simulate_and_format(root, NOW_S)
     plan.graph.check()
     parts = sectioned(lines)
@@ -109,7 +112,7 @@ def ask_ours(root: etree._Element) -> Answer:
 
 
 def graph_lines(graph: Graph) -> list[str]:
-    """Our graph without its numbers."""
+    """Format our transition graph as sorted lines, without action numbers."""
     names = {action.id: _name(action) for action in graph.actions}
     lines = []
     for action in graph.actions:
@@ -126,7 +129,7 @@ def _name(action: Action) -> str:
 
 
 def _xml_graph_lines(path: Path) -> list[str]:
-    """The oracle's graph in the same form."""
+    """Format the oracle's XML transition graph like `graph_lines`."""
 
     def name(event: etree._Element) -> str:
         key = event.get("internal_operation_key") or event.get("operation_key") or ""
@@ -147,8 +150,11 @@ def _xml_graph_lines(path: Path) -> list[str]:
 
 
 def _possible(synapses: list[etree._Element]) -> list[etree._Element]:
-    """Without what could never be carried out (circles and what waits for them): Pacemaker leaves it in and stops early
-    ("An invalid transition was produced"), ours leaves it out and says so. What is done is the same."""
+    """Drop the synapses that can never run: cycles, and everything that waits for a cycle.
+
+    Pacemaker keeps them and stops early with "An invalid transition was produced". Our scheduler leaves them out and reports
+    that. Both execute the same actions.
+    """
     ids = {synapse: synapse.xpath("string(action_set/*/@id)") for synapse in synapses}
     waits = {synapse: set(synapse.xpath("inputs/trigger/*/@id")) for synapse in synapses}
     done: set[object] = set()
@@ -158,8 +164,10 @@ def _possible(synapses: list[etree._Element]) -> list[etree._Element]:
 
 
 class Oracle:
-    """The installed `crm_simulate` (or the one at `path`), asked in a directory of its own; what it said is kept in `keep`, if
-    given, and not asked again."""
+    """Pacemaker's `crm_simulate`, either the installed one or the one at `path`, run in its own temporary directory.
+
+    If `keep` is given, answers are cached in that directory.
+    """
 
     def __init__(self, path: str = "crm_simulate", keep: Path | None = None) -> None:
         self.path = path
@@ -168,7 +176,7 @@ class Oracle:
         self.version = self._version()
 
     def close(self) -> None:
-        """Remove the directory."""
+        """Remove the temporary directory."""
         self._directory.cleanup()
 
     def _version(self) -> tuple[int, ...]:
@@ -186,13 +194,13 @@ class Oracle:
             env=environment,
             check=False,
             errors="replace",
-            # A timer outlives exec.
+            # The CPU timer survives exec.
             preexec_fn=lambda: signal.setitimer(signal.ITIMER_PROF, SECONDS) and None,
         )
         return done.stdout, done.stderr, done.returncode
 
     def ask(self, root: etree._Element) -> Answer:
-        """The oracle's answer; raises OracleFailed."""
+        """Return the oracle's answer for a CIB. Raise OracleFailed if it gives none."""
         if self._keep is None:
             return self._ask(root)
         content = hashlib.sha256(etree.tostring(root)).hexdigest()

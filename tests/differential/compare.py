@@ -1,4 +1,4 @@
-"""Ours against the original's on one CIB: equal, explained by a listed change, or different."""
+"""Compare our scheduler's answer for one CIB with Pacemaker's: equal, explained by a change in known.py, or different."""
 
 from __future__ import annotations
 
@@ -13,8 +13,11 @@ from tests.differential.known import DECISIONS, DEFECTS, Defect, explain
 
 @dataclass(frozen=True)
 class Verdict:
-    """`parts` still differ after every listed change was allowed for; `known` names the changes that explained something;
-    `refused` is why the oracle gave no answer; `confirmed` is what the second one said."""
+    """The result of comparing both schedulers on one CIB.
+
+    `parts` are the parts that still differ after allowing for the known changes. `known` names the changes that explained a
+    difference. `refused` is the reason why the oracle gave no answer. `confirmed` is the result of asking a second oracle.
+    """
 
     ours: Answer | None
     theirs: Answer | None
@@ -29,7 +32,7 @@ class Verdict:
         return not self.parts and not self.raised
 
     def difference(self, lines: int = 40) -> str:
-        """What differs, as a diff of each part ("-" the original, "+" ours)."""
+        """Return a diff of each part that differs ("-" is Pacemaker, "+" is ours)."""
         if self.ours is None or self.theirs is None:
             return self.raised or self.refused
         found: list[str] = []
@@ -42,7 +45,7 @@ class Verdict:
 
 
 def judge(root: etree._Element, ours: Answer, theirs: Answer, version: tuple[int, ...]) -> Verdict:
-    """Compare two answers to the same CIB; `version` is the original's."""
+    """Compare two answers for the same CIB. `version` is the Pacemaker version that gave `theirs`."""
     if not ours.differing(theirs):
         return Verdict(ours, theirs)
     mine, other, known = explain(root, ours, theirs, version)
@@ -60,7 +63,10 @@ def _equal_with(defect: Defect, root: etree._Element, theirs: Answer, version: t
 
 
 def confirm(root: etree._Element, verdict: Verdict, oracle: Oracle) -> Verdict:
-    """A second opinion where a `Decision` was needed: an oracle that has the change has to agree with ours without it."""
+    """Ask a newer oracle if the verdict relied on a `Decision`.
+
+    An oracle that already has the change must agree with our scheduler without that allowance.
+    """
     if not {decision.name for decision in DECISIONS} & set(verdict.known):
         return verdict
     second = compare(root, oracle)
@@ -71,7 +77,10 @@ def confirm(root: etree._Element, verdict: Verdict, oracle: Oracle) -> Verdict:
 
 
 def compare(root: etree._Element, oracle: Oracle) -> Verdict:
-    """Ask both and judge. What ours raises is a difference; what the original refuses is only counted."""
+    """Run both schedulers on a CIB and compare their answers.
+
+    An exception in our scheduler counts as a difference. An input that Pacemaker refuses does not.
+    """
     try:
         ours = ask_ours(root)
     except Exception as broken:

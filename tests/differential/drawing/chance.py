@@ -1,7 +1,7 @@
-"""One seeded source of chance for a whole cluster, with a random choice of features beforehand.
+"""The seeded random source for generating one cluster, with a random subset of features enabled.
 
-Swarm testing: if every feature could appear in every cluster, each would appear a little and most would be masked by the
-others. So first each feature is switched on or off for the whole cluster, then the cluster is drawn from what is left.
+This is swarm testing. If every cluster could use every feature, most features would be masked by the others. So each feature
+is first switched on or off for the whole cluster, and the cluster is then drawn from the enabled features.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from lxml import etree
 
 T = TypeVar("T")
 
-# feature: how often a cluster may use it
+# The probability that each feature is enabled for a cluster.
 FEATURES: dict[str, float] = {
     "fencing": 0.45, "bad-nodes": 0.5, "standby": 0.3, "node-maintenance": 0.15, "pending-nodes": 0.2, "shutdown": 0.2,
     "health": 0.2, "utilization": 0.25, "no-quorum": 0.2, "cluster-maintenance": 0.04, "opt-in": 0.12, "groups": 0.5,
@@ -32,7 +32,7 @@ FEATURES: dict[str, float] = {
 
 
 class Chance:
-    """Draws from one seed; also hands out unique ids. Same seed, same draws, whatever the hash seed."""
+    """A seeded random source that also generates unique ids. The draws do not depend on Python's hash seed."""
 
     def __init__(self, seed: int | str) -> None:
         self._random = random.Random(f"standfast {seed}")
@@ -40,7 +40,7 @@ class Chance:
         self.on = {name: self._random.random() < often for name, often in FEATURES.items()}
 
     def may(self, feature: str, often: float = 0.5) -> bool:
-        """Whether to use a feature here: only if this cluster has it, and then `often`."""
+        """Return True with the probability `often` if the feature is enabled for this cluster, otherwise False."""
         drawn = self._random.random() < often
         return self.on[feature] and drawn
 
@@ -51,7 +51,7 @@ class Chance:
         return values[self._random.randrange(len(values))]
 
     def some(self, values: Sequence[T], low: int, high: int) -> list[T]:
-        """Between `low` and `high` different values, in random order."""
+        """Return between `low` and `high` distinct values, in random order."""
         return self._random.sample(list(values), min(len(values), self._random.randint(low, high)))
 
     def number(self, low: int, high: int) -> int:
@@ -62,14 +62,17 @@ class Chance:
         return f"{prefix}-{self._ids[prefix]}"
 
     def score(self, infinite: float = 0.35) -> str:
-        """Scores as people write them: often infinite, sometimes equal, rarely odd."""
+        """Return a realistic score: often infinite, sometimes tied with another score, rarely unusual."""
         if self.happens(infinite):
             return self.pick(("INFINITY", "INFINITY", "-INFINITY", "+INFINITY", "1000000", "-1000000"))
         return self.pick(("0", "1", "-1", "5", "10", "50", "100", "100", "200", "-100", "-10", "1000", "-1000", "999999", "2000"))
 
 
 def add(parent: etree._Element, tag: str, **attributes: str | None) -> etree._Element:
-    """A new child; `class_` and `first_action` become `class` and `first-action`; None is left out."""
+    """Add a child element and return it. Attributes that are None are left out.
+
+    Names such as `class_` and `first_action` become `class` and `first-action`.
+    """
     element = etree.SubElement(parent, tag)
     for name, value in attributes.items():
         if value is not None:
@@ -78,7 +81,7 @@ def add(parent: etree._Element, tag: str, **attributes: str | None) -> etree._El
 
 
 def pairs(chance: Chance, parent: etree._Element, tag: str, values: dict[str, str]) -> etree._Element | None:
-    """A set of nvpairs under `parent`; nothing if there are no values."""
+    """Add a set of nvpairs to `parent` and return it. Return None if there are no values."""
     if not values:
         return None
     block = add(parent, tag, id=chance.new_id(f"{parent.tag!s}-{parent.get('id') or ''}-{tag}"))

@@ -1,4 +1,4 @@
-"""A whole random cluster from a seed: valid by Pacemaker's schema, with a history that a running cluster could have left."""
+"""Generate a random CIB from a seed. It is valid by Pacemaker's schema, and has a plausible operation history."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.differential.drawing.settings import NOW_S, draw_defaults, draw_nodes
 
 
 def draw_cluster(seed: int | str) -> etree._Element:
-    """The <cib> element for `seed`; the same seed always gives the same bytes."""
+    """Return the <cib> element for `seed`. The same seed always produces the same bytes."""
     chance = Chance(seed)
     root = etree.Element("cib")
     fencing = chance.on["fencing"]

@@ -1,4 +1,4 @@
-"""Location, colocation, ordering and ticket constraints, plain and as sets."""
+"""Generate random location, colocation, ordering and ticket constraints, with and without resource sets."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ ROLES = ("Started", "Master", "Slave", "Promoted", "Unpromoted", "Stopped")
 
 
 def draw_constraints(chance: Chance, configuration: etree._Element, drawn: Drawn, nodes: list[tuple[str, str]]) -> None:
-    """The constraints section."""
+    """Add a random constraints section to `configuration`."""
     section = add(configuration, "constraints")
     if chance.on["locations"] or chance.on["opt-in"]:
         for _ in range(chance.number(1, 5)):

@@ -1,4 +1,4 @@
-"""The status section: node states, transient attributes, tickets, and each resource's history with digests that fit."""
+"""Generate a random status section: node states, transient attributes, tickets, and operation histories with valid digests."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _STATES = {
 
 
 def draw_status(chance: Chance, root: etree._Element, drawn: Drawn, nodes: list[tuple[str, str]]) -> None:
-    """Everything that a running cluster would have recorded."""
+    """Add a random status section to `root`, as a running cluster might have recorded it."""
     status = add(root, "status")
     histories: dict[str, etree._Element] = {}
     for index, (name, node_id) in enumerate(nodes):
@@ -90,7 +90,7 @@ def _draw_transient(chance: Chance, state: etree._Element, drawn: Drawn, node_id
 
 @dataclass
 class Result:
-    """One operation as the executor reported it."""
+    """The result of one operation, as the executor reported it."""
 
     task: str
     interval_ms: int = 0
@@ -103,7 +103,7 @@ class Result:
 
 
 class History:
-    """Draws, for each resource, where it runs and what was done to it on each node."""
+    """Generates a random operation history for each resource on each node, which determines where the resource runs."""
 
     def __init__(self, chance: Chance, drawn: Drawn, histories: dict[str, etree._Element]) -> None:
         self.chance = chance
@@ -276,7 +276,10 @@ def _active(probe: bool = False) -> list[Result]:
 
 
 def _entry_id(rsc_id: str, result: Result) -> str:
-    """The id that the controller gives an entry: the last one-time result, the last failure, or one per recurring operation."""
+    """Return the id that the controller gives a history entry.
+
+    There is one id for the last one-time result, one for the last failure, and one for each recurring or migration operation.
+    """
     if result.failure:
         return f"{rsc_id}_last_failure_0"
     if result.interval_ms or result.task.startswith("migrate"):
