@@ -1,10 +1,9 @@
-"""The contract of the cluster layer as a check on what was seen: written once, for every provider, live or in virtual time.
+"""Check recorded events against the cluster layer's contract. The checks apply to every engine, live or simulated.
 
-Owns: the rules of engine/engine_contract.py as assertions on histories. Does not own: who
-makes the histories.
+Owns: the rules of engine/engine_contract.py, as assertions on histories. Does not own: producing the histories.
 
-A history holds one *life* for each attachment of a client to its provider: from the first view after it was lost, or never there,
-to its loss. Instants are of one clock for all nodes (one host, or one simulated world).
+A history has one `Life` for each time that a client attaches to its engine. A life lasts from the client's first view until it
+loses the connection. All nodes share one clock, because they run on one host or in one simulation.
 """
 
 from __future__ import annotations
@@ -29,27 +28,29 @@ from standfast.engine.engine_contract import (
 from standfast.lab.engine_clusters import LEASE_MS, EngineCluster, Life
 
 PLACES = 1 << 62
-"""Beyond every place of an order."""
+"""A sentinel that is greater than any sequence number or timestamp."""
 
 
 class History:
-    """All lives so far. `check` raises AssertionError with the rule that was broken."""
+    """The events that all clients have seen so far, with one `Life` for each attachment."""
 
     def __init__(self, promises: EngineGuarantees, lease_us: int, *, client_holds: bool = True) -> None:
-        """`client_holds` False: what members hold is held by a process of its own, and read by the client a moment later."""
+        """`client_holds` is False if a separate engine process receives the messages, and the client reads them a moment
+        later.
+        """
         self.promises = promises
         self._client_holds = client_holds
         self.lease_us = lease_us
         self.lives: list[Life] = []
 
     def begin(self, node: NodeId) -> Life:
-        """A client attaches."""
+        """Start recording a client that has just attached on `node`."""
         life = Life(node)
         self.lives.append(life)
         return life
 
     def check(self) -> None:
-        """Every rule."""
+        """Check every rule of the contract. Raise AssertionError for the first rule that is broken."""
         self._same_id_same_members()
         self._ids_grow()
         for life in self.lives:
@@ -75,7 +76,8 @@ class History:
         for life in self.lives:
             for nth, (_, view) in enumerate(life.views()):
                 before = seen.get(life.node)
-                # a client that attaches again may find the view that it left in force; within a life every view is a new one
+                # A client that reattaches may find its previous view still installed.
+                # Within one attachment, every view must be new.
                 assert before is None or view.id.seq > before.seq or (nth == 0 and view.id == before), (
                     life.node,
                     before,
@@ -105,20 +107,24 @@ class History:
                 if other.is_over or (view, other.node) in excused or all(v.id != view for _, v in other.views()):
                     continue
                 places = other.places(view)
-                if places and min(places) <= seq:  # one that attached later has nothing from before
+                if places and min(places) <= seq:  # A client that attached later never received this message.
                     assert reached.get((id(other), view), 0) >= seq, f"stable {seq} is not held by {other.node}"
 
     def _one_quorate(self) -> None:
-        """A confirmation that outlives the beginning of another's quorum does so by one lease at most; a store's lease never.
+        """Check that an excluded node's membership confirmation overlaps another view's quorum by at most one lease.
 
-        A client that stood still reads of views that are over, and may be told that they have quorum. It can do nothing there: to
-        confirm its membership, and to give an order, something has to come back that it sent in that view, and all that it sends
-        now comes behind the view's end. So only views in which something came back count."""
+        If the confirmation is a lease from a store, no overlap is allowed.
+
+        A client that was stalled may read of views that have already ended, and be told that they have quorum. It cannot act
+        in such a view. To confirm its membership or issue a command, it must receive its own message back in that view.
+        Anything that it sends now is ordered after the view's end. So only views in which the client received something back
+        are counted.
+        """
         beyond_us = 0 if self.promises.confirmed_by == "leased" else self.lease_us
         reigns = [reign for life in self.lives for reign in _reigns(life) if reign.is_live]
         if (
             self.promises.confirmed_by == "leased"
-        ):  # a view may be read late, when it is history: who acts in it has had a confirmation
+        ):  # A view may be read after it has ended. A client acts in it only after a confirmation.
             reigns = [replace(r, begun_us=r.confirmations[0][0]) for r in reigns if r.confirmations]
         for life in self.lives:
             for mine in _reigns(life):
@@ -138,21 +144,24 @@ class History:
 
 
 class RecordedCluster(EngineCluster):
-    """A live cluster with the history of all its clients."""
+    """A live cluster that records the events of all its clients."""
 
     def __init__(self, engine: str, count: int = 3, links: int = 1) -> None:
         self.history = History(GUARANTEES_BY_ENGINE[engine], LEASE_MS * US_PER_MS, client_holds=engine != "embedded")
         super().__init__(engine, count, links, self.history.begin)
 
     def check(self) -> None:
-        """Check everything that was seen against the contract."""
+        """Check all recorded events against the contract."""
         self.history.check()
 
 
 @dataclass(slots=True)
 class _Reign:
-    """A time in which a client was told that its view is quorate, and its confirmations (shown at, until) in that time.
-    `is_live`: it had a confirmation, or a message of its own, in that view."""
+    """A period in which a client was told that its view is quorate.
+
+    `confirmations` holds the period's membership confirmations as (received at, valid until). `is_live` is True if the client
+    received a confirmation, or one of its own messages, in that view.
+    """
 
     view: View
     begun_us: int
@@ -179,7 +188,7 @@ def _reigns(life: Life) -> list[_Reign]:
 
 
 def _live_views(life: Life) -> set[ViewId]:
-    """The views in which something came back that the client had sent there."""
+    """Return the views in which the client received a membership confirmation or one of its own messages."""
     found: set[ViewId] = set()
     view: ViewId | None = None
     for _, event in life.events:
@@ -194,7 +203,7 @@ def _live_views(life: Life) -> set[ViewId]:
 
 
 def _in_its_view(life: Life) -> None:
-    """Each message is delivered in the view in force, at a later place than the one before."""
+    """Check that each message is delivered in the current view, with a higher sequence number than the previous one."""
     view: ViewId | None = None
     last = 0
     for _, event in life.events:
@@ -203,7 +212,7 @@ def _in_its_view(life: Life) -> None:
                 view, last = event.view.id, 0
             case Delivered(of, seq, _, _) | ClientAbsent(of, seq, _):
                 assert of == view, f"{event} outside of its view"
-                if seq:  # 0: who attaches to a running view is told of those that were absent already
+                if seq:  # 0 tells a newly attached client about clients that were already absent.
                     assert seq > last, f"place {seq} after {last}"
                     last = seq
             case Stable(of, seq):
@@ -211,7 +220,7 @@ def _in_its_view(life: Life) -> None:
 
 
 def _once_and_in_order(life: Life, lives: list[Life]) -> None:
-    """No message twice; those of one sender in the order in which it sent them; nothing that nobody sent."""
+    """Check that each delivered message was really sent, is delivered only once, and keeps its sender's order."""
     payloads = life.delivered()
     assert len(set(payloads)) == len(payloads), "delivered twice"
     place = {payload: (id(sender), nth) for sender in lives for nth, payload in enumerate(sender.sent)}
@@ -232,7 +241,7 @@ def _same_order(one: Life, other: Life) -> None:
 
 
 def _moved_together(one: Life, other: Life) -> None:
-    """Who went from one view to the same next one, together, delivered the same in the first."""
+    """Check that two clients that moved together from one view to the next delivered the same messages in the old view."""
     after = {before.id: next_ for (_, before), (_, next_) in zip(other.views(), other.views()[1:], strict=False)}
     for (_, before), (_, next_) in zip(one.views(), one.views()[1:], strict=False):
         theirs = after.get(before.id)
@@ -249,5 +258,5 @@ def _moved_together(one: Life, other: Life) -> None:
 
 
 def _begins(life: Life, view: ViewId, places: dict[int, tuple[object, ...]]) -> int:
-    """The first place of this view that concerns this life: it may have attached in the middle of it."""
+    """Return the first sequence number of `view` that this client must have seen. It may have attached in mid-view."""
     return min(places, default=PLACES) if life.views()[0][1].id == view else 1

@@ -35,11 +35,11 @@ if TYPE_CHECKING:
 
 CASES = Path(__file__).with_name("bad_input")
 PER_SEED = 40
-"""Mutants made of each random cluster: drawing costs as much as deciding."""
+"""The number of mutants made from each random cluster. Generating a cluster costs as much as scheduling it."""
 BASE_BYTES_MAX = 8_000
-"""Greater clusters are passed over: more small inputs find more than fewer great ones in the same time."""
+"""Larger clusters are skipped. In the same time, many small inputs find more bugs than a few large ones."""
 SECONDS_MAX = 30
-"""Processor time that one input may take."""
+"""The CPU time limit for one input."""
 ODD = (
     "", " ", "0", "-1", "1", "2", "INFINITY", "-INFINITY", "+INFINITY", "99999999999999999999",
     "-99999999999999999999", "1e9", "1.5", "true", "false", "maybe", "None", "#default", "Started", "Stopped",
@@ -52,7 +52,7 @@ ODD = (
 
 
 def mutate(root: etree._Element, seed: int | str) -> etree._Element:
-    """A copy of `root` with one to eight things wrong; the same seed, the same mutant."""
+    """Return a copy of `root` with one to eight random mutations. The same seed gives the same mutant."""
     chance = random.Random(f"mutant {seed}")
     root = deepcopy(root)
     for _ in range(chance.choice((1, 1, 2, 3, 5, 8))):
@@ -74,14 +74,14 @@ def _mutate_one(chance: random.Random, elements: list[etree._Element], element: 
         case 1:
             parent.append(deepcopy(element))
         case 2:
-            # The copy of a subtree in a strange place.
+            # Copy a subtree to a place where it does not belong.
             other.append(deepcopy(element))
         case 3:
             element.tag = other.tag
         case 4 if names:
             del element.attrib[chance.choice(names)]
         case 5 if names and other.attrib:
-            # A value from elsewhere: references that dangle, clash or form circles.
+            # Reuse another element's value, to make references that dangle, clash or form cycles.
             element.set(chance.choice(names), str(chance.choice(list(other.attrib.values()))))
         case 6 if other.attrib:
             name = str(chance.choice(list(other.attrib)))
@@ -95,11 +95,11 @@ def _mutate_one(chance: random.Random, elements: list[etree._Element], element: 
 
 
 class TookTooLong(Exception):
-    """An input that is not done with after `SECONDS_MAX`."""
+    """Processing an input took more than `SECONDS_MAX` of CPU time."""
 
 
 def mutate_bytes(root: etree._Element, seed: int | str) -> bytes:
-    """The document with one to four bytes, or runs of bytes, changed: mostly no XML any more, sometimes odd XML."""
+    """Serialize `root` and corrupt it in one to four places. The result is usually not well-formed XML."""
     chance = random.Random(f"bytes {seed}")
     raw = bytearray(etree.tostring(root))
     for _ in range(chance.choice((1, 1, 2, 4))):
@@ -108,7 +108,7 @@ def mutate_bytes(root: etree._Element, seed: int | str) -> bytes:
             case 0:
                 raw[at] = chance.randrange(256)
             case 1:
-                # A digit or a letter for another one: what stays well-formed.
+                # Replace a letter or digit, which usually keeps the XML well-formed.
                 spots = [i for i in range(at, min(at + 200, len(raw))) if chr(raw[i]).isalnum()]
                 if spots:
                     raw[spots[0]] = ord(chance.choice("0123456789azAZ_-:.#%"))
@@ -122,7 +122,10 @@ def mutate_bytes(root: etree._Element, seed: int | str) -> bytes:
 
 
 def trouble(root: etree._Element, whole: bool = True) -> str:
-    """What went wrong, or nothing: a plan is made and its graph checked; `whole` also carries it out and prints everything."""
+    """Schedule the CIB and check its graph. Return the traceback of any exception, or "" on success.
+
+    With `whole`, also simulate the transition and format all output.
+    """
     try:
         _decide(root, whole)
     except Exception:
@@ -136,7 +139,7 @@ def _decide(root: etree._Element, whole: bool) -> None:
 
 
 def trouble_with_bytes(raw: bytes) -> str:
-    """The same for a document as the tools read it: parsed, checked against its schema, judged, decided."""
+    """Like `trouble`, but process raw bytes as the tools do: parse, validate against the schema, verify and schedule."""
     try:
         root = parse_or_none(raw)
         if root is not None:
@@ -149,7 +152,7 @@ def trouble_with_bytes(raw: bytes) -> str:
 
 
 def small_cluster(seed: int) -> etree._Element:
-    """The first random cluster of this seed's that is small enough, or its last."""
+    """Return the first of 20 random clusters for this seed that fits in BASE_BYTES_MAX, or the last if none fits."""
     for number in range(20):
         root = draw_cluster(f"fuzz {seed} {number}")
         if len(etree.tostring(root)) <= BASE_BYTES_MAX:
@@ -186,10 +189,10 @@ def _stop(_signal: int, _frame: object) -> None:
 
 
 class Tally:
-    """How many were tried, in this run and (with a file) in those before it: seeds are never used twice."""
+    """Counts of tried inputs and failures. With a file, the counts continue across runs, and no seed is used twice."""
 
     def __init__(self, path: Path | None, seed: int) -> None:
-        """Go on where the file says, or begin at `seed`."""
+        """Resume from the file at `path` if it exists. Otherwise start at `seed`."""
         self.path = path
         kept = json.loads(path.read_text()) if path is not None and path.exists() else {}
         self.next_seed: int = kept.get("next_seed", seed)
@@ -199,7 +202,7 @@ class Tally:
         self.before = (self.done, self.cpu_s)
 
     def save(self) -> None:
-        """Write the file, whole or not at all."""
+        """Write the file atomically."""
         if self.path is not None:
             text = {"done": self.done, "raised": self.kinds, "cpu_s": round(self.cpu_s, 1), "next_seed": self.next_seed}
             draft = self.path.with_suffix(".new")
@@ -207,7 +210,7 @@ class Tally:
             draft.replace(self.path)
 
     def count(self, found: list[tuple[int, str, bytes]], save: Path) -> None:
-        """One seed is done with."""
+        """Record the results of one seed, and save the first input for each new kind of failure."""
         self.done += PER_SEED
         self.next_seed += 1
         for seed, problem, xml in found:
@@ -221,7 +224,7 @@ class Tally:
 
 
 def main() -> int:
-    """Exit status 0: nothing raised."""
+    """Run the fuzzer. Return 0 if no input raised an exception."""
     parser = argparse.ArgumentParser(prog="./run test --fuzz-cib", description=__doc__)
     parser.add_argument("mutants", type=int)
     parser.add_argument("--seed", type=int, default=0)
@@ -255,7 +258,7 @@ def _results(jobs: Iterator[tuple[int, int]], processes: int) -> Iterator[list[t
 
 
 def _tell(tally: Tally, wanted: int) -> None:
-    """The count so far; processor time is that of this process and of its children that have ended."""
+    """Save the tally and print the progress. The CPU time covers this process and its exited children."""
     spent = os.times()
     tally.cpu_s = tally.before[1] + spent.user + spent.system + spent.children_user + spent.children_system
     tally.save()
@@ -264,7 +267,7 @@ def _tell(tally: Tally, wanted: int) -> None:
 
 
 def _kind(problem: str) -> str:
-    """The place and the type, which is what tells one defect from another."""
+    """Return the type and location of the exception in a traceback. Together they identify the defect."""
     places = [line.strip() for line in problem.splitlines() if line.strip().startswith("File")]
     return f"{problem.strip().splitlines()[-1].split(':')[0]} at {places[-1].split('/')[-1] if places else '?'}"
 

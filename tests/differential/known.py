@@ -1,13 +1,17 @@
-"""What Pacemaker itself changed between 2.1.5 (Debian 12's crm_simulate) and 3.0.2, which is what we decide like.
+"""The known changes between Pacemaker 2.1.5 (Debian 12's crm_simulate) and 3.0.2, the version that our scheduler follows.
 
-One entry per change: its name, the first version that has it, the upstream commits that made it, and what it explains, as
-narrowly as could be said. A `Wording` takes one change of form out of single lines on both sides and can hide nothing else. A
-`Decision` is a change of what is decided: the parts that it names may differ in an input of which `concerns` holds. What follows
-from a changed decision is not told apart from it, so `--confirm` asks a Pacemaker that has the change about that very input.
+Each entry has a name, the first version with the change, and the upstream commits. It also defines, as narrowly as possible,
+which differences it explains. There are three kinds of entry.
 
-A `Defect` is one of Pacemaker's that we don't share. It is proved each time: with it put into ours, the answers are equal.
+A `Wording` is a change of output format. It rewrites single lines on both sides, and cannot hide any other difference.
 
-`./run test --differential N` counts how often each entry was needed. An entry that is never needed should go.
+A `Decision` is a change of scheduling behaviour. The parts that it names may differ if its `concerns` predicate holds for the
+input. That could also hide an unrelated difference, so `--confirm` checks the same input with a Pacemaker that has the change.
+
+A `Defect` is a Pacemaker bug that our scheduler does not have. It is verified for each input: the answers must be equal once
+the bug is patched into our scheduler.
+
+`./run test --differential N` counts how often each entry was needed. Remove an entry that is never needed.
 """
 
 from __future__ import annotations
@@ -53,9 +57,12 @@ AFTER_STATUS = ("scores", "transition", "execution", "revised", "graph")
 
 @dataclass(frozen=True)
 class Wording:
-    """`rewrite(part, line)` gives a line as it is compared, on both sides; an empty line is left out.
-    Neighbouring lines that start with `unordered` are compared in any order. `is_ours` is False for words that we have as 2.1.5
-    has them: scripts read them."""
+    """A change of output format.
+
+    `rewrite` normalises each line of both answers before they are compared. A line that becomes empty is dropped. Adjacent
+    lines that start with `unordered` may be in any order. `is_ours` is False if we keep the wording of 2.1.5, because scripts
+    parse it.
+    """
 
     name: str
     since: tuple[int, ...]
@@ -68,20 +75,20 @@ class Wording:
 
 @dataclass(frozen=True)
 class Case:
-    """An input, the resources that the differing lines speak of, and our answer."""
+    """An input CIB, the names of the resources in the differing lines, and our answer."""
 
     root: etree._Element
     names: frozenset[str]
     ours: Answer
 
     def any(self, resources: frozenset[str]) -> bool:
-        """Whether what differs is about any of these."""
+        """Return True if the differing lines mention any of these resources."""
         return bool(self.names & resources)
 
 
 @dataclass(frozen=True)
 class Decision:
-    """`concerns` says whether the change can show in this input, and in what differs."""
+    """A change of scheduling behaviour. `concerns` returns True if the change can explain the difference in a given case."""
 
     name: str
     since: tuple[int, ...]
@@ -92,7 +99,7 @@ class Decision:
 
 @dataclass(frozen=True)
 class Defect:
-    """`imitated` puts the defect into ours for a while."""
+    """A bug in Pacemaker. The context manager `imitated` temporarily patches the same bug into our scheduler."""
 
     name: str
     since: tuple[int, ...]
@@ -104,7 +111,7 @@ def _flags(line: str) -> str:
     return line if line.startswith("* Node ") else re.sub(r"\b(unmanaged|maintenance)(?=[,)])", "unmanaged", line)
 
 
-# services_ocf_exitcode_str() and crm_exit_str(), where more than capitals differ
+# The texts of services_ocf_exitcode_str() and crm_exit_str() that differ by more than capitalisation.
 _RESULTS = {"error": "error occurred", "unimplemented feature": "unimplemented", "promoted (failed)": "failed in promoted role"}
 
 
@@ -304,7 +311,10 @@ DECISIONS = (
 
 @contextmanager
 def _first_colocation_repeated() -> Iterator[None]:
-    """Of several colocations that a member of a group or clone takes over from it, only the first, as often as there are any."""
+    """Imitate Pacemaker's bug in the colocations that a member inherits from its group or clone.
+
+    Only the first colocation is added, but once for each colocation in the list.
+    """
 
     def repeated(found: list[Colocation], more: list[Colocation], as_primary: bool) -> None:
         if not found:
@@ -330,17 +340,22 @@ DEFECTS = (
 def explain(
     root: etree._Element, ours: Answer, theirs: Answer, version: tuple[int, ...]
 ) -> tuple[Answer, Answer, tuple[str, ...]]:
-    """Both answers with the listed changes since `version` taken out, and the names of those that explained something."""
+    """Remove the differences that Pacemaker's changes since `version` explain.
+
+    Return both adjusted answers, and the names of the changes that were needed.
+    """
     needed = [wording for wording in WORDINGS if (version < wording.since) == wording.is_ours]
     left = len(_changes(_reworded(ours, needed), _reworded(theirs, needed)))
-    # One line can need several of them at once: so it is asked who can be spared, not who helps.
+    # One line can need several wordings at once.
+    # So start with all of them and drop the unneeded ones, instead of trying each alone.
     for wording in WORDINGS:
         fewer = [one for one in needed if one is not wording]
         if len(_changes(_reworded(ours, fewer), _reworded(theirs, fewer))) <= left:
             needed = fewer
     ours, theirs = _reworded(ours, needed), _reworded(theirs, needed)
     names = [wording.name for wording in needed]
-    # One change for all that differs, or else several for a part each (what one explains can leave the rest to another).
+    # First look for one decision that explains all differing parts.
+    # Then let decisions explain some parts each, in two passes, because one decision can make another applicable.
     for whole in (True, False, False):
         for decision in DECISIONS:
             different = set(ours.differing(theirs))
@@ -353,7 +368,7 @@ def explain(
 
 
 def starts_with(start: str, line: str) -> bool:
-    """The same with the start first, for partial()."""
+    """Return `line.startswith(start)`. The prefix comes first so that partial() can bind it."""
     return line.startswith(start)
 
 
@@ -369,7 +384,7 @@ def _reworded(answer: Answer, wordings: list[Wording]) -> Answer:
 
 
 def _changes(ours: Answer, theirs: Answer, parts: Container[str] = PARTS) -> list[str]:
-    """The lines that only one side has (order apart), or all of a part in which only the order differs."""
+    """Return the lines that only one answer has. If a part differs only in line order, include all its lines."""
     found: list[str] = []
     for part in ours.differing(theirs):
         if part in parts:

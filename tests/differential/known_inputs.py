@@ -1,4 +1,4 @@
-"""Questions to an input that the table of known changes asks: who is grouped, cloned, colocated, unmanaged; what failed."""
+"""Queries on an input CIB that known.py uses, such as which resources are grouped, cloned, colocated, unmanaged or failed."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ _NAME = re.compile(r"\b(?:rsc|grp|clone|fence|gone)\d+")
 
 
 def changed_names(lines: Iterable[str]) -> frozenset[str]:
-    """The resources that some lines speak of, without instance numbers."""
+    """Return the resource ids that the lines mention, without instance numbers."""
     return frozenset(match[0] for line in lines for match in _NAME.finditer(line))
 
 
@@ -21,17 +21,17 @@ def _inside(root: etree._Element, tag: str) -> frozenset[str]:
 
 
 def group_members(root: etree._Element) -> frozenset[str]:
-    """Groups and what is in them."""
+    """Return the ids of all groups and their members."""
     return _inside(root, "group")
 
 
 def clone_members(root: etree._Element) -> frozenset[str]:
-    """Clones and what is in them."""
+    """Return the ids of all clones and the resources inside them."""
     return _inside(root, "clone")
 
 
 def ends(colocation: etree._Element) -> set[str]:
-    """What a colocation constraint names, directly, by a template or a tag."""
+    """Return the ids that a colocation constraint refers to, including templates and the members of tags."""
     named = {colocation.get("rsc", ""), colocation.get("with-rsc", "")}
     named |= {ref.get("id", "") for ref in colocation.iter("resource_ref")}
     for tag in colocation.getroottree().iterfind("configuration/tags/tag"):
@@ -41,29 +41,29 @@ def ends(colocation: etree._Element) -> set[str]:
 
 
 def is_opposed(colocation: etree._Element) -> bool:
-    """Whether its score, or that of a set in it, is negative."""
+    """Return True if the colocation, or a resource set in it, has a negative score."""
     return any(element.get("score", "").startswith("-") for element in colocation.iter())
 
 
 def has_roles(colocation: etree._Element) -> bool:
-    """Whether it is for one role."""
+    """Return True if the colocation, or a resource set in it, names a role."""
     return any(element.get(name) is not None for element in colocation.iter() for name in ("role", "rsc-role", "with-rsc-role"))
 
 
 def colocations(root: etree._Element) -> list[etree._Element]:
-    """The colocation constraints."""
+    """Return all colocation constraints."""
     return list(root.iterfind("configuration/constraints/rsc_colocation"))
 
 
 def is_mixed(root: etree._Element) -> bool:
-    """Whether some colocations (or sets in them) are mandatory and others are not."""
+    """Return True if there are both mandatory and optional colocations, counting their resource sets too."""
     scores = [e.get("score", "INFINITY") for c in colocations(root) for e in (c, *c.iter("resource_set"))]
     mandatory = [abs(int(score.replace("INFINITY", "1000000"))) >= 1000000 for score in scores]
     return any(mandatory) and not all(mandatory)
 
 
 def colocated_names(root: etree._Element, which: Callable[[etree._Element], bool] = lambda one: True) -> frozenset[str]:
-    """What such colocation constraints name, and what is in it or around it."""
+    """Return the resources in the colocations that `which` selects, with their groups, clones and fellow members."""
     named: set[str] = set()
     for colocation in root.iterfind("configuration/constraints/rsc_colocation"):
         if which(colocation):
@@ -82,7 +82,7 @@ def _with_insides(root: etree._Element, named: set[str]) -> frozenset[str]:
 
 
 def on_nodes_in_maintenance(root: etree._Element) -> frozenset[str]:
-    """Resources in the history of a node in maintenance."""
+    """Return the resources that have a history on a node in maintenance."""
     nodes = {
         node.get("id") for node in root.iterfind("configuration/nodes/node")
         if any((p.get("name"), p.get("value")) == ("maintenance", "true") for p in node.iter("nvpair"))
@@ -94,7 +94,7 @@ def on_nodes_in_maintenance(root: etree._Element) -> frozenset[str]:
 
 
 def on_lost_nodes(root: etree._Element) -> frozenset[str]:
-    """Resources in the history of a node that is not a member, and the groups and clones around them."""
+    """Return the resources that have a history on a node that is not a member, and their groups and clones."""
     states = root.iterfind("status/node_state")
     member = ("true", "online", "member")
     inside = _in_histories(s for s in states if (s.get("in_ccm"), s.get("crmd"), s.get("join")) != member)
@@ -107,24 +107,27 @@ def _in_histories(states: Iterable[etree._Element]) -> frozenset[str]:
 
 
 def ordered_by_action(root: etree._Element) -> frozenset[str]:
-    """What is named by an ordering of sets of which one is for a certain action."""
+    """Return the resources in those ordering constraints that have a resource set with an `action`."""
     orders = root.iterfind("configuration/constraints/rsc_order")
     named = [o for o in orders if any(e.get("action") is not None for e in o.iterfind("resource_set"))]
     return _with_insides(root, {ref.get("id", "") for order in named for ref in order.iter("resource_ref")})
 
 
 def location_rules(root: etree._Element) -> list[etree._Element]:
-    """The rules of location constraints."""
+    """Return the rules of all location constraints."""
     return list(root.iterfind("configuration/constraints/rsc_location//rule"))
 
 
 def dates_with_offset(root: etree._Element) -> bool:
-    """Whether a rule has a date of another time zone."""
+    """Return True if a rule has a date with a UTC offset."""
     return any(re.search(r"\+\d\d:\d\d$", str(v)) for e in root.iter("date_expression") for v in e.attrib.values())
 
 
 def may_be_unmanaged(root: etree._Element) -> bool:
-    """Whether anything may be unmanaged: by an attribute of it or its node, a mode, a blocking failure, no device."""
+    """Return True if any resource may be unmanaged.
+
+    The possible causes are is-managed=false, maintenance, a failure that blocks, and the lack of fencing.
+    """
     pairs = [(p.get("name"), p.get("value")) for p in root.iter("nvpair")]
     if any(pair in pairs for pair in (("maintenance-mode", "true"), ("maintenance", "true"), ("is-managed", "false"))):
         return True
@@ -143,30 +146,30 @@ def _owners(operations: Iterable[etree._Element]) -> frozenset[str]:
 
 
 def with_tasks(root: etree._Element, *tasks: str) -> frozenset[str]:
-    """Resources with an operation of these kinds in their history."""
+    """Return the resources that have one of these operations in their history."""
     return _owners(op for op in root.iter("lrm_rsc_op") if op.get("operation") in tasks)
 
 
 def with_results(root: etree._Element, *codes: str, but: str = "") -> frozenset[str]:
-    """Resources with such a result in their history, but for one kind of operation."""
+    """Return the resources that have one of these exit codes in their history, ignoring the operation `but`."""
     return _owners(op for op in root.iter("lrm_rsc_op") if op.get("rc-code") in codes and op.get("operation") != but)
 
 
 def with_status(root: etree._Element, status: str) -> frozenset[str]:
-    """Resources with an operation of this status in their history."""
+    """Return the resources that have an operation with this status in their history."""
     return _owners(op for op in root.iter("lrm_rsc_op") if op.get("op-status") == status)
 
 
 def with_failures(root: etree._Element) -> frozenset[str]:
-    """Resources with a failure in their history."""
+    """Return the resources that have a failure in their history."""
     return _owners(_failed(root))
 
 
 def with_recurring(root: etree._Element) -> frozenset[str]:
-    """Resources with a recurring operation in their history."""
+    """Return the resources that have a recurring operation in their history."""
     return _owners(op for op in root.iter("lrm_rsc_op") if op.get("interval") != "0")
 
 
 def failures_expire(root: etree._Element) -> bool:
-    """Whether a failure-timeout is configured anywhere."""
+    """Return True if a failure-timeout is configured anywhere."""
     return any(p.get("name") == "failure-timeout" for p in root.iter("nvpair"))

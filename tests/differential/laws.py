@@ -1,4 +1,4 @@
-"""What holds for every input, whatever the original thinks of it: each law says which it is when it is broken."""
+"""Invariants ("laws") that our scheduler must satisfy for every input, regardless of what Pacemaker does."""
 
 from __future__ import annotations
 
@@ -16,11 +16,14 @@ from tests.differential.drawing.settings import NOW_S
 
 
 class LawBroken(AssertionError):
-    """A law does not hold; the text names it."""
+    """An invariant was violated. The message says which one."""
 
 
 def check_laws(root: etree._Element) -> str:
-    """Plan, and check the laws that one plan can break. Returns the plan as text, to be compared between hash seeds."""
+    """Compute a plan and check the invariants that apply to a single plan.
+
+    Return the plan as text, so that runs with different hash seeds can be compared.
+    """
     before = etree.tostring(root)
     plan = compute_plan(unpack(root, NOW_S))
     if etree.tostring(root) != before:
@@ -39,7 +42,7 @@ def _starts(graph: Graph) -> list[Action]:
 
 
 def _starts_once(graph: Graph) -> None:
-    """No two starts of one instance (anonymous instances carry their number in the long id or the key)."""
+    """Check that no instance is started twice. An anonymous instance has its number in the long id or the key."""
     doubled = [key for key, count in Counter(a.internal_key or a.operation_key for a in _starts(graph)).items() if count > 1]
     if doubled:
         raise LawBroken(f"started twice: {doubled}")
@@ -51,7 +54,7 @@ def _no_start_where_banned(graph: Graph, scores: list[str]) -> None:
         function, _, rest = line.partition(": ")
         words = rest.split()
         if function == "pcmk__primitive_assign":
-            # The last one printed is the one that decided.
+            # The last score printed for a resource and node is the final one.
             final[words[0], words[4].rstrip(":")] = parse_score(words[5]) or 0
     for action in _starts(graph):
         name = (action.internal_key or action.operation_key).rsplit("_", 2)[0]
@@ -60,10 +63,11 @@ def _no_start_where_banned(graph: Graph, scores: list[str]) -> None:
 
 
 def settles(root: etree._Element, rounds: int = 3) -> list[str]:
-    """Carry a plan out, plan again, and so on: what is still planned after `rounds`, which is nothing, or an exception.
+    """Plan and execute up to `rounds` times, and return the actions that are still planned afterwards. Normally there are
+    none.
 
-    The controller does more than `execute` (which, like the original's tool, only records results): nodes that were told to go
-    are gone, what was deleted, cancelled or cleared is forgotten.
+    Like crm_simulate, `execute` only records results. So this function also does the controller's part. It takes nodes offline
+    after their shutdown, and removes the entries that were deleted, cancelled or cleared.
     """
     for _ in range(rounds):
         graph = compute_plan(unpack(root, NOW_S)).graph

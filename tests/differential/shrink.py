@@ -1,4 +1,4 @@
-"""A difference reduced to the smallest CIB that still shows it: elements and attributes go while the difference stays."""
+"""Reduce a CIB to a minimal example, by removing elements and attributes as long as the schedulers still differ."""
 
 from __future__ import annotations
 
@@ -12,7 +12,10 @@ _REFERENCES = ("rsc", "with-rsc", "first", "then", "node")
 
 
 def dangling(root: etree._Element) -> bool:
-    """Whether a constraint names what is not there: such a CIB is invalid and would tell of something else."""
+    """Return True if the CIB has a dangling reference or an empty container.
+
+    Such a CIB is invalid, and would show a different problem from the one being reduced.
+    """
     configuration = root.find("configuration")
     if configuration is None:
         return True
@@ -41,7 +44,7 @@ def shrink(
     limit: int = 3000,
     valid: Callable[[etree._Element], bool] | None = None,
 ) -> etree._Element:
-    """The smallest CIB found for which `still` holds, in at most `limit` tries of `still`."""
+    """Return the smallest CIB found for which `still` is True, calling `still` at most `limit` times."""
     best = deepcopy(root)
     tries = 0
 
@@ -69,7 +72,7 @@ def _drop_elements(current: Callable[[], etree._Element], attempt: Callable[[etr
     index = 1
     while True:
         elements = [e for e in current().iter() if isinstance(e.tag, str)]
-        # Constraints and histories before the resources that they name: from the end of the document to its start.
+        # Work backwards through the document, so that constraints and histories are removed before their resources.
         if index >= len(elements):
             return
         candidate = deepcopy(current())

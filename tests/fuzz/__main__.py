@@ -30,7 +30,7 @@ COVERED = re.compile(r"^#\d+\s+\S+\s+cov: (\d+)", re.M)
 
 
 def main() -> int:
-    """The command."""
+    """Fuzz the chosen targets. Return 1 if any of them failed."""
     asked = _arguments()
     if asked.list:
         for name in names():
@@ -47,12 +47,12 @@ def main() -> int:
 
 
 def _one(name: str, driver: str, seconds: int, seed: int) -> int:
-    """Run one target's process and tell how it went."""
+    """Fuzz one target in its own process, and print the result. Return 1 if it failed."""
     before = set((CRASHES / name).glob("*"))
     words = [sys.executable, "-m", f"tests.fuzz.drive_{driver}", name, str(seconds), str(seed)]
     begun_s = time.monotonic()
-    # What a parser does must not depend on the order of a hash; the mutator's must not either.
-    with tempfile.TemporaryDirectory(prefix="standfast-fuzz-") as folder:  # libFuzzer ends its process, and leaves what it found
+    # Fix the hash seed, so that the parser and the mutator behave the same in every run.
+    with tempfile.TemporaryDirectory(prefix="standfast-fuzz-") as folder:  # libFuzzer exits without removing its files.
         env = {**os.environ, "PYTHONHASHSEED": "0", "TMPDIR": folder}
         ended = subprocess.run(words, capture_output=True, text=True, errors="replace", env=env, check=False)
     output = ended.stdout + ended.stderr

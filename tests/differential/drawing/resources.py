@@ -1,4 +1,4 @@
-"""Primitives, groups, clones and promotable clones, with meta-attributes, operations, parameters, templates and tags."""
+"""Generate random primitives, groups and clones, with meta-attributes, operations, parameters, templates and tags."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.differential.drawing.settings import draw_rule
 
 @dataclass
 class Leaf:
-    """A primitive as the history needs to know it: the xml, its template's, and what contains it."""
+    """A primitive with the facts needed to generate its history: its XML, its template, and its group or clone."""
 
     xml: etree._Element
     template: etree._Element | None = None
@@ -35,7 +35,7 @@ class Leaf:
 
 @dataclass
 class Drawn:
-    """Every resource by kind; `tops` are what may be moved on their own."""
+    """The generated resources by kind. `tops` holds the ids of the top-level resources."""
 
     leaves: list[Leaf] = field(default_factory=list)
     tops: list[str] = field(default_factory=list)
@@ -44,14 +44,16 @@ class Drawn:
     tags: list[str] = field(default_factory=list)
 
     def names(self, chance: Chance) -> list[str]:
-        """What a constraint may name: mostly what stands on its own, now and then a member, a template or a tag."""
+        """Return the ids that a constraint may refer to: mostly top-level resources, sometimes group members, templates or
+        tags.
+        """
         members = [leaf.id for leaf in self.leaves if leaf.group is not None and leaf.clone is None]
         extra = members if chance.happens(0.25) else []
         return self.tops * 3 + extra + (self.templates + self.tags if chance.happens(0.3) else [])
 
 
 def draw_resources(chance: Chance, configuration: etree._Element, node_count: int, fencing: bool) -> Drawn:
-    """The resources section, and tags over it."""
+    """Add random resources and tags to `configuration`, and return a summary of them."""
     drawn = Drawn()
     section = add(configuration, "resources")
     if chance.on["templates"]:
@@ -97,7 +99,7 @@ def _draw_device(chance: Chance, section: etree._Element, drawn: Drawn) -> None:
 
 
 def _meta(chance: Chance) -> dict[str, str]:
-    """Meta-attributes that every kind of resource may have."""
+    """Return random meta-attributes that are valid for every kind of resource."""
     values: dict[str, str] = {}
 
     def maybe(feature: str, often: float, name: str, *allowed: str) -> None:
@@ -170,7 +172,7 @@ def _draw_clone(chance: Chance, section: etree._Element, drawn: Drawn, node_coun
     if chance.may("clone-limits", 0.6):
         count = chance.number(1, node_count + 1)
         values["clone-max"] = str(count)
-    # 3.x makes a clone with clone-node-max above 1 unique; 2.1.5 does so only when told
+    # With clone-node-max above 1, Pacemaker 3 makes a clone unique, but 2.1.5 needs globally-unique.
     if unique and chance.happens(0.5):
         values["clone-node-max"] = "2"
     if promotable and chance.may("clone-limits", 0.4):

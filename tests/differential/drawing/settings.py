@@ -1,4 +1,4 @@
-"""Cluster options, nodes with their attributes, defaults for resources and operations, and rules of all kinds."""
+"""Generate random cluster options, nodes and their attributes, resource and operation defaults, and rules."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ NAMES = ("node1", "node2", "node3", "node10", "alpha", "Beta")
 
 
 def draw_options(chance: Chance, config: etree._Element, fencing: bool) -> None:
-    """The cluster property set."""
+    """Add a random cluster property set to `config`."""
     values = {"stonith-enabled": "true" if fencing else "false"}
     if fencing and chance.happens(0.3):
         del values["stonith-enabled"]
@@ -34,7 +34,7 @@ def draw_options(chance: Chance, config: etree._Element, fencing: bool) -> None:
     for name, often, allowed in choices:
         if chance.may("options", often):
             values[name] = chance.pick(allowed)
-    # Always said: its default is chosen when Pacemaker is built, and Debian's differs from 3.x.
+    # Always set this option: its default is chosen at build time, and Debian's differs from that of Pacemaker 3.
     values["concurrent-fencing"] = "false" if chance.may("options", 0.2) else "true"
     if chance.on["opt-in"]:
         values["symmetric-cluster"] = "false"
@@ -59,7 +59,7 @@ def draw_options(chance: Chance, config: etree._Element, fencing: bool) -> None:
 
 
 def draw_nodes(chance: Chance, section: etree._Element) -> list[tuple[str, str]]:
-    """The nodes; returns (name, id) of each."""
+    """Add random nodes to `section`, and return the (name, id) of each."""
     names = chance.some(NAMES, 1, 4) if chance.happens(0.8) else chance.some(NAMES, 4, 6)
     nodes = [(name, str(number) if chance.on["options"] else f"{name}-id") for number, name in enumerate(names, 1)]
     for name, node_id in nodes:
@@ -85,7 +85,7 @@ ATTRIBUTES = (("rack", ("a", "b")), ("weight", ("1", "10", "9", "x")), ("version
 
 
 def draw_rule(chance: Chance, parent: etree._Element, score: bool, dates: bool = True, depth: int = 0) -> etree._Element:
-    """A rule, possibly nested; the outermost of a location carries a score."""
+    """Add a random, possibly nested rule to `parent`. `score` is True for the outermost rule of a location constraint."""
     rule = add(parent, "rule", id=chance.new_id("rule"))
     if score:
         if chance.may("attributes", 0.15):
@@ -148,7 +148,7 @@ DATE_SPECS = (
 
 
 def draw_defaults(chance: Chance, configuration: etree._Element) -> None:
-    """rsc_defaults and op_defaults, some of them ruled."""
+    """Add random rsc_defaults and op_defaults, some of them with rules."""
     if chance.may("defaults", 0.8):
         section = add(configuration, "rsc_defaults")
         for _ in range(chance.number(1, 2)):
