@@ -33,7 +33,6 @@ START_DELAY_US_MAX = 60 * US_PER_S
 SLOW_START_LOG_AFTER_US = 10 * US_PER_S
 """After a start has waited this long for OpenStack, the reason is logged as an error."""
 SLOW_START_LOG_INTERVAL_US = 600 * US_PER_S
-DELAYED_STARTS_MAX = 1_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,7 +83,7 @@ class CloudStartGate:
     After START_DELAY_US_MAX the start is withdrawn with an error, and a new plan is requested once the cloud confirms. A
     node does not count as lost if a device fenced it, if it left cleanly, or after `crm node clearstate`.
 
-    Invariant (`check`): at most DELAYED_STARTS_MAX starts are delayed.
+    Invariant (`check`): each delayed start is stored under its action id, so the size of a transition limits their number.
     """
 
     def __init__(self, coordinator: Coordinator, out: OutgoingMessages) -> None:
@@ -129,22 +128,32 @@ class CloudStartGate:
 
         wanted = _address_of_action(action)
         waits_for = self._reason_start_must_wait(root, wanted, action.node)
-        if not wanted or not waits_for or len(self._held) >= DELAYED_STARTS_MAX:
-            return waits_for is not None
+        if waits_for is None:
+            return False
 
-        now_us = self._out.now.us
+        if wanted:
+            self._record_waiting_address(root, action, waits_for)
+        else:
+            # OpenStack cannot confirm an invalid address. The start still waits, because an agent might accept the value.
+            what = f"{action.resource} is not started: its parameter ip is not an IP address"
+            remedy = f"crm resource param {quoted(action.resource)} set ip ADDRESS"
+            self._out.log(error("openstack.not-started", what, "OpenStack must confirm the address first", remedy))
+
+        self._needs_replan = False
+        self._held[action.id] = _DelayedStart(start, wanted, self._out.now.us + START_DELAY_US_MAX)
+        self._set_timer()
+        return True
+
+    def _record_waiting_address(self, root: Element, action: Action, waits_for: _WaitReason) -> None:
+        """Record since when the action's node has waited for the address, and log the beginning of the wait."""
+        wanted = waits_for.address
         for other_address, other_node in list(self._since_us):
             if other_address == wanted and other_node != action.node:
                 del self._since_us[other_address, other_node]
         if (wanted, action.node) not in self._since_us:
-            self._since_us[wanted, action.node] = now_us
+            self._since_us[wanted, action.node] = self._out.now.us
             what = f"{action.resource} waits until OpenStack {waits_for}"
             self._out.log(notice("openstack.held", what, f"openstack-mode is {cib_queries.openstack_mode(root)}"))
-
-        self._needs_replan = False
-        self._held[action.id] = _DelayedStart(start, wanted, now_us + START_DELAY_US_MAX)
-        self._set_timer()
-        return True
 
     def release_due_starts(self, root: Element) -> tuple[Feedback, ...]:
         """Release the starts that OpenStack is ready for, and withdraw those that timed out or whose transition was aborted."""
@@ -173,7 +182,6 @@ class CloudStartGate:
         return tuple(out)
 
     def check(self) -> None:
-        assert len(self._held) <= DELAYED_STARTS_MAX
         assert all(key == held.start.action.id for key, held in self._held.items())
 
     def _reason_start_must_wait(self, root: Element, wanted: str, node: str) -> _WaitReason | None:

@@ -10,7 +10,8 @@ from standfast.base.agent_names import FAILOVER_IP
 from standfast.base.ids import US_PER_S
 from standfast.cib.cib_document import Cib
 from standfast.controller.lost_host_start_delay import LostHostStartGate
-from standfast.controller.openstack_start_gate import CLUSTER_ID_RETRY_US, CloudStartGate, OpenstackUpdates
+from standfast.controller.openstack_start_gate import CLUSTER_ID_RETRY_US, START_DELAY_US_MAX, CloudStartGate, OpenstackUpdates
+from standfast.controller.planning_loop import StartWithdrawn
 from standfast.openstack.openstack_effects import BlockedPorts
 from standfast.scheduler.plan_result import ActionKind
 
@@ -98,3 +99,19 @@ def test_ip_start_that_waits_for_openstack_is_logged_once_even_if_it_is_replanne
         gate.delay_if_needed(root, start(number, "n1", FAILOVER_IP))
 
     assert [report.code for report in reports] == ["openstack.held"]
+
+
+@pytest.mark.parametrize(("count", "ip"), [(1, "192.0.2.300"), (1001, "192.0.2.100")])
+def test_every_start_that_waits_for_openstack_is_logged_and_withdrawn_after_the_timeout(count: int, ip: str) -> None:
+    out, reports = output(), []
+    out.log = reports.append
+    gate = CloudStartGate(SimpleNamespace(is_action_in_progress=lambda _key: True, is_transition_aborting=False), out)
+    root = etree.fromstring(CIB.format("member"))
+    for number in range(count):
+        assert gate.delay_if_needed(root, SimpleNamespace(key=number, action=start(number, "n1", FAILOVER_IP, ip).action))
+    assert len(reports) == 1
+
+    out.now.us = START_DELAY_US_MAX
+    feedback = gate.release_due_starts(root)
+
+    assert [type(each) for each in feedback] == [StartWithdrawn] * count
