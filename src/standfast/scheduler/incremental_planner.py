@@ -57,6 +57,7 @@ class CachedPlan:
 
     The plan is valid from `since_s` up to but excluding `until_s` (None means no end), in the time zone `utc_offset_s`.
     `tells` is True if the plan includes its explanations: scores, reasons and cluster status.
+    `has_hold_down` is true if the failback to a rejoined node was delayed in this plan.
     """
 
     plan: Plan
@@ -64,6 +65,7 @@ class CachedPlan:
     until_s: int | None
     utc_offset_s: int
     tells: bool = False
+    has_hold_down: bool = False
 
     def is_valid_at(self, now_s: int, utc_offset_s: int) -> bool:
         """Return True if the plan is still valid at this time and time zone offset."""
@@ -215,6 +217,8 @@ class IncrementalPlanner:
         if found is not None and found.is_valid_at(now_s, utc_offset_s):
             self.ready += 1
             self._last = found
+            # Never clear the flag here, because `_unchanged` still describes the last plan that this planner computed.
+            self._has_hold_down |= found.has_hold_down
             return found
         return self._compute_plan(now_s, utc_offset_s, connects=connects)
 
@@ -292,7 +296,7 @@ class IncrementalPlanner:
 
         self.skipped_count = len(cluster.skipped.resources)
         self._has_hold_down = any(node.calm_from_s for node in cluster.nodes)
-        self._last = CachedPlan(plan, now_s, cluster.valid_until_s, utc_offset_s, tells)
+        self._last = CachedPlan(plan, now_s, cluster.valid_until_s, utc_offset_s, tells, self._has_hold_down)
         return self._last
 
     def key(self) -> bytes:

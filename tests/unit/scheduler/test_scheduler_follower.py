@@ -253,6 +253,21 @@ def test_new_cib_epoch_invalidates_plans_that_were_cached_during_a_failback_dela
     assert cluster.is_right()
 
 
+def test_new_cib_epoch_invalidates_a_precomputed_plan_that_is_in_use_during_a_failback_delay() -> None:
+    cluster = Cluster(settled(3, 41))
+    cluster.change(write("status", CALM.format(NOW_S + 60, cluster.cib.version.epoch)))
+    cluster.follower.cache_plan(foresee(cluster, lost(3)))
+    cluster.change(lost(3))
+    assert cluster.is_right()
+    assert cluster.follower.ready == 1
+    version = cluster.cib.version
+    higher = Version(version.admin_epoch, version.epoch + 1, 0)
+    write_version(cluster.cib.root, CibTransaction(cluster.cib.root), higher)
+    cluster.cib.invalidate_caches(configuration=False)
+    assert cluster.follower.apply_committed_change(version, higher, b"")
+    assert cluster.is_right()
+
+
 def test_plan_precomputed_for_a_node_loss_is_not_used_if_the_cib_also_changed_otherwise() -> None:
     cluster = Cluster(settled(3, 41))
     cluster.follower.cache_plan(foresee(cluster, lost(3)))
