@@ -253,6 +253,18 @@ def test_last_man_standing_window_opens_only_in_a_quorate_partition() -> None:
     assert (cluster.shown(), cluster.at(1).expected_votes) == ("1+ 2+ 3+", 5)
 
 
+def test_last_man_standing_stays_off_after_a_reload_while_a_member_has_several_votes() -> None:
+    settings = QuorumSettings(last_man_standing=True)
+    cluster = Cluster(equal(5), settings)
+    cluster.adjust(0, "votes", 1, 2)
+    cluster.down(5)
+    quorum = cluster.nodes[NodeId(2)]
+    assert "LastManStanding" not in quorum.current_quorum.flags
+    reloaded = quorum.apply_nodelist(settings, {NodeId(node): 1 for node in equal(5)})
+    assert quorum.member_votes[NodeId(1)] == 2
+    assert "LastManStanding" not in reloaded.flags
+
+
 def test_last_man_standing_still_requires_a_majority_after_a_nodes_votes_are_raised() -> None:
     cluster = Cluster(equal(4), QuorumSettings(last_man_standing=True))
     cluster.down(4)

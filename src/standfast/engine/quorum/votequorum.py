@@ -479,7 +479,9 @@ class VoteQuorum:
         # The record of earlier quorate views can deny quorum to a new view, but its vote counts follow the old settings.
         # Clear that record if this partition has quorum.
         self._history = QuorumHistory() if self._quorate else self._history
-        self._last_man_standing = self._rules.last_man_standing
+        # Votes that an operator has raised at run time survive a reload, and last_man_standing is wrong with unequal votes.
+        has_several_votes = any(member.votes > 1 for member in self._member_nodes())
+        self._last_man_standing = self._rules.last_man_standing and not has_several_votes
         self.next_us = None
         self._recalculate(may_decrease=True)
         return self.current_quorum
