@@ -1,8 +1,8 @@
 """The parsers for nodes, resources and constraints in `crm configure`. Each begins after the keyword.
 
     node   ::= node [$id=ID | ID:] UNAME[:TYPE] [description=S] {[attributes|utilization] ATTRS}
-    prim   ::= primitive ID (RA | @TEMPLATE) [description=S] {[params|meta|utilization] ATTRS | operations
-    IDSPEC | OP} OP     ::= op NAME {SCHEMA_ATTR=V} {OTHER=V} {op_params ATTRS | op_meta ATTRS}
+    prim   ::= primitive ID (RA | @TEMPLATE) [description=S] {[params|meta|utilization] ATTRS | operations IDSPEC | OP}
+    OP     ::= op NAME {SCHEMA_ATTR=V} {OTHER=V} {op_params ATTRS | op_meta ATTRS}
     group  ::= group ID MEMBER... [description=S] {params|meta ATTRS}
     clone  ::= clone ID CHILD [description=S] {params|meta ATTRS}
     bundle ::= bundle ID {docker|podman|rkt K=V... | network K=V... {port-mapping K=V...}
