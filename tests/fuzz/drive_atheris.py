@@ -1,7 +1,7 @@
-"""The Atheris driver: `python -m tests.fuzz.drive_atheris TARGET SECONDS SEED`. Coverage of our own code leads the way.
+"""Fuzzes one target with Atheris, guided by coverage: `python -m tests.fuzz.drive_atheris TARGET SECONDS SEED`.
 
-Half of the inputs are libFuzzer's, half come from the mutator that knows shapes. What widens the coverage is kept for this run
-only; `corpus/` holds the small set that is worth keeping for everybody.
+Half of the inputs come from libFuzzer, and half from the structure-aware mutator in mutator.py. Inputs that increase the
+coverage are kept for this run only. `corpus/` holds the small set that is worth committing.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ from tests.fuzz.limits import INPUT_BYTES_MAX, Guard
 from tests.fuzz.mutator import Mutator
 
 SLACK = 4
-"""Instrumented code takes up to four times as long."""
+"""Multiplies the CPU time limit, because instrumented code takes up to four times as long."""
 
 
 def main() -> None:
-    """Does not return: libFuzzer ends the process."""
+    """Fuzz the target. This never returns, because libFuzzer ends the process."""
     name, seconds, seed = sys.argv[1], int(sys.argv[2]), int(sys.argv[3])
     guard = Guard(MODULE, slack=SLACK)
     mutator = Mutator(known(name), seed, INPUT_BYTES_MAX, getattr(MODULE, "DICTIONARY", ()))

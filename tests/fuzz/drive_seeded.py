@@ -1,4 +1,7 @@
-"""The seeded driver: `python -m tests.fuzz.drive_seeded TARGET SECONDS SEED`. First what is kept, then mutations of it."""
+"""Fuzzes one target reproducibly: `python -m tests.fuzz.drive_seeded TARGET SECONDS SEED`.
+
+The stored inputs run first, then mutations of them.
+"""
 
 from __future__ import annotations
 
@@ -12,11 +15,11 @@ from tests.fuzz.mutator import Mutator
 from tests.fuzz.store import keep, known, target
 
 ADDRESS_SPACE_BYTES = 4 << 30
-"""What the process may map: whatever asks for more gets MemoryError, which is no typed error."""
+"""Limits the address space of the process. A larger allocation raises MemoryError, which counts as a crash."""
 
 
 def main() -> int:
-    """One target for some seconds; the first crash ends it."""
+    """Fuzz one target until the time is up or the target crashes."""
     name, seconds, seed = sys.argv[1], int(sys.argv[2]), int(sys.argv[3])
     resource.setrlimit(resource.RLIMIT_AS, (ADDRESS_SPACE_BYTES, ADDRESS_SPACE_BYTES))
     module = target(name)
@@ -39,7 +42,7 @@ def main() -> int:
 
 
 def again(path: Path) -> None:
-    """One kept input, once more: what it raises is seen."""
+    """Run one stored input again, and let any crash propagate."""
     guard = Guard(target(path.parent.name))
     guard.run(path.read_bytes())
     print(f"{path}: held, {guard.slowest_s * 1000:.1f} ms")

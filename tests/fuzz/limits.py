@@ -1,8 +1,8 @@
-"""The limits of one input: CPU time and memory for each 64 KiB begun, and an alarm for what does not end.
+"""Limits the CPU time and memory of a fuzz target per 64 KiB of input (rounded up), and interrupts a target that hangs.
 
-What is measured is CPU time of this process (a busy machine is no fault of a parser), and what is slow once is tried again before
-it counts. Memory is what Python allocated at the peak (one input in MEASURE_EVERY, because measuring is slow) and what the whole
-process grew to hold (every input: libxml2's memory is not Python's).
+The limit applies to the CPU time of this process, so that a busy machine does not fail a parser. A slow input is retried
+before it counts as a failure. Python's peak allocation is measured for one input in MEASURE_EVERY, because measuring is slow.
+The growth of the whole process is checked after every input, because Python does not trace libxml2's memory.
 """
 
 from __future__ import annotations
@@ -24,31 +24,34 @@ INPUT_BYTES_MAX = 64 * 1024
 CPU_MS = 50
 MEMORY_MB = 16
 PROCESS_MB = 256
-"""What the process may have grown by after all inputs together: caches and fragmentation, but no leak."""
+"""Limits the growth of the process over all inputs. It leaves room for caches and fragmentation, but not for a leak."""
 
 HANG_S = 5
-"""What takes longer hangs, unless it may take so long."""
+"""An input that takes more CPU time counts as a hang. A target with a high CPU limit gets twice that limit instead."""
 MEASURE_EVERY = 64
 AGAIN = 3
 
 
 class Slow(Exception):
-    """One input took more CPU time than it may."""
+    """An input exceeded the CPU time limit."""
 
 
 class Large(Exception):
-    """One input took more memory than it may."""
+    """An input exceeded the memory limit."""
 
 
 class Hangs(BaseException):
-    """One input does not end. (No Exception: nothing on the way may take it for a fault of its own.)"""
+    """The target hangs on an input. This is a BaseException, so that the code under test cannot catch it as its own error."""
 
 
 class Guard:
-    """Runs a target on one input after another. Raises what the target must not raise, or Slow, Large, Hangs."""
+    """Runs a target on inputs and enforces the limits.
+
+    It raises Slow, Large or Hangs if a limit is exceeded. The target's exceptions propagate, except Malformed and Refused.
+    """
 
     def __init__(self, target: ModuleType, *, slack: int = 1, hang_s: float = HANG_S) -> None:
-        """`slack` multiplies the time: instrumented code is slower."""
+        """Read the target's limits. `slack` multiplies the CPU time limit, because instrumented code is slower."""
         self._one: Callable[[bytes], None] = target.one
         self._cpu_s = getattr(target, "CPU_MS", CPU_MS) * slack / 1000
         self._hang_s = max(hang_s, 2 * self._cpu_s)
@@ -58,7 +61,7 @@ class Guard:
         self.slowest_s = 0.0
 
     def run(self, data: bytes) -> None:
-        """One input."""
+        """Run the target on one input, and raise if it crashes or exceeds a limit."""
         self.runs += 1
         if self.runs % MEASURE_EVERY == 1:
             self._measured(data)
@@ -87,7 +90,7 @@ class Guard:
             self._one(data)
 
     def _measured(self, data: bytes) -> None:
-        self._called(data)  # what is made once and kept is nobody's
+        self._called(data)  # Warm up, so that filling a cache is not charged to this input.
         tracemalloc.start()
         before, _ = tracemalloc.get_traced_memory()
         self._called(data)

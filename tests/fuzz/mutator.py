@@ -1,7 +1,6 @@
-"""A seeded mutator that knows shapes: bytes, numbers, words, lines, XML elements, JSON values, and pieces of other inputs.
+"""A seeded, structure-aware mutator of bytes, numbers, words, lines, XML elements and JSON values. It also splices inputs.
 
-Owns: one changed input from a seed input. Does not own: which changes lead somewhere new (Atheris knows that, this does not).
-The same seed gives the same inputs.
+The same seed produces the same inputs. Unlike Atheris, the mutator does not know which changes reach new code.
 """
 
 from __future__ import annotations
@@ -67,7 +66,7 @@ WINDOW_BYTES = 2048
 
 
 class Mutator:
-    """Makes inputs out of a corpus, for ever."""
+    """Generates an endless series of inputs from a corpus."""
 
     def __init__(self, corpus: Sequence[bytes], seed: int, size_max: int, words: Sequence[bytes] = ()) -> None:
         self._corpus = list(corpus) or [b""]
@@ -81,11 +80,11 @@ class Mutator:
         )
 
     def next(self) -> bytes:
-        """One input."""
+        """Return a mutation of a random input of the corpus."""
         return self.changed(self._chance.choice(self._corpus))
 
     def changed(self, data: bytes) -> bytes:
-        """`data` with one to eight changes."""
+        """Return `data` with one to eight random changes."""
         for _ in range(min(1 + int(self._chance.expovariate(0.6)), 8)):
             data = self._chance.choice(self._moves)(data)[: self._size_max]
         return data
@@ -124,14 +123,14 @@ class Mutator:
         return data[:last] + data[first:last] + data[last:]
 
     def _repeat(self, data: bytes) -> bytes:
-        """Few inputs grow large, but those that do grow by much: long lists and deep nesting."""
+        """Occasionally repeat a span up to 1,000 times, to produce long lists and deep nesting."""
         if self._chance.random() < 0.8:
             return data
         first, last = self._span(data)
         return data[:last] + data[first:last] * self._chance.choice((10, 100, 1000)) + data[last:]
 
     def _pieces(self, data: bytes, pattern: re.Pattern[bytes]) -> list[re.Match[bytes]]:
-        """What the pattern finds in a window somewhere: a long input is not searched from end to end for every change."""
+        """Return the pattern's matches in a random window. Searching a long input in full for every change would be slow."""
         at = self._chance.randrange(max(1, len(data) - WINDOW_BYTES // 2))
         return list(pattern.finditer(data, at, at + WINDOW_BYTES))
 
@@ -169,7 +168,7 @@ class Mutator:
         return b"\n".join(lines)
 
     def _element(self, data: bytes) -> bytes:
-        """An XML element without elements in it: doubled, taken away, or exchanged with another."""
+        """Delete, duplicate, nest or swap an XML element that has no child elements."""
         found = self._pieces(data, ELEMENT)
         if not found:
             return data
@@ -214,7 +213,7 @@ class Mutator:
         return data[: self._chance.randrange(len(data) + 1)] + other[self._chance.randrange(len(other) + 1) :]
 
     def _json(self, data: bytes) -> bytes:
-        """A value somewhere in it is exchanged for one of another kind."""
+        """Replace a random value of a JSON document with an unusual value, or with another value from the document."""
         if data[:1] not in (b"{", b"["):
             return data
         try:
@@ -246,7 +245,7 @@ class Mutator:
 
 
 def _places(value: Any, depth: int = 0) -> list[tuple[Any, Any]]:
-    """Every (holder, key) in a JSON value."""
+    """Return the (container, key) pair of every value nested in a JSON value."""
     pairs: list[tuple[Any, Any]] = []
     if depth < 20 and isinstance(value, dict | list):
         for key, inner in list(value.items() if isinstance(value, dict) else enumerate(value)):

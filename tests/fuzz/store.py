@@ -1,4 +1,4 @@
-"""What is kept: the corpora and the crashes of each target, one file an input, named by its content."""
+"""Stores the corpus and the crashing inputs of each fuzz target. Each input is one file, named after a hash of its content."""
 
 from __future__ import annotations
 
@@ -16,23 +16,23 @@ CRASHES = HERE / "crashes"
 
 
 def names() -> list[str]:
-    """The targets."""
+    """Return the names of all fuzz targets."""
     return sorted(module.name for module in pkgutil.iter_modules(targets.__path__))
 
 
 def target(name: str) -> ModuleType:
-    """The module of a target."""
+    """Import and return the module of a fuzz target."""
     return importlib.import_module(f"tests.fuzz.targets.{name}")
 
 
 def known(name: str) -> list[bytes]:
-    """Every input that is kept for a target, and the long ones that its module makes (`GENERATED`)."""
+    """Return a target's stored inputs, and the long inputs that its module lists in `GENERATED`."""
     paths = sorted(path for folder in (CORPUS, CRASHES) for path in (folder / name).glob("*") if path.is_file())
     return [path.read_bytes() for path in paths] + list(getattr(target(name), "GENERATED", ()))
 
 
 def keep(name: str, kind: str, data: bytes) -> Path:
-    """Keep what broke a target."""
+    """Save an input that crashed a target, and return its path."""
     folder = CRASHES / name
     folder.mkdir(parents=True, exist_ok=True)
     path = folder / f"{kind}-{hashlib.sha256(data).hexdigest()[:12]}"

@@ -1,7 +1,7 @@
-"""Headless Chromium, driven over the DevTools protocol by a pipe: no port, no library.
+"""Drives headless Chromium with the DevTools protocol over a pipe, which needs no port and no library.
 
-https://chromedevtools.github.io/devtools-protocol/ ; with `--remote-debugging-pipe` it reads JSON from file descriptor 3 and
-writes it to 4, with a zero byte at the end of each message.
+With `--remote-debugging-pipe`, Chromium reads JSON from file descriptor 3 and writes JSON to 4. A zero byte ends each message.
+See https://chromedevtools.github.io/devtools-protocol/
 """
 
 from __future__ import annotations
@@ -32,19 +32,19 @@ def is_there() -> bool:
 
 
 class Chromium:
-    """One browser with a profile of its own. `Tab`s of different `contexts` share no cookies."""
+    """A browser with its own profile. Tabs share no cookies unless they are opened with `own_cookies=False`."""
 
     def __init__(self, profile: Path) -> None:
         profile.mkdir()
         self._number = 0
         self._buffer = b""
         self.problems: list[str] = []
-        """What the pages' scripts have thrown, and what the Content Security Policy has refused."""
+        """The exceptions that the pages' scripts threw, and the logged errors, such as Content Security Policy violations."""
         theirs_in, ours_out = os.pipe()
         ours_in, theirs_out = os.pipe()
         self._out, self._in = ours_out, ours_in
         options = [*OPTIONS, f"--user-data-dir={profile}", *(["--no-sandbox"] if os.geteuid() == 0 else [])]
-        # bash puts the pipe where Chromium looks for it; a pipe's own numbers may be any
+        # The pipes have arbitrary descriptor numbers, so bash moves them to 3 and 4, where Chromium expects them.
         line = f'exec "$0" "$@" 3<&{theirs_in} 4>&{theirs_out}'
         self._process = subprocess.Popen(
             ["bash", "-c", line, PROGRAM, *options, "about:blank"],
@@ -100,7 +100,7 @@ class Chromium:
 
 
 class Tab:
-    """One page, used as a person uses it: by what stands on it, and by keys."""
+    """A browser tab that tests use as a person does, through the visible text and the keyboard."""
 
     def __init__(self, browser: Chromium, session: str, width: int, height: int, *, dark: bool) -> None:
         self._browser = browser
@@ -118,7 +118,7 @@ class Tab:
         self.call("Page.navigate", url=address)
 
     def run(self, script: str) -> Any:
-        """The value of an expression on the page."""
+        """Evaluate a JavaScript expression on the page, and return its value."""
         answer = self.call("Runtime.evaluate", expression=script, returnByValue=True, awaitPromise=True)
         assert "exceptionDetails" not in answer, answer["exceptionDetails"]
         return answer["result"].get("value")
@@ -127,7 +127,7 @@ class Tab:
         return str(self.run("document.body ? document.body.innerText : ''"))
 
     def wait(self, *words: str, within_s: float = 30.0) -> float:
-        """Until all of these words stand on the page; gives the seconds."""
+        """Wait until the page shows all the words, and return how many seconds that took."""
         begun_s = time.monotonic()
         while not all(word in self.text() for word in words):
             assert time.monotonic() < begun_s + within_s, f"{words} did not appear within {within_s:g} s on:\n{self.text()}"
@@ -141,7 +141,7 @@ class Tab:
         self.call("Input.dispatchKeyEvent", type="keyUp", **names)
 
     def go_to(self, label: str) -> None:
-        """By the Tab key, as one without a mouse does, to a link or button; then Enter."""
+        """Press Tab until the link or button with this label has the focus, then press Enter."""
         for _ in range(80):
             self.press("Tab")
             if str(self.run("document.activeElement.innerText")).startswith(label):

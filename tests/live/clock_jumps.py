@@ -1,7 +1,7 @@
-"""A wall clock that can jump on one host: a library preloaded into its processes adds seconds; the monotonic clock stays.
+"""Makes the wall clock jump on one host, by preloading a C library that adds an offset. The monotonic clock is unaffected.
 
-Linux lets a namespace shift its monotonic clocks only, and before anybody uses them; the wall clock is one for the whole machine.
-Owns: the library (C, built on the spot) and the file that it reads. Does not own: when a clock jumps.
+Namespaces cannot do this. Linux lets a namespace shift only its monotonic clocks, and only before their first use. This module
+builds the library and writes the file from which the library reads the offset. The caller decides when a clock jumps.
 """
 
 from __future__ import annotations
@@ -64,12 +64,12 @@ time_t time(time_t *t) {
 
 
 def missing() -> str:
-    """Why clocks cannot be made to jump here; "" when they can."""
+    """Return why this machine cannot simulate clock jumps, or "" if it can."""
     return "" if shutil.which("cc") else "no C compiler: apt-get install gcc libc6-dev"
 
 
 def build(folder: Path) -> Path:
-    """The library, in this folder."""
+    """Compile the library in `folder`, and return its path."""
     source, library = folder / "clock.c", folder / "clock.so"
     source.write_text(_SOURCE)
     subprocess.run(["cc", "-shared", "-fPIC", "-O2", "-o", library, source, "-ldl"], check=True, capture_output=True, timeout=60)
@@ -77,7 +77,7 @@ def build(folder: Path) -> Path:
 
 
 def set_ahead(host: Host, seconds: int) -> None:
-    """From now on the wall clock of the host's processes is so many seconds ahead of the machine's."""
+    """Set the wall clock of the host's processes this many seconds ahead of the machine's clock."""
     place = Path(f"/proc/{host.pid}/root{CLOCK_PATH}")
     if not place.exists():
         host.write(CLOCK_PATH, bytes(_AHEAD.size))
@@ -86,5 +86,5 @@ def set_ahead(host: Host, seconds: int) -> None:
 
 
 def preloaded(library: Path) -> list[str]:
-    """What to put before a command so that it follows the host's clock."""
+    """Return the prefix that makes a command use the host's shifted clock."""
     return ["env", f"LD_PRELOAD={library}", f"LAB_CLOCK={CLOCK_PATH}"]

@@ -37,7 +37,7 @@ EXIT_TIMEOUT = 124
 
 @dataclass(frozen=True, slots=True)
 class Said:
-    """What a line ended with and printed."""
+    """The exit code and output of a command line."""
 
     code: int
     stdout: str
@@ -45,7 +45,7 @@ class Said:
 
 
 def sections() -> dict[str, list[str]]:
-    """The lines by client."""
+    """Return the command lines of client_commands.txt, grouped by client."""
     found: dict[str, list[str]] = {}
     lines: list[str] = []
     for line in COMMANDS.read_text().splitlines():
@@ -57,7 +57,7 @@ def sections() -> dict[str, list[str]]:
 
 
 def typed(host: Host, line: str) -> Said:
-    """Run a line as root would."""
+    """Run a command line on the host with root's environment."""
     environment = {"PATH": SYSTEM_PATH, "HOME": "/root", "LANG": "C.UTF-8", "TERM": "dumb", "USER": "root"}
     whole = ["timeout", str(LINE_S), "sh", "-c", f"cd /run; {line}"]
     try:
@@ -68,7 +68,10 @@ def typed(host: Host, line: str) -> Said:
 
 
 def clusters(ends: ExitStack) -> Iterator[Host]:
-    """The first host of each cluster, the original's first; ours has our commands where the others are called."""
+    """Start a Pacemaker cluster and then a Standfast cluster, and yield the first host of each.
+
+    On the Standfast hosts, our commands are mounted over Pacemaker's.
+    """
     kinds: tuple[type[Stack], ...] = (Pacemaker, Standfast)
     stacks = [kind(ends.enter_context(Lab(list(NAMES)))) for kind in kinds]
     for stack in stacks:
@@ -84,7 +87,7 @@ def clusters(ends: ExitStack) -> Iterator[Host]:
 
 
 def compare(client: str, lines: Sequence[str], hosts: Sequence[Host], *, is_verbose: bool) -> str:
-    """One row of the table."""
+    """Run a client's command lines on both clusters, and return a one-line summary of how many behaved the same."""
     same = refused = 0
     with ThreadPoolExecutor(len(hosts)) as pool:
         for line in lines:
@@ -103,7 +106,7 @@ def _short(said: Said) -> str:
 
 
 def main() -> int:
-    """Exit code 0: everything was the same."""
+    """Run the comparison. Return 0 if every command line behaved the same on both clusters."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("section", nargs="*", help=f"one or more of {', '.join(PROGRAMS)} (default all)")
     parser.add_argument("-v", "--verbose", action="store_true", help="show what differs")

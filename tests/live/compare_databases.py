@@ -1,8 +1,9 @@
-"""How long a client cannot write to a database, on Standfast and on Pacemaker, one after the other with the same configuration:
+"""Measures how long a client cannot write to a database, on Standfast and on Pacemaker with the same configuration.
 
     .venv/bin/python -m tests.live.compare_databases [redis|postgresql|mariadb...] [--runs N]
 
-Not a test: what it prints stands in docs/databases.md. Needs root, and Debian's pacemaker, corosync, crmsh and the servers.
+This is not a test: it produces the figures in docs/databases.md. It needs root, and Debian's pacemaker, corosync, crmsh and
+database servers.
 """
 
 from __future__ import annotations
@@ -26,10 +27,10 @@ SHELLFUNCS = "/usr/lib/ocf/lib/heartbeat/ocf-shellfuncs"
 
 
 class PacemakerOfDebian(Pacemaker):
-    """Debian 12 ships agents that call `crm_attribute -p -v VALUE`, which its own crm_attribute does not understand."""
+    """Pacemaker with a workaround: Debian 12's agents call `crm_attribute -p -v VALUE`, which its crm_attribute rejects."""
 
     def prepare(self) -> None:
-        """As Pacemaker, also on three hosts, with `-v VALUE` written as `--attr-value=VALUE`."""
+        """Prepare two or three hosts, and patch ocf-shellfuncs to pass `-v VALUE` as `--attr-value=VALUE`."""
         super().prepare()
         if len(self.lab.hosts) > len(engine_clusters.NAMES):
             write_for_three(self.lab)
@@ -41,8 +42,10 @@ class PacemakerOfDebian(Pacemaker):
 
 
 def measure(kind: type[Stack] | None, name: str, wait_s: float) -> list[float]:
-    """One run on fresh hosts: the longest time between two acknowledged writes, for each step. `wait_s` passes before the server
-    is killed."""
+    """Run all steps on fresh hosts, and return the longest gap between two acknowledged writes for each step.
+
+    `wait_s` is the delay before the server is killed.
+    """
     with DatabaseCluster(DATABASES[name], kind) as cluster:
         cluster.settle()
         gaps_s = []
@@ -55,19 +58,22 @@ def measure(kind: type[Stack] | None, name: str, wait_s: float) -> list[float]:
 
 
 def tell(name: str, kind: type[Stack] | None, gaps_s: Iterable[float], more: str) -> None:
-    """A line of the table."""
+    """Print one row of the table."""
     print(f"{name:17} {(kind or Standfast).title:22}", *map("{} {:4.1f} s ".format, STEPS, gaps_s), more, flush=True)
 
 
 def main() -> None:
-    """Measure what was asked for, the stacks in turn. From run to run the server is killed later in the interval of its monitor:
-    else a stack would be measured by when its last monitor happened to end."""
+    """Measure the requested databases, alternating between the stacks.
+
+    Each run kills the server later in its monitor interval. Otherwise the result would depend on when a stack's last monitor
+    happened to end.
+    """
     parser = argparse.ArgumentParser()
     parser.add_argument("database", nargs="*", choices=[[], *DATABASES], default=[])
     parser.add_argument("--runs", type=int, default=1)
     options = parser.parse_args()
     folder = Path(sys.executable).parent
-    subprocess.run(["packaging/tool_client", folder.parent / "client", folder], check=True)  # as the packages have it
+    subprocess.run(["packaging/tool_client", folder.parent / "client", folder], check=True)  # As in the packages.
     for name in options.database or DATABASES:
         found: dict[type[Stack] | None, list[list[float]]] = {None: [], PacemakerOfDebian: []}
         for run in range(options.runs):

@@ -1,9 +1,9 @@
-"""The faults of docs/engines.md on three hosts, with Standfast on Corosync and with Debian's Pacemaker on the same Corosync:
+"""Runs the faults of docs/engines.md on three hosts, with either Standfast or Debian's Pacemaker on the same Corosync.
 
     .venv/bin/python -m tests.live.compare_on_corosync standfast|pacemaker [FAULT...]
 
-Not a test: what it prints stands in docs/engines.md. Address and service are on one host, and all but the last rows strike that.
-Needs root, and Debian's corosync, pacemaker, crmsh and resource-agents.
+This is not a test: it produces the figures in docs/engines.md. The address and the service run on one host, and every fault
+except the last hits that host. It needs root, and Debian's corosync, pacemaker, crmsh and resource-agents.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ TOGETHER = "crm configure colocation together inf: svc ha-vip"
 FOLDERS = "/var/lib/corosync /var/log/corosync /var/log/pacemaker /var/log/crmsh /run/crm"
 KINDS = " ".join(f"/var/lib/pacemaker/{kind}" for kind in ("cib", "pengine", "blackbox", "cores"))
 AFTERMATH_S = 12
-"""Longer than Corosync's token and consensus."""
+"""How long to wait for the reaction to a fault. It exceeds Corosync's token and consensus timeouts."""
 
 
 class Standfast(EngineHosts):
@@ -36,16 +36,16 @@ class Standfast(EngineHosts):
         self.lab.hosts["n1"].type(TOGETHER)
 
     def start_corosync(self, host: Host) -> None:
-        """After it was killed; a manager that has ended with it is started again, as systemd does."""
+        """Restart Corosync after a kill. A manager that exited with Corosync is restarted too, as under systemd."""
         engine_clusters.start_daemons("corosync", host, self.lab.folder / f"{host.name}-engine.out")
 
     def no_service_s(self) -> float:
-        """The longest time in which nobody ran the service."""
+        """Return the longest time since the fault in which no host ran the service."""
         spans = pairwise([*self.service.seen, (time.monotonic(), ())])
         return max((end_s - max(at_s, self.since_s) for (at_s, where), (end_s, _) in spans if not where), default=0.0)
 
     def tell(self, fault: str) -> None:
-        """One line."""
+        """Print one row with the outage and the overlap of the address and of the service."""
         address = f"address away {self.gap_s():5.2f} s, on two hosts {self.watch.two_holders_s(self.since_s):5.2f} s"
         service = f"service away {max(0.0, self.no_service_s()):5.2f} s, on two hosts {self.service.twice_s(self.since_s):5.2f} s"
         print(f"{self.title:10} {fault:24} {address}; {service}", flush=True)
@@ -67,17 +67,17 @@ class Pacemaker(Standfast):
         return super()._conf().partition("standfast {")[0]
 
     def boot(self, host: Host) -> None:
-        """corosync, then pacemakerd."""
+        """Start corosync, then pacemakerd."""
         host.start(["sh", "-c", "corosync; sleep 0.5; exec pacemakerd"], self.lab.folder / f"{host.name}.out")
 
     def all_online(self, *names: str, timeout_s: float = 90) -> None:
-        """By crm_mon."""
+        """Wait until crm_mon on each of the named nodes shows exactly these nodes online."""
         names = names or tuple(self.names)
         wanted, hosts = f"Online: [ {' '.join(sorted(names))} ]", [self.lab.hosts[name] for name in names]
         wait_until(f"{names} are online", lambda: all(wanted in h.type("crm_mon -1", check=False) for h in hosts), timeout_s, 0.2)
 
     def start_corosync(self, host: Host) -> None:
-        """See Standfast."""
+        """Restart Corosync after a kill, and pacemakerd if it has exited too."""
         super().start_corosync(host)
         time.sleep(1.5)
         if not host.named("pacemakerd"):
@@ -85,14 +85,14 @@ class Pacemaker(Standfast):
 
 
 def taken_over(hosts: Standfast, lost: str) -> None:
-    """Both run elsewhere."""
+    """Wait until both the address and the service run on another host than `lost`."""
     wait_until("the address is elsewhere", lambda: hosts.watch.holders() not in ([], [lost]), 60, 0.05)
     wait_until("the service is elsewhere", lambda: hosts.service.where() not in ((), (lost,)), 60, 0.05)
     time.sleep(1.5)
 
 
 def power(hosts: Standfast, struck: str) -> None:
-    """It loses its power."""
+    """Power the host off, and on again after the takeover."""
     hosts.power_off(struck)
     taken_over(hosts, struck)
     hosts.tell("lost")
@@ -100,7 +100,7 @@ def power(hosts: Standfast, struck: str) -> None:
 
 
 def cut(hosts: Standfast, struck: str) -> None:
-    """Its switch forwards nothing."""
+    """Make the switch drop the host's traffic until the takeover is complete."""
     hosts.lab.silence(struck)
     taken_over(hosts, struck)
     hosts.tell("cut off")
@@ -108,7 +108,7 @@ def cut(hosts: Standfast, struck: str) -> None:
 
 
 def freeze(hosts: Standfast, struck: str) -> None:
-    """All its processes stand still, and go on."""
+    """Pause all processes of the host, and resume them after the takeover."""
     hosts.service.frozen.add(struck)
     hosts.lab.hosts[struck].signal_all(signal.SIGSTOP)
     taken_over(hosts, struck)
@@ -120,7 +120,7 @@ def freeze(hosts: Standfast, struck: str) -> None:
 
 
 def kill(hosts: Standfast, struck: str) -> None:
-    """Its Corosync is killed, and started again."""
+    """Kill the host's Corosync, and restart it at once."""
     hosts.lab.hosts[struck].signal_all(signal.SIGKILL, "corosync")
     time.sleep(0.3)
     hosts.start_corosync(hosts.lab.hosts[struck])
@@ -129,7 +129,7 @@ def kill(hosts: Standfast, struck: str) -> None:
 
 
 def down(hosts: Standfast, struck: str) -> None:
-    """Its Corosync is killed, and stays away."""
+    """Kill the host's Corosync, and leave it down until the outage has been measured."""
     hosts.lab.hosts[struck].signal_all(signal.SIGKILL, "corosync")
     time.sleep(2 * AFTERMATH_S)
     hosts.tell("corosync stays down")
@@ -137,7 +137,7 @@ def down(hosts: Standfast, struck: str) -> None:
 
 
 def others(hosts: Standfast, struck: str) -> None:
-    """The two other hosts are lost, one after the other."""
+    """Power off the two other hosts, one after the other."""
     first, second = [name for name in hosts.names if name != struck]
     hosts.power_off(first)
     time.sleep(AFTERMATH_S)
@@ -154,7 +154,7 @@ FAULTS: dict[str, Callable[[Standfast, str], None]] = {each.__name__: each for e
 
 
 def main() -> None:
-    """Play what was asked for."""
+    """Run the requested faults on the requested stack."""
     parser = argparse.ArgumentParser()
     parser.add_argument("stack", choices=["standfast", "pacemaker"])
     parser.add_argument("fault", nargs="*", choices=[[], *FAULTS], default=[])

@@ -1,4 +1,4 @@
-"""Live clusters for the tests of this folder: two hosts, a switch and a client in namespaces, gone with the test."""
+"""Fixtures for live clusters: two hosts, a switch and a client in namespaces, which are removed after each test."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 @pytest.fixture
 def rig() -> Iterator[Rig]:
-    """Two hosts with corosync.conf, authkey and the crm text on them; nothing runs yet."""
+    """Yield two hosts that have corosync.conf, authkey and the crm text, but run nothing yet."""
     with Rig(Standfast) as made:
         yield made
 
 
 @pytest.fixture
 def cluster(rig: Rig) -> Rig:
-    """The same, up: both nodes online, the failover IP served."""
+    """Return the rig with both nodes online and the failover IP served."""
     assert rig.cold() is not None
     return rig

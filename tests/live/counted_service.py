@@ -17,7 +17,7 @@ CONFIGURE = "crm configure primitive counted lsb:counted op monitor interval=2s"
 
 
 def starts(host: Host) -> str:
-    """The process id of each start, one a line."""
+    """Return the process id of each start of the service, one per line."""
     return host.type("cat /run/counted.starts", check=False)
 
 

@@ -1,4 +1,4 @@
-"""A database on two hosts, a client that writes, and what happens to databases, as people type it."""
+"""A replicated database with a writing client, and the faults and administrator's commands that the tests apply to it."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from standfast.lab.lab_network import Host, Lab, path_of_commands, wait_until
 from tests.live.databases import ADDRESS, Database, Writer
 
 START_S = 260.0
-"""More than the longest start that an agent is allowed, of RabbitMQ: 200 s."""
+"""Exceeds the longest start timeout of any database agent, which is RabbitMQ's 200 s."""
 
 BACK_S = 180.0
 
 
 class DatabaseCluster:
-    """`with DatabaseCluster(Redis()) as cluster:` - both hosts run, the script was run, the client writes."""
+    """A running cluster, configured by the database's crm script, with a client that writes. Use it as a context manager."""
 
     def __init__(self, database: Database, kind: type[Stack] | None = None) -> None:
         self.database = database
@@ -43,11 +43,11 @@ class DatabaseCluster:
         self._ends.close()
 
     def host(self, name: str = "") -> Host:
-        """That host, or the first."""
+        """Return the named host, or the first host if no name is given."""
         return self.lab.hosts[name or next(iter(self.lab.hosts))]
 
     def run_script(self) -> None:
-        """As docs/databases.md types it; other stacks are given what the script makes."""
+        """Run the database's crm script as in docs/databases.md. Other stacks load the generated configuration."""
         if isinstance(self.stack, Standfast):
             self.host().type(f"crm script run {self.database.script}")
             return
@@ -56,20 +56,22 @@ class DatabaseCluster:
         self.host().type("grep -vE '^(node|property)' /run/made.crm > /run/load.crm; crm -F configure load update /run/load.crm")
 
     def primary(self) -> str:
-        """The host that has the address, once one has it alone."""
+        """Wait until exactly one host has the address, and return its name."""
         wait_until("one host has the address", lambda: len(self.lab.holders(ADDRESS)) == 1, BACK_S, 0.1)
         return self.lab.holders(ADDRESS)[0]
 
     def settle(self) -> None:
-        """The client writes, the other host has all of it, and nothing is under way: an agent's start ends after replication
-        has begun, and whoever kills the primary before that sees the replica's start time out."""
+        """Wait until the client writes, the replica has caught up, and no action is running.
+
+        An agent's start ends only after replication has begun. Killing the primary earlier makes the replica's start time out.
+        """
         since_s = time.monotonic()
         wait_until("the client writes", lambda: self.writer.has_written(since_s), START_S, 0.1)
         wait_until("the other host replicates", lambda: self.database.is_replicating(self.lab), START_S, 0.2)
         self.host().type(f"crm_resource --wait -T {START_S:.0f}")
 
     def switch_over(self) -> float:
-        """`crm node standby` of the primary's host, and online again; returns how long no write was acknowledged."""
+        """Put the primary's host in standby and back online. Return the longest gap between acknowledged writes."""
         before, since_s = self.primary(), time.monotonic()
         self.host(before).type(f"crm node standby {before}")
         gap_s = self._back(before, since_s)
@@ -80,7 +82,7 @@ class DatabaseCluster:
         return gap_s
 
     def kill_server(self) -> float:
-        """`kill -9` of the primary's server: it starts again there, or the other takes over."""
+        """Kill the primary's server, wait for its restart or a takeover, and return the longest gap between writes."""
         before, since_s = self.primary(), time.monotonic()
         self.host(before).signal_all(signal.SIGKILL, self.database.process)
         gap_s = self._writes(since_s + 0.1, since_s)
@@ -90,14 +92,14 @@ class DatabaseCluster:
         return gap_s
 
     def stop_by_hand(self, command: str) -> None:
-        """Somebody stops the primary's server who has forgotten the cluster: the other host takes over."""
+        """Stop the primary's server with `command`, bypassing the cluster, and wait until the other host takes over."""
         before, since_s = self.primary(), time.monotonic()
         self.host(before).type(command)
         self._back(before, since_s)
         self.take_part()
 
     def kill_server_while_its_replica_starts(self) -> float:
-        """`kill -9` of the primary's server as soon as the replica's runs."""
+        """Kill the primary's server as soon as the replica's process appears. Return the longest gap between writes."""
         before = self.primary()
         other = next(name for name in self.lab.hosts if name != before)
         self.host().type(f"crm --wait node standby {other}; crm node online {other}")
@@ -107,25 +109,25 @@ class DatabaseCluster:
         return self._writes(since_s + 0.1, since_s)
 
     def cut(self) -> float:
-        """The primary's cable is pulled; `heal` plugs it in again."""
+        """Unplug the primary's cable until `heal` is called. Return the longest gap between writes."""
         self._cut, since_s = self.primary(), time.monotonic()
         self.lab.cut(self._cut)
         return self._back(self._cut, since_s)
 
     def power_off(self, name: str) -> None:
-        """Everything on that host ends at once; while another has the address the client goes on."""
+        """Kill all processes of the host. If another host has the address, wait until the client writes again."""
         self.stack.kill_all(self.host(name))
         if set(self.lab.holders(ADDRESS)) - {name}:
             self._writes(time.monotonic() + 1, time.monotonic())
 
     def power_on(self) -> None:
-        """All hosts, which were off."""
+        """Boot all hosts after a complete outage, and wait until the client writes."""
         since_s = time.monotonic()
         self.stack.boot()
         self._writes(since_s, since_s)
 
     def cut_replica(self, for_s: float) -> None:
-        """Of two hosts, the replica's cable is out for so long. Nobody does anything about it."""
+        """Unplug the replica of a two-host cluster for `for_s` seconds, and wait until it rejoins without manual repair."""
         other = next(name for name in self.lab.hosts if name != self.primary())
         self.lab.cut(other)
         time.sleep(for_s)
@@ -133,23 +135,23 @@ class DatabaseCluster:
         self.take_part()
 
     def heal(self) -> None:
-        """The host that was cut off takes part again."""
+        """Reconnect and repair the host that `cut` unplugged."""
         self.lab.heal(self._cut)
         self.repair(self._cut)
 
     def repair(self, name: str) -> None:
-        """A host that was lost takes part again, as an administrator has it."""
+        """Repair a lost host's database as an administrator would, and wait until the cluster has settled."""
         wait_until("both hosts are online", self.stack.is_settled, BACK_S, 0.1)
         self.database.repair(self.host(name), self.primary())
         self.settle()
 
     def take_part(self) -> None:
-        """Both hosts take part again, without anybody's help."""
+        """Wait until all hosts are online and replicating, without any manual repair."""
         wait_until("both hosts are online", self.stack.is_settled, BACK_S, 0.1)
         self.settle()
 
     def _back(self, before: str, since_s: float) -> float:
-        """Wait until another host than `before` has the address and the client writes there; how long it could not."""
+        """Wait until the address has left `before` and the client writes again. Return the longest gap between writes."""
         wait_until("another host has the address", lambda: set(self.lab.holders(ADDRESS)) - {before}, BACK_S, 0.05)
         return self._writes(time.monotonic(), since_s)
 

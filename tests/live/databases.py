@@ -1,6 +1,6 @@
-"""Database servers on the hosts of a lab, under Debian's own agents, and a client that writes through their address.
+"""Database servers on the hosts of a lab, run by Debian's agents, and a client that writes through their failover IP.
 
-What a user prepares by hand is done here as docs/databases.md says it; the cluster is configured by `crm script run`.
+The manual preparation follows docs/databases.md. The cluster is configured by `crm script run`.
 """
 
 from __future__ import annotations
@@ -24,57 +24,57 @@ ADDRESS = "172.16.0.110"
 TRY_S = "2"
 """How long one attempt of the client may take."""
 UNDER_WAY = 3
-"""The client writes one number after the other, each with a connection of its own: more than that is no delay, but a loss."""
+"""The most writes that asynchronous replication can lag behind. The client writes serially, so more would be a real loss."""
 
 
 class Database:
-    """A kind of server. `name` is its script's and its resource's; `port` that of its clients."""
+    """A kind of database server. `name` is the name of both its crm script and its resource."""
 
     name = ""
     program = ""
     process = ""
-    """The server's processes, as ps names them."""
+    """The name of the server's processes, as ps shows it."""
     package = ""
     script = ""
     names: tuple[str, ...] = engine_clusters.NAMES
-    """Its hosts."""
+    """The names of the hosts that run the database."""
     stack: type[Standfast] = Standfast
     monitor_s = 5.0
-    """How often the cluster asks for the primary."""
+    """The interval of the primary's monitor."""
     may_lose = 0
-    """So many acknowledged numbers may be gone with a lost host: where nobody waits for the replica, what was on its way."""
+    """How many acknowledged writes may be lost with a host. Asynchronous replication loses the writes that are in transit."""
 
     @classmethod
     def missing(cls) -> str:
-        """Why it cannot run here; "" when it can."""
+        """Return why this database cannot run on this machine, or "" if it can."""
         found = shutil.which(cls.program, path="/usr/sbin:/usr/bin") or any(Path("/").glob(cls.program.lstrip("/")))
         return "" if found else f"{cls.program} is not installed: apt-get install {cls.package}"
 
     def prepare(self, hosts: list[Host]) -> None:
-        """Files and data of all hosts; no server runs afterwards."""
+        """Create the configuration and data on all hosts, and leave the servers stopped."""
         raise NotImplementedError
 
     def repair(self, host: Host, primary: str) -> None:
-        """What a person does on a host that was the primary when it was lost. Nothing, where the agent does it."""
+        """Do the manual repair of a host that was lost as the primary. Do nothing if the agent repairs the host itself."""
 
     def release(self, host: Host) -> None:
-        """What a person does after a planned switchover under Pacemaker, on the host that was the primary."""
+        """Do the manual step that the former primary needs after a planned switchover under Pacemaker."""
 
     def write(self, number: int) -> list[str]:
-        """What the client runs to store a number. It succeeds when the server has acknowledged it."""
+        """Return the command that stores a number. The command succeeds once the server has acknowledged the write."""
         raise NotImplementedError
 
     def read(self) -> list[str]:
-        """What prints all numbers that are stored."""
+        """Return the command that prints all stored numbers."""
         raise NotImplementedError
 
     def is_replicating(self, lab: Lab) -> bool:
-        """Whether the replica has all that the primary has, and gets what comes."""
+        """Return True if the replica has caught up with the primary and receives new writes."""
         raise NotImplementedError
 
 
 class Redis(Database):
-    """One primary, asynchronous replicas."""
+    """Redis with one primary and asynchronous replicas."""
 
     name = "redis"
     program = "redis-server"
@@ -84,27 +84,25 @@ class Redis(Database):
     may_lose = UNDER_WAY
 
     def prepare(self, hosts: list[Host]) -> None:
-        """Debian's configuration, open to the network; each write is in a file before it is acknowledged."""
+        """Open Debian's configuration to the network, and make Redis log each write to a file before acknowledging it."""
         settings = {"bind": "0.0.0.0", "protected-mode": "no", "appendonly": "yes"}
         edit = "; ".join(f"s/^{name} .*/{name} {value}/" for name, value in settings.items())
         for host in hosts:
             host.type(f"sed -i '{edit}' /etc/redis/redis.conf")
 
     def write(self, number: int) -> list[str]:
-        """A member of a set."""
         return ["redis-cli", "-e", "-h", ADDRESS, "sadd", "rows", str(number)]
 
     def read(self) -> list[str]:
-        """The whole set."""
         return ["redis-cli", "-h", ADDRESS, "smembers", "rows"]
 
     def is_replicating(self, lab: Lab) -> bool:
-        """The primary counts one replica that is online."""
+        """Return True if the primary reports an online replica."""
         return "state=online" in _said(lab, ["redis-cli", "-h", ADDRESS, "info", "replication"])
 
 
 class PostgreSQL(Database):
-    """A primary that waits for its replica before it acknowledges; with `mode=async` it does not."""
+    """PostgreSQL with synchronous replication, or with asynchronous replication if `mode` is "async"."""
 
     name = "postgresql"
     program = "/usr/lib/postgresql/*/bin/initdb"
@@ -121,7 +119,7 @@ class PostgreSQL(Database):
         )
 
     def prepare(self, hosts: list[Host]) -> None:
-        """Debian's cluster `main`: its settings on both hosts, its data copied from the first to the second."""
+        """Configure Debian's `main` database cluster on both hosts, and copy its data from the first host to the second."""
         of = f"{self.version}/main"
         for host in hosts:
             host.write(f"/etc/postgresql/{of}/conf.d/replication.conf", POSTGRESQL_CONF)
@@ -134,40 +132,38 @@ class PostgreSQL(Database):
         first.type(f"pg_ctlcluster {self.version} main stop")
 
     def copy_from(self, primary: str) -> str:
-        """What makes a host's data a copy of the primary's."""
+        """Return the shell command that replaces a host's data with a copy of the primary's."""
         data, copy = f"{self.version}/main", f"{self.version}/copy"
         copied = f"runuser -u postgres -- pg_basebackup -h {primary} -U postgres -D {copy} -X stream -c fast"
         return f"cd /var/lib/postgresql; {copied} && rm -rf {data} tmp/PGSQL.lock && mv {copy} {data}"
 
     def repair(self, host: Host, primary: str) -> None:
-        """After a crash or a cut its data may hold what the others lack: they are copied anew while the host is in standby."""
+        """Copy the data anew while the host is in standby. After a crash or a cut, it may have writes that the primary lacks."""
         host.type(f"crm node standby {host.name}")
         wait_until("the server has ended", lambda: not host.named(self.process), 120, 0.5)
         host.type(self.copy_from(primary))
         host.type(f"crm resource cleanup postgresql-clone; crm node online {host.name}")
 
     def release(self, host: Host) -> None:
-        """The agent waits for the word that the data are good."""
+        """Remove PGSQL.lock, which tells the agent that the host's data is good."""
         wait_until("the agent refuses to start it", lambda: "PGSQL.lock file" in host.type("crm_mon -1", check=False), 120, 0.5)
         host.type("rm /var/lib/postgresql/tmp/PGSQL.lock; crm resource cleanup postgresql-clone")
 
     def write(self, number: int) -> list[str]:
-        """One row, a transaction of its own."""
         return ["psql", "-wqh", ADDRESS, "-U", "postgres", "-c", f"insert into rows values ({number})"]
 
     def read(self) -> list[str]:
-        """All rows."""
         return ["psql", "-wqAth", ADDRESS, "-U", "postgres", "-c", "select number from rows"]
 
     def is_replicating(self, lab: Lab) -> bool:
-        """The primary streams to a replica, waits for it where it should, and the agent says that it may take over."""
+        """Return True if the primary streams to a replica in the configured mode, and the agent rates that replica promotable."""
         asks = ["psql", "-wqAth", ADDRESS, "-U", "postgres", "-c", "select state, sync_state from pg_stat_replication"]
         said = next(iter(lab.hosts.values())).type("crm_mon -1A", check=False)
         return f"streaming|{self.mode}" in _said(lab, asks) and re.search(r"master-postgresql\s*: 100\s", said) is not None
 
 
 class MariaDB(Database):
-    """One primary, which waits until a replica has received what it acknowledges (semi-synchronous)."""
+    """MariaDB with semi-synchronous replication: the primary acknowledges a write once a replica has received it."""
 
     name = "mariadb"
     program = "mariadbd"
@@ -176,7 +172,7 @@ class MariaDB(Database):
     script = f"mariadb id=mariadb password=secret virtual-ip:ip={ADDRESS}"
 
     def prepare(self, hosts: list[Host]) -> None:
-        """Settings, the user and the table on each host; the binary logs begin where the data are the same."""
+        """Create the settings, the user and the table on each host. Reset the binary logs while the data is identical."""
         for number, host in enumerate(hosts, 1):
             host.write("/etc/mysql/mariadb.conf.d/90-replication.cnf", MARIADB_CNF.replace(b"NUMBER", str(number).encode()))
             host.type("install -d -o mysql -g mysql /run/mysqld /var/log/mysql")
@@ -185,16 +181,16 @@ class MariaDB(Database):
             host.type("mysqladmin shutdown")
 
     def write(self, number: int) -> list[str]:
-        """One row, a transaction of its own."""
         return [*_MYSQL, f"insert into app.t values ({number})"]
 
     def read(self) -> list[str]:
-        """All rows."""
         return [*_MYSQL, "select number from app.t"]
 
     def is_replicating(self, lab: Lab) -> bool:
-        """The primary has a replica that confirms what it received, and that has applied all of it: the agent promotes a server
-        without waiting for that."""
+        """Return True if a replica confirms the primary's writes and has applied all of them.
+
+        The agent promotes a replica without waiting until its relay log is applied.
+        """
         said = _said(lab, [*_MYSQL, "show status like 'Rpl_semi_sync_master_%'"])
         is_confirmed = "Rpl_semi_sync_master_clients\t1" in said and "Rpl_semi_sync_master_status\tON" in said
         threads = [host.type("mysql -e 'show processlist'", check=False) for host in lab.hosts.values()]
@@ -202,7 +198,7 @@ class MariaDB(Database):
 
 
 class Galera(MariaDB):
-    """Three servers that all take writes, and acknowledge what the others have received."""
+    """Three servers that all accept writes, and acknowledge a write once the others have received it."""
 
     name = "galera"
     program = "galera_recovery"
@@ -212,19 +208,19 @@ class Galera(MariaDB):
     script = f"galera id=galera nodes={','.join(names)} virtual-ip:ip={ADDRESS}"
 
     def prepare(self, hosts: list[Host]) -> None:
-        """Settings on each host, the user and the table; whoever joins is sent all data."""
+        """Create the settings, the user and the table on each host. A joining server receives a full copy of the data."""
         super().prepare(hosts)
         for host in hosts:
             host.write("/etc/mysql/mariadb.conf.d/90-replication.cnf", GALERA_CNF.replace(b"ADDRESS", host.address.encode()))
 
     def is_replicating(self, lab: Lab) -> bool:
-        """All are members, and the one behind the address takes writes."""
+        """Return True if all three servers are members, and the server behind the address accepts writes."""
         said = _said(lab, [*_MYSQL, "show status like 'wsrep_%'"])
         return "wsrep_cluster_size\t3" in said and "wsrep_local_state_comment\tSynced" in said
 
 
 class RabbitMQ(Database):
-    """Three servers, and a queue that is mirrored on all; its HTTP API confirms a message when all mirrors have it."""
+    """Three servers with a queue that is mirrored on all. The HTTP API confirms a message once every mirror has it."""
 
     name = "rabbitmq"
     program = "rabbitmqctl"
@@ -235,14 +231,14 @@ class RabbitMQ(Database):
     script = f"rabbitmq id=rabbitmq virtual-ip:ip={ADDRESS}"
 
     def prepare(self, hosts: list[Host]) -> None:
-        """Settings, and the cookie by which the servers know each other: this machine's own."""
+        """Write the settings on each host. The servers authenticate each other with this machine's Erlang cookie."""
         for host in hosts:
             host.write("/etc/rabbitmq/rabbitmq.conf", RABBITMQ_CONF)
             host.write("/etc/rabbitmq/advanced.config", b"[{kernel, [{net_ticktime, 8}]}].\n")
             host.write("/etc/rabbitmq/enabled_plugins", b"[rabbitmq_management].\n")
 
     def write(self, number: int) -> list[str]:
-        """A message; the first attempt makes the queue."""
+        """Return the command that publishes the number. If the queue is missing, the command creates it and fails."""
         message = json.dumps(
             {"properties": {"delivery_mode": 2}, "routing_key": "rows", "payload": str(number), "payload_encoding": "string"}
         )
@@ -251,12 +247,15 @@ class RabbitMQ(Database):
         return ["sh", "-c", f"{publish} | grep -q '\"routed\":true' || {{ {declare}; exit 1; }}"]
 
     def read(self) -> list[str]:
-        """All messages; they stay in the queue."""
+        """Return the command that prints all messages and leaves them in the queue."""
         wanted = '{"count":1000000,"ackmode":"ack_requeue_true","encoding":"auto"}'
         return ["sh", "-c", f"{_RABBITMQ}/queues/%2f/rows/get -m 20 -d '{wanted}' | grep -o '\"payload\":\"[0-9]*\"'"]
 
     def is_replicating(self, lab: Lab) -> bool:
-        """Both mirrors have all messages. The API goes on naming a lost one for some seconds: the cluster knows who runs."""
+        """Return True if both mirrors have all messages.
+
+        The API still lists a lost mirror for a few seconds, so also ask the cluster which servers run.
+        """
         said = _said(lab, ["sh", "-c", f"{_RABBITMQ}/queues/%2f/rows"])
         runs = f"Started: [ {' '.join(self.names)} ]" in next(iter(lab.hosts.values())).type("crm_mon -1", check=False)
         return runs and bool(said) and len(json.loads(said).get("synchronised_slave_nodes", ())) == len(self.names) - 1
@@ -315,15 +314,17 @@ DATABASES: dict[str, Database] = {
 
 @dataclass(frozen=True, slots=True)
 class Acknowledged:
-    """A number that was stored, and when its writer knew."""
+    """A stored number, and the time at which the client got the acknowledgement."""
 
     number: int
     at_s: float
 
 
 class Writer:
-    """A client that stores one number after the other through the address, each with a connection of its own. A number that is
-    not acknowledged is given up: whether it is stored is not known."""
+    """A client that stores consecutive numbers through the failover IP, each over a new connection.
+
+    An unacknowledged number is not retried, and may or may not be stored.
+    """
 
     def __init__(self, lab: Lab, database: Database) -> None:
         self.acknowledged: list[Acknowledged] = []
@@ -343,23 +344,23 @@ class Writer:
             time.sleep(0.02)
 
     def has_written(self, since_s: float, count: int = 5) -> bool:
-        """Whether so many were stored since then."""
+        """Return True if at least `count` writes were acknowledged after `since_s`."""
         return len(self.acknowledged) >= count and self.acknowledged[-count].at_s > since_s
 
     def longest_gap_s(self, since_s: float) -> float:
-        """Between two that were stored, the second after `since_s`."""
+        """Return the longest gap between two acknowledged writes that ends after `since_s`."""
         pairs = itertools.pairwise(self.acknowledged)
         return max((later.at_s - earlier.at_s for earlier, later in pairs if later.at_s > since_s), default=0.0)
 
     def lost(self) -> list[int]:
-        """Stop writing; the acknowledged numbers that are not stored any more."""
+        """Stop writing, and return the acknowledged numbers that the database no longer has."""
         self._ends.set()
         self._thread.join()
         stored = self._stored()
         return [item.number for item in self.acknowledged if item.number not in stored]
 
     def _stored(self) -> set[int]:
-        """Asked again where the server is too busy to answer: else all would look lost."""
+        """Return the stored numbers. Retry if the server is too busy to answer, because otherwise all would seem lost."""
         answers: list[str] = []
 
         def is_answered() -> bool:

@@ -1,7 +1,8 @@
-"""Hosts that an `sbd` guards, Debian's or ours: a disk for its messages, or none, and a watchdog each that this test is.
+"""Hosts guarded by Debian's `sbd` or ours, with or without an SBD disk, and each with a simulated watchdog.
 
-The watchdog is a FIFO. Whoever opens the device arms it, and any byte feeds it; a host that has not fed it for its time loses its
-power, and boots again. sbd itself may not reboot anything: it has no right to, and the kernel's SysRq files are covered.
+The watchdog device is a FIFO. Opening the device arms it, and any byte feeds it. If a host does not feed its watchdog in time,
+the test powers the host off and boots it again. sbd itself cannot reboot the machine: it lacks the capability, and the
+kernel's SysRq files are hidden by bind mounts.
 """
 
 from __future__ import annotations
@@ -45,14 +46,14 @@ START_SBD = (
 
 
 def missing() -> str:
-    """Why such hosts are not possible here."""
+    """Return why this machine cannot run hosts with sbd, or "" if it can."""
     if shutil.which("sbd") is None or not Path("/usr/sbin/fence_sbd").exists():
         return "the packages sbd and fence-agents are not installed"
     return "" if Path("/dev/loop-control").exists() else "there are no loop devices, and sbd takes block devices only"
 
 
 class Watchdog:
-    """The hardware of one host."""
+    """The simulated hardware watchdog of one host."""
 
     def __init__(self, path: Path, timeout_s: int = WATCHDOG_S) -> None:
         os.mkfifo(path)
@@ -62,7 +63,7 @@ class Watchdog:
         self.fed_s: float | None = None
 
     def is_over(self, now_s: float) -> bool:
-        """Whether it resets its host now. A `V` as the last byte disarms it."""
+        """Return True if the watchdog has expired. Writing `V` as the last byte disarms the watchdog."""
         with contextlib.suppress(BlockingIOError):
             while data := os.read(self._reader, 4096):
                 self.fed_s = None if data.endswith(b"V") else now_s
@@ -73,7 +74,7 @@ class Watchdog:
 
 
 class SbdHosts(SharedDisk):
-    """The shared disk with its judge, and for each host an `sbd` with its watchdog."""
+    """A `SharedDisk` whose hosts each run `sbd` with a simulated watchdog."""
 
     def __init__(self, lab: Lab, stack: Standfast, messages: str, program: str = DEBIANS) -> None:
         super().__init__(lab, stack, "fence_sbd", boot_s=MSGWAIT_S + 6)
@@ -98,7 +99,7 @@ class SbdHosts(SharedDisk):
             watchdog.close()
 
     def start_sbd(self, host: Host) -> None:
-        """As its unit does, before the cluster."""
+        """Start sbd as its systemd unit does. Call this before the cluster starts."""
         host.run(["sh", "-c", START_SBD.format(program=self.program)])
 
     def power_on(self, name: str) -> None:
@@ -118,14 +119,14 @@ class SbdHosts(SharedDisk):
                     self._starts[-1].start()
 
     def mailbox(self, name: str) -> str:
-        """What a node's mailbox holds: `clear`, `reset`."""
+        """Return the message in the node's slot on the SBD disk, such as `clear` or `reset`."""
         listed = subprocess.run(["sbd", "-d", self.messages, "list"], capture_output=True, text=True, check=True).stdout
         return next(line.split()[2] for line in listed.splitlines() if line.split()[1] == name)
 
 
 @contextlib.contextmanager
 def loop_device(folder: Path, watchdog_s: int = WATCHDOG_S, msgwait_s: int = MSGWAIT_S) -> Iterator[str]:
-    """A disk of 1 MiB, with SBD's header."""
+    """Yield the path of a 1 MiB loop device that is initialized for SBD."""
     file = folder / "messages"
     with file.open("wb") as made:
         made.truncate(1 << 20)
@@ -140,7 +141,10 @@ def loop_device(folder: Path, watchdog_s: int = WATCHDOG_S, msgwait_s: int = MSG
 
 @contextlib.contextmanager
 def sbd_hosts(device: str, kind: type[SbdHosts] = SbdHosts, stack_type: type[Standfast] = Standfast) -> Iterator[SbdHosts]:
-    """Two hosts with a service on the shared disk, fenced by the line `device`; `kind` may have another program as `sbd`."""
+    """Yield two hosts that run a service on the shared disk.
+
+    `device` is the crm text of the fence device. A subclass given as `kind` can run another `sbd` program.
+    """
     with Lab(["test-node-1", "test-node-2"]) as lab, loop_device(lab.folder) as messages:
         stack = stack_type(lab)
         stack.prepare()
@@ -151,7 +155,7 @@ def sbd_hosts(device: str, kind: type[SbdHosts] = SbdHosts, stack_type: type[Sta
 
 @contextlib.contextmanager
 def hosts_without_disk() -> Iterator[SbdHosts]:
-    """Three hosts with the service, each reset by its own watchdog when it is lost."""
+    """Yield three hosts that run the service with diskless SBD. A lost host is reset by its own watchdog."""
     with Lab(["test-node-1", "test-node-2", "test-node-3"]) as lab:
         stack = ThreeHosts(lab)
         stack.prepare()

@@ -1,4 +1,4 @@
-"""Docker's own daemon on the hosts of the lab: fetched by apt, unpacked, and not installed."""
+"""Runs the real Docker daemon on the hosts of the lab. Its packages are fetched by apt and unpacked, but not installed."""
 
 from __future__ import annotations
 
@@ -18,17 +18,17 @@ docker import {image} {name}"""
 
 
 def unpack_docker(folder: Path) -> Path | None:
-    """Docker's files, below a folder of their own; None where apt gives none."""
+    """Unpack Docker's packages below `folder`, and return their root. Return None if apt cannot fetch them."""
     root = folder / "docker"
     return root if unpack(root, PACKAGES) else None
 
 
 def start(host: Host, root: Path, image: Path) -> None:
-    """Its daemon, with the image, in place of the `docker` that the host has."""
+    """Replace the host's `docker` command with the real one, start the daemon, and import the image."""
     host.write("/usr/local/bin/docker", CLIENT.format(root=root).encode(), 0o755)
     host.type(DAEMON.format(root=root, image=image, name=IMAGE))
 
 
 def stop(host: Host) -> None:
-    """End the daemon."""
+    """Stop the host's Docker daemon."""
     host.type("kill $(cat /run/docker.pid)")

@@ -1,4 +1,4 @@
-"""DRBD's own agent and handlers on three hosts, two of them with a disk, and a kernel that a script stands in for."""
+"""Runs DRBD's real agent and handlers on three hosts, two of which have a disk. A script simulates the kernel module."""
 
 from __future__ import annotations
 
@@ -28,12 +28,12 @@ WITHIN_S = 120.0
 
 
 def missing() -> str:
-    """Why it cannot run here; "" when it can."""
+    """Return why DRBD's agent cannot run on this machine, or "" if it can."""
     return "" if AGENT.exists() and shutil.which("ping") else f"{AGENT} is not installed: apt-get install drbd-utils iputils-ping"
 
 
 class DrbdCluster:
-    """`with Lab(list(NAMES)) as lab: DrbdCluster(lab)` - the third host has a vote and no disk."""
+    """A running DRBD cluster on a lab of three hosts. The third host has a vote but no disk."""
 
     def __init__(self, lab: Lab, kind: type[Stack] = ThreeHosts) -> None:
         self.lab = lab
@@ -59,11 +59,11 @@ class DrbdCluster:
 
     @property
     def first(self) -> Host:
-        """Where commands are typed."""
+        """The host on which commands are run."""
         return self.lab.hosts[NAMES[0]]
 
     def _prepare(self, host: Host) -> None:
-        """The stand-in in the place of drbd-utils' programs. The agent asks /proc whether the module is there."""
+        """Replace drbdadm and drbdsetup with the stand-in, and patch the agent's check of /proc for the kernel module."""
         host.write("/etc/drbd.conf", b"# resource r0\n")
         host.write("/run/agent", AGENT.read_bytes().replace(b"/proc/drbd", b"/etc/drbd.conf"), 0o755)
         host.write("/run/drbd", f'#!/bin/sh\nexec /usr/bin/python3 -SE {self.lab.folder}/stand_in_drbd.py "$@"\n'.encode(), 0o755)
@@ -72,16 +72,16 @@ class DrbdCluster:
             host.type(f"mount --bind /run/drbd $(command -v {program})")
 
     def kernels(self) -> dict[str, Any]:
-        """What both kernels have."""
+        """Return the state of the simulated kernel module of each host with a disk."""
         found: dict[str, Any] = json.loads((self.lab.folder / "drbd.json").read_text())
         return found
 
     def primaries(self) -> list[str]:
-        """Who may write."""
+        """Return the names of the hosts in the Primary role."""
         return [name for name, kernel in self.kernels().items() if kernel["role"] == "Primary"]
 
     def serves(self, *, without: str = "") -> str:
-        """Wait until one host is Primary and has the address; who."""
+        """Wait until a single host other than `without` is Primary and has the address. Return its name."""
         wait_until(
             "the address is where the Primary is",
             lambda: len(self.primaries()) == 1 and self.primaries() == self.lab.holders(ADDRESS) != [without],
@@ -91,7 +91,7 @@ class DrbdCluster:
         return self.primaries()[0]
 
     def replicates(self) -> bool:
-        """Both hosts have the same data, each hears the other, and either may be promoted: no handler's constraint is left."""
+        """Return True if both disks are connected and in sync, and no constraint of the fence handler blocks a promotion."""
         kernels = self.kernels().values()
         together = all(kernel["up"] and kernel["connected"] and not kernel["wrote_alone"] for kernel in kernels)
         return together and "drbd-fence" not in self.first.type("cibadmin -Q -o constraints")

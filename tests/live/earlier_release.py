@@ -1,4 +1,4 @@
-"""An earlier release, out of this repository's history: its own code and commands, and the libraries of this environment."""
+"""Installs an earlier release from this repository's history. It runs its own code with this environment's libraries."""
 
 from __future__ import annotations
 
@@ -19,7 +19,10 @@ _COMMAND = "#!{python}\nimport sys\nfrom {module} import {function}\nsys.exit({f
 
 
 def install(commit: str, folder: Path) -> str:
-    """Put it into `folder`; returns the PATH on which its commands come first. Skips the test where the commit is not here."""
+    """Install the commit into `folder`, and return a PATH on which its commands come first.
+
+    Skip the test if this clone lacks the commit.
+    """
     archive = subprocess.run(
         ["git", "-C", str(ROOT), "archive", commit, "src", "pyproject.toml"], capture_output=True, check=False
     )
@@ -30,7 +33,8 @@ def install(commit: str, folder: Path) -> str:
     subprocess.run([sys.executable, "-m", "venv", "--without-pip", str(folder / "venv")], check=True)
     commands = folder / "venv" / "bin"
     packages = sysconfig.get_path("purelib", vars={"base": str(folder / "venv")})
-    # Its own code comes before this environment's libraries; the file that leads to this checkout's code is not read there.
+    # Put the release's code before this environment's libraries.
+    # Python does not read the .pth files among these libraries, so it does not find this checkout's code.
     Path(packages, "release.pth").write_text(f"{folder / 'src'}\n{sysconfig.get_path('purelib')}\n")
     project = tomllib.loads((folder / "pyproject.toml").read_text())["project"]
     for name, place in project["scripts"].items():

@@ -1,4 +1,4 @@
-"""Three hosts on one of the engines that serve an address and an ordinary service, and who watches both on every host."""
+"""Three hosts that run a failover IP and an ordinary service on any engine, and watchers that record where both run."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ from standfast.lab.lab_network import Host, Lab, in_order_asked, wait_until
 SERVICE = "primitive svc ocf:heartbeat:Dummy params state=/run/svc op monitor interval=10s\n"
 ETCD = "etcd"
 GAP_S = 0.5
-"""A shorter gap in the answers is the machine's."""
+"""A shorter gap in the client's answers is blamed on the test machine, and is no outage."""
 
 
 class ServiceWatch:
-    """On which hosts the service runs, every 10 ms. A frozen host runs nothing."""
+    """Records every 10 ms on which hosts the service runs. The hosts listed in `frozen` are ignored."""
 
     def __init__(self, hosts: dict[str, Host]) -> None:
         self._files = {name: Path(f"/proc/{host.pid}/root/run/svc") for name, host in hosts.items()}
@@ -37,16 +37,19 @@ class ServiceWatch:
         return tuple(name for name, file in self._files.items() if name not in self.frozen and file.exists())
 
     def thawed(self, name: str) -> None:
-        """It counts again once it has let go of what it ran: without fencing, that goes on until it has heard of the new view."""
+        """Wait until a resumed host has stopped the service, and then watch that host again.
+
+        Without fencing, the service keeps running there until the host learns of the new membership.
+        """
         wait_until(f"{name} lets go of the service", lambda: not self._files[name].exists(), 10, 0.01)
         self.frozen.remove(name)
 
     def twice_s(self, since_s: float) -> float:
-        """For how long it ran on two hosts."""
+        """Return how long the service has run on several hosts at once since `since_s`."""
         return self._sum_s(since_s, lambda where: len(where) > 1)
 
     def nowhere_s(self, since_s: float) -> float:
-        """For how long it ran on no host."""
+        """Return how long the service has run on no host since `since_s`."""
         return self._sum_s(since_s, lambda where: not where)
 
     def changes(self, since_s: float) -> list[tuple[str, ...]]:
@@ -69,8 +72,11 @@ class ServiceWatch:
 
 
 class EngineHosts:
-    """Use as a context manager. `fault` begins what is looked at; `gap_s` and the watches tell from there on. Whatever a host
-    has confirmed just before is there whenever all is well again."""
+    """A running cluster of three hosts on the given engine. Use it as a context manager.
+
+    `fault` starts the period that `gap_s` and the checks look at. It also commits a change, and `settle` checks that no host
+    has lost that change.
+    """
 
     def __init__(self, engine: str, *, etcd_args: tuple[str, ...] = ()) -> None:
         self.engine, self._etcd_args = engine, etcd_args
@@ -150,11 +156,11 @@ class EngineHosts:
         return host.type(f"ETCDCTL_API=3 etcdctl --endpoints http://{host.address}:2379 {line}", check=False)
 
     def daemons(self) -> list[tuple[Host, str, Callable[[], None]]]:
-        """(host, process, how it is started again) of the cluster layer's daemons."""
+        """Return (host, process name, restart function) for each daemon of the cluster layer."""
         if self.engine == ETCD:
             hosts = [(self.lab.others[name], name) for name in self.stores]
             return [(host, "etcd", lambda name=name: self.start_store(name)) for host, name in hosts]  # type: ignore[misc]
-        if self.engine == "embedded":  # its supervisor starts it again
+        if self.engine == "embedded":  # The supervisor restarts the embedded engine.
             return [(host, "sf-engine", lambda: None) for host in self.lab.hosts.values()]
         start, folder = engine_clusters.start_daemons, self.lab.folder
         return [
@@ -163,7 +169,7 @@ class EngineHosts:
         ]
 
     def is_whole(self, host: Host) -> None:
-        """Wait until the cluster layer has its daemon on this host again, as an administrator does before the next one."""
+        """Wait until the host's daemon has rejoined the cluster layer, as an administrator does in a rolling restart."""
         if self.engine == "corosync":
             asked = "/usr/sbin/corosync-quorumtool -s"
             wait_until("Corosync is whole", lambda: "Total votes:      3" in host.type(asked, check=False), 30, 0.2)
@@ -171,7 +177,7 @@ class EngineHosts:
             wait_until("etcd is whole", lambda: "is healthy" in self.etcdctl("endpoint health", at=host.name), 30, 0.2)
         time.sleep(2)
 
-    # ---- what is seen -----------------------------------------------------------------------------------------------
+    # ---- observations and checks ------------------------------------------------------------------------------------
 
     def all_online(self, *names: str, timeout_s: float = 90) -> None:
         names = names or tuple(self.names)
@@ -179,7 +185,10 @@ class EngineHosts:
         wait_until(f"{names} are online", lambda: all(online(host) == sorted(names) for host in hosts), timeout_s, 0.1)
 
     def settle(self) -> tuple[str, str]:
-        """All is well; returns (who serves the address, who runs the service)."""
+        """Wait until the cluster is healthy, and check that no confirmed change was lost.
+
+        Return the host that has the address and the host that runs the service.
+        """
         self.all_online()
         wait_until("one address, one service", lambda: len(self.watch.holders()) == len(self.service.where()) == 1, 60, 0.05)
         assert self.probe.wait_steady(60)
@@ -192,23 +201,23 @@ class EngineHosts:
         return holder, runner
 
     def fault(self, host: str = "n1") -> None:
-        """From here on; it befalls this host, which has just confirmed a change."""
+        """Commit a change on the host that the next fault will hit, and start measuring."""
         self._confirmed += 1
         self.lab.hosts[host].type(f"crm_attribute -t nodes -N n1 -n confirmed-{self._confirmed} -v yes")
         self.since_s = time.monotonic()
 
     def gap_s(self) -> float:
-        """The longest time without an answer."""
+        """Return the longest time since the fault in which the client got no answer."""
         times = [answer.asked_s for answer in in_order_asked(self.probe.answers(self.since_s)) if answer.asked_s >= self.since_s]
         return max(after - before for before, after in pairwise([self.since_s, *times, time.monotonic()]))
 
     def nothing_twice(self) -> None:
-        """Neither the address nor the service was on two hosts."""
+        """Assert that neither the address nor the service has been on two hosts at once since the fault."""
         assert self.watch.two_holders_s(self.since_s) == 0
         assert self.service.twice_s(self.since_s) == 0, self.service.changes(self.since_s)
 
     def others_keep(self, before: tuple[str, str], lost: str) -> None:
-        """What ran on other hosts than the lost one stayed there, without a gap."""
+        """Assert that the resources that were not on the lost host stayed in place without an outage."""
         holder, runner = before
         if holder != lost:
             assert self.watch.holders() == [holder]
@@ -217,13 +226,13 @@ class EngineHosts:
             assert all(runner in where for where in self.service.changes(self.since_s)), self.service.changes(self.since_s)
 
     def figures(self, what: str) -> None:
-        """What the table in docs/engines.md says of it (pytest -rP shows it)."""
+        """Print the figures for the table in docs/engines.md. `pytest -rP` shows them."""
         address = f"address: longest gap {self.gap_s():.2f} s, on two hosts {self.watch.two_holders_s(self.since_s):.2f} s"
         nowhere_s, twice_s = self.service.nowhere_s(self.since_s), self.service.twice_s(self.since_s)
         print(f"{self.engine}, {what}: {address}; service: nowhere {nowhere_s:.2f} s, on two {twice_s:.2f} s")
 
     def untouched(self, before: tuple[str, str]) -> None:
-        """Both stayed where they were, without a gap."""
+        """Assert that the address and the service stayed in place without an outage."""
         assert (self.watch.holders(), self.service.where()) == ([before[0]], (before[1],))
         assert self.service.changes(self.since_s) == [], "the service was stopped or moved"
         assert self.gap_s() < GAP_S, f"no answer for {self.gap_s():.2f} s; {self.log(before[0])[-1500:]}"

@@ -26,7 +26,7 @@ MINUTES = 30.0
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Blow, tell, and say by the exit code whether every rule held."""
+    """Inject the faults and print each outcome. Return EXIT_BROKEN if any fault broke a rule."""
     words = list(sys.argv[1:] if argv is None else argv)
     options = _options(words)
     enter_user_namespace([sys.executable, "-m", "tests.live.faults_command", *words])
@@ -57,7 +57,7 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 def line(at_s: float, outcome: Outcome) -> str:
-    """One fault in one line, and one more for each rule that it broke."""
+    """Format an outcome as one line, plus one line for each broken rule."""
     mark = "*" if outcome.was_holder else " "
     gap = f"gap {outcome.outage_s * 1000:6.0f} ms  two kernels {outcome.two_kernels_s:.2f} s  back after {outcome.back_s:4.1f} s"
     served = " -> ".join(outcome.served_by)
@@ -66,7 +66,7 @@ def line(at_s: float, outcome: Outcome) -> str:
 
 
 def summary(outcomes: Sequence[Outcome], took_s: float) -> str:
-    """What it comes to."""
+    """Return a one-line summary of the whole run."""
     broken = sum(bool(outcome.broken) for outcome in outcomes)
     holders = [outcome for outcome in outcomes if outcome.was_holder]
     worst_s = max((outcome.outage_s for outcome in outcomes), default=0.0)

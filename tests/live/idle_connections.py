@@ -29,7 +29,7 @@ accepted = []
 while True:
     accepted.append(listener.accept()[0])
 """
-# Each line of its output has a time and the number of connections that had been reset by then.
+# Each line of the client's output has a time and the number of connections that had been reset by then.
 _CLIENT = """
 import os, select
 address, port, count, sources = sys.argv[1], int(sys.argv[2]), int(sys.argv[3]), sys.argv[4:] or [""]
@@ -49,7 +49,7 @@ while True:
 
 
 class IdleClients:
-    """The output of one client process."""
+    """Reads from the output of one client process how many of its connections were reset."""
 
     def __init__(self, output: Path, count: int) -> None:
         self._output = output
@@ -90,7 +90,8 @@ class ServingPair:
             process.wait()
 
     def start(self, ips: tuple[str, ...] = (VIP,), parameters: str = "") -> None:
-        # The switch's work runs in the sending thread's time. A real switch does not pass each frame through an IP firewall.
+        # The lab's switch uses the CPU time of the sending thread.
+        # Turn off its IP firewall hooks, which a real switch does not have.
         self.lab.switch.run(["sysctl", "-qew", "net.bridge.bridge-nf-call-iptables=0", "net.bridge.bridge-nf-call-ip6tables=0"])
         for number, space in enumerate((self.first, self.second, self.lab.client), 1):
             space.run(["ip", "address", "add", f"fd00::{number}/64", "dev", "eth0", "nodad"])

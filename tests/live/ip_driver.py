@@ -1,8 +1,8 @@
-"""One node's failover IPs on the real kernel, without the rest of Standfast: commands on stdin, events on stdout (JSON lines).
+"""Runs one node's failover IPs on the real kernel, without the rest of Standfast.
 
-Run inside a network namespace by test_live_ip.py. Commands: {"confirm": bool}, {"revoke": reason}, {"doubt": bool},
-{"adopt": parameters}, {"operate": {...}}.
-Every line out has `at`, seconds of CLOCK_MONOTONIC, which all namespaces of a host share.
+test_live_ip.py starts this program in a network namespace. It reads commands from stdin and writes events to stdout, as JSON
+lines. The commands are {"confirm": bool}, {"revoke": reason}, {"doubt": bool}, {"adopt": parameters} and {"operate": {...}}.
+Every event has `at`, in seconds of CLOCK_MONOTONIC, which all namespaces of a machine share.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Pairs of hosts with HAProxy that run the real keepalived, or Standfast with what `standfast import` makes of the same files."""
+"""Pairs of HAProxy hosts that run the real keepalived, or Standfast with the same files after `standfast import`."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ TELLS = "notify /etc/tell"
 
 
 def usual_file(host: Host, peer: Host, weight: str = "weight 2") -> str:
-    """What most public files are: one address, a check of HAProxy."""
+    """Return a keepalived.conf like most published ones, with one address and a check of HAProxy."""
     place = int(host.name > peer.name)
     state = ("MASTER", "BACKUP")[place]
     whole = {"name": "VI_1", "state": state, "router": 51, "priority": 101 - place, "address": VIP, "more": TRACKS}
@@ -76,7 +76,7 @@ def usual_file(host: Host, peer: Host, weight: str = "weight 2") -> str:
 
 
 class Pair:
-    """Two hosts with HAProxy, a client that asks it every 20 ms through the address, and keepalived where it is started."""
+    """Two hosts that run HAProxy. A test starts keepalived or Standfast on them."""
 
     def __init__(self, names: list[str] = NAMES) -> None:
         self.lab = Lab(names)
@@ -103,7 +103,7 @@ class Pair:
         return next(each for each in self.hosts if each is not host)
 
     def holder(self, address: str = VIP) -> Host:
-        """Who has the address, once one has it alone."""
+        """Wait until exactly one host has the address, and return that host."""
         wait_until(f"one host has {address}", lambda: len(self.lab.holders(address)) == 1, 60, 0.1)
         return self.lab.hosts[self.lab.holders(address)[0]]
 
@@ -111,18 +111,18 @@ class Pair:
         host.start(["keepalived", "-n", "-l", "-D", "-P"], self.lab.folder / f"{host.name}-keepalived.out")
 
     def end_keepalived(self, host: Host) -> None:
-        """As systemd ends it: its first process is asked."""
+        """Stop keepalived as systemd does, by sending SIGTERM to its main process."""
         os.kill(host.named("keepalived")[0], signal.SIGTERM)
         wait_until("keepalived has ended", lambda: not host.named("keepalived"), 10)
 
     def make_cluster(self, typed_on: Host) -> None:
-        """The first two commands that `standfast import` prints."""
+        """Create a cluster of both hosts with the first two commands that `standfast import` prints."""
         said = typed_on.type("crm cluster init --yes")
         token = said.split()[-1]
         self.other(typed_on).type(f"echo {token} | crm cluster join")
 
     def load_imported(self, typed_on: Host) -> str:
-        """The third; returns the text."""
+        """Import both hosts' keepalived.conf and load the result, the third step after `make_cluster`. Return the crm text."""
         peer = self.other(typed_on)
         typed_on.write("/etc/keepalived/other.conf", peer.read_bytes(CONF))
         typed_on.type(f"standfast import {CONF} {peer.name}=/etc/keepalived/other.conf >/run/web.crm")
@@ -151,7 +151,7 @@ while True:
 
 
 class WebClient:
-    """A new HTTP connection every 20 ms: who answered, and when it was asked."""
+    """Opens an HTTP connection every 20 ms, and records when it asked and which host answered."""
 
     def __init__(self, lab: Lab, address: str = VIP) -> None:
         command = lab.client.command([sys.executable, "-uSc", _ASK, address])
@@ -167,12 +167,12 @@ class WebClient:
             self._answers.append((float(at), who))
 
     def served_by(self, span_s: float = 1.5) -> str:
-        """Who alone has answered for so long; "" for nobody."""
+        """Return the host that has answered every request of the last `span_s` seconds, or "" if there is none."""
         recent = [who for at, who in self._answers[-400:] if at > time.monotonic() - span_s]
         return recent[0] if len(recent) > span_s * 15 and len({*recent}) == 1 and recent[0] != "-" else ""
 
     def back_s(self, since_s: float, timeout_s: float = 30.0) -> float:
-        """How long after `since_s` the service was there again for good (half a second); waits for it."""
+        """Wait until an outage is followed by half a second of answers. Return the time from `since_s` to the first of them."""
 
         def first() -> float | None:
             bad = [at for at, who in list(self._answers) if at >= since_s and who == "-"]
@@ -191,14 +191,14 @@ class WebClient:
 
 
 def kill_haproxy(host: Host) -> float:
-    """`killall -9 haproxy`; returns when."""
+    """Kill HAProxy with SIGKILL, and return the monotonic time of the kill."""
     at_s = time.monotonic()
     host.signal_all(signal.SIGKILL, "haproxy")
     return at_s
 
 
 def missing() -> str:
-    """Why the peers cannot run here; "" when they can."""
+    """Return why keepalived and HAProxy cannot run on this machine, or "" if they can."""
     lacking = [
         name for name in ("haproxy", "killall") if not any(Path(folder, name).exists() for folder in SYSTEM_PATH.split(":"))
     ]

@@ -1,17 +1,16 @@
-"""Random faults on three live hosts, drawn from a seed, and what client and kernels saw of each.
+"""Injects seeded random faults into three live hosts, and checks what the client and the kernels see during each fault.
 
-Owns: the faults (what begins one, what ends it), their draw, the rules that are checked for each. Does not own: hosts
-(lab/lab_network.py), who answers the client (lab/lab_network.py), which kernel holds the address (lab/lab_network.py), how a
-run is reported (tools).
+This module defines how each fault begins and ends, how faults are drawn, and the rules below. lab/lab_network.py provides the
+hosts, and observes which host answers the client and which kernel holds the address. faults_command.py reports a run.
 
-Invariants, for each fault:
-  * the client never has two holders: no host answers it, then another, then the first again within FLAP_S;
-  * no two kernels hold the address longer than docs/failover-ip.md says for this kind: never after a freeze, a kill, a pulled
-    cable, a jump of the clock; as long as a confirmation may last after the others stopped acknowledging for cuts without loss of
-    carrier;
-  * the client is not without an answer for longer than is said for this kind: a busy host keeps its address;
-  * BACK_S after its end all nodes are online, one host serves, one kernel holds;
-  * nobody's log has a traceback.
+These rules are checked for each fault:
+  * The client never sees two holders, that is, answers from one host, then another, then the first again within FLAP_S.
+  * Two kernels hold the address no longer than docs/failover-ip.md allows for this kind of fault. That is never after a
+    freeze, a kill, a pulled cable or a clock jump. After a cut without loss of carrier, it is as long as a confirmation can
+    outlast the peers' last acknowledgement.
+  * The client's outage is no longer than the limit for this kind of fault. For example, a busy host keeps its address.
+  * Within BACK_S after the fault ends, all nodes are online, one host serves, and one kernel holds the address.
+  * No host's log has a traceback.
 """
 
 from __future__ import annotations
@@ -36,7 +35,7 @@ from tests.live import clock_jumps
 NAMES = ("test-node-1", "test-node-2", "test-node-3")
 STRANGER = "stranger"
 BACK_S = 40.0
-"""A peer that comes and goes is a member after 10 s (docs/adr/0017), and the machine may be slow."""
+"""Limits the recovery after a fault. A flapping peer rejoins only after 10 s (docs/adr/0017), and the machine may be slow."""
 GONE_S = 1.0
 KEPT_S = 0.1
 """The longest gap that a client may see while the address stays on its host."""
@@ -46,13 +45,15 @@ PEACE_S = 0.7
 DISK = "/var/lib/standfast"
 TABLE = "storm"
 HIDDEN_S = 2.5
-"""Two kernels after a cut without a sign: 1.75 s from the last acknowledgement to the end of the confirmation (failover-ip.md),
-and a margin."""
+"""How long two kernels may hold the address after a cut that the host cannot detect.
+
+The confirmation ends 1.75 s after the last acknowledgement (failover-ip.md). The rest is a margin.
+"""
 SEEN_S = 0.0
 
 
 def write_for_three(lab: Lab) -> None:
-    """The files of lab/engine_clusters.py for three hosts with a vote each: who has no quorum stops."""
+    """Write the files of lab/engine_clusters.py for three hosts with one vote each. A host without quorum stops its resources."""
     third = "  node {\n    ring0_addr: 172.16.0.30\n  }\n}\nquorum"
     text = engine_clusters.COROSYNC_CONF.replace("}\nquorum", third)
     crm = engine_clusters.CRM.replace("no-quorum-policy=ignore", "no-quorum-policy=stop").replace(
@@ -64,14 +65,14 @@ def write_for_three(lab: Lab) -> None:
 
 
 class ThreeHosts(Standfast):
-    """Three hosts with a vote each, a small disk, and a clock of their own where there is a compiler."""
+    """Standfast on three hosts, each with one vote and a small disk. With a C compiler, each host also has its own wall clock."""
 
     def __init__(self, lab: Lab) -> None:
         super().__init__(lab)
         self.library = None if clock_jumps.missing() else clock_jumps.build(lab.folder)
 
     def prepare(self) -> None:
-        """The files of lab/engine_clusters.py, for three."""
+        """Write the configuration for three hosts, mount their small disks, and reset their clock offsets."""
         super().prepare()
         write_for_three(self.lab)
         for host in self.lab.hosts.values():
@@ -81,14 +82,18 @@ class ThreeHosts(Standfast):
                 clock_jumps.set_ahead(host, 0)
 
     def boot_host(self, host: Host) -> None:
-        """`standfast node`, its clock ours."""
+        """Start `standfast node`, with the clock library preloaded if it could be built."""
         before = clock_jumps.preloaded(self.library) if self.library is not None else []
         host.start([*before, "standfast", "node"], self.log(host))
 
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """One fault as drawn. `other` is the peer that a partial cut is about; `amount` a per cent, or seconds of a clock."""
+    """One randomly drawn fault.
+
+    `other` is the peer from which a partial cut separates the target. `amount` is the packet loss in percent, or the clock
+    jump in seconds.
+    """
 
     kind: str
     target: str
@@ -103,7 +108,7 @@ class Fault:
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """What was seen of one fault. Seconds; `broken` are the rules it broke."""
+    """The measurements of one fault. `broken` describes the rules that were violated."""
 
     fault: Fault
     was_holder: bool
@@ -116,8 +121,10 @@ class Outcome:
 
 @dataclass(frozen=True, slots=True)
 class Kind:
-    """A kind of fault: how it begins and ends, for how long two kernels may hold the address, and for how long at most a client
-    is without an answer, where that is promised."""
+    """A kind of fault, with the functions that begin and end it.
+
+    `two_kernels_s` limits how long two kernels may hold the address. `outage_s` limits the client's outage.
+    """
 
     begin: Callable[[Storm, Host, Fault], None]
     end: Callable[[Storm, Host, Fault], None]
@@ -128,7 +135,7 @@ class Kind:
 
 @dataclass(slots=True)
 class Storm:
-    """Use as a context manager; `blow` yields an outcome for each fault."""
+    """A lab of three hosts and a seeded series of faults. Use it as a context manager. `blow` yields the outcomes."""
 
     seed: int
     lab: Lab = field(init=False)
@@ -140,7 +147,7 @@ class Storm:
     _deck: list[str] = field(default_factory=list)
 
     def begin_draw(self) -> None:
-        """From the seed's first draw on."""
+        """Restart the series of faults from the seed."""
         self._random = Random(f"{self.seed}/storm")
         self._deck = []
 
@@ -164,17 +171,17 @@ class Storm:
         self.lab.close()
 
     def start(self) -> None:
-        """All hosts up, the address served."""
+        """Boot and configure all hosts, and wait until the address is served."""
         self.stack.boot()
         self.stack.configure()
         self._settled(BACK_S)
 
     def kinds(self) -> list[str]:
-        """What can be drawn here."""
+        """Return the kinds of fault that are possible on this machine."""
         return [name for name in KINDS if name != "clock" or self.stack.library is not None]
 
     def blow(self, seconds: float, kinds: list[str] | None = None) -> Iterator[Outcome]:
-        """Faults one after the other until the time is over. Ends early, after the outcome, when a cluster does not come back."""
+        """Inject one fault after another for `seconds`, and yield each outcome. Stop early if the cluster does not recover."""
         end_s = time.monotonic() + seconds
         while time.monotonic() < end_s:
             outcome = self.one(self.draw(kinds or self.kinds()))
@@ -183,7 +190,7 @@ class Storm:
                 return
 
     def draw(self, kinds: list[str]) -> Fault:
-        """The next fault: every kind has its turn before one comes again, and every second one, at least, strikes the holder."""
+        """Draw the next fault. Every kind occurs once before any repeats. On average, over half of them hit the holder."""
         if not self._deck:
             self._deck = self._random.sample(kinds, len(kinds))
         kind = self._deck.pop()
@@ -198,7 +205,7 @@ class Storm:
         return Fault(kind, target, hold_s, other if kind == "partial" else "", amount.get(kind, 0))
 
     def one(self, fault: Fault) -> Outcome:
-        """Begin it, hold it, end it, wait until all is stable; what was seen meanwhile."""
+        """Inject one fault, end it after its hold time, wait for the recovery, and check the rules."""
         kind, host = KINDS[fault.kind], self.lab.hosts[fault.target]
         was_holder = self.probe.holder() == fault.target
         start_s = time.monotonic()
@@ -241,7 +248,7 @@ class Storm:
         return [f"{name}'s log has a traceback" for name, text in logs.items() if "Traceback" in text]
 
     def keep(self, folder: Path) -> None:
-        """The hosts' logs and processes, for whoever has to find out."""
+        """Save the hosts' logs, process lists and cluster status in `folder` for debugging."""
         folder.mkdir(parents=True, exist_ok=True)
         for name, host in self.lab.hosts.items():
             (folder / f"{name}.log").write_bytes(self.stack.log(host).read_bytes())
@@ -252,7 +259,7 @@ class Storm:
 
 
 def flapped(answers: list[Answered]) -> str:
-    """Where the client was answered by A, by B for less than FLAP_S, and by A again: "A B A at 12.3 s", or ""."""
+    """Return "A B A" if host A answered the client, then B for less than FLAP_S, then A again. Otherwise return ""."""
     runs = [(host, list(group)) for host, group in itertools.groupby(in_order_asked(answers), key=lambda answer: answer.host)]
     for (before, _), (between, group), (after, _) in zip(runs, runs[1:], runs[2:], strict=False):
         if before == after and group[-1].at_s - group[0].at_s < FLAP_S:
@@ -260,11 +267,11 @@ def flapped(answers: list[Answered]) -> str:
     return ""
 
 
-# ---- what begins and ends each -----------------------------------------------------------------------------------------
+# ---- functions that begin and end the faults ---------------------------------------------------------------------------
 
 
 def _nothing(_: Storm, __: Host, ___: Fault) -> None:
-    """It ends by itself."""
+    """Do nothing, for a fault that ends by itself."""
 
 
 def _drop(host: Host, *rules: str) -> None:
@@ -311,7 +318,11 @@ def _kill_all(_: Storm, host: Host, __: Fault) -> None:
 
 
 def _boot(storm: Storm, host: Host, _: Fault) -> None:
-    """As systemd would, where it has ended. The wrapper outside (nsenter) stops with its child, and nothing inside wakes it."""
+    """Restart the node if it has exited, as systemd would.
+
+    First resume its wrapper, nsenter. The wrapper stops when its child is stopped, and signals sent inside the host do not
+    reach it.
+    """
     daemon = host.daemons[-1]
     daemon.send_signal(signal.SIGCONT)
     with contextlib.suppress(subprocess.TimeoutExpired):
@@ -333,7 +344,7 @@ def _thaw(_: Storm, host: Host, __: Fault) -> None:
 def _fill(storm: Storm, host: Host, _: Fault) -> None:
     host.type(f"dd if=/dev/zero of={DISK}/filler bs=4k", check=False)
     writer = next(other for other in storm.lab.hosts.values() if other is not host)
-    for number in range(4):  # something that the full one would have to write
+    for number in range(4):  # Make changes that the host with the full disk has to store.
         writer.type(f"crm_attribute -n filler-{number} -v {'x' * 2000}", check=False)
 
 

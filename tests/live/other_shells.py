@@ -1,4 +1,4 @@
-"""Where Debian's crmsh and pcs are installed."""
+"""Prepares a host so that Debian's crmsh and pcs use Standfast's commands."""
 
 from __future__ import annotations
 
@@ -14,5 +14,7 @@ for file in {COMMANDS}/* {COMMANDS.parent}/client/*; do
 done
 printf '172.16.0.10 test-node-1\\n172.16.0.20 test-node-2\\n' > /run/hosts && mount --bind /run/hosts /etc/hosts
 """
-"""Our commands in the places of the originals, where there are any: these shells call some by their full names. crmsh passes over
-nodes that it cannot ping by name."""
+"""A script that mounts our commands over the installed originals, because crmsh and pcs call some by their full path.
+
+It also lists the nodes in /etc/hosts, because crmsh skips nodes that it cannot ping by name.
+"""

@@ -1,7 +1,7 @@
-"""Patroni with PostgreSQL on two hosts, etcd on a third, an address that follows the leader, and a client that writes through it.
+"""Patroni with PostgreSQL on two hosts, etcd on a third, an address that follows the leader, and a writing client.
 
-Patroni is Debian's, or that of another place: STANDFAST_PATRONI=/srv/patroni/bin/patroni (a virtual environment with
-`patroni[etcd3]` and `psycopg2-binary`, made with a Python that the user postgres may run).
+Debian's Patroni is the default. To use another, set for example STANDFAST_PATRONI=/srv/patroni/bin/patroni. That virtual
+environment needs `patroni[etcd3]` and `psycopg2-binary`, and a Python that the user postgres may run.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from standfast.lab.namespaces import ending_with_parent
 
 NAMES = ["test-node-1", "test-node-2"]
 WITNESS = "test-node-3"
-"""A third member of the cluster, without a database, where one is wanted."""
+"""The optional third member of the cluster, which has no database."""
 ETCD = "etcd"
 ETCD_ADDRESS = "172.16.0.150"
 PATRONI = os.environ.get("STANDFAST_PATRONI") or shutil.which("patroni", path=SYSTEM_PATH) or ""
@@ -73,7 +73,7 @@ while True:
 
 
 def missing() -> str:
-    """Why it cannot run here; "" when it can."""
+    """Return why Patroni cannot run on this machine, or "" if it can."""
     if not PATRONI:
         return "patroni not found: apt-get install patroni, or name it in STANDFAST_PATRONI"
     if not BINARIES.exists():
@@ -82,7 +82,7 @@ def missing() -> str:
 
 
 class Writer:
-    """A row every 50 ms, each over a connection of its own."""
+    """A client that inserts a row every 50 ms, each over a new connection."""
 
     def __init__(self, lab: Lab) -> None:
         python = Path(PATRONI).read_text().splitlines()[0].removeprefix("#!").split()
@@ -99,12 +99,12 @@ class Writer:
             self._tries.append((float(asked), float(answered), said.strip("-")))
 
     def is_steady(self, span_s: float = 3.0) -> bool:
-        """Whether every write of the last seconds was acknowledged."""
+        """Return True if every write of the last `span_s` seconds was acknowledged."""
         recent = [host for asked, _, host in self._tries[-200:] if asked > time.monotonic() - span_s]
         return len(recent) > 5 * span_s and all(recent)
 
     def until_written(self, host: Host, since_s: float, timeout_s: float = 60.0) -> float:
-        """When that host acknowledged its first write, as seconds since then."""
+        """Wait until the host acknowledges a write sent after `since_s`. Return the seconds from `since_s` to that moment."""
 
         def found() -> list[float]:
             return [answered - since_s for asked, answered, name in list(self._tries) if name == host.name and asked >= since_s]
@@ -113,7 +113,7 @@ class Writer:
         return found()[0]
 
     def gap_s(self, since_s: float) -> float:
-        """The longest time without an acknowledged write from just before `since_s` on."""
+        """Return the longest time without an acknowledged write, from just before `since_s` until now."""
         good = [answered for _, answered, host in list(self._tries) if host and answered >= since_s - 0.5]
         return max((after - before for before, after in zip(good, [*good[1:], time.monotonic()], strict=True)), default=0.0)
 
@@ -126,10 +126,10 @@ class Writer:
 
 
 class PatroniPair:
-    """`with PatroniPair() as pair:` - both replicate, `crm cluster init --follow patroni` was typed, the client writes."""
+    """A replicating pair, set up with `crm cluster init --follow patroni`, and a writing client. Use it as a context manager."""
 
     store = "etcd3"
-    """Patroni's word for the interface of etcd that it uses."""
+    """The key in Patroni's configuration that selects etcd's API version."""
 
     def __init__(self, *, has_witness: bool = False) -> None:
         self.lab = Lab([*NAMES, *([WITNESS] if has_witness else [])], others=(ETCD,))
@@ -166,7 +166,7 @@ class PatroniPair:
         self.lab.close()
 
     def follow(self) -> None:
-        """What docs/from-keepalived.md types."""
+        """Make the address follow Patroni's leader, with the commands of docs/from-keepalived.md."""
         first, *others = self.lab.hosts.values()
         first.type(f"crm cluster init --yes --vip {VIP}/24 --follow patroni")
         token = first.type(f"crm cluster invite --count {len(others)}").split()[-1]
@@ -184,7 +184,7 @@ class PatroniPair:
         host.start([*as_postgres, PATRONI, CONF], self.lab.folder / f"{host.name}-patroni.out")
 
     def role(self, host: Host) -> str:
-        """`primary`, `replica`, or "" where Patroni does not answer or PostgreSQL does not run."""
+        """Return `primary` or `replica`. Return "" if Patroni does not answer or PostgreSQL is not running."""
         return next((role for role in ("primary", "replica") if self.has(host, role)), "")
 
     def has(self, host: Host, role: str) -> bool:
@@ -199,7 +199,7 @@ class PatroniPair:
         return host.run([str(BINARIES / "psql"), "-h127.0.0.1", "-Upostgres", "-Atc", text]).stdout.strip()
 
     def settle(self) -> tuple[Host, Host]:
-        """Leader and replica, once both are well and the client writes."""
+        """Wait until the replica streams, the client writes and the leader has the address. Return (leader, replica)."""
         assert self.writer is not None
         wait_until("both run", lambda: sorted(map(self.role, self.hosts)) == ["primary", "replica"], START_S, 0.3)
         streams = "select count(*) from pg_stat_replication where state = 'streaming'"
@@ -210,7 +210,7 @@ class PatroniPair:
         wait_until("the address is there", lambda: self.lab.holders() == [leader.name], 20, 0.2)
         return leader, next(host for host in self.hosts if host is not leader)
 
-    # ---- what happens ---------------------------------------------------------------------------------------------------
+    # ---- faults and operations ------------------------------------------------------------------------------------------
 
     def power_off(self, host: Host) -> None:
         self.lab.cut(host.name)
@@ -225,13 +225,13 @@ class PatroniPair:
         self.run_follower(host)
 
     def run_follower(self, host: Host) -> None:
-        """What moves the address, on a host that has just started."""
+        """Start the software that moves the address, on a host that has just booted."""
         host.type("crm cluster start")
 
     def kill_patroni(self, host: Host) -> None:
-        """`kill -9` of Patroni alone: PostgreSQL runs on."""
+        """Kill only Patroni with SIGKILL. PostgreSQL keeps running."""
         for pid in host.processes():
-            with contextlib.suppress(OSError):  # it has just ended
+            with contextlib.suppress(OSError):  # The process may have just exited.
                 if PATRONI.encode() in Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0"):
                     os.kill(pid, signal.SIGKILL)
 
@@ -241,13 +241,13 @@ class PatroniPair:
         replica.start(command, self.lab.folder / "switchover.out")
 
     def until_led_by(self, host: Host, since_s: float, timeout_s: float = 60.0) -> float:
-        """When Patroni has it as its leader, as seconds since then."""
+        """Wait until Patroni reports the host as primary, and return the seconds since `since_s`."""
         wait_until(f"{host.name} leads", lambda: self.has(host, "primary"), timeout_s, 0.02)
         return time.monotonic() - since_s
 
 
 class VipManagerPair(PatroniPair):
-    """The same with vip-manager, whose 1.0 knows etcd's old interface alone."""
+    """A Patroni pair whose address is moved by vip-manager. Its version 1.0 supports only etcd's v2 API."""
 
     store = "etcd"
 

@@ -1,4 +1,4 @@
-"""CIB XML: read as a user's file, as a peer's document and as a part of one; changed, compared, checked against its schema."""
+"""Fuzzes CIB XML: parses it as untrusted and as trusted input, and validates, upgrades and diffs the result."""
 
 from __future__ import annotations
 
@@ -30,7 +30,6 @@ EMPTY = Cib.empty()
 
 
 def one(data: bytes) -> None:
-    """One input."""
     with contextlib.suppress(Refused):
         cib = Cib.parse(data)
         cib.check()

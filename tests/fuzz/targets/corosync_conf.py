@@ -1,4 +1,4 @@
-"""corosync.conf: any bytes give a configuration that holds together and can be written and read again, or a refusal."""
+"""Fuzzes corosync.conf. Any input must be refused, or yield a consistent configuration that survives writing and rereading."""
 
 from __future__ import annotations
 
@@ -15,11 +15,10 @@ GENERATED = (
     b"totem {\n" + b"tokens: 1\n" * 2_000 + b"}\n",
     b"tmoet {\n  cluster_name: test-cluster\n  i~terface {\n" + b"a {\n" * 13_500,
 )
-"""Braces that nobody closes, and one key again and again: too deep for recursion, and slow if each line looks at all others."""
+"""Inputs with thousands of unclosed braces or repeated keys. They expose a parser that is recursive or quadratic."""
 
 
 def one(data: bytes) -> None:
-    """One input."""
     tree, reports = parse_section_tree(data, "corosync.conf")
     assert all(report.what for report in reports)
     assert tree.name == ""

@@ -1,4 +1,4 @@
-"""crm text: parsed, loaded into a configuration, printed, and read again the same; or refused with the place."""
+"""Fuzzes crm text. Any input must survive loading, printing and reloading unchanged, or be refused with the error's position."""
 
 from __future__ import annotations
 
@@ -15,13 +15,15 @@ EMPTY = b"""<cib validate-with="pacemaker-3.9"><configuration><crm_config/>
 <resources><primitive id="vip" class="ocf" provider="heartbeat" type="IPaddr2"/></resources>
 <constraints/></configuration><status/></cib>"""
 CPU_MS = 1500
-"""A text is read and compared six times here (loaded, printed with every object read back, and both again), and 64 KiB can hold
-16,000 pairs. What counts is that it stays linear: 90 us a pair."""
+"""The limit is high because each text is read and compared six times, and 64 KiB can hold 16,000 pairs.
+
+The text is loaded, then printed with every object read back, and both steps are repeated. The time must stay linear, at 90 us
+per pair.
+"""
 DICTIONARY = tuple(sorted(keyword.encode() for keyword in KEYWORDS))
 
 
 def one(data: bytes) -> None:
-    """One input."""
     text = data.decode("utf-8", "surrogateescape")
     before = Configuration(etree.fromstring(EMPTY))
     try:

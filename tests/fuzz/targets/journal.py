@@ -1,6 +1,6 @@
-"""The journal: as bytes of a disk, and as records of a damaged program whose sums are right.
+"""Fuzzes the journal, both as raw bytes on disk and as a corrupt record with a correct checksum.
 
-The first byte says which: 0 takes the rest as the payload of a whole record, anything else takes it as the file.
+If the first byte is 0, the rest is the payload of a well-formed record. Otherwise the input is the journal file.
 """
 
 from __future__ import annotations
@@ -16,19 +16,18 @@ from standfast.cib.journal import recover_newest_record
 
 GOOD = encode_record(1, JournalPayload(7, Cib.empty().without_status()))
 MEMORY_MB = 192
-"""A record may hold 32 MiB of XML, which 64 KiB of zlib can stand for; it is opened into a bounded buffer and then parsed."""
+"""64 KiB of zlib data can expand to the 32 MiB of XML that a record may hold. The XML is buffered and then parsed."""
 CPU_MS = 1500
-"""For the same reason: parsing 32 MiB takes a second."""
+"""Parsing the 32 MiB of XML that a record may hold takes a second."""
 
 
 def one(data: bytes) -> None:
-    """One input."""
     if data[:1] == b"\0":
         head = HEAD.pack(RECORD_MAGIC, len(data) - 1, 2)
         data = head + checksum(head, data[1:]) + data[1:]
     with contextlib.suppress(Refused):
         _recovered(data)
-    _recovered(GOOD + data)  # what stands before is never lost, unless a newer record is whole
+    _recovered(GOOD + data)  # Only a complete, newer record may supersede the valid record.
 
 
 def _recovered(data: bytes) -> None:

@@ -1,6 +1,6 @@
-"""A member that says anything: packets that open, into a whole engine that runs. Nothing may be raised, every invariant holds.
+"""Fuzzes a running engine with arbitrary packets from authenticated members. It must not raise or break an invariant.
 
-The input is a list of `u8 sender and pause, u16 length, packet`. A packet that begins with 0xff gets the head that is right here.
+The input is a list of `u8 sender and pause, u16 length, packet`. A valid header replaces a packet's leading 0xff.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ NODES = tuple(NodeConfig(NodeId(n), f"n{n}", ((f"10.0.0.{n}", 5405),)) for n in 
 BOOTS: Mapping[int, int] = {1: 11, 2: 22, 3: 33}
 PACKETS_MAX = 200
 CPU_MS = 400
-"""64 KiB are up to 200 packets of a few hundred records, and each is taken by a whole engine that is checked after it."""
+"""The limit is high because an input holds up to 200 packets of a few hundred records, and the engine is checked after each."""
 
 
 class Open(Links):
-    """Links without seals: a datagram is the packet, and all peers have a session."""
+    """Links without encryption. Each datagram is a plain packet, and every peer has a session."""
 
     def receive(self, now_us: int, link: int, source: Address, datagram: bytes) -> Inbound:
         node = NodeId(int(source[0].rpartition(".")[2]))
@@ -38,7 +38,6 @@ class Open(Links):
 
 
 def one(data: bytes) -> None:
-    """One input."""
     config = EngineConfig("fuzz", NodeId(2), NODES, KeyRing(AuthKey(bytes(128))))
     entropy = bytes.fromhex("0000000000000016").__mul__(8)
     engine = Engine(config, lambda count: entropy[:count], {}, links=Open(config.links(), lambda count: entropy[:count]))

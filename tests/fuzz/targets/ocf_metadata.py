@@ -1,4 +1,4 @@
-"""An agent's meta-data: any output gives bounded values that can be printed, or Malformed."""
+"""Fuzzes an agent's meta-data. Any output must yield bounded, printable values, or raise Malformed."""
 
 from __future__ import annotations
 
@@ -19,7 +19,6 @@ DICTIONARY = (
 
 
 def one(data: bytes) -> None:
-    """One input."""
     found = parse(data)
     assert len(found.parameters) <= PARAMETERS_MAX
     assert len(found.actions) <= ACTIONS_MAX

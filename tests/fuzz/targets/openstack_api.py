@@ -1,6 +1,6 @@
-"""OpenStack's answers: status and body of HTTP as a service or a proxy sent them, on their way to typed values.
+"""Fuzzes the parsing of HTTP responses from an OpenStack service or a proxy.
 
-The first line is `STATUS RETRY-AFTER`, the rest the body. The body also stands in for the metadata service's documents.
+The input's first line is `STATUS RETRY-AFTER`, and the rest is the body. The body also serves as instance metadata.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ DICTIONARY = (
 
 
 class _Response:
-    """What `requests` gives for such bytes."""
+    """Stands in for a response of the `requests` library, built from the fuzz input."""
 
     def __init__(self, data: bytes) -> None:
         line, _, self.content = data.partition(b"\n")
@@ -38,15 +38,14 @@ class _Response:
         self.headers = {"Retry-After": retry.decode("latin-1"), "Content-Type": "text/html"}
 
     def json(self) -> object:
-        """As requests does it: whatever json raises."""
+        """Parse the body. As in `requests`, errors of the JSON parser propagate."""
         return json.loads(self.content)
 
 
 def one(data: bytes) -> None:
-    """One input."""
     response = _Response(data)
     cloud = CloudApiClient("fuzz")
-    cloud._adapters["network"] = SimpleNamespace(  # the place of keystoneauth: everything around it is ours
+    cloud._adapters["network"] = SimpleNamespace(  # Only keystoneauth is stubbed. The code around it is real.
         session=SimpleNamespace(request=lambda *_, **__: response), get_endpoint=lambda: "http://neutron", auth=None
     )
     cloud._region = object()

@@ -1,6 +1,7 @@
-"""Datagrams and packets between engines: what a stranger sends, what a key holder seals, what stands inside.
+"""Fuzzes the datagrams and packets that engines exchange.
 
-The first byte says how far in the rest is put: to the links as it came; sealed by a member, so that it is opened; or as a packet.
+The first byte selects the layer that gets the rest. With 0 it is a raw datagram from an outsider. With 1 it is first encrypted
+with a member's key, so that the receiver accepts it. Otherwise it is parsed as a decrypted packet.
 """
 
 from __future__ import annotations
@@ -22,7 +23,6 @@ TAG = cluster_tag("fuzz")
 
 
 def one(data: bytes) -> None:
-    """One input."""
     how, rest = data[:1], data[1:]
     if how == b"\0":
         _raw(rest)
@@ -38,15 +38,15 @@ def _links(node: NodeId, key: AuthKey = KEY) -> Links:
 
 
 def _raw(data: bytes) -> None:
-    """A datagram of anybody, from a member's address: nothing is believed, nothing answered."""
-    b = _links(B, OTHER_KEY)  # what the corpus has was sealed with KEY: no change of it may open here
+    """Check that a forged datagram from a member's address is neither accepted nor answered."""
+    b = _links(B, OTHER_KEY)  # The corpus was encrypted with KEY, so no input can authenticate here.
     inbound = b.receive(1, 0, ADDRESSES[A][0], data)
     b.check()
     assert (inbound.messages, inbound.replies, inbound.established) == ((), (), ())
 
 
 def _sealed(data: bytes) -> None:
-    """Contents of a member, each led by its length, in a session that stands."""
+    """Send length-prefixed payloads, correctly encrypted, in an established session. Then send the data as handshake messages."""
     a, b = _links(A), _links(B)
     source = ADDRESSES[A][0]
     (hello,) = a.hello_datagrams(1, B)
@@ -70,7 +70,7 @@ def _sealed(data: bytes) -> None:
 
 
 def _packet(data: bytes) -> None:
-    """Records: what can be read is written again the same."""
+    """Check that a packet that can be parsed has the same records after it is written and parsed again."""
     boot, records = read_packet(data)
     again = write_packet(boot, [write_record(record) for record in records])
     assert read_packet(again) == (boot, records)

@@ -1,4 +1,4 @@
-"""The faults that a guide's cluster meets on both stacks, and what each of them costs."""
+"""The faults that are injected into a guide's cluster on both stacks, and the measurement of what each fault costs."""
 
 from __future__ import annotations
 
@@ -71,11 +71,11 @@ def stop_of_engine_alone(cluster: GuideCluster, holder: Host) -> None:
 
 
 FAULTS = (pause_of_standby, pause_of_holder, autoremove, power_cut, stop_of_engine, stop_of_engine_alone)
-"""The autoremove comes before the takeovers, so that these would notice a missing agent."""
+"""The autoremove comes before the takeovers, so that a takeover would reveal a missing agent."""
 
 
 def loss_by(cluster: GuideCluster, fault: Callable[[GuideCluster, Host], object]) -> Loss:
-    """Let the settled cluster meet a fault, wait until it has settled again, and return the cost."""
+    """Inject a fault into the settled cluster, wait until the cluster has settled again, and return the cost."""
     holder = cluster.lab.hosts[cluster.serving_node()]
     fenced, starts = len(cluster.hardware.fenced), len(cluster.starts())
     delays_s = cluster.fence_delays_s()

@@ -22,7 +22,7 @@ class Guide:
     commands: str
     """The shell commands that configure the running Pacemaker."""
     token_ms: int
-    """The token that Corosync uses with this file."""
+    """The token timeout that Corosync uses with this corosync.conf."""
     client_needs: list[str]
     """What a node must run to serve the client: resources, `RESOURCE.promoted`, and `address` for the failover IP."""
     nodes: int = 2

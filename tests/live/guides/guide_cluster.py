@@ -236,7 +236,7 @@ def _add_permanent_neighbour(space: Space, neighbour: Space, address: str) -> No
 
 
 def _for_corosync_3(conf: str) -> str:
-    """Return a file of SLES, which has Corosync 2, as Debian's Corosync 3 accepts it. Standfast gets the file unchanged."""
+    """Convert a Corosync 2 configuration from SLES so that Debian's Corosync 3 accepts it. Standfast gets the original."""
     if "ring1_addr" in conf:
         conf = re.sub(r"( +)nodeid: (\d)", r"\g<0>\n\1name: node\2", conf)
     return re.sub(r"  interface \{[^}]*\}\n", "", conf).replace("transport: udpu", "transport: knet")

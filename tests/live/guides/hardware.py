@@ -1,4 +1,4 @@
-"""Plays the hardware of a guide's cluster: the power switches, the shared disk's reservations and the watchdogs."""
+"""Simulates the hardware of a guide's cluster: the power switches, the shared disk's reservations and the watchdogs."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ class Hardware:
         self._powered_off.add(host.name)
         self._connect(host, is_connected=False)
         host.signal_all(signal.SIGSTOP)  # Otherwise a process could react to the death of another.
-        for _ in range(5):  # A process that was just being started is in no earlier list.
+        for _ in range(5):  # Repeat, to catch processes that were just being forked.
             host.signal_all(signal.SIGKILL)
             time.sleep(0.01)
         self._delete_claims(host)

@@ -1,4 +1,4 @@
-"""Stands in for the application: answers the lab's probe while this host runs all that the arguments name."""
+"""Stands in for the application. It answers the lab's probe while this host runs every resource named in the arguments."""
 
 import contextlib
 import os
